@@ -1,18 +1,18 @@
 package shim
 
 import (
-	"bytes"
 	"errors"
 	"os"
-	"path/filepath"
 	"strconv"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 )
 
-// killRounds bounds the sweeps over a cgroup whose members keep forking, and
+// killRounds bounds the sweeps over a session whose members keep forking, and
 // killPause is the rest between them.
 const (
 	killRounds = 100
@@ -56,7 +56,7 @@ func killOrphans(pid int, start uint64, cgroupDir string) {
 	}
 	_ = signalProcess(pid, start, unix.SIGKILL) // gone is as good
 	if cgroupDir != "" {
-		killCgroup(cgroupDir)
+		cgroup.Kill(cgroupDir)
 		return
 	}
 	for range killRounds {
@@ -87,47 +87,4 @@ func killSession(leader int, start uint64) int {
 		}
 	}
 	return n
-}
-
-// killCgroup kills all processes of a cgroup directory (v2, or v1 freezer) at
-// once, and repeats until it is empty or the rounds are used up.
-func killCgroup(dir string) {
-	for range killRounds {
-		pids, err := cgroupPIDs(dir)
-		if err != nil || len(pids) == 0 {
-			return
-		}
-		err = os.WriteFile(filepath.Join(dir, "cgroup.kill"), []byte("1"), 0)
-		if errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) {
-			killFrozen(dir)
-		}
-		time.Sleep(killPause)
-	}
-}
-
-func cgroupPIDs(dir string) ([]int, error) {
-	b, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
-	if err != nil {
-		return nil, err
-	}
-	var pids []int
-	for _, f := range bytes.Fields(b) {
-		if pid, err := strconv.Atoi(string(f)); err == nil && pid > 1 {
-			pids = append(pids, pid)
-		}
-	}
-	return pids, nil
-}
-
-// killFrozen signals each process while none can fork (where a freezer exists).
-func killFrozen(dir string) {
-	state := filepath.Join(dir, "freezer.state")
-	frozen := os.WriteFile(state, []byte("FROZEN"), 0) == nil
-	pids, _ := cgroupPIDs(dir)
-	for _, pid := range pids {
-		_ = unix.Kill(pid, unix.SIGKILL)
-	}
-	if frozen {
-		_ = os.WriteFile(state, []byte("THAWED"), 0)
-	}
 }

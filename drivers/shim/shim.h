@@ -101,10 +101,22 @@ struct shim_log {
 	int pipe;     /* read end, -1 at end of file */
 	int dir;      /* descriptor of the log directory */
 	int file;     /* current file, -1 while it cannot be opened */
+	int times;    /* its stamps, -1 before the first */
 	int line_start;
-	int64_t size, max_bytes, max_files, index, oldest;
+	uint64_t stamped; /* time of the newest stamp */
+	int64_t times_size, size, max_bytes, max_files, index, oldest;
 	uint64_t dropped;
 	char prefix[300]; /* "<name>.stdout." */
+	char times_prefix[300]; /* ".<name>.out-times." */
+};
+
+/* What getdents64 returns. */
+struct dirent64_raw {
+	uint64_t ino;
+	int64_t off;
+	uint16_t len;
+	uint8_t type;
+	char name[];
 };
 
 /* shim_main.c */
@@ -138,8 +150,21 @@ void child_refuse(int notes, int stage, int err);
 pid_t keeper_start(int *control);
 
 /* shim_log.c */
+/* stream is "out" or "err". */
 int log_open(struct shim_log *l, const struct shim_config *c, const char *stream, int pipe);
-void log_pump(struct shim_log *l);
+void log_store(struct shim_log *l, const char *p, size_t n);
+
+/* shim_pump.c */
+/* Begins to note the order of writes. All signals must be blocked. */
+void pump_watch(struct shim_log logs[2]);
+/* Bounds the queue of those notes, which counts against all processes of the
+ * user. Children would inherit the limit. */
+void pump_limit(void);
+/* Stores what both pipes hold. The pipe of a log that has ended becomes -1. */
+void pump(struct shim_log logs[2]);
+
+/* shim_logs_main.c */
+void logs_main(int argc, char **argv);
 
 /* shim_kill.c */
 int kill_stragglers(const char *cgroup_dir);

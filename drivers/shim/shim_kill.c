@@ -2,6 +2,7 @@
  * the process tree, of which the shim is the reaper. */
 #define _GNU_SOURCE
 #include "shim.h"
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -14,9 +15,9 @@ static char text[8 << 10];
 
 /* SIGKILL to every pid listed in a file of white-space separated numbers; the
  * shim itself is never in such a list. Returns how many, -1 if unreadable. */
-static int kill_listed(const char *path)
+static int kill_listed(int dir, const char *path)
 {
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	int fd = openat(dir, path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return -1;
 	int count = 0;
@@ -43,11 +44,9 @@ static int kill_listed(const char *path)
 	return count;
 }
 
-static int put_file(const char *dir, const char *name, const char *value)
+static int put_file(int dir, const char *name, const char *value)
 {
-	char path[4200];
-	path_join(path, sizeof path, dir, name);
-	int fd = open(path, O_WRONLY | O_CLOEXEC);
+	int fd = openat(dir, name, O_WRONLY | O_CLOEXEC);
 	if (fd < 0)
 		return -1;
 	ssize_t w = write(fd, value, strlen(value));
@@ -55,20 +54,46 @@ static int put_file(const char *dir, const char *name, const char *value)
 	return w < 0 ? -1 : 0;
 }
 
-static int kill_cgroup(const char *dir)
+/* How deep below the task's cgroup processes are looked for. */
+#define MAX_DEPTH 256
+
+/* Kills the processes of a cgroup and of all below it. Returns how many. */
+static int kill_subtree(int parent, const char *name, int depth)
 {
-	char path[4200];
-	path_join(path, sizeof path, dir, "cgroup.procs");
-	int n = kill_listed(path);
-	if (n <= 0)
+	_Alignas(8) char entries[1024];
+	int dir = depth > MAX_DEPTH ? -1 : openat(parent, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (dir < 0)
 		return 0;
-	/* Someone was there: now all at once, so that nobody forks away. */
-	if (put_file(dir, "cgroup.kill", "1") == 0)
-		return n;
-	int frozen = put_file(dir, "freezer.state", "FROZEN") == 0;
-	kill_listed(path);
-	if (frozen)
+	int count = kill_listed(dir, "cgroup.procs");
+	if (count < 0) /* a threaded cgroup lists no processes */
+		count = 0;
+	for (long n; (n = syscall(SYS_getdents64, dir, entries, sizeof entries)) > 0;) {
+		for (long at = 0; at < n;) {
+			struct dirent64_raw *d = (struct dirent64_raw *)(entries + at);
+			at += d->len;
+			if (d->type == DT_DIR && strcmp(d->name, ".") != 0 && strcmp(d->name, "..") != 0)
+				count += kill_subtree(dir, d->name, depth + 1);
+		}
+	}
+	if (count > 0) /* on v1 a frozen process does not die */
 		put_file(dir, "freezer.state", "THAWED");
+	close(dir);
+	return count;
+}
+
+static int kill_cgroup(const char *path)
+{
+	int n = kill_subtree(AT_FDCWD, path, 0);
+	int dir = n > 0 ? open(path, O_PATH | O_DIRECTORY | O_CLOEXEC) : -1;
+	if (dir < 0)
+		return n;
+	/* Someone was there: now all at once, so that nobody forks away. */
+	if (put_file(dir, "cgroup.kill", "1") < 0) {
+		put_file(dir, "freezer.state", "FROZEN");
+		kill_subtree(dir, ".", 0);
+		put_file(dir, "freezer.state", "THAWED");
+	}
+	close(dir);
 	return n;
 }
 
@@ -90,14 +115,6 @@ static pid_t parent_of(const char *pid)
 	p = strrchr(line, ')');
 	return p && strlen(p) > 4 ? (pid_t)strtol(p + 4, NULL, 10) : 0;
 }
-
-struct dirent64_raw {
-	uint64_t ino;
-	int64_t off;
-	uint16_t len;
-	uint8_t type;
-	char name[];
-};
 
 /* For kernels without /proc/<pid>/task/<tid>/children. */
 static int kill_children_by_scan(void)
@@ -133,7 +150,7 @@ int kill_stragglers(const char *cgroup_dir)
 	size_t at = put_str(path, 0, sizeof path, "/proc/self/task/");
 	at = put_num(path, at, sizeof path, (uint64_t)getpid());
 	put_str(path, at, sizeof path, "/children");
-	int children = kill_listed(path);
+	int children = kill_listed(AT_FDCWD, path);
 	if (children < 0)
 		children = kill_children_by_scan();
 	return children > in_group ? children : in_group;

@@ -1,6 +1,12 @@
-/* Pumps a pipe into files that rotate: <name>.<stream>.N, N rising. */
+/* Writes a stream into files that rotate: <name>.stdout.N, N rising.
+ *
+ * The files hold the task's bytes only. Beside each stands .<name>.out-times.N
+ * with stamps: an offset in the file and the time of the bytes from there on, in
+ * nanoseconds since 1970, both as 8 bytes, little-endian. A stamp is written
+ * before its bytes. agent/client/fs reads them. */
 #define _GNU_SOURCE
 #include "shim.h"
+#include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -9,16 +15,12 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-/* One read; also the buffer of directory scans, which happen before any read. */
-static char buf[32 << 10];
-
-struct dirent64_raw {
-	uint64_t ino;
-	int64_t off;
-	uint16_t len;
-	uint8_t type;
-	char name[];
-};
+/* Writes within this time share a stamp, unless the other stream comes between. */
+#define STAMP_NS 1000000
+/* A file rotates when its stamps are larger than the file may be, and than this. */
+#define MIN_TIMES_BYTES (1 << 20)
+/* The task may write in the directory: no link is followed, no FIFO waited for. */
+#define OPEN_FLAGS (O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
 
 /* The index of a file of this log, -1 for any other name. */
 static int64_t index_of(const struct shim_log *l, const char *name)
@@ -38,6 +40,7 @@ static int64_t index_of(const struct shim_log *l, const char *name)
 /* Finds the files of earlier runs, so that a restarted task appends. */
 static int scan(struct shim_log *l)
 {
+	_Alignas(8) char buf[2048];
 	int fd = openat(l->dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (fd < 0)
 		return -1;
@@ -63,9 +66,9 @@ static int scan(struct shim_log *l)
 	return 0;
 }
 
-static void file_name(const struct shim_log *l, int64_t index, char *out, size_t cap)
+static void file_name(const char *prefix, int64_t index, char *out, size_t cap)
 {
-	size_t at = put_str(out, 0, cap, l->prefix);
+	size_t at = put_str(out, 0, cap, prefix);
 	put_num(out, at, cap, (uint64_t)index);
 }
 
@@ -73,8 +76,8 @@ static int open_current(struct shim_log *l)
 {
 	char name[330];
 	struct stat st;
-	file_name(l, l->index, name, sizeof name);
-	l->file = openat(l->dir, name, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0644);
+	file_name(l->prefix, l->index, name, sizeof name);
+	l->file = openat(l->dir, name, OPEN_FLAGS | O_APPEND, 0644);
 	if (l->file < 0)
 		return -1;
 	l->size = fstat(l->file, &st) == 0 ? st.st_size : 0;
@@ -86,25 +89,37 @@ static void delete_old(struct shim_log *l)
 {
 	char name[330];
 	for (; l->oldest <= l->index - l->max_files; l->oldest++) {
-		file_name(l, l->oldest, name, sizeof name);
+		file_name(l->prefix, l->oldest, name, sizeof name);
+		unlinkat(l->dir, name, 0);
+		file_name(l->times_prefix, l->oldest, name, sizeof name);
 		unlinkat(l->dir, name, 0);
 	}
+}
+
+/* Joins four texts. Returns -1 when they do not fit. */
+static int join(char *out, size_t cap, const char *const parts[4])
+{
+	size_t at = 0;
+	for (int i = 0; i < 4; i++)
+		at = put_str(out, at, cap, parts[i]);
+	return at + 1 < cap ? 0 : -1;
 }
 
 int log_open(struct shim_log *l, const struct shim_config *c, const char *stream, int pipe)
 {
 	memset(l, 0, sizeof *l);
 	l->pipe = pipe;
-	l->file = -1;
+	l->file = l->times = -1;
 	l->max_bytes = c->log_max_bytes > 0 ? c->log_max_bytes : 10 << 20;
 	l->max_files = c->log_max_files > 0 ? c->log_max_files : 10;
-	size_t at = put_str(l->prefix, 0, sizeof l->prefix, c->log_name);
-	at = put_str(l->prefix, at, sizeof l->prefix, stream);
-	if (at + 1 >= sizeof l->prefix) {
+	const char *const file[] = {c->log_name, ".std", stream, "."};
+	const char *const times[] = {c->log_name, ".", stream, "-times."};
+	l->times_prefix[0] = '.';
+	if (join(l->prefix, sizeof l->prefix, file) < 0 || join(l->times_prefix + 1, sizeof l->times_prefix - 1, times) < 0) {
 		errno = ENAMETOOLONG;
 		return -1;
 	}
-	l->dir = open(c->log_dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	l->dir = open(c->log_dir, O_PATH | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 	if (l->dir < 0 || scan(l) < 0 || open_current(l) < 0)
 		return -1;
 	delete_old(l);
@@ -114,16 +129,48 @@ int log_open(struct shim_log *l, const struct shim_config *c, const char *stream
 static void rotate(struct shim_log *l)
 {
 	close(l->file);
-	l->file = -1;
+	if (l->times >= 0)
+		close(l->times);
+	l->file = l->times = -1;
+	l->times_size = 0;
+	l->stamped = 0;
 	l->index++;
 	if (open_current(l) == 0)
 		delete_old(l);
+}
+
+/* Notes the time of what is appended next. A stamp that fails loses no output. */
+static void stamp(struct shim_log *l)
+{
+	static const struct shim_log *last;
+	uint64_t now = clock_ns(CLOCK_REALTIME), record[2];
+	struct stat st;
+	if (last == l && now - l->stamped < STAMP_NS)
+		return;
+	last = l;
+	l->stamped = now;
+	if (l->times < 0) {
+		char name[330];
+		file_name(l->times_prefix, l->index, name, sizeof name);
+		if ((l->times = openat(l->dir, name, OPEN_FLAGS, 0644)) < 0)
+			return;
+		l->times_size = fstat(l->times, &st) == 0 ? st.st_size - st.st_size % (off_t)sizeof record : 0;
+	}
+	if (fstat(l->file, &st) == 0) /* somebody may have emptied the file */
+		l->size = st.st_size;
+	if (l->size == 0 && l->times_size > 0 && ftruncate(l->times, 0) == 0)
+		l->times_size = 0;
+	record[0] = htole64((uint64_t)l->size);
+	record[1] = htole64(now);
+	if (pwrite(l->times, record, sizeof record, l->times_size) == (ssize_t)sizeof record)
+		l->times_size += (int64_t)sizeof record;
 }
 
 /* Writes into the current file; what does not fit on the disk is dropped and
  * counted, because a task must not hang on its log. */
 static void append(struct shim_log *l, const char *p, size_t n)
 {
+	stamp(l);
 	while (n > 0) {
 		ssize_t w = write(l->file, p, n);
 		if (w < 0 && errno == EINTR)
@@ -154,14 +201,15 @@ static size_t split(const struct shim_log *l, const char *p, size_t n, int64_t r
 	return l->line_start && l->size > 0 ? 0 : (size_t)room;
 }
 
-static void store(struct shim_log *l, const char *p, size_t n)
+void log_store(struct shim_log *l, const char *p, size_t n)
 {
 	while (n > 0) {
 		if (l->file < 0 && open_current(l) < 0) {
 			l->dropped += n;
 			return;
 		}
-		size_t part = split(l, p, n, l->max_bytes - l->size);
+		int crowded = l->times_size >= l->max_bytes && l->times_size >= MIN_TIMES_BYTES;
+		size_t part = split(l, p, n, crowded ? 0 : l->max_bytes - l->size);
 		if (part > 0)
 			append(l, p, part);
 		p += part;
@@ -169,18 +217,4 @@ static void store(struct shim_log *l, const char *p, size_t n)
 		if (n > 0)
 			rotate(l);
 	}
-}
-
-/* One read of the pipe; at its end l->pipe becomes -1. */
-void log_pump(struct shim_log *l)
-{
-	ssize_t n = read(l->pipe, buf, sizeof buf);
-	if (n > 0) {
-		store(l, buf, (size_t)n);
-		return;
-	}
-	if (n < 0 && (errno == EAGAIN || errno == EINTR))
-		return;
-	close(l->pipe);
-	l->pipe = -1;
 }

@@ -207,9 +207,8 @@ static void loop(void)
 		int n = poll(p, 4, step());
 		if (n < 0 && errno != EINTR)
 			_exit(1);
-		for (int i = 0; i < 2 && n > 0; i++)
-			if (logs[i].pipe >= 0 && p[i + 1].revents)
-				log_pump(&logs[i]);
+		if (n > 0 && (p[1].revents || p[2].revents))
+			pump(logs);
 		if (n > 0 && p[3].revents && shim.launch >= 0)
 			launcher_report();
 		if (n > 0 && p[0].revents)
@@ -231,7 +230,6 @@ static int open_output(const char *path, struct shim_log *l, const char *stream)
 	} else {
 		if (pipe2(ends, O_CLOEXEC) < 0)
 			return -1;
-		fcntl(ends[0], F_SETFL, O_NONBLOCK);
 		if (log_open(l, &config, stream, ends[0]) < 0)
 			return -1;
 		fd = ends[1];
@@ -262,10 +260,12 @@ static void start(void)
 	if (shim.status_record < 0 || shim.exit_record < 0)
 		report_failure(STAGE_CONTROL_DIR, errno);
 	fds[0] = config.payload ? payload_file() : open("/dev/null", O_RDONLY | O_CLOEXEC);
-	fds[1] = open_output(config.out_path, &logs[0], ".stdout.");
-	fds[2] = fds[1] < 0 ? -1 : open_output(config.err_path, &logs[1], ".stderr.");
+	fds[1] = open_output(config.out_path, &logs[0], "out");
+	fds[2] = fds[1] < 0 ? -1 : open_output(config.err_path, &logs[1], "err");
 	if (fds[0] < 0 || fds[1] < 0 || fds[2] < 0)
 		report_failure(STAGE_OUTPUT, errno);
+	if (config.log_dir)
+		pump_watch(logs);
 	if (config.payload) {
 		if (pipe2(launch, O_CLOEXEC) < 0)
 			report_failure(STAGE_FORK, errno);
@@ -322,6 +322,7 @@ static void shim_main(void)
 		report_failure(STAGE_CONFIG, errno);
 	umask(022);
 	start();
+	pump_limit();
 	if (chdir("/") < 0) /* hold no directory of the agent's busy */
 		_exit(1);
 	loop();
@@ -340,6 +341,8 @@ static void enter_main(void)
  * variable that the shim never sees, so their order does not matter. */
 __attribute__((constructor)) static void shim_constructor(int argc, char **argv)
 {
+	if (argc >= 2 && argv && strcmp(argv[1], "__logs") == 0)
+		logs_main(argc, argv);
 	if (argc != 2 || !argv || !argv[1] || strncmp(argv[1], "__", 2) != 0)
 		return;
 	int shim_mode = strcmp(argv[1], "__shim") == 0;

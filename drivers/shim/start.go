@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 )
 
 // selfExe is this program even after its file was replaced by an upgrade.
@@ -196,6 +198,6 @@ func (p *process) abandon(c *Config) {
 	p.kill()
 	unix.Close(p.pidfd)
 	if c.KillDir != "" {
-		killCgroup(c.KillDir)
+		cgroup.Kill(c.KillDir)
 	}
 }

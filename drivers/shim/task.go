@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 )
 
 // ErrExited is returned for a signal to a task that has ended.
@@ -114,7 +116,7 @@ func (t *Task) Kill(ctx context.Context) error {
 		case <-time.After(wait):
 		}
 		if t.killDir != "" {
-			killCgroup(t.killDir)
+			cgroup.Kill(t.killDir)
 		}
 	}
 }

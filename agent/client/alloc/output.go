@@ -24,7 +24,7 @@ func (p *startPlan) accommodate(d *driverset.Driver, c *plugins.TaskConfig) (*lo
 	logs := c.Logs
 	c.Logs = nil
 	pump, err := logpump.Start(logpump.Config{
-		Dir: logs.Dir, Task: p.task.Name, MaxFiles: logs.MaxFiles, MaxBytes: logs.MaxBytes, Logger: p.r.log,
+		Dir: logs.Dir, Private: p.r.dir.PrivatePath(p.task.Name), Task: p.task.Name, MaxFiles: logs.MaxFiles, MaxBytes: logs.MaxBytes, Logger: p.r.log,
 	})
 	if err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func (p *startPlan) accommodate(d *driverset.Driver, c *plugins.TaskConfig) (*lo
 	return pump, nil
 }
 
-// resumeOutput starts the pump of a running task again.
+// resumeOutput finds the pump of a running task again.
 func (r *Runner) resumeOutput(t *taskRun, h *plugins.TaskHandle) *logpump.Pump {
 	if h.Config.StdoutPath != logpump.Path(r.dir.LogPath(), t.task.Name, "stdout") {
 		return nil
@@ -43,7 +43,7 @@ func (r *Runner) resumeOutput(t *taskRun, h *plugins.TaskHandle) *logpump.Pump {
 		settings = model.NewLogConfig()
 	}
 	pump, err := logpump.Start(logpump.Config{
-		Dir: r.dir.LogPath(), Task: t.task.Name, Logger: r.log,
+		Dir: r.dir.LogPath(), Private: r.dir.PrivatePath(t.task.Name), Task: t.task.Name, Logger: r.log,
 		MaxFiles: max(settings.MaxFiles, 1), MaxBytes: int64(max(settings.MaxFileSizeMB, 1)) << 20,
 	})
 	if err != nil {

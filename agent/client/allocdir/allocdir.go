@@ -77,6 +77,9 @@ func (d *Dir) LogPath() string { return filepath.Join(d.path, Shared, Logs) }
 // TaskPath is the path of a task's directory.
 func (d *Dir) TaskPath(task string) string { return filepath.Join(d.path, task) }
 
+// PrivatePath is the path of the part of a task's directory that only the agent enters.
+func (d *Dir) PrivatePath(task string) string { return filepath.Join(d.path, task, Private) }
+
 // Exists tells whether the directory is there.
 func (d *Dir) Exists() bool {
 	info, err := os.Lstat(d.path)

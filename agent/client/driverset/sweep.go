@@ -6,15 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-	"time"
 
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
-)
-
-// Sweeps of what has lost its driver.
-const (
-	sweepTries = 50
-	sweepPause = 10 * time.Millisecond
 )
 
 // Sweep kills every process that still is in the control group of a task, or of
@@ -25,32 +18,30 @@ func Sweep(allocID, task string) error {
 	if tree.Version() == cgroup.None {
 		return nil
 	}
-	for range sweepTries {
+	tasks := []string{task}
+	if task == "" {
 		labels, err := tree.List()
 		if err != nil {
 			return err
 		}
-		left := false
+		tasks = nil
 		for _, l := range labels {
-			if l.AllocID != allocID || task != "" && l.Task != task {
-				continue
-			}
-			left = true
-			for _, pid := range l.PIDs {
-				if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
-					return fmt.Errorf("kill process %d of %s.%s: %w", pid, l.AllocID, l.Task, err)
-				}
+			if l.AllocID == allocID {
+				tasks = append(tasks, l.Task)
 			}
 		}
-		if !left {
-			if task == "" {
-				return nil
-			}
-			return errors.Join(tree.Scope(allocID, task, false).Remove(), tree.Scope(allocID, task, true).Remove())
-		}
-		time.Sleep(sweepPause)
 	}
-	return fmt.Errorf("processes of allocation %s do not end", allocID)
+	var errs []error
+	for _, name := range tasks {
+		for _, reserved := range []bool{false, true} {
+			scope := tree.Scope(allocID, name, reserved)
+			if !cgroup.Kill(scope.KillDir()) {
+				return fmt.Errorf("processes of task %s of allocation %s do not end", name, allocID)
+			}
+			errs = append(errs, scope.Remove())
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // RemoveGroups removes the groups that all tasks' groups are made in, where no

@@ -1,19 +1,18 @@
-// Package logpump keeps the output of tasks whose drivers do not write log
-// files themselves: they write into two FIFOs, and a pump copies from these into
-// rotated files.
+// Package logpump keeps the output of tasks whose drivers write no log files. Such a
+// task writes into two FIFOs. A process of its own copies them into rotated files.
 //
-//	driver ──▶ .<task>.stdout.fifo ──▶ pump ──▶ <task>.stdout.0, .1, ...
+//	driver ──▶ .<task>.stdout.fifo ──▶ steppe __logs ──▶ <task>.stdout.0, .1, ...
 //
 // Contract and invariants:
 //
-//   - A FIFO always has a reader while its pump runs, so that a driver never
-//     blocks on opening one nor dies of writing to one.
+//   - The process outlives the agent, so a task neither blocks nor dies of SIGPIPE
+//     while the agent is away. The next agent finds it by its control FIFO.
+//   - The agent holds the FIFOs open too, and replaces a process that was killed.
 //   - A full disk loses output and never stops a task.
-//   - A pump that is started again goes on with the highest file.
 //
 // Example:
 //
-//	pump, err := logpump.Start(logpump.Config{Dir: logs, Task: "web", MaxFiles: 10, MaxBytes: 10 << 20, Logger: log})
+//	pump, err := logpump.Start(logpump.Config{Dir: logs, Private: private, Task: "web", MaxFiles: 10, MaxBytes: 10 << 20, Logger: log})
 //	config.StdoutPath, config.StderrPath = pump.Stdout, pump.Stderr
 //	pump.Stop() // after the task has ended: what it wrote last is kept
 package logpump
@@ -25,209 +24,177 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/shim"
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 )
 
 const (
-	// bufferBytes is one read: as much as a pipe holds.
-	bufferBytes = 64 << 10
-	// drainTime is how long a stopped pump waits for output that is on its way.
-	drainTime = 50 * time.Millisecond
+	// checkEvery is how often the agent looks whether the process lives.
+	checkEvery = time.Second
+	// stopLimit bounds the wait for a process that hangs on its disk.
+	stopLimit = 5 * time.Second
 )
 
 // Config is the output of one task.
 type Config struct {
 	Dir      string // of FIFOs and files
+	Private  string // a directory of the task that only the agent may enter
 	Task     string
 	MaxFiles int
 	MaxBytes int64
 	Logger   *slog.Logger
 }
 
-// Pump copies both streams of one task.
+// Pump is the agent's handle on the process that copies one task's output.
 type Pump struct {
 	// Stdout and Stderr are the paths of the FIFOs.
 	Stdout, Stderr string
 
-	streams []*stream
-	wg      sync.WaitGroup
+	config  Config
+	control string
+	fifos   []*os.File
+	quit    chan struct{}
+	watcher sync.WaitGroup
 }
 
 // Path is the FIFO of one stream.
 func Path(dir, task, kind string) string { return filepath.Join(dir, "."+task+"."+kind+".fifo") }
 
-// Start makes the FIFOs, unless they are there, and begins to copy.
+// Start makes the FIFOs and starts the process, unless an earlier agent did.
 func Start(c Config) (*Pump, error) {
-	p := &Pump{Stdout: Path(c.Dir, c.Task, "stdout"), Stderr: Path(c.Dir, c.Task, "stderr")}
-	for _, kind := range []string{"stdout", "stderr"} {
-		s, err := open(c, kind)
-		if err != nil {
-			p.Stop()
-			return nil, fmt.Errorf("pipe for %s: %w", kind, err)
-		}
-		p.streams = append(p.streams, s)
-		p.wg.Go(s.run)
+	p := &Pump{
+		Stdout: Path(c.Dir, c.Task, "stdout"), Stderr: Path(c.Dir, c.Task, "stderr"),
+		config: c, control: filepath.Join(c.Private, ".steppe-logs.fifo"), quit: make(chan struct{}),
 	}
+	for _, path := range []string{p.Stdout, p.Stderr} {
+		f, err := openFIFO(path, 0o622)
+		if err != nil {
+			p.Leave()
+			return nil, fmt.Errorf("pipe for the task's output: %w", err)
+		}
+		p.fifos = append(p.fifos, f)
+	}
+	if err := p.ensure(); err != nil {
+		p.Leave()
+		return nil, fmt.Errorf("start the process that keeps the task's output: %w", err)
+	}
+	p.watcher.Go(p.watch)
 	return p, nil
 }
 
-// Stop copies what has been written and ends the pump. The FIFOs are removed.
-func (p *Pump) Stop() { p.end(true) }
-
-// Leave does the same and leaves the FIFOs, for a later pump to go on.
-func (p *Pump) Leave() { p.end(false) }
-
-func (p *Pump) end(remove bool) {
-	for _, s := range p.streams {
-		if err := s.fifo.SetReadDeadline(time.Now().Add(drainTime)); err != nil {
-			s.log.Warn("cannot end a log pump", "error", err)
-		}
+// openFIFO makes a FIFO and opens it in both directions, so that it never reaches its end.
+func openFIFO(path string, mode os.FileMode) (*os.File, error) {
+	if err := unix.Mkfifo(path, uint32(mode)); err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, &os.PathError{Op: "mkfifo", Path: path, Err: err}
 	}
-	p.wg.Wait()
-	for _, s := range p.streams {
-		s.close()
-		if remove {
-			_ = os.Remove(s.fifo.Name()) // it goes with the directory at the latest
-		}
-	}
-	p.streams = nil
-}
-
-// stream copies one FIFO.
-type stream struct {
-	Config
-	prefix string // of its files
-	fifo   *os.File
-	log    *slog.Logger
-
-	out    *os.File
-	number int
-	size   int64
-	lost   int64
-}
-
-func open(c Config, kind string) (*stream, error) {
-	path := Path(c.Dir, c.Task, kind)
-	if err := unix.Mkfifo(path, 0o622); err != nil && !errors.Is(err, fs.ErrExist) {
-		return nil, err
-	}
-	if err := os.Chmod(path, 0o622); err != nil { // the umask does not count
-		return nil, err
-	}
-	// Both directions, so that there is always a writer and never an end of file.
-	fifo, err := os.OpenFile(path, os.O_RDWR|unix.O_NONBLOCK|unix.O_NOFOLLOW, 0)
+	// Not os.OpenFile: Go's poller would wake the agent at each write of the task.
+	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return nil, err
+		return nil, &os.PathError{Op: "open", Path: path, Err: err}
 	}
-	if info, err := fifo.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
-		return nil, errors.Join(fmt.Errorf("%s is not a pipe", path), err, fifo.Close())
+	f := os.NewFile(uintptr(fd), path)
+	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
+		return nil, errors.Join(fmt.Errorf("%s is not a pipe", path), err, f.Close())
 	}
-	s := &stream{Config: c, prefix: c.Task + "." + kind + ".", fifo: fifo, log: c.Logger.With("task", c.Task, "stream", kind)}
-	s.number = s.highest()
-	return s, nil
+	if err := f.Chmod(mode); err != nil { // the umask does not count
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
-// highest is the number of the newest file.
-func (s *stream) highest() int {
-	entries, err := os.ReadDir(s.Dir)
-	if err != nil {
-		return 0
-	}
-	highest := 0
-	for _, e := range entries {
-		if rest, ok := strings.CutPrefix(e.Name(), s.prefix); ok {
-			if n, err := strconv.Atoi(rest); err == nil {
-				highest = max(highest, n)
-			}
-		}
-	}
-	return highest
+// dial opens the control FIFO for writing. That fails when no process holds it.
+func (p *Pump) dial() (int, error) {
+	return unix.Open(p.control, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 }
 
-// run copies until the read deadline has passed and the FIFO is empty.
-func (s *stream) run() {
-	buf := make([]byte, bufferBytes)
-	for {
-		n, err := s.fifo.Read(buf)
-		if n > 0 {
-			s.write(buf[:n])
-		}
-		if err != nil {
-			if !errors.Is(err, os.ErrDeadlineExceeded) {
-				s.log.Warn("log pump ended", "error", err)
-			}
-			return
-		}
+// ensure starts the process unless it runs.
+func (p *Pump) ensure() error {
+	fd, err := p.dial()
+	if err == nil {
+		return unix.Close(fd)
 	}
-}
-
-// write appends to the files; what cannot be written is counted and dropped.
-func (s *stream) write(data []byte) {
-	for len(data) > 0 {
-		if s.out == nil || s.size >= s.MaxBytes {
-			if err := s.next(); err != nil {
-				s.drop(len(data), err)
-				return
-			}
-		}
-		part := data[:min(int64(len(data)), s.MaxBytes-s.size)]
-		n, err := s.out.Write(part)
-		s.size += int64(n)
-		data = data[n:]
-		if err != nil {
-			s.drop(len(data), err)
-			return
-		}
+	if err != unix.ENXIO && err != unix.ENOENT {
+		return &os.PathError{Op: "open", Path: p.control, Err: err}
 	}
-}
-
-func (s *stream) drop(n int, err error) {
-	if s.lost == 0 {
-		s.log.Warn("output of a task is lost", "error", err)
-	}
-	s.lost += int64(n)
-}
-
-// next opens the newest file, or the one after it when that is full.
-func (s *stream) next() error {
-	if s.out != nil {
-		if err := s.out.Close(); err != nil {
-			s.log.Warn("log file", "error", err)
-		}
-		s.out = nil
-		s.number++
-		_ = os.Remove(s.path(s.number - s.MaxFiles)) // there may be none yet
-	}
-	f, err := os.OpenFile(s.path(s.number), os.O_CREATE|os.O_APPEND|os.O_WRONLY|unix.O_NOFOLLOW, 0o644)
+	control, err := openFIFO(p.control, 0o600)
 	if err != nil {
 		return err
 	}
-	info, err := f.Stat()
+	defer control.Close()
+	c := p.config
+	join, err := cgroup.Detect().Apart()
 	if err != nil {
-		return errors.Join(err, f.Close())
+		c.Logger.Warn("the reader of a task's output may end with the agent's service", "task", c.Task, "error", err)
 	}
-	s.out, s.size = f, info.Size()
-	if s.size >= s.MaxBytes {
-		return s.next()
-	}
-	return nil
+	return shim.StartPump(shim.LogFiles{Dir: c.Dir, Name: c.Task, MaxFiles: c.MaxFiles, MaxBytes: c.MaxBytes}, control, p.fifos[0], p.fifos[1], join)
 }
 
-func (s *stream) path(number int) string {
-	return filepath.Join(s.Dir, s.prefix+strconv.Itoa(number))
+// watch replaces a process that was killed.
+func (p *Pump) watch() {
+	tick := time.NewTicker(checkEvery)
+	defer tick.Stop()
+	for failing := false; ; {
+		select {
+		case <-p.quit:
+			return
+		case <-tick.C:
+		}
+		err := p.ensure()
+		if err != nil && !failing {
+			p.config.Logger.Error("nobody reads the output of a task", "task", p.config.Task, "error", err)
+		}
+		failing = err != nil
+	}
 }
 
-func (s *stream) close() {
-	err := s.fifo.Close()
-	if s.out != nil {
-		err = errors.Join(err, s.out.Close())
+// Leave lets go of the process, which goes on for a later agent.
+func (p *Pump) Leave() {
+	close(p.quit)
+	p.watcher.Wait()
+	p.closeFIFOs()
+}
+
+// Stop has the process copy what was written, waits for its end, and removes the FIFOs.
+func (p *Pump) Stop() {
+	close(p.quit)
+	p.watcher.Wait()
+	if err := p.end(); err != nil {
+		p.config.Logger.Warn("the last output of a task may be lost", "task", p.config.Task, "error", err)
 	}
+	p.closeFIFOs()
+	for _, path := range []string{p.control, p.Stdout, p.Stderr} {
+		_ = os.Remove(path) // it goes with the directory at the latest
+	}
+}
+
+func (p *Pump) end() error {
+	if err := p.ensure(); err != nil {
+		return err
+	}
+	fd, err := p.dial()
 	if err != nil {
-		s.log.Warn("log pump", "error", err)
+		return err
+	}
+	defer unix.Close(fd)
+	if _, err := unix.Write(fd, []byte{0}); err != nil {
+		return err
+	}
+	// A FIFO without a reader reports an error to its writers.
+	for deadline := time.Now().Add(stopLimit); time.Now().Before(deadline); {
+		if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd)}}, int(checkEvery.Milliseconds())); n > 0 {
+			return nil
+		}
+	}
+	return os.ErrDeadlineExceeded
+}
+
+func (p *Pump) closeFIFOs() {
+	for _, f := range p.fifos {
+		_ = f.Close() // the agent neither reads nor writes them
 	}
 }

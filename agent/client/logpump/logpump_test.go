@@ -5,12 +5,14 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 )
 
 func config(dir string) Config {
-	return Config{Dir: dir, Task: "t", MaxFiles: 2, MaxBytes: 10, Logger: slog.New(slog.DiscardHandler)}
+	return Config{Dir: dir, Private: dir, Task: "t", MaxFiles: 2, MaxBytes: 10, Logger: slog.New(slog.DiscardHandler)}
 }
 
 // say writes as a task does: opens, writes, closes.
@@ -89,5 +91,58 @@ func TestNotAPipe(t *testing.T) {
 	}
 	if _, err := Start(config(dir)); err == nil {
 		t.Error("a plain file was taken for a pipe")
+	}
+}
+
+// A task writes far more than a pipe holds while no agent runs.
+func TestOutlivesAgent(t *testing.T) {
+	c := config(t.TempDir())
+	c.MaxBytes = 10 << 20
+	p, err := Start(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Leave()
+	want := strings.Repeat("a line\n", 100_000)
+	say(t, p.Stdout, want)
+	if p, err = Start(c); err != nil {
+		t.Fatal(err)
+	}
+	p.Stop()
+	if text, _ := logged(t, c.Dir, "stdout"); text != want {
+		t.Errorf("%d of %d bytes", len(text), len(want))
+	}
+	if pids := pumps(c.Dir); len(pids) > 0 {
+		t.Errorf("processes are left: %v", pids)
+	}
+}
+
+func pumps(dir string) (pids []int) {
+	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, f := range files {
+		if text, _ := os.ReadFile(f); strings.HasPrefix(string(text), "steppe\x00__logs\x00"+dir+"\x00") {
+			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(f)))
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+func TestKilledPumpIsReplaced(t *testing.T) {
+	c := config(t.TempDir())
+	c.MaxBytes = 10 << 20
+	p, err := Start(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pids := pumps(c.Dir)
+	if len(pids) != 1 || syscall.Kill(pids[0], syscall.SIGKILL) != nil {
+		t.Fatalf("processes: %v", pids)
+	}
+	want := strings.Repeat("a line\n", 100_000)
+	say(t, p.Stdout, want) // blocks until the next process reads
+	p.Stop()
+	if text, _ := logged(t, c.Dir, "stdout"); text != want {
+		t.Errorf("%d of %d bytes", len(text), len(want))
 	}
 }

@@ -1,7 +1,6 @@
 package cgroup
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -126,27 +125,13 @@ func WeightOfShares(shares int64) uint64 {
 	return uint64(1 + (s-2)*9999/262142)
 }
 
-// PIDs lists the processes of the scope.
+// PIDs lists the processes of the scope, and of the groups that its task made below it.
 func (s *Scope) PIDs() []int {
 	dir := s.KillDir()
 	if dir == "" {
 		return nil
 	}
 	return readPIDs(dir)
-}
-
-func readPIDs(dir string) []int {
-	b, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
-	if err != nil {
-		return nil
-	}
-	var pids []int
-	for _, f := range bytes.Fields(b) {
-		if pid, err := strconv.Atoi(string(f)); err == nil {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
 }
 
 // A directory of dying processes cannot be removed for a moment.
