@@ -36,7 +36,7 @@ import (
 func Tree() []*base.Command {
 	list := []*base.Command{
 		agent.Agent, agent.Recover, completion,
-		job.Run, job.Plan, job.Validate, job.Status, job.Stop, job.Inspect, job.History, job.Scale, job.ScalingEvents, job.Eval, job.Allocs, job.Init, job.Dispatch, job.PeriodicForce,
+		job.Run, job.Plan, job.Validate, job.Status, job.Stop, job.Start, job.Restart, job.Inspect, job.History, job.Scale, job.ScalingEvents, job.Eval, job.Allocs, job.Init, job.Dispatch, job.PeriodicForce,
 		job.Deployments, deployment.JobPromote, deployment.JobFail, deployment.JobPause, deployment.JobResume, job.Revert, job.TagApply, job.TagUnset,
 		deployment.List, deployment.Status, deployment.Promote, deployment.Fail, deployment.Pause, deployment.Resume, deployment.Unblock,
 		alloc.Status, alloc.Logs, alloc.Stop, alloc.Restart, alloc.Signal, alloc.FS, alloc.Exec, alloc.Forward,
@@ -52,7 +52,7 @@ func Tree() []*base.Command {
 		operator.SnapshotInspect, operator.SnapshotVerify, operator.SchedulerGet, operator.SchedulerSet, operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
 		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.API, operator.KeyGenerate, operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,
 		system.GC, system.Monitor, system.EventStream, system.Version, system.Status,
-		job.RunAny, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("validate", job.Validate), short("init", job.Init),
+		job.RunAny, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("start", job.Start), short("validate", job.Validate), short("init", job.Init),
 		short("logs", alloc.Logs), short("exec", alloc.Exec),
 	}
 	slices.SortFunc(list, func(a, b *base.Command) int { return strings.Compare(a.Name, b.Name) })
@@ -157,8 +157,8 @@ func help(tree []*base.Command, args []string, out, errOut io.Writer) int {
 // ExitCodes is the text of `steppe help exit-codes`.
 const ExitCodes = `Exit codes:
 
-  0    It worked. job run, scale, eval, alloc stop: the tasks run, or a batch job's have
-       completed. job stop: they have ended.
+  0    It worked. job run, start, restart, scale, eval, alloc stop: the tasks run, or a
+       batch job's have completed. job stop: they have ended.
   1    An error, or tasks failed.
   2    Nothing is wrong with the request, but not everything could be placed; what is
        missing is placed as soon as that is possible.

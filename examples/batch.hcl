@@ -6,7 +6,7 @@ job "count-to-three" {
     count = 3
 
     task "count" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

@@ -4,7 +4,7 @@
 job "shop" {
   group "db" {
     task "db" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sleep"
         args    = ["infinity"]
@@ -18,7 +18,7 @@ job "shop" {
       condition = "started"
     }
     task "api" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sleep"
         args    = ["infinity"]
@@ -29,7 +29,7 @@ job "shop" {
   group "web" {
     depends_on "api" {} # healthy is the usual condition
     task "web" {
-      driver = "raw_exec"
+      driver = "exec"
       config {
         command = "/bin/sleep"
         args    = ["infinity"]

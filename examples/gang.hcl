@@ -11,7 +11,7 @@ job "gang" {
     }
 
     task "worker" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

@@ -3,7 +3,7 @@
 job "hello" {
   group "greeters" {
     task "greet" {
-      driver = "raw_exec" # a plain process of this machine
+      driver = "exec" # a program of the machine, confined
 
       config {
         command = "/bin/sh"

@@ -9,7 +9,7 @@ job "lifecycle" {
         hook = "prestart"
       }
 
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"
@@ -23,7 +23,7 @@ job "lifecycle" {
     }
 
     task "main" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"
@@ -41,7 +41,7 @@ job "lifecycle" {
         hook = "poststop"
       }
 
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

@@ -30,7 +30,7 @@ job "stateful" {
     }
 
     task "say" {
-      driver       = "raw_exec"
+      driver       = "exec"
       kill_timeout = "2s"
 
       config {

@@ -9,7 +9,7 @@ job "node-watch" {
 
   group "watch" {
     task "load" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

@@ -3,7 +3,7 @@
 job "too-large" {
   group "giant" {
     task "t" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sleep"

@@ -15,7 +15,7 @@ job "update" {
     count = 3
 
     task "say" {
-      driver       = "raw_exec"
+      driver       = "exec"
       kill_timeout = "2s"
 
       config {

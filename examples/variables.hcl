@@ -29,7 +29,7 @@ job "variables" {
       labels   = ["greet-${task.value}"]
 
       content {
-        driver = "raw_exec"
+        driver = "exec"
 
         config {
           command = "/bin/sh"

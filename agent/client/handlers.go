@@ -25,6 +25,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientFSStat, c.fsStat)
 	rpc.HandleStream(srv, msg.ClientFSStream, c.fsStream)
 	rpc.HandleStream(srv, msg.ClientLogs, c.logs)
+	rpc.HandleStream(srv, msg.ClientOutput, c.output)
 	rpc.Handle(srv, msg.ClientAllocStats, c.allocStats)
 	rpc.Handle(srv, msg.ClientAllocRestart, c.allocRestart)
 	rpc.Handle(srv, msg.ClientAllocSignal, c.allocSignal)
@@ -105,23 +106,39 @@ func (c *Client) logs(ctx context.Context, st *rpc.Stream[msg.FileFrame, msg.All
 	if err != nil {
 		return err
 	}
+	return c.readLogs(req.AllocID, req.Task, func(root *os.Root, over func() bool) error {
+		return fs.Logs(ctx, root, fs.LogRequest{
+			Task: req.Task, Type: req.Type, Offset: req.Offset, Origin: req.Origin, Follow: req.Follow, Over: over,
+		}, st.Send)
+	})
+}
+
+func (c *Client) output(ctx context.Context, st *rpc.Stream[msg.OutputFrame, msg.OutputRequest]) error {
+	req, err := st.Recv()
+	if err != nil {
+		return err
+	}
+	return c.readLogs(req.AllocID, req.Task, func(root *os.Root, over func() bool) error {
+		return fs.Output(ctx, root, req, over, st.Send)
+	})
+}
+
+// readLogs admits a reader of a task's logs. over tells it that the task has ended for good.
+func (c *Client) readLogs(allocID, task string, read func(root *os.Root, over func() bool) error) error {
 	done, err := c.stream()
 	if err != nil {
 		return err
 	}
 	defer done()
-	r, root, err := c.files(req.AllocID)
+	r, root, err := c.files(allocID)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	if !r.Has(req.Task) {
-		return model.Errorf(model.CodeNotFound, "unknown task name %q", req.Task)
+	if !r.Has(task) {
+		return model.Errorf(model.CodeNotFound, "unknown task name %q", task)
 	}
-	return quiet(fs.Logs(ctx, root, fs.LogRequest{
-		Task: req.Task, Type: req.Type, Offset: req.Offset, Origin: req.Origin, Follow: req.Follow,
-		Over: func() bool { return r.Dead(req.Task) },
-	}, st.Send))
+	return quiet(read(root, func() bool { return r.Dead(task) }))
 }
 
 // quiet takes a reader's leaving for what it is.

@@ -22,6 +22,7 @@ func (s *Server) clientRoutes() []Route {
 		stream("/v1/client/fs/readat/{alloc}", "Read a part of a file of an allocation.", s.fsReadAt),
 		stream("/v1/client/fs/stream/{alloc}", "Follow a file of an allocation.", s.fsStream),
 		stream("/v1/client/fs/logs/{alloc}", "Read or follow a task's log.", s.fsLogs),
+		stream("/v1/client/fs/output/{alloc}", "Read or follow both streams of a task, in order and with times.", s.fsOutput),
 		get("/v1/client/allocation/{alloc}/stats", "Read an allocation's resource usage.", s.allocStats),
 		put("/v1/client/allocation/{alloc}/restart", "Restart the tasks of an allocation in place.", s.allocRestart),
 		put("/v1/client/allocation/{alloc}/signal", "Signal the tasks of an allocation.", s.allocSignal),
@@ -202,12 +203,26 @@ func (s *Server) fsLogs(q *request) (any, error) {
 }
 
 // frames copies a stream of file frames to the client: raw bytes, or the API's
-// JSON objects one after the other. An error before the first frame is an
-// answer; later ones break the stream off.
+// JSON objects one after the other.
 func (q *request) frames(recv func() (*msg.FileFrame, error), plain bool) error {
+	return q.copyStream(plain, func() ([]byte, error) {
+		f, err := recv()
+		if err != nil {
+			return nil, err
+		}
+		if plain {
+			return f.Data, nil
+		}
+		return json.Marshal(f)
+	})
+}
+
+// copyStream sends pieces until next returns io.EOF. An error before the first piece is an
+// answer; a later one breaks the stream off.
+func (q *request) copyStream(plain bool, next func() ([]byte, error)) error {
 	started := false
 	for {
-		f, err := recv()
+		data, err := next()
 		if errors.Is(err, io.EOF) && started {
 			return errDone
 		}
@@ -225,7 +240,7 @@ func (q *request) frames(recv func() (*msg.FileFrame, error), plain bool) error 
 		if err != nil {
 			return errDone
 		}
-		if err := q.writeFrame(f, plain); err != nil {
+		if err := q.flushed(data); err != nil {
 			return errDone // the reader is gone
 		}
 	}
@@ -240,17 +255,6 @@ func (q *request) startStream(plain bool) {
 	q.w.Header().Set("X-Content-Type-Options", "nosniff")
 	q.w.WriteHeader(http.StatusOK)
 	_ = http.NewResponseController(q.w).Flush()
-}
-
-func (q *request) writeFrame(f *msg.FileFrame, plain bool) error {
-	data := f.Data
-	if !plain {
-		var err error
-		if data, err = json.Marshal(f); err != nil {
-			return err
-		}
-	}
-	return q.flushed(data)
 }
 
 // flushed writes and flushes within StreamWriteLimit.

@@ -302,8 +302,12 @@ func (s *Server) jobAllocs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	resources, err := q.flag("resources")
+	if err != nil {
+		return nil, err
+	}
 	out, err := msg.AllocList.Call(q.r.Context(), q.servers(), &msg.AllocListRequest{
-		QueryOptions: q.query, JobID: q.r.PathValue("id"), AllVersion: all, TaskStates: true,
+		QueryOptions: q.query, JobID: q.r.PathValue("id"), AllVersion: all, TaskStates: true, Resources: resources,
 	})
 	if err != nil {
 		return nil, err

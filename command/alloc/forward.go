@@ -138,7 +138,7 @@ func untilEnd(ctx context.Context, o *base.IO, id string) error {
 		case err != nil:
 			return err
 		case a.ClientTerminal():
-			return model.Errorf(model.CodeUnavailable, "allocation %s has ended: it is %s", base.ShortID(id, false), a.ClientStatus)
+			return model.Errorf(model.CodeUnavailable, "allocation %s has ended: it is %s", base.ShortID(id, false), base.Clean(base.AllocStanding(base.Stub(a)).String()))
 		}
 		index = meta.Index
 	}

@@ -2,57 +2,150 @@ package alloc
 
 import (
 	"context"
+	"errors"
 	"flag"
-	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/launch"
 )
 
 // Logs is "alloc logs".
 var Logs = &base.Command{
-	Name: "alloc logs", Synopsis: "Print or follow a task's log", Args: "ALLOC [TASK]", MinArgs: 1, MaxArgs: 2,
-	Long:    "Prints what a task wrote to its standard output or error. ALLOC is the id of an allocation, or a job's name: of its allocations one is chosen, of those that run the newest. TASK may be left out when there is only one.",
-	Example: "steppe logs -f 8f3a\nsteppe logs -tail -stderr -job web",
+	Name: "alloc logs", Synopsis: "Print or follow what tasks wrote", Args: "JOB|ALLOC [TASK]", MinArgs: 1, MaxArgs: 2,
+	Long: `Prints the standard output and error of an allocation's tasks, or of all instances of a job, in the order in which they were written. Standard error goes to standard error, unless -stderr is given. With more than one task, each line begins with its instance and allocation, and -n and -c count for each task.
+
+With -f it goes on over restarts of tasks and agents, and with the next allocation when a new version replaces one. For a job it also picks up every new instance, and ends when the job has ended. At most 64 tasks are read at a time.`,
+	Example: "steppe logs -f web\nsteppe logs -since 10m -timestamps web\nsteppe logs -tail -stderr 8f3a server",
 	New:     func() base.Runner { return &logs{} },
 }
 
 type logs struct {
 	tail
-	stderr, stdout, job bool
-	task                string
+	stderr, stdout, job, timestamps, noPrefix, verbose bool
+	task, group, since                                 string
 }
 
 func (l *logs) Flags(fs *flag.FlagSet) {
 	l.tail.Flags(fs)
-	fs.BoolVar(&l.stderr, "stderr", false, "Print standard error.")
-	fs.BoolVar(&l.stdout, "stdout", false, "Print standard output, as it does without either.")
+	fs.BoolVar(&l.stderr, "stderr", false, "Print standard error only; with -stdout, both as one text.")
+	fs.BoolVar(&l.stdout, "stdout", false, "Print standard output only.")
+	fs.BoolVar(&l.timestamps, "timestamps", false, "Begin each line with its time, in UTC.")
+	fs.StringVar(&l.since, "since", "", "Begin at this `time`: 10m, 2d, 2006-01-02, 2006-01-02T15:04:05Z.")
+	fs.BoolVar(&l.noPrefix, "no-prefix", false, "Do not begin lines with their instance.")
 	fs.BoolVar(&l.job, "job", false, "The first argument is a job, not an allocation.")
+	fs.StringVar(&l.group, "group", "", "Only instances of this `group`.")
 	fs.StringVar(&l.task, "task", "", "The `task`, like the second argument.")
+	fs.BoolVar(&l.verbose, "verbose", false, "Print whole ids.")
 }
 
 func (l *logs) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := l.check(); err != nil {
 		return err
 	}
-	if l.stdout && l.stderr {
-		return model.Errorf(model.CodeInvalid, "-stdout and -stderr exclude each other")
-	}
-	a, err := allocOf(ctx, o, args[0], l.job)
+	since, err := parseSince(l.since, time.Now())
 	if err != nil {
 		return err
 	}
-	task, err := named(a, args, l.task)
+	s := &logSession{logs: l, o: o, printer: &printer{o: o, logs: l}, known: map[string]*source{}}
+	s.request = api.Output{Since: since, Lines: l.lines, Bytes: l.bytes}
+	if l.stdout && !l.stderr {
+		s.request.Type = "stdout"
+	} else if l.stderr && !l.stdout {
+		s.request.Type = "stderr"
+	}
+	first, err := s.resolve(ctx, args)
+	if err == nil {
+		err = s.run(ctx, first)
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return nil // being interrupted is a good end
+	}
+	return err
+}
+
+// parseSince reads a time, or how long ago it was. A time without a zone is local.
+func parseSince(text string, now time.Time) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	if d, err := time.ParseDuration(strings.ToLower(text)); err == nil && d >= 0 {
+		return now.Add(-d), nil
+	}
+	if days, ok := strings.CutSuffix(strings.ToLower(text), "d"); ok {
+		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
+			return now.AddDate(0, 0, -int(n)), nil
+		}
+	}
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
+		if t, err := time.ParseInLocation(layout, strings.Replace(strings.ToUpper(text), " ", "T", 1), now.Location()); err == nil {
+			return t, nil
+		}
+	}
+	return time.Time{}, model.Errorf(model.CodeInvalid, "-since %q is neither a duration with a unit (30s, 10m, 2d) nor a time (2006-01-02T15:04:05Z)", text)
+}
+
+// resolve finds what the arguments name, and returns the allocations to begin with.
+func (s *logSession) resolve(ctx context.Context, args []string) ([]*model.AllocListStub, error) {
+	a, job, err := allocOrJob(ctx, s.o, args[0], s.job)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if task, err = taskOf(a, task); err != nil {
-		return err
+	if a != nil {
+		s.jobID, s.namespace, s.only = a.JobID, a.Namespace, base.Stub(a)
+		if s.group != "" && s.group != a.TaskGroup {
+			return nil, model.Errorf(model.CodeInvalid, "allocation %s is of group %q, not %q", base.ShortID(a.ID, false), a.TaskGroup, s.group)
+		}
+		s.task, err = named(a, args, s.task)
+		return []*model.AllocListStub{s.only}, err
 	}
-	return l.print(ctx, o, func(ctx context.Context, follow bool, fromEnd int64) (io.ReadCloser, error) {
-		return o.Client.Allocations().Logs(ctx, a.ID, api.Logs{
-			Task: task, Stderr: l.stderr, Follow: follow, FromEnd: fromEnd > 0, Offset: fromEnd,
-		})
-	})
+	s.jobID, s.namespace = job.ID, job.Namespace
+	if launch.IsTemplate(job) {
+		return nil, model.Errorf(model.CodeNotFound, "job %q only launches others: name one of its children. See: steppe job status %s", job.ID, job.ID)
+	}
+	if s.task, err = taskArgument(args, s.task); err != nil {
+		return nil, err
+	}
+	if err := base.CheckNames(job, nonEmpty(s.group), nonEmpty(s.task)); err != nil {
+		return nil, err
+	}
+	all, meta, err := s.o.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace})
+	if err != nil {
+		return nil, err
+	}
+	s.began = meta.Index
+	if len(all) == 0 && (!s.follow || job.Status == model.JobStatusDead) {
+		return nil, model.Errorf(model.CodeNotFound, "job %q has no allocations, so no task has started. See: steppe explain %s", job.ID, job.ID)
+	}
+	if len(all) == 0 {
+		s.printer.note("job %q has no allocations yet. See: steppe explain %s", job.ID, job.ID)
+	}
+	return present(job, all), nil
+}
+
+func nonEmpty(text string) []string {
+	if text == "" {
+		return nil
+	}
+	return []string{text}
+}
+
+// present are a job's allocations that live, and the last of each instance that has ended.
+func present(job *model.Job, all []*model.AllocListStub) []*model.AllocListStub {
+	out := slices.DeleteFunc(base.Newest(all), func(a *model.AllocListStub) bool { return base.Live(a) || !base.Wanted(job, a) })
+	for _, a := range all {
+		if base.Live(a) {
+			out = append(out, a)
+		}
+	}
+	if len(out) == 0 { // scaled to zero
+		return base.Newest(all)
+	}
+	slices.SortFunc(out, base.CompareInstances)
+	return out
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -44,10 +46,14 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if done, err := o.Data(s.DataOptions, a); done {
 		return err
 	}
+	standing := base.AllocStanding(base.Stub(a))
+	if standing.Word != a.ClientStatus {
+		a.ClientDescription = "" // it describes the API's word
+	}
 	id := func(id string) string { return base.ShortID(id, s.Verbose) }
 	fields := []string{
 		"ID", a.ID, "Eval ID", id(a.EvalID), "Name", a.Name, "Node ID", id(a.NodeID), "Node Name", a.NodeName,
-		"Job ID", a.JobID, "Job Version", fmt.Sprint(a.JobVersion), "Client Status", a.ClientStatus,
+		"Job ID", a.JobID, "Job Version", fmt.Sprint(a.JobVersion), "Client Status", standing.String(),
 		"Client Description", base.Dash(a.ClientDescription), "Desired Status", a.DesiredStatus,
 		"Desired Description", base.Dash(a.DesiredDescription), "Created", base.Ago(a.CreateTime), "Modified", base.Ago(a.ModifyTime),
 	}
@@ -130,11 +136,9 @@ func (s *status) tasks(ctx context.Context, o *base.IO, a *model.Allocation) err
 		if st == nil {
 			st = &model.TaskState{State: model.TaskPending}
 		}
-		text := ""
-		if st.State == model.TaskDead && st.Failed {
-			text = " and has failed"
-		}
-		o.Title(fmt.Sprintf("Task %q is %q%s", name, st.State, text))
+		standing := base.TaskStanding(base.Stub(a), name)
+		standing.Word = strconv.Quote(standing.Word)
+		o.Title(fmt.Sprintf("Task %q is %s", name, standing))
 		if a.AllocatedResources != nil && a.AllocatedResources.Tasks[name] != nil {
 			r := a.AllocatedResources.Tasks[name]
 			o.Print("Granted: %d MHz, %d MB%s", r.Cpu.CpuShares, r.Memory.MemoryMB, usage(used, name))
@@ -146,6 +150,9 @@ func (s *status) tasks(ctx context.Context, o *base.IO, a *model.Allocation) err
 		var rows [][]string
 		for _, e := range slices.Backward(st.Events) {
 			rows = append(rows, []string{base.Time(time.Unix(0, e.Time)), e.Type, e.DisplayMessage})
+			for line := range strings.Lines(e.Details["stderr"]) {
+				rows = append(rows, []string{"", "", "| " + strings.TrimSpace(line)})
+			}
 		}
 		o.Print("Recent Events:")
 		o.Table([]string{"Time", "Type", "Description"}, rows)

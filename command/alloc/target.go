@@ -26,16 +26,22 @@ func target(ctx context.Context, o *base.IO, args []string, option string) (*mod
 // named is the task that the second argument or an option names, if any; it must
 // exist.
 func named(a *model.Allocation, args []string, option string) (string, error) {
-	if len(args) == 2 {
-		if option != "" && option != args[1] {
-			return "", model.Errorf(model.CodeInvalid, "two tasks are named: %q and %q", option, args[1])
-		}
-		option = args[1]
+	task, err := taskArgument(args, option)
+	if task == "" {
+		return "", err
 	}
-	if option == "" {
-		return "", nil
+	return taskOf(a, task)
+}
+
+// taskArgument is the second argument or the option, which must agree.
+func taskArgument(args []string, option string) (string, error) {
+	if len(args) < 2 {
+		return option, nil
 	}
-	return taskOf(a, option)
+	if option != "" && option != args[1] {
+		return "", model.Errorf(model.CodeInvalid, "two tasks are named: %q and %q", option, args[1])
+	}
+	return args[1], nil
 }
 
 func taskText(task string) string {
@@ -83,21 +89,28 @@ func tasks(a *model.Allocation) []string {
 	return names
 }
 
-// allocOf is an allocation by its id or, where none begins so, one of the job of that
-// name: of those that run the newest, else the newest. isJob says that it is a job.
+// allocOrJob finds the job of a name, else the allocation whose id begins so, else the job
+// whose id does. A job called db comes before an allocation db3f. isJob says that it is a job.
+func allocOrJob(ctx context.Context, o *base.IO, name string, isJob bool) (*model.Allocation, *model.Job, error) {
+	job, jobErr := o.Job(ctx, name)
+	if isJob || jobErr == nil && job.ID == name {
+		return nil, job, jobErr
+	}
+	if a, err := o.Alloc(ctx, name); model.CodeOf(err) != model.CodeNotFound {
+		return a, nil, err
+	}
+	if model.CodeOf(jobErr) == model.CodeNotFound {
+		return nil, nil, model.Errorf(model.CodeNotFound, "no allocation %q, and no job", name)
+	}
+	return nil, job, jobErr
+}
+
+// allocOf is the named allocation, or one of the named job: of those that run the newest,
+// else the newest.
 func allocOf(ctx context.Context, o *base.IO, name string, isJob bool) (*model.Allocation, error) {
-	if !isJob {
-		a, err := o.Alloc(ctx, name)
-		if model.CodeOf(err) != model.CodeNotFound {
-			return a, err
-		}
-	}
-	job, err := o.Job(ctx, name)
-	if !isJob && model.CodeOf(err) == model.CodeNotFound {
-		return nil, model.Errorf(model.CodeNotFound, "no allocation %q, and no job", name)
-	}
-	if err != nil {
-		return nil, err
+	a, job, err := allocOrJob(ctx, o, name, isJob)
+	if a != nil || err != nil {
+		return a, err
 	}
 	all, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace})
 	if err != nil {
@@ -109,7 +122,7 @@ func allocOf(ctx context.Context, o *base.IO, name string, isJob bool) (*model.A
 	best := slices.MaxFunc(all, func(a, b *model.AllocListStub) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.CreateIndex, b.CreateIndex), strings.Compare(b.Name, a.Name))
 	})
-	a, _, err := o.Client.Allocations().Get(ctx, best.ID, nil)
+	a, _, err = o.Client.Allocations().Get(ctx, best.ID, nil)
 	return a, err
 }
 

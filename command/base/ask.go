@@ -28,7 +28,7 @@ func Patiently[T any](ctx context.Context, o *IO, say func(format string, args .
 		if silent.IsZero() {
 			silent = time.Now()
 		}
-		if err == nil || !passing(err) || time.Since(silent) > giveUp {
+		if err == nil || !Passing(err) || time.Since(silent) > giveUp {
 			if err == nil && said {
 				say("It answers again.")
 			}
@@ -56,8 +56,8 @@ func Sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// passing tells whether the same question may be answered later.
-func passing(err error) bool {
+// Passing tells whether the same question may be answered later.
+func Passing(err error) bool {
 	if errors.Is(err, context.Canceled) {
 		return false
 	}

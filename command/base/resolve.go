@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -76,11 +77,37 @@ func (o *IO) Job(ctx context.Context, id string) (*model.Job, error) {
 		job, _, err := o.Client.Jobs().Get(ctx, stubs[0].ID, &api.Query{Namespace: stubs[0].Namespace})
 		return job, err
 	}
+	standings, err := o.JobStandings(ctx, stubs)
+	if err != nil {
+		return nil, err
+	}
 	var rows [][]string
-	for _, s := range stubs {
-		rows = append(rows, []string{s.ID, s.Namespace, s.Type, s.Status})
+	for i, s := range stubs {
+		rows = append(rows, []string{s.ID, s.Namespace, s.Type, standings[i].Word})
 	}
 	return nil, Ambiguous("job", id, rows)
+}
+
+// CheckNames tells which of the groups a job lacks, or which of the tasks those groups lack.
+func CheckNames(job *model.Job, groups, tasks []string) error {
+	var haveGroups, haveTasks []string
+	for _, g := range job.TaskGroups {
+		haveGroups = append(haveGroups, g.Name)
+		for _, t := range g.Tasks {
+			if len(groups) == 0 || slices.Contains(groups, g.Name) {
+				haveTasks = append(haveTasks, t.Name)
+			}
+		}
+	}
+	check := func(what string, names, have []string) error {
+		for _, name := range names {
+			if !slices.Contains(have, name) {
+				return model.Errorf(model.CodeNotFound, "job %q has no %s %q; it has: %s", job.ID, what, name, Clean(strings.Join(have, ", ")))
+			}
+		}
+		return nil
+	}
+	return cmp.Or(check("group", groups, haveGroups), check("task", tasks, haveTasks))
 }
 
 // Alloc finds an allocation by its id or a prefix of it.
@@ -101,7 +128,7 @@ func (o *IO) Alloc(ctx context.Context, id string) (*model.Allocation, error) {
 	}
 	var rows [][]string
 	for _, s := range stubs {
-		rows = append(rows, []string{s.ID, s.JobID, s.TaskGroup, s.ClientStatus})
+		rows = append(rows, []string{s.ID, s.JobID, s.TaskGroup, AllocStanding(s).Word})
 	}
 	return nil, Ambiguous("allocation", id, rows)
 }

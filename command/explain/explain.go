@@ -51,7 +51,11 @@ func (c *command) Run(ctx context.Context, o *base.IO, args []string) error {
 	if done, err := o.Data(c.DataOptions, e); done {
 		return or(err, missing(e))
 	}
-	c.print(o, e)
+	status, err := standings(ctx, o, e)
+	if err != nil {
+		return err
+	}
+	c.print(o, e, status)
 	return missing(e)
 }
 
@@ -115,10 +119,25 @@ func (c *command) eval(ctx context.Context, o *base.IO, text string) (*insight.E
 	return e, err
 }
 
-func (c *command) print(o *base.IO, e *insight.Explanation) {
-	fields := []string{"Job", e.JobID, "Namespace", e.Namespace, "Type", base.Dash(e.JobType), "Version", fmt.Sprint(e.JobVersion), "Status", base.Dash(e.JobStatus), "Priority", fmt.Sprint(e.Priority)}
+// status is how the explained job stands, and the explained allocation.
+type status struct{ job, alloc base.Standing }
+
+func standings(ctx context.Context, o *base.IO, e *insight.Explanation) (s status, err error) {
+	if s.job, err = o.JobStanding(ctx, e.Namespace, e.JobID); err != nil && model.CodeOf(err) != model.CodeNotFound {
+		return s, err
+	}
+	if e.AllocID == "" {
+		return s, nil
+	}
+	a, _, err := o.Client.Allocations().Get(ctx, e.AllocID, nil)
+	s.alloc = base.AllocStanding(base.Stub(a))
+	return s, err
+}
+
+func (c *command) print(o *base.IO, e *insight.Explanation, s status) {
+	fields := []string{"Job", e.JobID, "Namespace", e.Namespace, "Type", base.Dash(e.JobType), "Version", fmt.Sprint(e.JobVersion), "Status", base.Dash(s.job.String()), "Priority", fmt.Sprint(e.Priority)}
 	if e.AllocID != "" {
-		fields = append(fields, "Allocation", e.AllocID)
+		fields = append(fields, "Allocation", e.AllocID, "Its Status", s.alloc.String())
 	}
 	if e.EvalID != "" {
 		fields = append(fields, "Evaluation", e.EvalID)

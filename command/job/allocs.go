@@ -51,12 +51,20 @@ func AllocTable(o *base.IO, list []*model.AllocListStub, verbose bool) {
 		return
 	}
 	var rows [][]string
+	var standings []base.Standing
 	for i := len(list) - 1; i >= 0; i-- {
 		a := list[i]
+		s := base.AllocStanding(a)
+		for _, task := range base.Keys(a.TaskStates) {
+			if crash := base.LastCrash(a.TaskStates[task]); s.Cause == "" && base.Live(a) && crash != "" && a.TaskStates[task].State == model.TaskRunning {
+				s.Cause = fmt.Sprintf("restarted %s after %s", base.Ago(a.TaskStates[task].LastRestart.UnixNano()), crash)
+			}
+		}
+		standings = append(standings, s)
 		rows = append(rows, []string{
 			base.ShortID(a.ID, verbose), base.ShortID(a.NodeID, verbose), a.NodeName, a.TaskGroup, fmt.Sprint(a.JobVersion),
-			a.DesiredStatus, a.ClientStatus, base.Ago(a.CreateTime), base.Ago(a.ModifyTime),
+			a.DesiredStatus, s.Word, base.Ago(a.CreateTime), base.Ago(a.ModifyTime),
 		})
 	}
-	o.Table([]string{"ID", "Node ID", "Node", "Task Group", "Version", "Desired", "Status", "Created", "Modified"}, rows)
+	o.CauseTable([]string{"ID", "Node ID", "Node", "Task Group", "Version", "Desired", "Status", "Created", "Modified"}, rows, standings)
 }

@@ -31,6 +31,10 @@ func (f *follower) conclude(ctx context.Context, v *view, p *progress) error {
 	id := base.Clean(f.jobID)
 	switch p.outcome {
 	case reached:
+		if p.stale() {
+			f.display.final(base.Yellow, "Nothing ran: job %q has completed before, and its tasks have not changed. %s", id, runAgain(v.job))
+			return nil
+		}
 		f.display.final(base.Green, "%s", success(v.job, p))
 		return nil
 	case gone:
@@ -73,13 +77,23 @@ func (f *follower) conclude(ctx context.Context, v *view, p *progress) error {
 		f.display.final(base.Red, "Job %q: tasks failed; %s", id, p.summary())
 		f.failing(ctx, p)
 		f.unplaced(ctx, p)
-		if slices.ContainsFunc(p.instances, givenUp) {
+		if p.stale() {
+			f.o.Say("\nNothing ran: job %q has failed before, and its tasks have not changed. %s", id, runAgain(v.job))
+		} else if slices.ContainsFunc(p.instances, givenUp) {
 			f.o.Say("\nWhat has failed is not tried again by itself. To replace it: steppe job eval -force-reschedule %s", id)
 		}
 		return &base.Exit{Code: base.ExitError}
 	}
 	f.display.final(base.Red, "Job %q stands still: %s of %d wanted. See: steppe job status %s", id, p.summary(), p.desired, id)
 	return &base.Exit{Code: base.ExitError}
+}
+
+// runAgain says how a job that has ended is run anew.
+func runAgain(job *model.Job) string {
+	if job.ParentID != "" {
+		return fmt.Sprintf("Launch job %q anew to run it again.", job.ParentID)
+	}
+	return "To run it again: steppe job start " + base.Clean(job.ID)
 }
 
 // givenUp tells whether an instance has failed and nothing is to take its place.
@@ -184,7 +198,7 @@ func (f *follower) failing(ctx context.Context, p *progress) {
 	if shown > mostFailed {
 		f.o.Say("\n... and %d more.", shown-mostFailed)
 	}
-	f.o.Say("\nLook at: steppe alloc status %s; steppe logs %s; steppe logs -stderr %s", where, where, where)
+	f.o.Say("\nLook at: steppe alloc status %s; steppe logs %s", where, where)
 }
 
 // task tells the last events of a task, and what it said at the end.

@@ -2,6 +2,7 @@ package job
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
@@ -27,6 +28,7 @@ type display struct {
 	counts  string            // said last
 	said    time.Time         // when
 	last    *progress
+	causes  int // of crashes, told so far
 }
 
 func newDisplay(o *base.IO, verbose bool) *display {
@@ -64,6 +66,7 @@ func (d *display) final(color, format string, args ...any) {
 // show shows progress.
 func (d *display) show(p *progress) {
 	d.last = p
+	d.crashes(p)
 	d.deployment(p)
 	if d.screen == nil && p.outcome == waiting {
 		for _, w := range waited(p) {
@@ -93,6 +96,24 @@ func (d *display) show(p *progress) {
 	}
 	if p.outcome == waiting && time.Since(d.said) >= quietAfter {
 		d.say("Still waiting: %s", p.summary())
+	}
+}
+
+// crashes tells the first causes of crashes in lines that stay, where rows do not: a
+// terminal cuts its rows off, and a quick restart is over between two looks.
+func (d *display) crashes(p *progress) {
+	for _, i := range p.instances {
+		for _, task := range base.Keys(i.TaskStates) {
+			st := i.TaskStates[task]
+			cause := base.Clean(base.LastCrash(st))
+			if cause == "" || st.Successful() || i.CreateIndex < p.since || d.seen[cause] != "" || d.causes == mostFailed {
+				continue
+			}
+			d.seen[cause], d.causes = cause, d.causes+1
+			if d.screen != nil || len(p.instances) > mostRows || !strings.Contains(i.state, cause) {
+				d.say("%s on %s, task %q: %s", base.Clean(i.Name), base.Clean(i.NodeName), task, d.o.Paint(base.Red, cause))
+			}
+		}
 	}
 }
 

@@ -5,7 +5,7 @@ const exampleShort = `job "example" {
     count = 1
 
     task "hello" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"
@@ -46,9 +46,11 @@ job "example" {
       mode     = "fail"
     }
 
-    # A task is one process. raw_exec runs it as it is; exec confines it.
+    # A task is one process. exec confines a program of the machine, and docker runs
+    # an image: both need an agent that runs as root. raw_exec runs a program as it
+    # is, on a -dev agent or where the agent's configuration enables it.
     task "hello" {
-      driver = "raw_exec"
+      driver = "exec"
 
       config {
         command = "/bin/sh"

@@ -53,17 +53,21 @@ func (s *status) children(ctx context.Context, o *base.IO, job *model.Job) error
 	}
 	o.Title("Children")
 	if c := summary.Children; c != nil {
-		o.Fields("Pending", fmt.Sprint(c.Pending), "Running", fmt.Sprint(c.Running), "Dead", fmt.Sprint(c.Dead))
+		o.Fields("Pending", fmt.Sprint(c.Pending), "Running", fmt.Sprint(c.Running), "Ended", fmt.Sprint(c.Dead))
 	}
 	if len(list) == 0 {
 		return nil
 	}
+	standings, err := o.JobStandings(ctx, list[:min(len(list), mostChildren)])
+	if err != nil {
+		return err
+	}
 	o.Title("Newest Children")
 	var rows [][]string
-	for _, j := range list[:min(len(list), mostChildren)] {
-		rows = append(rows, []string{j.ID, j.Status, base.Ago(j.SubmitTime)})
+	for i, j := range list[:len(standings)] {
+		rows = append(rows, []string{j.ID, standings[i].Word, base.Ago(j.SubmitTime)})
 	}
-	o.Table([]string{"ID", "Status", "Launched"}, rows)
+	o.CauseTable([]string{"ID", "Status", "Launched"}, rows, standings)
 	if len(list) > mostChildren {
 		o.Print("... and more")
 	}

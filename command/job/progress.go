@@ -1,7 +1,6 @@
 package job
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"sort"
@@ -307,10 +306,7 @@ func (p *progress) collect(v *view) {
 	for key, a := range newest {
 		p.instances = append(p.instances, classify(v, a, tries[key]))
 	}
-	slices.SortFunc(p.instances, func(a, b instance) int {
-		return cmp.Or(cmp.Compare(a.TaskGroup, b.TaskGroup), cmp.Compare(model.AllocIndex(a.Name), model.AllocIndex(b.Name)),
-			cmp.Compare(a.NodeName, b.NodeName), cmp.Compare(a.CreateIndex, b.CreateIndex), cmp.Compare(a.ID, b.ID))
-	})
+	slices.SortFunc(p.instances, func(a, b instance) int { return base.CompareInstances(a.AllocListStub, b.AllocListStub) })
 	switch {
 	case v.job == nil || v.job.Stop:
 	case perNode(v.job):
@@ -362,9 +358,11 @@ func classify(v *view, a *model.AllocListStub, tries int) instance {
 			if !st.StartedAt.IsZero() {
 				i.state = "restarting" + trouble(a)
 			}
+		case base.AllocStanding(a).Cause != "": // its other tasks are being stopped
+			i.kind, i.state = starting, base.Failed+trouble(a)
 		}
 	case model.ClientPending:
-		i.kind, i.state = starting, a.ClientStatus+trouble(a)
+		i.kind, i.state = starting, base.AllocStanding(a).Word+trouble(a)
 	case model.ClientComplete:
 		if i.kind = done; !isBatch {
 			again(v, &i, tries)
@@ -421,27 +419,25 @@ func lastEvent(st *model.TaskState) *model.TaskEvent {
 	return st.Events[len(st.Events)-1]
 }
 
-// trouble is the newest event of an allocation's tasks, as the end of a state, and why a
-// task is started again.
+// trouble is the end of a state: why a task ended and when it is started again, or else
+// the newest event of the allocation's tasks.
 func trouble(a *model.AllocListStub) string {
-	var newest *model.TaskEvent
-	reason := ""
+	newest := &model.TaskEvent{}
 	for _, st := range a.TaskStates {
-		e := lastEvent(st)
-		if e == nil || newest != nil && e.Time <= newest.Time {
-			continue
-		}
-		if newest, reason = e, ""; e.Type == model.EventRestarting && len(st.Events) > 1 {
-			reason = st.Events[len(st.Events)-2].DisplayMessage
+		if e := lastEvent(st); e != nil && e.Time >= newest.Time {
+			newest = e
 		}
 	}
-	if newest == nil || newest.DisplayMessage == "" {
+	text := base.AllocStanding(a).Cause
+	if text == "" {
+		text = newest.DisplayMessage
+	} else if newest.Type == model.EventRestarting {
+		text += " (again in " + base.Age(time.Duration(newest.StartDelay)) + ")"
+	}
+	if text == "" {
 		return ""
 	}
-	if reason != "" {
-		reason += "; "
-	}
-	return ": " + base.Clean(reason+newest.DisplayMessage)
+	return ": " + base.Clean(text)
 }
 
 // restartCounts are the restarts that tasks have behind them.
@@ -466,6 +462,13 @@ func total(allocs []*model.AllocListStub) uint64 {
 		}
 	}
 	return n
+}
+
+// stale tells whether every instance had ended before the job was followed.
+func (p *progress) stale() bool {
+	return len(p.instances) > 0 && !slices.ContainsFunc(p.instances, func(i instance) bool {
+		return base.Live(i.AllocListStub) || i.ModifyIndex >= p.since
+	})
 }
 
 // summary counts the instances in words: "3 run, 2 start".

@@ -96,7 +96,7 @@ func (p *ps) rows(ctx context.Context, o *base.IO, allocs []*model.AllocListStub
 				continue
 			}
 			rows = append(rows, psRow{
-				ID: base.ShortID(a.ID, p.Verbose), Job: a.JobID, Task: name, Runs: runs(jobs[id], a.TaskGroup, name), Status: upFor(state),
+				ID: base.ShortID(a.ID, p.Verbose), Job: a.JobID, Task: name, Runs: runs(jobs[id], a.TaskGroup, name), Status: upFor(a, name),
 				Node: a.NodeName, Ports: taskPorts(a, name), Since: state.StartedAt,
 			})
 		}
@@ -129,18 +129,21 @@ func runs(job *model.Job, group, task string) string {
 }
 
 // upFor says since when a task is in its state, as people know it of docker ps.
-func upFor(s *model.TaskState) string {
-	switch {
-	case s.State == model.TaskRunning && !s.StartedAt.IsZero():
+func upFor(a *model.AllocListStub, task string) string {
+	s, word := a.TaskStates[task], base.TaskStanding(a, task).Word
+	if word == model.TaskRunning {
 		return "Up " + strings.TrimSpace(humanize.RelTime(s.StartedAt, time.Now(), "", ""))
-	case s.State == model.TaskDead && !s.FinishedAt.IsZero():
-		word := "Exited "
-		if s.Failed {
-			word = "Failed "
-		}
-		return word + humanize.Time(s.FinishedAt)
 	}
-	return s.State
+	text := word
+	for _, e := range s.Events {
+		if e.Type == model.EventTerminated && (word == base.Failed || word == base.Restarting) {
+			text = fmt.Sprintf("%s (%d)", word, e.ExitCode)
+		}
+	}
+	if s.State == model.TaskDead && !s.FinishedAt.IsZero() {
+		text += " " + humanize.Time(s.FinishedAt)
+	}
+	return text
 }
 
 // taskPorts are the published ports that a task may use.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -191,21 +190,21 @@ func (r *runAny) output(ctx context.Context, o *base.IO, job *model.Job) error {
 		return err
 	}
 	for _, a := range allocs {
-		for _, stderr := range []bool{false, true} {
-			out, err := o.Client.Allocations().Logs(ctx, a.ID, api.Logs{Task: job.TaskGroups[0].Tasks[0].Name, Stderr: stderr})
+		for frame, err := range o.Client.Allocations().Output(ctx, a.ID, api.Output{Task: job.TaskGroups[0].Tasks[0].Name}) {
 			if model.CodeOf(err) == model.CodeNotFound {
-				continue // it never started
+				break // it never started
 			}
 			if err != nil {
 				return err
 			}
-			to := o.Out
-			if stderr {
-				to = o.Err
-			}
-			_, err = io.Copy(to, out)
-			if err = errors.Join(err, out.Close()); err != nil {
-				return err
+			for _, c := range frame.Chunks {
+				to := o.Out
+				if c.Stderr {
+					to = o.Err
+				}
+				if _, err := to.Write(c.Data); err != nil {
+					return err
+				}
 			}
 		}
 	}

@@ -1,9 +1,11 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -21,7 +23,7 @@ import (
 // Status is "job status".
 var Status = &base.Command{
 	Name: "job status", Synopsis: "List jobs, or show one", Args: "[JOB]", MaxArgs: 1,
-	Long:    "A job is shown with the counts of its groups, its allocations, and why some are not placed; one that launches others with its children.",
+	Long:    "A job is shown with the counts of its groups, its addresses, its allocations, and why some have failed or are not placed; one that launches others with its children. What has ended is complete (by itself, with success), failed, stopped (it was told to end) or lost (with its node).",
 	Example: "steppe job status\nsteppe job status -evals web",
 	New:     func() base.Runner { return &status{} },
 }
@@ -49,10 +51,15 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if done, err := o.Data(s.DataOptions, job); done {
 		return err
 	}
+	q := &api.Query{Namespace: job.Namespace, Params: map[string]string{"resources": "true"}}
+	allocs, _, err := o.Client.Jobs().Allocations(ctx, job.ID, s.allAllocs, q)
+	if err != nil {
+		return err
+	}
 	fields := []string{
 		"ID", job.ID, "Name", job.Name, "Submit Date", base.Time(time.Unix(0, job.SubmitTime)), "Type", job.Type,
 		"Priority", fmt.Sprint(job.Priority), "Datacenters", strings.Join(job.Datacenters, ","), "Namespace", job.Namespace,
-		"Node Pool", job.NodePool, "Status", s.statusText(job), "Version", fmt.Sprint(job.Version),
+		"Node Pool", job.NodePool, "Status", base.JobStanding(job, allocs).String(), "Version", fmt.Sprint(job.Version),
 	}
 	o.Fields(append(fields, launches(job)...)...)
 	if s.short {
@@ -61,18 +68,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if launch.IsTemplate(job) {
 		return s.children(ctx, o, job)
 	}
-	return s.details(ctx, o, job)
-}
-
-func (s *status) statusText(job *model.Job) string {
-	text := job.Status
-	if job.Stop {
-		text += " (stopped)"
-	}
-	if job.StatusDescription != "" {
-		text += ": " + job.StatusDescription
-	}
-	return text
+	return s.details(ctx, o, job, allocs)
 }
 
 func (s *status) list(ctx context.Context, o *base.IO) error {
@@ -87,41 +83,49 @@ func (s *status) list(ctx context.Context, o *base.IO) error {
 		o.Print("No running jobs")
 		return nil
 	}
-	var rows [][]string
-	for _, j := range jobs {
-		status := j.Status
-		if j.Stop {
-			status += " (stopped)"
-		}
-		rows = append(rows, []string{j.ID, j.Namespace, j.Type, fmt.Sprint(j.Priority), status, base.Ago(j.SubmitTime)})
+	standings, err := o.JobStandings(ctx, jobs)
+	if err != nil {
+		return err
 	}
-	o.Table([]string{"ID", "Namespace", "Type", "Priority", "Status", "Submitted"}, rows)
+	var rows [][]string
+	for i, j := range jobs {
+		rows = append(rows, []string{j.ID, j.Namespace, j.Type, fmt.Sprint(j.Priority), standings[i].Word, base.Ago(j.SubmitTime)})
+	}
+	o.CauseTable([]string{"ID", "Namespace", "Type", "Priority", "Status", "Submitted"}, rows, standings)
 	return nil
 }
 
-func (s *status) details(ctx context.Context, o *base.IO, job *model.Job) error {
+func (s *status) details(ctx context.Context, o *base.IO, job *model.Job, list []*model.AllocListStub) error {
 	q := &api.Query{Namespace: job.Namespace}
 	summary, _, err := o.Client.Jobs().Summary(ctx, job.ID, q)
 	if err != nil {
 		return err
+	}
+	stopped := map[string]int{} // the summary counts them as complete
+	for _, a := range list {
+		if base.AllocStanding(a).Word == base.Stopped {
+			stopped[a.TaskGroup]++
+		}
 	}
 	o.Title("Summary")
 	var rows [][]string
 	for _, g := range base.Keys(summary.Summary) {
 		c := summary.Summary[g]
 		rows = append(rows, []string{
-			g, fmt.Sprint(c.Queued), fmt.Sprint(c.Starting), fmt.Sprint(c.Running), fmt.Sprint(c.Failed), fmt.Sprint(c.Complete),
-			fmt.Sprint(c.Lost), fmt.Sprint(c.Unknown),
+			g, fmt.Sprint(c.Queued), fmt.Sprint(c.Starting), fmt.Sprint(c.Running), fmt.Sprint(c.Failed), fmt.Sprint(max(0, c.Complete-stopped[g])),
+			fmt.Sprint(c.Lost), fmt.Sprint(c.Unknown), fmt.Sprint(stopped[g]),
 		})
 	}
-	o.Table([]string{"Task Group", "Queued", "Starting", "Running", "Failed", "Complete", "Lost", "Unknown"}, rows)
+	o.Table([]string{"Task Group", "Queued", "Starting", "Running", "Failed", "Complete", "Lost", "Unknown", "Stopped"}, rows)
 	bounds(o, job)
+	s.addresses(o, list)
 	evals, _, err := o.Client.Jobs().Evaluations(ctx, job.ID, q)
 	if err != nil {
 		return err
 	}
 	s.evaluations(ctx, o, evals)
 	waits(o, job, evals)
+	s.retries(o, list, evals)
 	d, _, err := o.Client.Jobs().Deployment(ctx, job.ID, q)
 	if err != nil {
 		return err
@@ -132,14 +136,47 @@ func (s *status) details(ctx context.Context, o *base.IO, job *model.Job) error 
 		o.Title("Deployed")
 		deployment.Groups(o, d)
 	}
-	list, _, err := o.Client.Jobs().Allocations(ctx, job.ID, s.allAllocs, q)
-	if err != nil {
-		return err
-	}
 	o.Title("Allocations")
 	AllocTable(o, list, s.Verbose)
 	s.unknown(o, job, list)
 	return nil
+}
+
+// addresses says where the ports of live instances are reached.
+func (s *status) addresses(o *base.IO, list []*model.AllocListStub) {
+	var rows [][]string
+	for _, a := range slices.SortedFunc(slices.Values(list), base.CompareInstances) {
+		if !base.Live(a) || a.DesiredStatus != model.DesiredRun || a.AllocatedResources == nil {
+			continue
+		}
+		for _, p := range a.AllocatedResources.Shared.Ports {
+			rows = append(rows, []string{a.Name, p.Label, address(p), fmt.Sprint(cmp.Or(max(0, p.To), p.Value)), a.NodeName, base.ShortID(a.ID, s.Verbose)})
+		}
+	}
+	if len(rows) > 0 {
+		o.Title("Addresses")
+		o.Table([]string{"Instance", "Label", "Address", "To", "Node", "Allocation"}, rows)
+	}
+}
+
+// retries says when failed instances are replaced.
+func (s *status) retries(o *base.IO, list []*model.AllocListStub, evals []*model.Evaluation) {
+	due := map[string]time.Time{}
+	for _, e := range evals {
+		if e.Status == model.EvalPending && !e.WaitUntil.IsZero() {
+			due[e.ID] = e.WaitUntil
+		}
+	}
+	var rows [][]string
+	for _, a := range base.Newest(list) {
+		if at, ok := due[a.FollowupEvalID]; ok && a.ClientStatus == model.ClientFailed && a.DesiredStatus == model.DesiredRun {
+			rows = append(rows, []string{a.Name, base.ShortID(a.ID, s.Verbose), base.Age(time.Until(at))})
+		}
+	}
+	if len(rows) > 0 {
+		o.Title("Next Attempts")
+		o.Table([]string{"Instance", "Replaces", "In"}, rows)
+	}
 }
 
 // unknown says since when instances are unknown, and when they are given up.

@@ -3,6 +3,7 @@ package job
 import (
 	"context"
 	"flag"
+	"strconv"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
@@ -12,15 +13,16 @@ import (
 
 // Stop is "job stop".
 var Stop = &base.Command{
-	Name: "job stop", Synopsis: "Stop a job", Args: "JOB", MinArgs: 1, MaxArgs: 1,
-	Long:    "Stops all of a job's tasks and follows until they have ended. The job can be run again; -purge forgets it. Of a periodic or parameterized job only launches are stopped: its children go on.",
-	Example: "steppe job stop web\nsteppe job stop -purge web",
+	Name: "job stop", Synopsis: "Stop jobs", Args: "JOB...", MinArgs: 1, MaxArgs: -1,
+	Long:    "Stops all tasks of the jobs and follows until they have ended. job start runs a job again; -purge forgets it. When one of the jobs does not exist, none is stopped. Of a periodic or parameterized job only launches are stopped: its children go on.",
+	Example: "steppe job stop web\nsteppe job stop -purge web db",
 	New:     func() base.Runner { return &stop{} },
 }
 
 type stop struct {
 	following
 	purge, yes, noShutdownDelay bool
+	evalPriority                int
 }
 
 func (s *stop) Flags(fs *flag.FlagSet) {
@@ -28,24 +30,31 @@ func (s *stop) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&s.purge, "purge", false, "Forget the job and its history too.")
 	fs.BoolVar(&s.yes, "yes", false, "Stop the job also when JOB is only the beginning of its id.")
 	fs.BoolVar(&s.noShutdownDelay, "no-shutdown-delay", false, "Skip the shutdown_delay of groups and tasks.")
+	fs.IntVar(&s.evalPriority, "eval-priority", 0, "The evaluation's `priority`, 1 to 100. Default: the job's.")
+	fs.Bool("global", false, "Accepted for scripts: a job lives in one region.")
 }
 
 func (s *stop) Run(ctx context.Context, o *base.IO, args []string) error {
-	job, err := o.Job(ctx, args[0])
+	jobs, err := namedJobs(ctx, o, args, s.yes)
 	if err != nil {
 		return err
 	}
-	if job.ID != args[0] && !s.yes {
-		return model.Errorf(model.CodeInvalid, "no job %q; did you mean %q? Give the whole id, or -yes", args[0], job.ID)
+	return s.each(ctx, o, jobs, s.stop)
+}
+
+func (s *stop) stop(ctx context.Context, o *base.IO, job *model.Job) (*api.Registered, error) {
+	q := &api.Query{Namespace: job.Namespace}
+	if s.evalPriority != 0 {
+		q.Params = map[string]string{"eval_priority": strconv.Itoa(s.evalPriority)}
 	}
-	out, err := o.Client.Jobs().Deregister(ctx, job.ID, s.purge, s.noShutdownDelay, &api.Query{Namespace: job.Namespace})
+	out, err := o.Client.Jobs().Deregister(ctx, job.ID, s.purge, s.noShutdownDelay, q)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	warn(o, out.Warnings)
 	if launch.IsTemplate(job) {
 		o.Say("Job %q launches nothing any more. Its children go on; stop them one by one: steppe job status %s", base.Clean(job.ID), base.Clean(job.ID))
-		return nil
+		return nil, nil
 	}
-	return s.end(ctx, o, out, job.ID, job.Namespace)
+	return out, nil
 }

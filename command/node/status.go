@@ -143,7 +143,7 @@ func (s *status) work(ctx context.Context, o *base.IO, n *model.Node) error {
 			disk += a.AllocatedResources.Shared.DiskMB
 		}
 		rows = append(rows, []string{
-			base.ShortID(a.ID, s.Verbose), o.Name(a.Namespace, a.JobID), a.TaskGroup, fmt.Sprint(a.JobVersion), a.DesiredStatus, a.ClientStatus,
+			base.ShortID(a.ID, s.Verbose), o.Name(a.Namespace, a.JobID), a.TaskGroup, fmt.Sprint(a.JobVersion), a.DesiredStatus, base.AllocStanding(base.Stub(a)).Word,
 			base.Ago(a.CreateTime), base.Ago(a.ModifyTime),
 		})
 	}

@@ -256,9 +256,13 @@ func (j *jobs) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Print("No jobs")
 		return nil
 	}
+	standings, err := o.JobStandings(ctx, all)
+	if err != nil {
+		return err
+	}
 	var rows [][]string
-	for _, x := range all {
-		rows = append(rows, []string{x.ID, x.Namespace, x.Type, base.YesNo(x.Stop), x.Status})
+	for i, x := range all {
+		rows = append(rows, []string{x.ID, x.Namespace, x.Type, base.YesNo(x.Stop), standings[i].Word})
 	}
 	o.Table([]string{"ID", "Namespace", "Type", "Stopped", "Status"}, rows)
 	return nil

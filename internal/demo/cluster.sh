@@ -128,11 +128,17 @@ until_ok 40 ready_nodes || die "the cluster did not form"
 on s1 server members
 on s1 node status
 
+examples=examples
+if [ "$(id -u)" != 0 ]; then # their driver needs root
+  examples=$dir
+  for f in hello update; do sed 's/"exec"/"raw_exec"/' "examples/$f.hcl" >"$dir/$f.hcl"; done
+fi
+
 if [ -z "${ONCE:-}" ]; then
   say "Talk to it:"
   cat <<EOF
   export STEPPE_ADDR=http://${addr[s1]}:4646 PATH=$PWD/bin:\$PATH
-  steppe job run examples/update.hcl
+  steppe job run $examples/update.hcl
   steppe server members
 EOF
   for h in "${hosts[@]}"; do echo "  $h  pid ${pid[$h]}  http://${addr[$h]}:4646  log $dir/$h.log"; done
@@ -175,7 +181,7 @@ kill -KILL "${pid[$leader]}"
 other=s1
 [ "$leader" = s1 ] && other=s2
 t0=$(date +%s%N)
-until_ok 15 on "$other" job run -detach examples/hello.hcl || die "no new leader"
+until_ok 15 on "$other" job run -detach "$examples/hello.hcl" || die "no new leader"
 until_ok 15 count_running "$other" hello 1 || die "the new job did not run"
 echo "   a new job runs $(((($(date +%s%N) - t0)) / 1000000)) ms after the kill"
 

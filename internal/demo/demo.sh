@@ -72,7 +72,7 @@ else
   say "Containers need root: running a plain process. For a container: sudo make demo"
   examples=$here/../examples # of a package
   [ -d "$examples" ] || examples=$here/../../examples
-  "$steppe" job run "$examples/hello.hcl"
+  sed 's/"exec"/"raw_exec"/' "$examples/hello.hcl" | "$steppe" job run -
 fi
 
 if [ -n "${ONCE:-}" ]; then

@@ -2,7 +2,10 @@ package insight
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/model"
 )
 
 // Remedy is a change that lets all missing instances of a group be placed; all of
@@ -108,7 +111,7 @@ func (s *Step) Words() string {
 	case DoPool:
 		return fmt.Sprintf("set node_pool to %q", s.What)
 	case DoDriver:
-		return fmt.Sprintf("enable driver %s on %s", s.What, s.names())
+		return fmt.Sprintf("enable driver %s on %s: %s", s.What, s.names(), HowToEnable(strings.Split(s.What, ", ")))
 	case DoReady:
 		return s.ready()
 	case DoAdd:
@@ -123,6 +126,31 @@ func (s *Step) Words() string {
 		return fmt.Sprintf("keep it off %s, with a constraint `${node.unique.id} != ...` for each, or give what it lacks there more room", s.names())
 	}
 	return s.Do
+}
+
+// LackedDrivers are those of the drivers that one of the nodes cannot run.
+func LackedDrivers(drivers []string, nodes ...*model.Node) []string {
+	return slices.DeleteFunc(slices.Clone(drivers), func(name string) bool {
+		return !slices.ContainsFunc(nodes, func(n *model.Node) bool { d := n.Drivers[name]; return d == nil || !d.Detected || !d.Healthy })
+	})
+}
+
+// HowToEnable says what gives a node these drivers.
+func HowToEnable(drivers []string) string {
+	var ways []string
+	for _, name := range drivers {
+		switch name {
+		case "raw_exec":
+			ways = append(ways, "add `plugin \"raw_exec\" { config { enabled = true } }` to the agent's configuration and restart it, or use driver \"exec\"")
+		case "exec":
+			ways = append(ways, "run the agent as root, or use driver \"raw_exec\" (`steppe node status NODE` says what a node lacks)")
+		case "docker", "podman", "container":
+			ways = append(ways, "run the agent as root (`steppe node status NODE` says what a node lacks)")
+		default:
+			ways = append(ways, fmt.Sprintf("%s is not built in: put its plugin into the agent's plugin_dir, add `plugin \"FILE\" {}` to the configuration and restart it", name))
+		}
+	}
+	return strings.Join(slices.Compact(ways), "; ")
 }
 
 func (s *Step) lower() string {

@@ -218,7 +218,7 @@ func unready(n *model.Node) string {
 func (s *search) drivers() {
 	nodes := s.candidates(place.LacksDriver, func(n *model.Node) { equip(n, s.job, s.group.Name) }, func(*model.Node) int { return 0 })
 	s.prefix(nodes, costDriver, func(nodes []*model.Node) *insight.Step {
-		step := &insight.Step{Do: insight.DoDriver, Group: s.group.Name, What: strings.Join(s.ask.Drivers, ", ")}
+		step := &insight.Step{Do: insight.DoDriver, Group: s.group.Name, What: strings.Join(insight.LackedDrivers(s.ask.Drivers, nodes...), ", ")}
 		for _, n := range nodes {
 			step.Nodes, step.Names = append(step.Nodes, n.ID), append(step.Names, n.Name)
 		}

@@ -22,6 +22,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -225,7 +226,7 @@ func (s *search) constraints() {
 
 func (s *search) drivers() {
 	if n, on := s.fits(s.ask.WithoutDrivers()); n > 0 {
-		s.add(costDriver, "enable the driver %s on a client such as node %s", strings.Join(s.ask.Drivers, ", "), on)
+		s.add(costDriver, "enable the driver %s on a client such as node %s: %s", strings.Join(s.ask.Drivers, ", "), on, insight.HowToEnable(s.ask.Drivers))
 	}
 }
 

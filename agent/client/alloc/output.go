@@ -1,8 +1,15 @@
 package alloc
 
 import (
+	"context"
+	"regexp"
+	"strings"
+	"time"
+
 	"github.com/steppe-project/steppe/agent/client/driverset"
+	"github.com/steppe-project/steppe/agent/client/fs"
 	"github.com/steppe-project/steppe/agent/client/logpump"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -61,4 +68,49 @@ func (in *instance) hush(over bool) {
 	default:
 		in.pump.Leave()
 	}
+}
+
+// The end of standard error travels in a task's events, so it is short.
+const (
+	tailLines     = 5
+	tailLineBytes = 160
+	tailReadBytes = 16 << 10
+)
+
+// stderrTail is the last lines that a task wrote to standard error since a time.
+func (r *Runner) stderrTail(ctx context.Context, task string, since time.Time) string {
+	root, err := r.dir.Open()
+	if err != nil {
+		return ""
+	}
+	defer root.Close()
+	req := &msg.OutputRequest{Task: task, Type: "stderr", Bytes: tailReadBytes}
+	if !since.IsZero() {
+		req.Since = since.UnixNano()
+	}
+	var text strings.Builder
+	_ = fs.Output(ctx, root, req, nil, func(f *msg.OutputFrame) error { // the exit is told with what could be read
+		for _, c := range f.Chunks {
+			text.Write(c.Data)
+		}
+		return nil
+	})
+	return lastLines(text.String())
+}
+
+// colorCodes are the terminal's control sequences, which programs write into pipes too.
+var colorCodes = regexp.MustCompile(`\x1b\[[0-9;?]*[A-Za-z]`)
+
+// lastLines are the last lines of a text that are not empty, each shortened.
+func lastLines(text string) string {
+	var lines []string
+	for line := range strings.FieldsFuncSeq(colorCodes.ReplaceAllString(text, ""), func(r rune) bool { return r == '\n' || r == '\r' }) {
+		if line = strings.Join(strings.Fields(line), " "); len(line) > tailLineBytes {
+			line = line[:tailLineBytes/2] + "..." + line[len(line)-tailLineBytes/2:]
+		}
+		if line != "" {
+			lines = append(lines, strings.ToValidUTF8(line, "?"))
+		}
+	}
+	return strings.Join(lines[max(0, len(lines)-tailLines):], "\n")
 }

@@ -20,13 +20,14 @@ type follower struct {
 	name    string // of the task
 	driver  string
 	in      *instance
-	recover bool // the driver must be told of the task first
-	tried   int  // recoveries that ended in "no such task"
+	began   time.Time // no output of this run is older
+	recover bool      // the driver must be told of the task first
+	tried   int       // recoveries that ended in "no such task"
 }
 
 // follow begins to wait for the end of an instance.
 func (r *Runner) follow(index int, driver string, in *instance, recover bool) {
-	f := &follower{r: r, index: index, name: r.tasks[index].task.Name, driver: driver, in: in, recover: recover}
+	f := &follower{r: r, index: index, name: r.tasks[index].task.Name, driver: driver, in: in, began: r.tasks[index].status.LastRestart, recover: recover}
 	ctx := r.ctx
 	r.wg.Go(func() { f.run(ctx) })
 }
@@ -40,6 +41,7 @@ func (f *follower) run(ctx context.Context) {
 		}
 		if over {
 			f.in.hush(true)
+			seen.Stderr = f.r.stderrTail(ctx, f.name, f.began)
 			f.r.post(event{task: f.index, seen: seen})
 			return
 		}

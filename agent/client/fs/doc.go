@@ -1,5 +1,6 @@
 // Package fs reads the files of allocations for people: listings, files, and
-// logs across their rotation, once or as they grow.
+// logs across their rotation, once or as they grow: one stream (Logs), or both merged by
+// time (Output).
 //
 // Contract and invariants:
 //

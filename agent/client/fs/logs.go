@@ -32,7 +32,7 @@ func Logs(ctx context.Context, root *os.Root, r LogRequest, send Send) error {
 	if r.Type != "stdout" && r.Type != "stderr" {
 		return model.Errorf(model.CodeInvalid, `log type must be "stdout" or "stderr", not %q`, r.Type)
 	}
-	l := &logReader{root: root, prefix: r.Task + "." + r.Type + ".", out: &sender{send: send, buf: make([]byte, MaxFrame)}}
+	l := &logReader{logFiles: logFiles{root, r.Task + "." + r.Type + "."}, out: &sender{send: send, buf: make([]byte, MaxFrame)}}
 	defer l.close()
 	if err := l.find(ctx, r); err != nil {
 		return err
@@ -60,10 +60,15 @@ func Logs(ctx context.Context, root *os.Root, r LogRequest, send Send) error {
 	}
 }
 
-// logReader is a place in a row of files.
-type logReader struct {
+// logFiles is the row of files of one stream.
+type logFiles struct {
 	root   *os.Root
 	prefix string
+}
+
+// logReader is a place in a row of files.
+type logReader struct {
+	logFiles
 	out    *sender
 	number int
 	file   *os.File
@@ -77,7 +82,7 @@ func (l *logReader) close() {
 }
 
 // numbers are the files that exist now, rising.
-func (l *logReader) numbers() ([]int, error) {
+func (l logFiles) numbers() ([]int, error) {
 	dir, err := l.root.Open(logDir)
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, nil
@@ -123,7 +128,7 @@ func (l *logReader) after(number int) int {
 	return -1
 }
 
-func (l *logReader) path(number int) string { return logDir + "/" + l.prefix + strconv.Itoa(number) }
+func (l logFiles) path(number int) string { return logDir + "/" + l.prefix + strconv.Itoa(number) }
 
 // open moves to the start of a file; one that rotation has just removed is
 // passed over by the next call of after.

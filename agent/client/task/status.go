@@ -142,6 +142,7 @@ type Observed struct {
 	Exit        *plugins.ExitResult
 	Err         string
 	Recoverable bool
+	Stderr      string    // of Exited: the last lines that this run wrote
 	At          time.Time // when it happened, zero = now
 }
 

@@ -81,9 +81,13 @@ func (m *machine) exited(o Observed) {
 	if r == nil {
 		r = &plugins.ExitResult{ExitCode: -1, Err: o.Err}
 	}
-	m.event(terminatedEvent(o.At, r))
-	m.s.FinishedAt = o.At
 	failed := r.ExitCode != 0 || r.Signal != 0 || r.OOMKilled || r.Err != ""
+	ended := terminatedEvent(o.At, r)
+	if crashed := m.s.Phase == Running && (failed || m.d.RestartOnSuccess); crashed && o.Stderr != "" {
+		ended.Details["stderr"] = o.Stderr
+	}
+	m.event(ended)
+	m.s.FinishedAt = o.At
 	switch {
 	case m.d.Stop || m.s.StopSeen:
 		if m.s.Phase == Killing {

@@ -126,6 +126,7 @@ var (
 	ClientFSStat       = rpc.Method[AllocFileRequest, FileInfosResponse]{Name: "Client.FSStat"}
 	ClientFSStream     = rpc.StreamMethod[AllocFileRequest, FileFrame]{Name: "Client.FSStream"}
 	ClientLogs         = rpc.StreamMethod[AllocLogsRequest, FileFrame]{Name: "Client.Logs"}
+	ClientOutput       = rpc.StreamMethod[OutputRequest, OutputFrame]{Name: "Client.Output"}
 	ClientAllocStats   = rpc.Method[AllocFileRequest, AllocStatsResponse]{Name: "Client.AllocStats"}
 	ClientAllocRestart = rpc.Method[AllocRestartRequest, WriteMeta]{Name: "Client.AllocRestart"}
 	ClientAllocSignal  = rpc.Method[AllocSignalRequest, WriteMeta]{Name: "Client.AllocSignal"}

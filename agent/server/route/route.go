@@ -56,6 +56,8 @@ func (t *Routes) Register(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ClientFSStream, relay(t, msg.ClientFSStream, fileNode))
 	rpc.HandleStream(srv, msg.ClientLogs, relay(t, msg.ClientLogs,
 		func(r *msg.AllocLogsRequest) (string, string) { return r.AllocID, "" }))
+	rpc.HandleStream(srv, msg.ClientOutput, relay(t, msg.ClientOutput,
+		func(r *msg.OutputRequest) (string, string) { return r.AllocID, "" }))
 	rpc.HandleStream(srv, msg.ClientExec, relay(t, msg.ClientExec, func(r *msg.ExecInput) (string, string) {
 		if r.Start == nil {
 			return "", ""

@@ -1,0 +1,158 @@
+package fs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	cursorFormat = "%d.%d-%d.%d"
+	// chunkCost is what a chunk adds to a frame beside its bytes.
+	chunkCost = 32
+	// maxLooks bounds the attempts to see both streams at one moment.
+	maxLooks = 4
+)
+
+// Output sends a task's standard output and error, merged by time. over tells that the
+// task will write no more; only a request that follows asks it.
+func Output(ctx context.Context, root *os.Root, r *msg.OutputRequest, over func() bool, send func(*msg.OutputFrame) error) error {
+	if r.Type != "" && r.Type != "stdout" && r.Type != "stderr" {
+		return model.Errorf(model.CodeInvalid, `log type must be "stdout" or "stderr", or left out for both, not %q`, r.Type)
+	}
+	m := &merger{
+		out: newTrack(root, r.Task, "stdout", r.Type == "stderr"), err: newTrack(root, r.Task, "stderr", r.Type == "stdout"), send: send,
+	}
+	defer m.out.close()
+	defer m.err.close()
+	if err := m.begin(r); err != nil {
+		return err
+	}
+	for last := !r.Follow; ; {
+		if err := m.copy(ctx, last); err != nil || last {
+			return err
+		}
+		select {
+		case <-time.After(poll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		last = over() // asked before the look: what it wrote last is read
+		if err := m.look(); err != nil {
+			return err
+		}
+	}
+}
+
+// merger reads two tracks, the earlier bytes first.
+type merger struct {
+	out, err *track
+	send     func(*msg.OutputFrame) error
+	sent     time.Time
+}
+
+// look looks at the tracks in turn until one has not grown. Otherwise the later look could
+// show bytes that were written after some that the earlier look missed.
+func (m *merger) look() error {
+	for i := range maxLooks {
+		changed, err := []*track{m.out, m.err}[i%2].look()
+		if err != nil || i > 0 && !changed {
+			return err
+		}
+	}
+	return nil
+}
+
+// begin moves to where the request begins.
+func (m *merger) begin(r *msg.OutputRequest) error {
+	if r.Cursor != "" {
+		o, e := &m.out.at, &m.err.at
+		if _, err := fmt.Sscanf(r.Cursor, cursorFormat, &o.number, &o.offset, &e.number, &e.offset); err != nil || o.offset < 0 || e.offset < 0 {
+			return model.Errorf(model.CodeInvalid, "cursor %q is not one that a frame gave", r.Cursor)
+		}
+		return m.look()
+	}
+	if err := m.look(); err != nil {
+		return err
+	}
+	if r.Since > 0 {
+		if err := errors.Join(m.out.seekTime(r.Since), m.err.seekTime(r.Since)); err != nil {
+			return err
+		}
+	}
+	if r.Bytes > 0 {
+		m.out.seekBytes(r.Bytes)
+		m.err.seekBytes(r.Bytes)
+	}
+	if r.Lines > 0 {
+		return m.seekLines(r.Lines)
+	}
+	return nil
+}
+
+// seekLines keeps the last n lines of each track, and drops the oldest until n are left.
+func (m *merger) seekLines(n int64) error {
+	a, errA := m.out.seekLines(n)
+	b, errB := m.err.seekLines(n)
+	if err := errors.Join(errA, errB); err != nil {
+		return err
+	}
+	for range a + b - n {
+		t, err := m.earliest()
+		if t == nil {
+			return err
+		}
+		if err := t.skipLine(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// earliest is the track whose next bytes came first; nil at the end.
+func (m *merger) earliest() (*track, error) {
+	switch err := errors.Join(m.out.peek(), m.err.peek()); {
+	case err != nil || len(m.out.head)+len(m.err.head) == 0:
+		return nil, err
+	case len(m.out.head) == 0 || len(m.err.head) > 0 && m.err.headTime < m.out.headTime:
+		return m.err, nil
+	}
+	return m.out, nil
+}
+
+// copy sends all that the last look has shown, or a heartbeat.
+func (m *merger) copy(ctx context.Context, last bool) error {
+	frame, size := &msg.OutputFrame{}, 0
+	for {
+		t, err := m.earliest()
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return err
+		}
+		if t == nil {
+			break
+		}
+		if size > 0 && size+len(t.head) > MaxFrame {
+			if err := m.frame(frame); err != nil {
+				return err
+			}
+			frame, size = &msg.OutputFrame{}, 0
+		}
+		size += len(t.head) + chunkCost
+		frame.Chunks = append(frame.Chunks, msg.OutputChunk{Stderr: t == m.err, Time: t.headTime, Data: t.take(len(t.head))})
+	}
+	if frame.End = last; size == 0 && !last && time.Since(m.sent) < Heartbeat {
+		return nil
+	}
+	return m.frame(frame)
+}
+
+func (m *merger) frame(f *msg.OutputFrame) error {
+	f.Cursor = fmt.Sprintf(cursorFormat, m.out.at.number, m.out.at.offset, m.err.at.number, m.err.at.offset)
+	m.sent = time.Now()
+	return m.send(f)
+}

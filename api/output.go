@@ -1,0 +1,65 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"iter"
+	"strconv"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Output says what of a task's output to read. Reading begins at the latest of the places
+// that Since, Lines and Bytes name, or at Cursor.
+type Output struct {
+	Task   string
+	Type   string // stdout, stderr; "" is both
+	Since  time.Time
+	Lines  int64  // before the end, of both streams together
+	Bytes  int64  // before the end of each stream
+	Cursor string // of an earlier frame
+	Follow bool   // until the task has ended for good
+}
+
+// OutputFrame is a piece of a task's output. One without chunks is a heartbeat.
+type OutputFrame struct {
+	Chunks []OutputChunk
+	Cursor string // the place after this frame
+	End    bool   // it is the last
+}
+
+// OutputChunk is what a task wrote to one stream at one time.
+type OutputChunk struct {
+	Stderr bool
+	Time   int64 // unix ns; 0 where none was recorded
+	Data   []byte
+}
+
+// Output reads a task's standard output and error in the order in which they were
+// written. The sequence ends with its last frame or with an error.
+func (a Allocations) Output(ctx context.Context, id string, o Output) iter.Seq2[*OutputFrame, error] {
+	q := params("task", o.Task, "type", o.Type, "cursor", o.Cursor, "follow", boolText(o.Follow),
+		"lines", strconv.FormatInt(o.Lines, 10), "bytes", strconv.FormatInt(o.Bytes, 10))
+	if !o.Since.IsZero() {
+		q.Params["since"] = o.Since.UTC().Format(time.RFC3339Nano)
+	}
+	return func(yield func(*OutputFrame, error) bool) {
+		body, err := a.c.Stream(ctx, "/v1/client/fs/output/"+esc(id), q)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		defer body.Close()
+		for frames := json.NewDecoder(body); ; {
+			var f OutputFrame
+			if err := frames.Decode(&f); err != nil {
+				yield(nil, model.Errorf(model.CodeUnavailable, "the connection was lost, and there may be more output: %w", err))
+				return
+			}
+			if !yield(&f, nil) || f.End {
+				return
+			}
+		}
+	}
+}

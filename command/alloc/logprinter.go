@@ -1,0 +1,134 @@
+package alloc
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+)
+
+const (
+	// maxLine is how much of a line is held back for its end. A longer one is broken.
+	maxLine = 1 << 20
+	// stampLayout has a fixed width, so that lines sort.
+	stampLayout = "2006-01-02T15:04:05.000000000Z"
+)
+
+// printer writes the output of several tasks. Without prefix and time the bytes pass as
+// they are; otherwise whole lines are written.
+type printer struct {
+	o    *base.IO
+	logs *logs
+
+	mu     sync.Mutex
+	first  string // instance and task of the first source
+	prefix bool   // there is another
+	width  int
+	err    error
+}
+
+// add makes room for the prefixes of further tasks.
+func (p *printer) add(sources []*source) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, src := range sources {
+		name := base.Instance(src.alloc) + "/" + src.task
+		if p.first == "" {
+			p.first = name
+		}
+		p.prefix = !p.logs.noPrefix && (p.prefix || name != p.first || len(sources) > 1)
+		p.width = max(p.width, len(p.label(src)))
+	}
+}
+
+// label is a task's prefix: web[0]/server 8f3a12bc.
+func (p *printer) label(src *source) string {
+	a := src.alloc
+	name := strings.TrimPrefix(a.Name, a.JobID+".")
+	if base.Instance(a) != a.Name {
+		name = a.TaskGroup + "@" + a.NodeName
+	}
+	if len(a.TaskStates) > 1 {
+		name += "/" + src.task
+	}
+	return base.Clean(name) + " " + base.ShortID(a.ID, p.logs.verbose)
+}
+
+// note says something between the lines of tasks.
+func (p *printer) note(format string, args ...any) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.o.Say("%s", p.o.Paint(base.Yellow, "==> "+base.Clean(fmt.Sprintf(format, args...))))
+}
+
+// failed is the first error of a write.
+func (p *printer) failed() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.err
+}
+
+func (p *printer) print(src *source, c api.OutputChunk) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.prefix && !p.logs.timestamps {
+		p.write(c.Stderr, c.Data)
+		return
+	}
+	held := &src.partial[0]
+	if c.Stderr {
+		held = &src.partial[1]
+	}
+	var text []byte
+	label := p.label(src)
+	for piece := range bytes.Lines(c.Data) {
+		if len(held.Data) == 0 {
+			held.Stderr, held.Time = c.Stderr, c.Time
+		}
+		held.Data = append(held.Data, piece...)
+		if piece[len(piece)-1] == '\n' || len(held.Data) >= maxLine {
+			text = p.appendLine(text, label, held)
+		}
+	}
+	p.write(c.Stderr, text)
+}
+
+// flush writes last lines that have no end.
+func (p *printer) flush(src *source) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range src.partial {
+		if held := &src.partial[i]; len(held.Data) > 0 {
+			p.write(held.Stderr, p.appendLine(nil, p.label(src), held))
+		}
+	}
+}
+
+// appendLine appends a line with its prefix and time, and empties it.
+func (p *printer) appendLine(text []byte, label string, line *api.OutputChunk) []byte {
+	if p.prefix {
+		text = fmt.Appendf(text, "%-*s | ", p.width, label)
+	}
+	if p.logs.timestamps && line.Time == 0 {
+		text = append(text, "- "...)
+	} else if p.logs.timestamps {
+		text = append(time.Unix(0, line.Time).UTC().AppendFormat(text, stampLayout), ' ')
+	}
+	text = append(text, bytes.TrimSuffix(line.Data, []byte("\n"))...)
+	line.Data = line.Data[:0]
+	return append(text, '\n')
+}
+
+func (p *printer) write(stderr bool, data []byte) {
+	to := p.o.Out
+	if stderr && !p.logs.stderr {
+		to = p.o.Err
+	}
+	if p.err == nil && len(data) > 0 {
+		_, p.err = to.Write(data)
+	}
+}

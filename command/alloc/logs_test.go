@@ -1,0 +1,69 @@
+package alloc
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+)
+
+func TestParseSince(t *testing.T) {
+	now := time.Date(2030, 5, 10, 12, 0, 0, 0, time.FixedZone("", 3600))
+	for text, want := range map[string]time.Duration{
+		"90s": 90 * time.Second, "1H": time.Hour, "2d": 48 * time.Hour, "2030-05-10": 12 * time.Hour,
+		"2030-05-10 11:30": 30 * time.Minute, "2030-05-10T10:59:59.500000000Z": time.Second / 2,
+	} {
+		if got, err := parseSince(text, now); err != nil || now.Sub(got) != want {
+			t.Errorf("%s: %v, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"10", "-5m", "yesterday"} {
+		if _, err := parseSince(text, now); err == nil {
+			t.Errorf("%s is accepted", text)
+		}
+	}
+}
+
+func TestPrefixedLinesStayWhole(t *testing.T) {
+	var out strings.Builder
+	p := &printer{o: &base.IO{Out: &out, Err: &out}, logs: &logs{}}
+	a := &source{alloc: &model.AllocListStub{ID: "a", JobID: "j", Name: "j.g[0]"}}
+	b := &source{alloc: &model.AllocListStub{ID: "b", JobID: "j", Name: "j.g[10]"}}
+	p.add([]*source{a, b})
+	p.print(a, api.OutputChunk{Data: []byte("o")})
+	p.print(b, api.OutputChunk{Data: []byte("two\n\n")})
+	p.print(a, api.OutputChunk{Data: []byte("ne\nrest")})
+	p.flush(a)
+	if want := "g[10] b | two\ng[10] b | \ng[0] a  | one\ng[0] a  | rest\n"; out.String() != want {
+		t.Errorf("%q", &out)
+	}
+}
+
+func TestLogsOfAnEarlierAgent(t *testing.T) {
+	mux := http.NewServeMux()
+	for path, answer := range map[string]any{
+		"/v1/job/web": model.Job{ID: "web"},
+		"/v1/job/web/allocations": []model.AllocListStub{{
+			ID: "a", ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {StartedAt: time.Now()}},
+		}},
+	} {
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(answer) })
+	}
+	mux.HandleFunc("/v1/client/fs/logs/a", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.FormValue("type")) })
+	agent := httptest.NewServer(mux)
+	defer agent.Close()
+	var out, errs strings.Builder
+	if code := Logs.Run([]string{"-address", agent.URL, "web"}, nil, &out, &errs); code != 0 || out.String() != "stdout" || errs.String() != "stderr" {
+		t.Errorf("%d %q %q", code, &out, &errs)
+	}
+	if code := Logs.Run([]string{"-address", agent.URL, "-since", "1m", "web"}, nil, &out, &errs); code != 1 || !strings.Contains(errs.String(), "knows no times") {
+		t.Errorf("%d %q", code, &errs)
+	}
+}

@@ -1,0 +1,138 @@
+package alloc
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// reconnectPause is between two attempts to reach a task's node.
+	reconnectPause = 500 * time.Millisecond
+	// quietAttempts fail before that is worth a word.
+	quietAttempts = 4
+)
+
+// source is the output of one task of one allocation.
+type source struct {
+	alloc   *model.AllocListStub
+	task    string
+	request api.Output // its cursor moves on
+	opened  bool
+	said    string      // why it has not started
+	unread  bool        // following was given up
+	over    atomic.Bool // the allocation has ended
+	done    atomic.Bool // following has ended
+
+	partial [2]api.OutputChunk // of the printer: lines that have begun, by stream
+}
+
+func (src *source) String() string {
+	text := fmt.Sprintf("%s (allocation %s)", base.Clean(src.alloc.Name), base.ShortID(src.alloc.ID, false))
+	if src.task == "" {
+		return text
+	}
+	return fmt.Sprintf("task %q of %s", src.task, text)
+}
+
+// chunks reads on from where the last call ended.
+func (src *source) chunks(ctx context.Context, s *logSession) iter.Seq2[api.OutputChunk, error] {
+	return func(yield func(api.OutputChunk, error) bool) {
+		for frame, err := range s.o.Client.Allocations().Output(ctx, src.alloc.ID, src.request) {
+			if model.CodeOf(err) == model.CodeNotFound && src.request.Cursor == "" && src.request.Follow == s.follow {
+				if err = src.plain(ctx, s); err == nil {
+					return
+				}
+			}
+			if err != nil {
+				yield(api.OutputChunk{}, err)
+				return
+			}
+			src.request.Cursor = frame.Cursor
+			for _, c := range frame.Chunks {
+				if !yield(c, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// follow prints output as it comes, until the task has ended. It waits for a node that is
+// away as long as the allocation lives.
+func (src *source) follow(ctx context.Context, s *logSession) {
+	defer src.done.Store(true)
+	defer s.printer.flush(src)
+	src.request.Follow = true
+	for attempts := 1; ; attempts++ {
+		var failure error
+		for chunk, err := range src.chunks(ctx, s) {
+			if failure = err; err == nil {
+				attempts = 1
+				s.printer.print(src, chunk)
+			}
+		}
+		switch {
+		case failure == nil || ctx.Err() != nil:
+			return
+		case !base.Passing(failure) || src.over.Load() && attempts >= quietAttempts:
+			src.unread = true
+			s.printer.note("%s cannot be read: %v", src, failure)
+			return
+		case attempts == quietAttempts:
+			s.printer.note("%s is not reached, asking again: %v", src, failure)
+		}
+		base.Sleep(ctx, reconnectPause)
+	}
+}
+
+// plain prints each stream by itself, for agents that know no merged output.
+func (src *source) plain(ctx context.Context, s *logSession) error {
+	r := src.request
+	window := tail{follow: r.Follow, lines: r.Lines, bytes: r.Bytes}
+	streams, ctx := errgroup.WithContext(ctx)
+	for _, kind := range []string{"stdout", "stderr"} {
+		if r.Type != "" && r.Type != kind {
+			continue
+		}
+		to := &base.IO{Out: streamWriter{s.printer, src, kind == "stderr"}}
+		streams.Go(func() error {
+			return window.write(ctx, to, func(ctx context.Context, follow bool, fromEnd int64) (io.ReadCloser, error) {
+				body, err := s.o.Client.Allocations().Logs(ctx, src.alloc.ID, api.Logs{
+					Task: r.Task, Stderr: kind == "stderr", Follow: follow, FromEnd: fromEnd > 0, Offset: fromEnd,
+				})
+				if err == nil && !r.Since.IsZero() {
+					_ = body.Close() // nothing was read
+					return nil, model.Errorf(model.CodeInvalid, "an agent of an earlier version knows no times: upgrade it, or use -n instead of -since")
+				}
+				return body, err
+			})
+		})
+	}
+	if err := streams.Wait(); err != nil {
+		// Without a cursor, another attempt would print it all again.
+		return model.Errorf(model.CodeNotFound, "%v", err)
+	}
+	return nil
+}
+
+// streamWriter hands one stream of a task to the printer.
+type streamWriter struct {
+	printer *printer
+	source  *source
+	stderr  bool
+}
+
+func (w streamWriter) Write(data []byte) (int, error) {
+	w.printer.print(w.source, api.OutputChunk{Stderr: w.stderr, Data: data})
+	return len(data), w.printer.failed()
+}

@@ -1,0 +1,76 @@
+package base
+
+import (
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// instance makes an allocation with one task. The letters are its events.
+func instance(index int, desired, client, state, events string) *model.AllocListStub {
+	st := &model.TaskState{State: state, Failed: client == model.ClientFailed}
+	for _, e := range events {
+		st.Events = append(st.Events, map[rune]*model.TaskEvent{
+			's': {Type: model.EventStarted}, 'k': {Type: model.EventKilling}, 'r': {Type: model.EventRestarting},
+			'0': {Type: model.EventTerminated}, 'd': {Type: model.EventDriverFailure, DisplayMessage: "no such image"},
+			'3': {Type: model.EventTerminated, ExitCode: 3, Details: map[string]string{"stderr": "a\nb"}},
+			'9': {Type: model.EventTerminated, ExitCode: 137, Signal: 9, Message: "OOM Killed"},
+		}[e])
+		if e == 's' {
+			st.StartedAt = time.Unix(1, 0)
+		}
+	}
+	return &model.AllocListStub{
+		Name: model.AllocName("j", "g", index), TaskGroup: "g", NodeName: "n", DesiredStatus: desired, ClientStatus: client,
+		TaskStates: map[string]*model.TaskState{"t": st},
+	}
+}
+
+func TestAllocStanding(t *testing.T) {
+	for _, c := range [][5]string{
+		{"run", "pending", "pending", "", "pending"},
+		{"run", "pending", "pending", "dr", "restarting: no such image"},
+		{"run", "running", "pending", "s3r", "restarting: exit code 3, stderr: a | b"},
+		{"run", "running", "pending", "s3rsk9", "restarting"},
+		{"run", "running", "running", "s3rs", "running"},
+		{"run", "complete", "dead", "s3rs0", "complete"},
+		{"stop", "complete", "dead", "s0", "complete"},
+		{"stop", "complete", "dead", "sk0", "stopped"},
+		{"stop", "complete", "dead", "s3r", "stopped"},
+		{"evict", "complete", "dead", "", "stopped"},
+		{"stop", "failed", "dead", "s3rs9", "failed: exit code 137 (SIGKILL), OOM Killed"},
+		{"stop", "lost", "running", "s", "lost: its node n was lost"},
+	} {
+		if got := AllocStanding(instance(0, c[0], c[1], c[2], c[3])).String(); got != c[4] {
+			t.Errorf("%q: %s", c, got)
+		}
+	}
+}
+
+func TestJobStanding(t *testing.T) {
+	failed := func(i int) *model.AllocListStub { return instance(i, "run", "failed", "dead", "s3") }
+	done := func(i int) *model.AllocListStub { return instance(i, "run", "complete", "dead", "s0") }
+	for _, c := range []struct {
+		status, want string
+		allocs       []*model.AllocListStub
+	}{
+		{"pending", "pending", nil},
+		{"dead", "complete", []*model.AllocListStub{failed(0), done(0), done(1), failed(2)}},
+		{"dead", "failed", []*model.AllocListStub{failed(0), done(1)}},
+		{"pending", "failed", []*model.AllocListStub{failed(0)}},
+		{"pending", "lost", []*model.AllocListStub{instance(0, "stop", "lost", "running", "s")}},
+		{"running", "running (1 of 2 failed)", []*model.AllocListStub{failed(0), instance(1, "run", "running", "running", "s")}},
+	} {
+		for i, a := range c.allocs {
+			a.CreateIndex = uint64(i)
+		}
+		job := &model.Job{Type: model.JobTypeBatch, Status: c.status, TaskGroups: []*model.TaskGroup{{Name: "g", Count: 2}}}
+		if got := JobStanding(job, c.allocs); got.Word != c.want {
+			t.Errorf("%s instead of %s", got, c.want)
+		}
+		if job.Stop = true; JobStanding(job, c.allocs).Word != Stopped {
+			t.Errorf("%s and stopped", c.want)
+		}
+	}
+}

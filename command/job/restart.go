@@ -1,0 +1,282 @@
+package job
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/launch"
+)
+
+// Restart is "job restart".
+var Restart = &base.Command{
+	Name: "job restart", Synopsis: "Restart a job's instances, one after the other", Args: "JOB", MinArgs: 1, MaxArgs: 1,
+	Long: `Restarts the tasks of each instance in place, or with -reschedule replaces the instance. The next batch begins when the last has run for a second. It ends at the first instance that does not come back, and leaves the rest as they are. The command does the pacing: when it is interrupted, no further instance is restarted.
+
+A job that is stopped, complete or failed is started, as by job start.`,
+	Example: "steppe job restart web\nsteppe job restart -batch-size 25% -batch-wait 30s -group api web",
+	New:     func() base.Runner { return &restart{} },
+}
+
+const (
+	// ask is the value of -batch-wait and -on-error that leaves it to the operator.
+	ask = "ask"
+	// parallelRestarts bounds the connections of one batch.
+	parallelRestarts = 64
+)
+
+type restart struct {
+	allTasks, reschedule, noShutdownDelay, yes, verbose bool
+	batchSize, batchWait, onError                       string
+	groups, tasks                                       []string
+}
+
+func (r *restart) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&r.allTasks, "all-tasks", false, "Also tasks that have ended, such as prestart tasks.")
+	fs.StringVar(&r.batchSize, "batch-size", "1", "The `number` of instances at a time, or their share: 25%.")
+	fs.StringVar(&r.batchWait, "batch-wait", "0", "The `time` between two batches, or ask.")
+	fs.Func("group", "Only instances of this `group`. May be given many times.", func(v string) error { r.groups = append(r.groups, v); return nil })
+	fs.Func("task", "Only this `task`. May be given many times.", func(v string) error { r.tasks = append(r.tasks, v); return nil })
+	fs.BoolVar(&r.reschedule, "reschedule", false, "Replace each instance, perhaps on another node.")
+	fs.BoolVar(&r.noShutdownDelay, "no-shutdown-delay", false, "With -reschedule: skip the shutdown_delay of groups and tasks.")
+	fs.StringVar(&r.onError, "on-error", "fail", "The `action` when an instance does not come back: fail, or ask whether to go on.")
+	fs.BoolVar(&r.yes, "yes", false, "Answer questions with yes, and take JOB also as the beginning of an id.")
+	fs.BoolVar(&r.verbose, "verbose", false, "Print whole ids.")
+}
+
+// size is how many of n instances are restarted at a time; 0 when the option is no size.
+func (r *restart) size(n int) int {
+	text, percent := strings.CutSuffix(r.batchSize, "%")
+	size, err := strconv.Atoi(text)
+	switch {
+	case err != nil || size < 1 || percent && size > 100:
+		return 0
+	case percent:
+		return (n*size + 99) / 100
+	}
+	return size
+}
+
+func (r *restart) check() (wait time.Duration, err error) {
+	wait, err = time.ParseDuration(r.batchWait)
+	switch {
+	case r.batchWait != ask && (err != nil || wait < 0):
+		return 0, model.Errorf(model.CodeInvalid, "-batch-wait %q is neither a duration with a unit, such as 30s, nor ask", r.batchWait)
+	case r.size(1) == 0:
+		return 0, model.Errorf(model.CodeInvalid, "-batch-size %q is neither a number from 1 on nor a share such as 25%%", r.batchSize)
+	case r.onError != "fail" && r.onError != ask:
+		return 0, model.Errorf(model.CodeInvalid, "-on-error %q is neither fail nor ask", r.onError)
+	case len(r.tasks) > 0 && (r.allTasks || r.reschedule):
+		return 0, model.Errorf(model.CodeInvalid, "-task excludes -all-tasks and -reschedule")
+	case r.noShutdownDelay && !r.reschedule:
+		return 0, model.Errorf(model.CodeInvalid, "-no-shutdown-delay needs -reschedule: a restart in place always waits for shutdown_delay")
+	}
+	return wait, nil
+}
+
+func (r *restart) Run(ctx context.Context, o *base.IO, args []string) error {
+	wait, err := r.check()
+	if err != nil {
+		return err
+	}
+	jobs, err := namedJobs(ctx, o, args, r.yes)
+	if err != nil {
+		return err
+	}
+	job := jobs[0]
+	if err := base.CheckNames(job, r.groups, r.tasks); err != nil {
+		return err
+	}
+	if launch.IsTemplate(job) {
+		return model.Errorf(model.CodeInvalid, "job %q only launches others: restart one of its children. See: steppe job status %s", job.ID, job.ID)
+	}
+	all, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace})
+	if err != nil {
+		return err
+	}
+	standing := base.JobStanding(job, all)
+	if slices.Contains([]string{base.Stopped, base.Complete, base.Failed}, standing.Word) && len(r.groups)+len(r.tasks) == 0 {
+		return (&following{verbose: r.verbose}).each(ctx, o, jobs, startJob)
+	}
+	allocs := slices.DeleteFunc(all, func(a *model.AllocListStub) bool { return len(r.chosen(a)) == 0 })
+	if len(allocs) == 0 {
+		return model.Errorf(model.CodeInvalid, "no such task of job %q runs now. The job is %s", job.ID, base.Clean(standing.String()))
+	}
+	slices.SortFunc(allocs, base.CompareInstances)
+	return r.batches(ctx, o, job, allocs, wait)
+}
+
+// chosen are the tasks of an allocation that run and are to be restarted.
+func (r *restart) chosen(a *model.AllocListStub) []string {
+	if a.DesiredStatus != model.DesiredRun || !base.Live(a) || len(r.groups) > 0 && !slices.Contains(r.groups, a.TaskGroup) {
+		return nil
+	}
+	return slices.DeleteFunc(base.Keys(a.TaskStates), func(task string) bool {
+		return !r.reschedule && a.TaskStates[task].State != model.TaskRunning || len(r.tasks) > 0 && !slices.Contains(r.tasks, task)
+	})
+}
+
+func (r *restart) batches(ctx context.Context, o *base.IO, job *model.Job, allocs []*model.AllocListStub, wait time.Duration) error {
+	d, answers := newDisplay(o, r.verbose), bufio.NewReader(o.In)
+	tried, back := 0, 0
+	for batch := range slices.Chunk(allocs, r.size(len(allocs))) {
+		ok := r.batch(ctx, d, job, batch)
+		tried, back = tried+len(batch), back+ok
+		failed := ok < len(batch)
+		if tried == len(allocs) || failed && r.onError != ask || (failed || r.batchWait == ask) && !r.goOn(ctx, o, answers) {
+			break
+		}
+		if base.Sleep(ctx, wait); ctx.Err() != nil {
+			break
+		}
+	}
+	if back == len(allocs) {
+		d.final(base.Green, "Job %q is restarted: %d of %d", base.Clean(job.ID), back, len(allocs))
+		return nil
+	}
+	d.final(base.Red, "Job %q: %d of %d are restarted, %d were left alone", base.Clean(job.ID), back, len(allocs), len(allocs)-tried)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return &base.Exit{Code: base.ExitError}
+}
+
+// goOn asks the operator. No answer is no.
+func (r *restart) goOn(ctx context.Context, o *base.IO, answers *bufio.Reader) bool {
+	if r.yes {
+		return true
+	}
+	o.Say("Go on with the next batch? [y/N]")
+	answer := make(chan string, 1)
+	go func() { line, _ := answers.ReadString('\n'); answer <- line }() // a read of a terminal cannot be cancelled
+	select {
+	case line := <-answer:
+		return strings.HasPrefix(strings.ToLower(strings.TrimSpace(line)), "y")
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// batch restarts allocations side by side, and returns how many came back.
+func (r *restart) batch(ctx context.Context, d *display, job *model.Job, allocs []*model.AllocListStub) (back int) {
+	errs := make([]error, len(allocs))
+	name := func(a *model.AllocListStub) string {
+		return base.Clean(fmt.Sprintf("%s  %s  %s", base.ShortID(a.ID, r.verbose), a.Name, a.NodeName))
+	}
+	do, doing, done := r.inPlace, "restarting", "running"
+	if r.reschedule {
+		do, doing, done = r.replace, "replacing", "replaced"
+	}
+	var group sync.WaitGroup
+	slots := make(chan struct{}, parallelRestarts)
+	for i, a := range allocs {
+		slots <- struct{}{}
+		d.say("%s  %s", name(a), doing)
+		group.Go(func() { errs[i] = do(ctx, d.o, job, a); <-slots })
+	}
+	group.Wait()
+	for i, a := range allocs {
+		if errs[i] == nil {
+			back++
+			d.say("%s  %s", name(a), done)
+		} else if ctx.Err() == nil {
+			d.say("%s  %s", name(a), d.o.Paint(base.Red, base.Clean(errs[i].Error())))
+		}
+	}
+	return back
+}
+
+// inPlace restarts an allocation's tasks and waits until they run again.
+func (r *restart) inPlace(ctx context.Context, o *base.IO, job *model.Job, a *model.AllocListStub) error {
+	now, _, err := o.Client.Allocations().Get(ctx, a.ID, nil) // earlier batches took time
+	if err != nil {
+		return err
+	}
+	restarts, calls := map[string]uint64{}, r.chosen(base.Stub(now))
+	for _, task := range calls {
+		restarts[task] = now.TaskStates[task].Restarts + 1
+	}
+	if len(r.tasks) == 0 && len(calls) > 0 {
+		calls = []string{""} // all at once, so that the node keeps their order
+	}
+	for _, task := range calls {
+		if err := o.Client.Allocations().Restart(ctx, a.ID, task, r.allTasks); err != nil {
+			return err
+		}
+	}
+	return comesBack(ctx, o, job, a.ID, restarts)
+}
+
+// replace stops an allocation and waits until its replacement runs.
+func (r *restart) replace(ctx context.Context, o *base.IO, job *model.Job, old *model.AllocListStub) error {
+	evalID, err := o.Client.Allocations().Stop(ctx, old.ID, r.noShutdownDelay)
+	if err != nil {
+		return err
+	}
+	f := &follower{o: o, evalID: evalID, jobID: job.ID, namespace: job.Namespace}
+	for ; ; base.Sleep(ctx, settle/4) {
+		v, err := base.Patiently(ctx, o, func(string, ...any) {}, f.read)
+		if err != nil {
+			return err
+		}
+		stopping := false
+		for _, a := range v.allocs {
+			if base.Instance(a) == base.Instance(old) && a.CreateIndex >= v.eval.CreateIndex {
+				return comesBack(ctx, o, job, a.ID, nil)
+			}
+			stopping = stopping || a.ID == old.ID && base.Live(a)
+		}
+		if !stopping && measure(v).outcome != waiting {
+			return fmt.Errorf("stopped, and no replacement was placed. See: steppe explain %s", job.ID)
+		}
+	}
+}
+
+// comesBack waits until an allocation's tasks have had the given restarts and have run for
+// a moment. Any further restart is a crash.
+func comesBack(ctx context.Context, o *base.IO, job *model.Job, id string, restarts map[string]uint64) error {
+	var since time.Time
+	for q := (&api.Query{Wait: settle / 4}); ; {
+		a, err := base.Patiently(ctx, o, func(string, ...any) {}, func(ctx context.Context) (*model.AllocListStub, error) {
+			a, meta, err := o.Client.Allocations().Get(ctx, id, q)
+			q.Index = meta.Index
+			return base.Stub(a), err
+		})
+		if err != nil {
+			return err
+		}
+		switch s := base.AllocStanding(a); {
+		case s.Word == base.Complete && batch(job):
+			return nil
+		case s.Cause != "" || !base.Live(a):
+			return errors.New(s.String())
+		}
+		_, pending := unready(job, a)
+		up := a.ClientStatus == model.ClientRunning && pending == nil
+		for task, st := range a.TaskStates {
+			want, asked := restarts[task]
+			if (asked || restarts == nil) && st.Restarts > want && base.LastCrash(st) != "" {
+				return errors.New("crashed: " + base.LastCrash(st))
+			}
+			up = up && st.Restarts >= want
+		}
+		switch {
+		case !up:
+			since = time.Time{}
+		case since.IsZero():
+			since = time.Now()
+		case time.Since(since) >= settle:
+			return nil
+		}
+	}
+}

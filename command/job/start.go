@@ -1,0 +1,166 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/jobdiff"
+	"github.com/steppe-project/steppe/model/launch"
+)
+
+// Start is "job start".
+var Start = &base.Command{
+	Name: "job start", Synopsis: "Start stopped jobs, or run finished ones again", Args: "JOB...", MinArgs: 1, MaxArgs: -1,
+	Long:    "A stopped job runs again as it was, with the counts that it had. A job that is complete or has failed runs anew, with all of its instances. A job that runs is left alone. Each is followed as by job run, with the same exit codes.",
+	Example: "steppe job start web\nsteppe job start -detach report backup",
+	New:     func() base.Runner { return &start{} },
+}
+
+type start struct{ following }
+
+func (s *start) Run(ctx context.Context, o *base.IO, args []string) error {
+	jobs, err := namedJobs(ctx, o, args, true)
+	if err != nil {
+		return err
+	}
+	return s.each(ctx, o, jobs, startJob)
+}
+
+// namedJobs finds all jobs before any is changed. With prefixes the beginning of an id will do.
+func namedJobs(ctx context.Context, o *base.IO, ids []string, prefixes bool) ([]*model.Job, error) {
+	var jobs []*model.Job
+	seen := map[model.NamespacedID]bool{}
+	for _, id := range ids {
+		job, err := o.Job(ctx, id)
+		if err == nil && job.ID != id && !prefixes {
+			err = model.Errorf(model.CodeInvalid, "no job %q; did you mean %q? Give the whole id, or -yes", id, job.ID)
+		}
+		if err != nil && len(ids) > 1 {
+			o.Say("No job was changed.")
+		}
+		if err != nil {
+			return nil, err
+		}
+		if key := (model.NamespacedID{ID: job.ID, Namespace: job.Namespace}); !seen[key] {
+			seen[key] = true
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs, nil
+}
+
+// change does something to a job, and returns what to follow; nil for nothing.
+type change func(context.Context, *base.IO, *model.Job) (*api.Registered, error)
+
+// each changes all jobs before it follows them, since one may wait for another.
+func (f *following) each(ctx context.Context, o *base.IO, jobs []*model.Job, do change) error {
+	var failures []error
+	changed := make([]*api.Registered, len(jobs))
+	for i, job := range jobs {
+		out, err := do(ctx, o, job)
+		if err != nil {
+			failures = append(failures, fmt.Errorf("job %q: %w", job.ID, err))
+		} else {
+			changed[i] = out
+		}
+	}
+	var exit error
+	for i, out := range changed {
+		if out == nil || ctx.Err() != nil {
+			continue
+		}
+		err := f.end(ctx, o, out, jobs[i].ID, jobs[i].Namespace)
+		if errors.As(err, new(*base.Exit)) {
+			exit = err // it has been told
+		} else if err != nil {
+			failures = append(failures, err)
+		}
+	}
+	if len(failures) > 0 {
+		return errors.Join(failures...)
+	}
+	return exit
+}
+
+// startJob takes back a job's stop. A job that has ended by itself is stopped first: the
+// scheduler then no longer counts what ran before.
+func startJob(ctx context.Context, o *base.IO, job *model.Job) (*api.Registered, error) {
+	jobs, q, id := o.Client.Jobs(), &api.Query{Namespace: job.Namespace}, base.Clean(job.ID)
+	if job.ParentID != "" {
+		return nil, model.Errorf(model.CodeInvalid, "it is one launch of job %q: launch another with steppe job dispatch or steppe job periodic force", job.ParentID)
+	}
+	standing, err := o.JobStanding(ctx, job.Namespace, job.ID)
+	switch {
+	case err != nil:
+		return nil, err
+	case job.Stop:
+	case standing.Word == base.Complete || standing.Word == base.Failed:
+	case standing.Word == base.Stopped:
+		return nil, model.Errorf(model.CodeInvalid, "it has no instances: give it some with steppe job scale %s COUNT", id)
+	default:
+		o.Say("Job %q is not stopped, and is left alone. It is %s", id, base.Clean(standing.String()))
+		return nil, nil
+	}
+	// Also for a stopped job: the scheduler may not have seen its stop yet.
+	stopped, err := jobs.Deregister(ctx, job.ID, false, false, q)
+	if err == nil {
+		err = decided(ctx, o, stopped.EvalID)
+	}
+	if err != nil {
+		return nil, err
+	}
+	out, err := unstop(ctx, o, job)
+	if err != nil {
+		return nil, err
+	}
+	warn(o, out.Warnings)
+	if launch.IsTemplate(job) {
+		job.Stop = false
+		registered(o, job)
+		return nil, nil
+	}
+	return out, nil
+}
+
+// unstop registers a stopped job again, with the text of the version that ran.
+func unstop(ctx context.Context, o *base.IO, job *model.Job) (*api.Registered, error) {
+	jobs, q := o.Client.Jobs(), &api.Query{Namespace: job.Namespace}
+	versions, diffs, _, err := jobs.VersionDiffs(ctx, job.ID, q)
+	if err != nil {
+		return nil, err
+	}
+	if len(versions) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "it was purged meanwhile")
+	}
+	now := versions[0]
+	if now.Stop && len(diffs) > 0 && !versions[1].Stop && onlyStopped(diffs[0]) {
+		return jobs.Revert(ctx, &api.Revert{JobID: job.ID, JobVersion: versions[1].Version, EnforcePriorVersion: &now.Version}, q)
+	}
+	now.Stop = false
+	return jobs.Register(ctx, now, &api.Register{EnforceIndex: true, JobModifyIndex: now.JobModifyIndex})
+}
+
+// onlyStopped tells whether a version differs from the one before by its stop alone.
+func onlyStopped(d *jobdiff.Job) bool {
+	return d != nil &&
+		!slices.ContainsFunc(d.Fields, func(f *jobdiff.Field) bool { return f.Type != jobdiff.None && f.Name != "Stop" }) &&
+		!slices.ContainsFunc(d.Objects, func(o *jobdiff.Object) bool { return o.Type != jobdiff.None }) &&
+		!slices.ContainsFunc(d.TaskGroups, func(g *jobdiff.TaskGroup) bool { return g.Type != jobdiff.None })
+}
+
+// decided waits until the scheduler has dealt with an evaluation.
+func decided(ctx context.Context, o *base.IO, evalID string) error {
+	for q := (&api.Query{Wait: followWait}); evalID != ""; {
+		e, meta, err := o.Client.Evaluations().Get(ctx, evalID, q)
+		if err != nil || e.Terminal() {
+			return err
+		}
+		q.Index = meta.Index
+	}
+	return nil
+}
