@@ -179,7 +179,7 @@ func TestATaskThatFailsSoonAfterItRan(t *testing.T) {
 			a := s.allocs[1]
 			a.ClientStatus = model.ClientFailed
 			a.TaskStates["t"] = &model.TaskState{State: model.TaskDead, Failed: true, StartedAt: created, Events: []*model.TaskEvent{
-				{Type: model.EventTerminated, DisplayMessage: "Exit Code: 3"}}}
+				{Type: model.EventTerminated, ExitCode: 3, DisplayMessage: "Exit Code: 3"}}}
 		})
 	})
 	if err := result(t, done); code(err) != base.ExitError {
@@ -187,7 +187,7 @@ func TestATaskThatFailsSoonAfterItRan(t *testing.T) {
 	}
 	for _, want := range []string{
 		"T  Job \"j\": tasks failed; 1 run, 1 failed\n", "j.g[1] on node one, allocation 00000001:\n", "task \"t\"  Terminated: Exit Code: 3\n",
-		"    | one\n    | two\\x1b[2J\n", "steppe logs -stderr 00000001",
+		"    | one\n    | two\\x1b[2J\n", "steppe logs 00000001", "one  failed: exit code 3\n",
 		"To replace it: steppe job eval -force-reschedule j\n",
 	} {
 		if !strings.Contains(untimed(talk), want) {

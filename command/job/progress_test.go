@@ -134,14 +134,14 @@ func TestOutcomesOfDeployments(t *testing.T) {
 
 // TestTrouble: of a task that is started again the reason is told, too.
 func TestTrouble(t *testing.T) {
-	a := &model.AllocListStub{TaskStates: map[string]*model.TaskState{
+	a := &model.AllocListStub{ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{
 		"fine": {Events: []*model.TaskEvent{{Time: 1, Type: model.EventStarted, DisplayMessage: "Task started by client"}}},
-		"t": {Events: []*model.TaskEvent{
+		"t": {State: model.TaskPending, Events: []*model.TaskEvent{
 			{Time: 0, Type: model.EventSetupFailure, DisplayMessage: "the disk is full"},
-			{Time: 2, Type: model.EventRestarting, DisplayMessage: "Task restarting in 15s"},
+			{Time: 2, Type: model.EventRestarting, StartDelay: 15e9},
 		}},
 	}}
-	if got, want := trouble(a), ": the disk is full; Task restarting in 15s"; got != want {
+	if got, want := trouble(a), `: task "t": the disk is full (again in 15s)`; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
