@@ -38,6 +38,9 @@ func resolve(cfg *config.Config) (endpoints, error) {
 		port := strconv.Itoa(x.port)
 		x.into.bind = net.JoinHostPort(host, port)
 		announce, err := announced(x.announce, host)
+		if err != nil && x.into == &e.wan && !cfg.WantsWAN() { // existing configurations advertise three addresses
+			announce, _, err = net.SplitHostPort(e.serf.advertise)
+		}
 		if err != nil {
 			return e, model.Errorf(model.CodeInvalid, "advertise.%s: %w", x.name, err)
 		}
@@ -97,12 +100,21 @@ func listen(name, addr string) (net.Listener, error) {
 		hint := ""
 		if strings.Contains(err.Error(), "address already in use") {
 			hint = ": another process uses the port; stop it, or set ports." + name
+			if strings.HasSuffix(addr, ":"+strconv.Itoa(config.DefaultWANPort)) {
+				hint += " (a Steppe server takes this port unless its ports.wan says otherwise)"
+			}
 		} else if strings.Contains(err.Error(), "cannot assign requested address") {
 			hint = ": this machine does not have that address; set bind_addr"
 		}
 		return nil, model.Errorf(model.CodeInvalid, "cannot listen on %s for %s%s: %w", addr, name, hint, err)
 	}
 	return l, nil
+}
+
+// anyPort is the endpoint with a port that the kernel chooses.
+func (e endpoint) anyPort() endpoint {
+	zero := func(addr string) string { return addr[:strings.LastIndexByte(addr, ':')] + ":0" }
+	return endpoint{zero(e.bind), zero(e.advertise)}
 }
 
 // withPort gives an address the port of a listener that chose its own.

@@ -101,7 +101,7 @@ func (f *face) Join(ctx context.Context, addrs []string, wan bool) (int, error) 
 	pool, at := f.gossip, gossipAddr
 	if wan {
 		if pool = f.wan; pool == nil {
-			return 0, model.Errorf(model.CodeInvalid, "this agent takes no part in the federation of regions: it is no server, or its ports.wan is -1; ask another")
+			return 0, model.Errorf(model.CodeInvalid, "this agent takes no part in the federation of regions: it is no server, or its ports.wan is -1 or was taken when it started; ask another")
 		}
 		at = func(addr string) string { return withDefaultPort(addr, config.DefaultWANPort) }
 	}

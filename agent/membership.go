@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/internal/version"
+	"github.com/steppe-project/steppe/model"
 )
 
 // rpcProtocol is the version of the RPC protocol that this binary speaks.
@@ -34,7 +35,20 @@ func (a *Agent) meta() gossip.Meta {
 	return m
 }
 
-func (a *Agent) newGossip() (err error) {
+func (a *Agent) newGossip() error {
+	err := a.openGossip()
+	if err == nil || model.CodeOf(err) != model.CodeConflict || a.cfg.WantsSerfPort() {
+		return err
+	}
+	a.ends.serf = a.ends.serf.anyPort()
+	if err := a.openGossip(); err != nil {
+		return err
+	}
+	a.log.Warn("the default gossip port is taken, so this client uses a free one: set ports.serf for a fixed port", "address", a.gossip.Addr())
+	return nil
+}
+
+func (a *Agent) openGossip() (err error) {
 	a.gossip, err = gossip.New(gossip.Config{
 		ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise, Meta: a.meta(), Keys: a.ring.Keys(),
 		RetryJoin: a.joinAddrs(), Logger: a.log.With("component", "gossip"),

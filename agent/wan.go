@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -15,6 +16,21 @@ func (a *Agent) newWAN() (err error) {
 	if a.srv == nil || a.cfg.Ports.WAN == config.NoWAN {
 		return nil
 	}
+	switch {
+	case a.cfg.WantsWAN():
+		return a.openWAN()
+	case a.cfg.Ports.WAN == a.cfg.Ports.Serf:
+		err = fmt.Errorf("port %d is this agent's ports.serf", a.cfg.Ports.WAN)
+	default:
+		err = a.openWAN()
+	}
+	if err != nil { // a port that nobody asked for never stops an agent
+		a.log.Warn("this server goes on without federation: set ports.wan to a free port to federate regions, or to -1 to stand alone", "cause", err)
+	}
+	return nil
+}
+
+func (a *Agent) openWAN() (err error) {
 	var join []string
 	for _, addr := range a.cfg.Server.RetryJoinWAN {
 		join = append(join, withDefaultPort(addr, config.DefaultWANPort))

@@ -1,6 +1,10 @@
 package config
 
-import "github.com/hashicorp/hcl/v2"
+import (
+	"net"
+
+	"github.com/hashicorp/hcl/v2"
+)
 
 // Default ports.
 const (
@@ -12,6 +16,25 @@ const (
 
 // NoWAN is the WAN port of a server that stands alone.
 const NoWAN = -1
+
+// WantsWAN reports whether the configuration asks for federation in any way.
+func (c *Config) WantsWAN() bool {
+	return c.Ports.WAN != NoWAN && (c.written("ports.wan") || c.Ports.WAN != DefaultWANPort ||
+		c.Addresses.WAN != "" || c.Advertise.WAN != "" || len(c.Server.RetryJoinWAN) > 0)
+}
+
+// WantsSerfPort reports whether gossip must have its configured port. Nobody has
+// to know a client's port, and existing client configurations name none.
+func (c *Config) WantsSerfPort() bool {
+	_, _, noPort := net.SplitHostPort(c.Advertise.Serf)
+	return c.Server.Enabled || c.written("ports.serf") || c.Ports.Serf != DefaultSerfPort || noPort == nil
+}
+
+// written reports whether a file sets the attribute.
+func (c *Config) written(path string) bool {
+	_, ok := c.places[path]
+	return ok
+}
 
 // Default is what an agent does when nothing is said. Neither role is enabled.
 func Default() *Config {

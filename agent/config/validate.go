@@ -85,7 +85,6 @@ func (k *checker) bad(path, format string, args ...any) {
 func (c *Config) Validate() (warnings []string, err error) {
 	k := &checker{c: c}
 	k.general()
-	k.dev()
 	k.connections()
 	k.plugins()
 	k.durations()
@@ -164,18 +163,6 @@ func (k *checker) general() {
 		}
 	}
 	k.tls()
-}
-
-// DevRemoves is why a dev agent takes no directory of another one.
-const DevRemoves = "a dev agent keeps nothing: at its end it would stop the tasks found there and remove their directories. Leave out one of the two"
-
-// dev refuses directories that a configuration names: somebody's state may be there.
-func (k *checker) dev() {
-	for _, path := range []string{"data_dir", "server.data_dir", "client.state_dir", "client.alloc_dir"} {
-		if _, set := k.c.places[path]; set && k.c.Dev {
-			k.bad(path, "it and -dev exclude each other: %s", DevRemoves)
-		}
-	}
 }
 
 // connections checks who may come, and where others are sent.

@@ -183,7 +183,7 @@ func (c *Config) memberlistConfig(p *Pool) (*memberlist.Config, error) {
 			return nil, explainBind(c, err)
 		}
 		m.Transport, m.BindPort = t, bound
-		if c.Advertise == "" {
+		if m.AdvertisePort == 0 {
 			m.AdvertisePort = bound
 		}
 	}

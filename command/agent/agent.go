@@ -21,7 +21,7 @@ import (
 // Agent is "agent".
 var Agent = &base.Command{
 	Name: "agent", Synopsis: "Run an agent: a server, a client, or both", Offline: true,
-	Long: `With -dev: both roles on loopback, nothing kept, everything stopped at the end; so it takes no data directory. Else the configuration says what the agent is; -config may be given many times, files and directories (their *.hcl and *.json), later ones lie over earlier ones, other options over all.
+	Long: `With -dev: both roles on loopback, nothing kept, everything stopped at the end. Given a data directory, it works in a new directory below it and touches nothing else there. Without -dev the configuration says what the agent is; -config may be given many times, files and directories (their *.hcl and *.json), later ones lie over earlier ones, other options over all.
 
 SIGINT and SIGTERM end the agent: tasks of a client go on and are taken over by the next start. SIGHUP has it read its certificates anew.`,
 	Example: "steppe agent -dev\nsteppe agent -config /etc/steppe.d",
@@ -63,22 +63,21 @@ func (r *run) Flags(fs *flag.FlagSet) {
 
 func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	cfg := config.Default()
-	if r.dev && r.dataDir != "" {
-		return model.Errorf(model.CodeInvalid, "-data-dir %s and -dev exclude each other: %s", r.dataDir, config.DevRemoves)
-	}
 	if r.dev {
-		dir, err := os.MkdirTemp("", "steppe-dev-")
-		if err != nil {
-			return err
-		}
-		defer os.RemoveAll(dir)
-		cfg.SetDev(dir)
+		cfg.SetDev("")
 	}
 	if err := config.Load(r.configs, cfg); err != nil {
 		return err
 	}
 	if err := r.apply(cfg); err != nil {
 		return err
+	}
+	if r.dev {
+		remove, err := devDirs(cfg)
+		defer remove()
+		if err != nil {
+			return err
+		}
 	}
 	warnings, err := cfg.Validate()
 	if err != nil {

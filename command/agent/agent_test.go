@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"bytes"
 	"flag"
 	"os"
 	"path/filepath"
@@ -11,28 +10,23 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 )
 
-// A dev agent removes everything at its end, so it never takes a directory that may be
-// somebody's.
-func TestDevTakesNoDataDirectory(t *testing.T) {
-	conf := filepath.Join(t.TempDir(), "a.hcl")
-	text := "data_dir = \"/x\"\nserver {\n data_dir = \"/x/s\"\n}\nclient {\n state_dir = \"/x/c\"\n alloc_dir = \"/x/a\"\n}\n"
-	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
+// A dev agent works below the directories it is given and removes only its own.
+func TestDevKeepsGivenDirectories(t *testing.T) {
+	data, allocs := t.TempDir(), filepath.Join(t.TempDir(), "new")
+	if err := os.Mkdir(filepath.Join(data, "client"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct {
-		args string
-		want []string
-	}{
-		{"-data-dir /x", []string{"-data-dir /x and -dev exclude each other"}},
-		{"-config " + conf, []string{"a.hcl:1: data_dir: it and -dev", "a.hcl:3: server.data_dir", "a.hcl:6: client.state_dir", "a.hcl:7: client.alloc_dir"}},
-	} {
-		var out bytes.Buffer
-		// The level is no level: no agent starts here, come what may.
-		code := Agent.Run(strings.Fields("-dev -log-level loud "+c.args), nil, &out, &out)
-		for _, want := range c.want {
-			if code != 1 || !strings.Contains(out.String(), want) {
-				t.Errorf("%s: exit %d, %s; want %q", c.args, code, &out, want)
-			}
+	cfg := config.Default()
+	cfg.SetDev(data)
+	cfg.Client.AllocDir = allocs
+	remove, err := devDirs(cfg)
+	if err != nil || filepath.Dir(cfg.DataDir) != data || filepath.Dir(cfg.Client.AllocDir) != allocs || cfg.PluginDir != data+"/plugins" {
+		t.Fatalf("%v: %s, %s, %s", err, cfg.DataDir, cfg.Client.AllocDir, cfg.PluginDir)
+	}
+	remove()
+	for dir, want := range map[string]int{data: 1, data + "/client": 0, allocs: 0} {
+		if left, err := os.ReadDir(dir); err != nil || len(left) != want {
+			t.Errorf("%s holds %v: %v", dir, left, err)
 		}
 	}
 }

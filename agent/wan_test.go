@@ -1,0 +1,47 @@
+package agent
+
+import (
+	"bytes"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/config"
+)
+
+// A taken port stops an agent only if its configuration asks for that port.
+func TestTakenDefaultPorts(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	cfg := config.Default()
+	cfg.BindAddr, cfg.DataDir, cfg.Server.Enabled, cfg.Server.DiskReserveMB = "127.0.0.1", t.TempDir(), true, 1
+	*cfg.Ports = config.Ports{WAN: config.NoWAN}
+	var said bytes.Buffer
+	logs, _ := NewLogs(cfg, &said)
+	a, err := New(cfg, logs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = a.gossip.Close()
+	// The listener stands in for the default ports, which no test may take.
+	cfg.Ports.Serf, cfg.Ports.WAN = config.DefaultSerfPort, config.DefaultWANPort
+	a.ends.wan = endpoint{taken.Addr().String(), taken.Addr().String()}
+	a.ends.serf = a.ends.wan
+	if err := a.newWAN(); err != nil || a.wan != nil {
+		t.Errorf("a server that did not ask for federation: %v", err)
+	}
+	cfg.Server.RetryJoinWAN = []string{taken.Addr().String()}
+	if a.newWAN() == nil || a.newGossip() == nil {
+		t.Error("a server went on without a port that it needs")
+	}
+	cfg.Server.Enabled = false
+	if err := a.newGossip(); err != nil || strings.HasSuffix(a.gossip.Addr(), ":0") {
+		t.Errorf("a client found no free port: %v", err)
+	}
+	if err := a.release(); err != nil || !strings.Contains(said.String(), "without federation") {
+		t.Errorf("%v; the log: %s", err, &said)
+	}
+}

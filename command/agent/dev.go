@@ -1,0 +1,53 @@
+package agent
+
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/model"
+)
+
+// devDirs gives a dev agent a new directory below each configured one. A dev agent
+// stops and removes all it finds, and another agent's state may be there. The
+// returned function removes the new directories, also after an error.
+func devDirs(cfg *config.Config) (remove func(), err error) {
+	var made []string
+	remove = func() {
+		for _, dir := range made {
+			_ = os.RemoveAll(dir) // the agent has ended, and a leftover harms nobody
+		}
+	}
+	if cfg.DataDir == "" {
+		if cfg.DataDir, err = filepath.Abs(os.TempDir()); err != nil {
+			return remove, err
+		}
+	} else if cfg.PluginDir == "" {
+		cfg.PluginDir = filepath.Join(cfg.DataDir, "plugins")
+	}
+	for _, dir := range []*string{&cfg.DataDir, &cfg.Client.StateDir, &cfg.Client.AllocDir} {
+		if *dir == "" {
+			continue
+		}
+		if *dir, err = newDirBelow(*dir); err != nil {
+			return remove, model.Errorf(model.CodeInvalid, "the dev agent cannot make its directory: %w", err)
+		}
+		made = append(made, *dir)
+	}
+	return remove, nil
+}
+
+func newDirBelow(parent string) (string, error) {
+	parent, err := filepath.Abs(parent)
+	if err != nil {
+		return "", err
+	}
+	if err := os.MkdirAll(parent, 0o711); err != nil {
+		return "", err
+	}
+	dir, err := os.MkdirTemp(parent, "steppe-dev-")
+	if err != nil {
+		return "", err
+	}
+	return dir, os.Chmod(dir, 0o711) // tasks of other users pass through
+}
