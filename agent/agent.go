@@ -182,10 +182,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.srv != nil {
 		parts = append(parts, a.serverParts()...)
 	}
+	parts = append(parts, a.farewell())
 	if a.cl != nil {
-		parts = append(parts, &part{name: "client", run: a.runClient})
+		parts = append(parts, &part{name: "client", run: a.runClient, early: true})
 	}
-	parts = append(parts, a.httpPart(), a.farewell())
+	parts = append(parts, a.httpPart())
 	a.log.Info("agent started", "name", a.name, "id", a.id, "version", version.Short(), "http", a.httpURL(),
 		"server", a.cfg.Server.Enabled, "client", a.cfg.Client.Enabled)
 	err := runParts(ctx, a.log, parts)
@@ -201,10 +202,11 @@ func (a *Agent) httpURL() string {
 	return "http://" + a.ends.http.advertise
 }
 
-// handOver is how long a leader may take to hand over before it stops.
-const handOver = 3 * time.Second
+// handOver is how long a leader waits for its successor before it stops. An election
+// that has begun goes on without it.
+const handOver = 80 * time.Millisecond
 
-// farewell ends first: it prepares the others for the agent's going.
+// farewell hands the leadership over, after the agent's own last writes.
 func (a *Agent) farewell() *part {
 	return &part{name: "farewell", run: func(ctx context.Context) error {
 		<-ctx.Done()
@@ -212,7 +214,7 @@ func (a *Agent) farewell() *part {
 		defer cancel()
 		if a.srv != nil {
 			if err := a.srv.host.Leave(soon); err != nil {
-				a.log.Warn("leadership was not handed over", "error", err)
+				a.log.Warn("no other server has taken the lead yet; they elect one without this server", "error", err)
 			}
 		}
 		return nil

@@ -13,8 +13,8 @@ import (
 type part struct {
 	name string
 	run  func(ctx context.Context) error
-	// slow is how long its end may take before that is logged; the end is
-	// waited for all the same.
+	// early parts are told to end at once, and not in their turn: their waits overlap.
+	early  bool
 	cancel context.CancelFunc
 	done   chan struct{}
 	err    error
@@ -45,10 +45,17 @@ func runParts(ctx context.Context, log *slog.Logger, parts []*part) error {
 		}
 		log.Error("a part of the agent has ended", "part", p.name, "error", p.err)
 	}
+	for _, p := range parts {
+		if p.early {
+			p.cancel()
+		}
+	}
 	for i := len(parts) - 1; i >= 0; i-- {
 		p := parts[i]
+		began := time.Now()
 		p.cancel()
 		waitEnd(log, p)
+		log.Debug("a part of the agent has stopped", "part", p.name, "took", time.Since(began))
 		if p.err != nil && !errors.Is(p.err, context.Canceled) {
 			errs = append(errs, fmt.Errorf("%s: %w", p.name, p.err))
 		}

@@ -19,7 +19,14 @@ type SchedulerConfiguration struct {
 	Rebalance                     *RebalanceConfig `msg:",omitempty" json:",omitempty"` // nil: off
 	CreateIndex                   uint64
 	ModifyIndex                   uint64
+	// RestoreHold is set when the state came from another cluster's snapshot. The
+	// servers start and give up nothing until an operator releases the hold.
+	RestoreHold bool `msg:",omitempty" json:",omitempty"`
 }
+
+// RestoreHoldText explains SchedulerConfiguration.RestoreHold to operators.
+const RestoreHoldText = "scheduling is on hold, because the state was restored from a snapshot of another cluster: " +
+	"nothing is placed, launched or given up until you run: steppe operator snapshot release"
 
 // MassLossConfig is the brake on replacing what runs on nodes that vanish
 // together. 0 means the default, of the brake.

@@ -8,6 +8,8 @@ const (
 	NodeStatusReady        = "ready"
 	NodeStatusDown         = "down"
 	NodeStatusDisconnected = "disconnected"
+	// NodeStatusAway is a node whose agent was told to end and is expected back.
+	NodeStatusAway = "away"
 )
 
 // Scheduling eligibility of a node.

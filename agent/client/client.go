@@ -70,6 +70,7 @@ type Client struct {
 	reports    *report.Queue
 	session    *session.Session
 	lease      *session.Lease
+	spent      *db.LeaseRecord // see spendGrace; nil without a grace
 	gate       *coldstart.Gate
 	gc         *gc.Collector
 	host       *stats.Host
@@ -323,6 +324,7 @@ func (l *layer) end() error {
 // Run runs the client until ctx ends or a part of it fails. Parts end in the
 // reverse order of their dependence: whoever writes ends before the state file.
 func (c *Client) Run(ctx context.Context) error {
+	told := ctx
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	base := context.WithoutCancel(ctx)
@@ -342,6 +344,10 @@ func (c *Client) Run(ctx context.Context) error {
 		errs = append(errs, c.stopEverything(base))
 	}
 	errs = append(errs, talk.end())
+	var away sync.WaitGroup
+	if !forGood && told.Err() != nil && c.cfg.RestartGrace > 0 {
+		away.Go(func() { c.sayAway(base) })
+	}
 	c.tasks.Close()
 	errs = append(errs, allocs.end())
 	idle := forGood || c.nets.Idle(base)
@@ -352,6 +358,7 @@ func (c *Client) Run(ctx context.Context) error {
 	if idle && !c.cfg.Dev { // else it holds ports, and repairs rules, until the agent is back
 		errs = append(errs, c.networks.Stop(base))
 	}
+	away.Wait()
 	errs = append(errs, state.end())
 	if forGood {
 		errs = append(errs, driverset.RemoveGroups(), c.place.Leave())
@@ -371,6 +378,9 @@ func (c *Client) talk(ctx context.Context) error {
 		return nil
 	}
 	c.describe()
+	if err := c.spendGrace(ctx); err != nil && ctx.Err() == nil {
+		c.log.Warn("cannot note that the planned stop is over", "error", err)
+	}
 	return c.session.Run(ctx)
 }
 

@@ -63,6 +63,7 @@ type Config struct {
 	MaxDynamicPort     int // default 32000
 	NodeMaxAllocs      int // 0 = no limit
 	MaxKillTimeout     time.Duration
+	RestartGrace       time.Duration // how long the servers wait after a planned stop; 0 = not at all
 	GC                 GC
 	// PublishNode and PublishAllocs add figures of the machine, and of each task,
 	// to those that Collector gives.

@@ -46,15 +46,16 @@ func (c *Client) openLease() *session.Lease {
 	if kept != nil {
 		ttl = kept.TTL
 	}
+	if now := sinceBoot(); from.After(now) {
+		c.spent = leaseRecord(boot, now, ttl)
+	}
 	return session.NewLease(from, ttl, sinceBoot, func(from time.Time, ttl time.Duration) {
 		if !c.allocs.Fenced() {
 			return // nothing depends on it
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), keepTimeout)
 		defer cancel()
-		ago := sinceBoot().Sub(from)
-		r := &db.LeaseRecord{Boot: boot, After: from.Sub(time.Unix(0, 0)), At: time.Now().Add(-ago), TTL: ttl}
-		if err := c.store.WriteLater(ctx, db.PutLease(r)); err != nil {
+		if err := c.store.WriteLater(ctx, db.PutLease(leaseRecord(boot, from, ttl))); err != nil {
 			c.log.Warn("cannot keep when the lease was last confirmed", "error", err)
 		}
 	})
@@ -71,4 +72,33 @@ func lastConfirmed(r *db.LeaseRecord, boot string, now, calendar time.Time) time
 		return time.Unix(0, 0).Add(r.After)
 	}
 	return now.Add(-max(calendar.Sub(r.At), 0))
+}
+
+// awayPatience bounds the wait for the servers' answer to a planned stop. A server that
+// got the request passes it on after that, too.
+const awayPatience = 150 * time.Millisecond
+
+// sayAway has the servers leave this node's work alone while the agent restarts.
+func (c *Client) sayAway(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, awayPatience)
+	defer cancel()
+	if err := c.session.Away(ctx, c.cfg.RestartGrace); err != nil {
+		c.log.Warn("no server confirmed the planned stop in time: tasks go on, but may be replaced when the node's lease ends", "error", err)
+		return
+	}
+	c.log.Info("the node is away: tasks go on, and the servers leave them alone", "restart_grace", c.cfg.RestartGrace)
+}
+
+// spendGrace removes the rest of a planned stop's grace from the disk. The next
+// registration ends the grace, so a run after a crash must not count on it.
+func (c *Client) spendGrace(ctx context.Context) error {
+	if c.spent == nil {
+		return nil
+	}
+	return c.store.Write(ctx, db.PutLease(c.spent))
+}
+
+// leaseRecord is the record of a lease that counts from a time of sinceBoot.
+func leaseRecord(boot string, from time.Time, ttl time.Duration) *db.LeaseRecord {
+	return &db.LeaseRecord{Boot: boot, After: from.Sub(time.Unix(0, 0)), At: time.Now().Add(from.Sub(sinceBoot())), TTL: ttl}
 }

@@ -229,6 +229,7 @@ type Client struct {
 	MinDynamicPort  int    `hcl:"min_dynamic_port,optional"` // default 20000
 	MaxDynamicPort  int    `hcl:"max_dynamic_port,optional"` // default 32000
 	MaxKillTimeout  string `hcl:"max_kill_timeout,optional"` // default 30s
+	RestartGrace    string `hcl:"restart_grace,optional"`    // default 1m
 	NodeMaxAllocs   int    `hcl:"node_max_allocs,optional"`
 	GCInterval      string `hcl:"gc_interval,optional"`             // default 1m
 	GCMaxAge        string `hcl:"gc_max_age,optional"`              // of ended allocations, default 24h

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-version"
 	"github.com/hashicorp/hcl/v2"
+
+	"github.com/steppe-project/steppe/model/lease"
 )
 
 // Problem is one fault: Path names the attribute ("server.encrypt"), Range its place
@@ -334,6 +336,7 @@ func (k *checker) durations() {
 		"server.eval_gc_threshold": s.EvalGCThreshold, "server.batch_eval_gc_threshold": s.BatchEvalGCThreshold,
 		"server.deployment_gc_threshold": s.DeploymentGC, "server.job_version_max_age": s.JobVersionMaxAge,
 		"client.max_kill_timeout": cl.MaxKillTimeout, "client.gc_interval": cl.GCInterval, "client.gc_max_age": cl.GCMaxAge,
+		"client.restart_grace":                cl.RestartGrace,
 		"client.server_join.retry_interval":   cl.ServerJoin.RetryInterval,
 		"telemetry.collection_interval":       k.c.Telemetry.CollectionInterval,
 		"limits.https_handshake_timeout":      k.c.Limits.HTTPSHandshakeTimeout,
@@ -349,6 +352,9 @@ func (k *checker) durations() {
 		} else if d < 0 {
 			k.bad(path, "%q is negative", v)
 		}
+	}
+	if Duration(cl.RestartGrace) > lease.MaxGrace {
+		k.bad("client.restart_grace", "%q is more than %v", cl.RestartGrace, lease.MaxGrace)
 	}
 }
 

@@ -190,8 +190,15 @@ func (h *Host) TransferLeadership(ctx context.Context, id string) error {
 		}
 		f = h.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(servers[i].Addr))
 	}
-	if err := h.await(f); err != nil {
-		return explainChange("transfer leadership", err)
+	done := make(chan error, 1)
+	go func() { done <- h.await(f) }() // ends with raft at the latest
+	select {
+	case err := <-done:
+		if err != nil {
+			return explainChange("transfer leadership", err)
+		}
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 	for {
 		now := h.Leadership()

@@ -34,9 +34,9 @@ const (
 	MaxHeaderBytes    = 64 << 10         // tokens and filters are short
 	ReadHeaderTimeout = 10 * time.Second // a client that says nothing is cut
 	IdleTimeout       = 2 * time.Minute
-	StreamWriteLimit  = 40 * time.Second // for one frame to a stream's reader
-	ShutdownGrace     = 2 * time.Second
-	lastAnswers       = 200 * time.Millisecond // for saying that there was no time
+	StreamWriteLimit  = 40 * time.Second       // for one frame to a stream's reader
+	ShutdownGrace     = 130 * time.Millisecond // many commits; an agent ends within 300 ms
+	lastAnswers       = 20 * time.Millisecond  // for saying that there was no time
 )
 
 // Local answers what concerns the node of this very agent; nil without the

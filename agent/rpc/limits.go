@@ -50,8 +50,9 @@ const (
 	// succeededGrace is the same once another one leads: one that handed over needs
 	// milliseconds.
 	succeededGrace = 100 * time.Millisecond
-	// shutdownGrace bounds waiting for running handlers when serving ends.
-	shutdownGrace = 2 * time.Second
+	// shutdownGrace bounds waiting for running handlers when serving ends. It is short
+	// because streams and blocking queries never end by themselves; their callers go on elsewhere.
+	shutdownGrace = 25 * time.Millisecond
 
 	// pipeDepth is how many messages an in-process stream holds per direction.
 	pipeDepth = 16

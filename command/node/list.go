@@ -49,6 +49,11 @@ func (s *status) list(ctx context.Context, o *base.IO) error {
 		rows = append(rows, row)
 	}
 	o.Table(header, rows)
+	for _, n := range nodes {
+		if n.Status == model.NodeStatusAway {
+			o.Say("%s is away: %s", base.Clean(n.Name), n.StatusDescription)
+		}
+	}
 	return nil
 }
 

@@ -95,10 +95,13 @@ const (
 	// Networks lets groups have a network of their own: older servers would place them on
 	// nodes that run their tasks on the machine's.
 	Networks Level = 22
+	// Holds promises that every leader waits for a node that is away, and for the operator
+	// after a restore: older servers would take nodes down when their leases end.
+	Holds Level = 23
 )
 
 // Newest is the level that this binary understands, and all below it.
-const Newest = Networks
+const Newest = Holds
 
 // Description says what a level brings.
 type Description struct {
@@ -132,6 +135,7 @@ func All() []Description {
 		{Rebalancing, "rebalancing", "Running services are moved to better nodes, where the scheduler configuration says so."},
 		{NUMA, "numa", "Tasks ask for cores of one memory node."},
 		{Networks, "networks", "Groups have a network of their own, and tasks ports of their own."},
+		{Holds, "holds", "Every leader waits for an agent that was told to end, and for the operator after another cluster's snapshot was restored."},
 	}
 }
 

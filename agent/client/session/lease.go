@@ -78,3 +78,20 @@ func (l *Lease) confirmed(seq uint64, ttl time.Duration) {
 		l.keep(from, lasts)
 	}
 }
+
+// away extends the lease by the servers' promise to wait, for the agent's next run.
+func (l *Lease) away(sent time.Time, grace time.Duration) {
+	l.mu.Lock()
+	l.held.Away(sent, l.now(), grace)
+	own, from, ttl := !l.foreign, l.held.From(), l.held.TTL()
+	l.mu.Unlock()
+	if own && !from.IsZero() && l.keep != nil {
+		l.keep(from, ttl)
+	}
+}
+
+func (l *Lease) back() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.held.Back(l.now())
+}

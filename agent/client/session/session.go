@@ -210,6 +210,7 @@ func (s *Session) once(ctx context.Context, addr string) (stood bool, err error)
 	}
 	run(func(ctx context.Context) error { return c.probe(ctx, caller) })
 	node, changed := s.cfg.Node()
+	s.cfg.Lease.back()
 	registered, err := c.register(ctx, cancel, node)
 	if err != nil {
 		err = cause(ctx, err)

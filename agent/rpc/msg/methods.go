@@ -87,6 +87,8 @@ var (
 	NodeUpdateAllocs = rpc.Method[NodeUpdateAllocsRequest, WriteMeta]{Name: "Node.UpdateAllocs", Forward: rpc.Leader, Idempotent: true, Inside: true}
 	NodeReportAt     = rpc.Method[NodeReportRequest, NodeReportResponse]{Name: "Node.Report", Forward: rpc.Leader, Idempotent: true, Inside: true}
 	NodeRenewAt      = rpc.Method[NodeRenewRequest, NodeRenewResponse]{Name: "Node.Renew", Forward: rpc.Leader, Idempotent: true, Inside: true}
+	NodeAway         = rpc.Method[NodeAwayRequest, NodeAwayResponse]{Name: "Node.Away", Inside: true}
+	NodeAwayAt       = rpc.Method[NodeAwayRequest, NodeAwayResponse]{Name: "Node.AwayAt", Forward: rpc.Leader, Idempotent: true, Inside: true}
 	NodeMayBegin     = rpc.Method[NodeMayBeginRequest, NodeMayBeginResponse]{Name: "Node.MayBegin", Forward: rpc.Leader, Idempotent: true, Inside: true}
 	HasNode          = rpc.Method[HasNodeRequest, BoolResponse]{Name: "Node.HasTunnel", Inside: true}
 )
@@ -111,6 +113,7 @@ var (
 	AutopilotHealth   = rpc.Method[StatusRequest, ServersHealthResponse]{Name: "Operator.AutopilotHealth", Forward: rpc.LeaderOrStale}
 	SnapshotSave      = rpc.StreamMethod[StatusRequest, Chunk]{Name: "Operator.SnapshotSave", Forward: rpc.LeaderOrStale}
 	SnapshotRestore   = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotRestore", Forward: rpc.Leader}
+	SnapshotRelease   = rpc.Method[BrakeReleaseRequest, CASResponse]{Name: "Operator.SnapshotRelease", Forward: rpc.Leader, Keyed: true}
 	SnapshotVerify    = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotVerify"}
 	SystemGC          = rpc.Method[SystemGCRequest, WriteMeta]{Name: "System.GC", Forward: rpc.Leader}
 	SystemReconcile   = rpc.Method[SystemGCRequest, WriteMeta]{Name: "System.ReconcileSummaries", Forward: rpc.Leader}

@@ -91,6 +91,19 @@ type NodeRegisterRequest struct {
 	Node *model.Node
 }
 
+// NodeAwayRequest says that a node's agent ends, and expects to be back within Grace.
+type NodeAwayRequest struct {
+	WriteOptions
+	NodeID   string
+	SecretID string
+	Run      uint64 // the node's ReportsFrom, which names this run of the agent
+	Grace    time.Duration
+}
+
+// NodeAwayResponse answers it. No leader takes the node down within Promised, counted
+// from the request; 0 promises nothing.
+type NodeAwayResponse struct{ Promised time.Duration }
+
 // NodeUpdateAllocsRequest is a batch of reports as servers forward them.
 type NodeUpdateAllocsRequest struct {
 	WriteOptions

@@ -40,6 +40,10 @@ func (d *Desk) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest) (*m
 	if now != nil && !sameSecret(now.SecretID, r.Node.SecretID) {
 		return nil, deniedNode(r.Node.ID)
 	}
+	if now != nil && now.Status == model.NodeStatusAway && now.ReportsFrom != 0 && now.ReportsFrom == r.Node.ReportsFrom {
+		// A session that is not closed yet must not bring the node back.
+		return nil, model.Errorf(model.CodeConflict, "node %s: this run of its agent has ended", now.ID)
+	}
 	node := *r.Node
 	if node.NodePool == "" {
 		node.NodePool = model.DefaultNodePool

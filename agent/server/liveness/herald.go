@@ -51,7 +51,9 @@ func (h *herald) observe(changes []state.Change) {
 			held = append(held, after)
 		case is == model.NodeStatusDown:
 			down = append(down, after)
-		case is == model.NodeStatusReady && (was == model.NodeStatusDown || was == model.NodeStatusDisconnected):
+		case is == model.NodeStatusAway:
+			h.log.Info("a node is away", "node", after.Name, "reason", after.StatusDescription)
+		case is == model.NodeStatusReady && (was == model.NodeStatusAway || was == model.NodeStatusDown || was == model.NodeStatusDisconnected):
 			back = append(back, after)
 		}
 	}

@@ -21,6 +21,8 @@
 //     decision to take a node down to its commit no renewal of it is confirmed.
 //   - All nodes found down at once, and the evaluations of all jobs that have
 //     something on them, one each, are one command.
+//   - A node that is away has its grace before its lease begins to run. A new leader
+//     counts the grace anew. A registration ends it.
 //   - When many vanish together the brake holds them (brake.go).
 //   - Only nodes in the state count; what becomes ready gets a lease.
 //
@@ -124,7 +126,7 @@ func (l *Liveness) Observe(changes []state.Change) {
 		}
 		if n == nil || n.Status == model.NodeStatusDown {
 			delete(l.leases, changes[i].Key)
-		} else if _, known := l.leases[n.ID]; !known || returned(before, n) {
+		} else if _, known := l.leases[n.ID]; !known || returned(before, n) || lease.Grace(before) != lease.Grace(n) {
 			l.leases[n.ID] = time.Time{}
 		}
 	}
@@ -179,7 +181,7 @@ func (l *Liveness) judge(now time.Time, snap *state.Snapshot) ([]fsm.Command, ti
 	silent := silentLeases*l.ttl + l.crowd.patience(now) // after the lease, without the word of gossip
 	for id, until := range l.leases {
 		if until.IsZero() {
-			until = now.Add(longest)
+			until = now.Add(longest + lease.Grace(snap.Node(id)))
 			l.leases[id] = until
 		}
 		c.count(until.Sub(now), lasts)
@@ -224,7 +226,9 @@ func (l *Liveness) declare(now time.Time, snap *state.Snapshot, v verdict) fsm.C
 	for _, id := range v.down {
 		l.decided[id] = true
 		reason := "its lease ended " + l.Lasts().String() + " after the last sign of life"
-		if l.members.Dead(id) {
+		if grace := lease.Grace(snap.Node(id)); grace > 0 {
+			reason = "its agent was told to end, and was not back within " + grace.String()
+		} else if l.members.Dead(id) {
 			reason += ", and the other agents cannot reach it"
 		}
 		cmd.Updates = append(cmd.Updates, fsm.NodeStatusUpdate{NodeID: id, Status: model.NodeStatusDown, Reason: reason})

@@ -63,6 +63,8 @@ type Hub struct {
 	// receivers are goroutines that end only after their session's handler has
 	// returned, so that the hub has to wait for them.
 	receivers sync.WaitGroup
+	life      context.Context // ends when the hub closes
+	end       context.CancelFunc
 
 	renewMu sync.Mutex
 	renewed map[string]*session // leases to extend with the next call
@@ -77,14 +79,18 @@ type Hub struct {
 // New makes a hub without sessions.
 func New(cfg Config) *Hub {
 	_, sub := cfg.Store.Subscribe(state.TableAllocs)
+	life, end := context.WithCancel(context.Background())
 	return &Hub{
 		cfg: cfg, sub: sub, sessions: make(map[string]*session), renewed: make(map[string]*session), due: make(chan struct{}, 1),
-		reportDue: make(chan struct{}, 1),
+		reportDue: make(chan struct{}, 1), life: life, end: end,
 	}
 }
 
-// Register adds the handler to srv.
-func (h *Hub) Register(srv *rpc.Server) { rpc.HandleStream(srv, msg.NodeSession, h.serve) }
+// Register adds the handlers to srv.
+func (h *Hub) Register(srv *rpc.Server) {
+	rpc.HandleStream(srv, msg.NodeSession, h.serve)
+	rpc.Handle(srv, msg.NodeAway, h.away)
+}
 
 // Len is how many nodes are connected.
 func (h *Hub) Len() int {
@@ -113,6 +119,7 @@ func (h *Hub) Run(ctx context.Context) error {
 func (h *Hub) close() {
 	h.mu.Lock()
 	h.closed = true
+	h.end()
 	for _, s := range h.sessions {
 		s.end(errClosed)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -74,5 +75,29 @@ func (s *session) reregister() {
 			s.wantFull()
 			return
 		}
+	}
+}
+
+// away tells the leader of a planned stop. The call outlives its caller, because an
+// agent that ends does not wait for an election or a slow disk.
+func (h *Hub) away(ctx context.Context, r *msg.NodeAwayRequest) (*msg.NodeAwayResponse, error) {
+	var resp *msg.NodeAwayResponse
+	done := make(chan error, 1)
+	h.mu.RLock()
+	if h.closed {
+		done <- errClosed
+	} else {
+		h.receivers.Go(func() {
+			var err error
+			resp, err = msg.NodeAwayAt.Call(h.life, h.cfg.Caller, r)
+			done <- err
+		})
+	}
+	h.mu.RUnlock()
+	select {
+	case err := <-done:
+		return resp, err
+	case <-ctx.Done():
+		return nil, ctx.Err()
 	}
 }

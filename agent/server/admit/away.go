@@ -1,0 +1,49 @@
+package admit
+
+import (
+	"context"
+	"fmt"
+	"maps"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/lease"
+)
+
+// nodeAway records a planned stop. The node takes no new work until it registers again.
+func (d *Desk) nodeAway(ctx context.Context, r *msg.NodeAwayRequest) (*msg.NodeAwayResponse, error) {
+	snap, now, err := d.node(r.NodeID)
+	if err != nil {
+		return nil, err
+	}
+	sameRun := now.ReportsFrom == 0 || now.ReportsFrom == r.Run
+	resp := &msg.NodeAwayResponse{}
+	if sameRun && snap.FeatureLevel() >= feature.Holds {
+		resp.Promised = r.Grace
+	}
+	switch {
+	case !sameSecret(now.SecretID, r.SecretID):
+		return nil, deniedNode(now.ID)
+	case r.Grace <= 0 || r.Grace > lease.MaxGrace:
+		return nil, model.Errorf(model.CodeInvalid, "node %s: restart_grace is %v; it must be above 0 and at most %v", now.ID, r.Grace, lease.MaxGrace)
+	case now.Status == model.NodeStatusAway:
+		return resp, nil
+	case now.Status == model.NodeStatusDown:
+		return nil, model.Errorf(model.CodeConflict, "node %s is down already", now.ID)
+	case !sameRun:
+		return nil, model.Errorf(model.CodeConflict, "node %s: this run of its agent is not the registered one", now.ID)
+	}
+	node := *now
+	node.Status = model.NodeStatusAway
+	node.StatusDescription = fmt.Sprintf("its agent was told to end; its work is left alone for %v", r.Grace)
+	node.Attributes = make(map[string]string, len(now.Attributes)+1)
+	maps.Copy(node.Attributes, now.Attributes)
+	node.Attributes[lease.AttrGrace] = r.Grace.String()
+	d.cfg.Seen(node.ID) // the lease has to outlast the commit
+	if _, err := d.propose(ctx, "", &fsm.RegisterNode{Node: &node}); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}

@@ -1,0 +1,41 @@
+package lease
+
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// MaxGrace bounds how long the servers wait for an agent that was told to end.
+	MaxGrace = 24 * time.Hour
+	// AttrGrace is the attribute in which the leader keeps the grace of a node that is
+	// away. Servers of every version store an attribute alike.
+	AttrGrace = "unique.steppe.restart_grace"
+)
+
+// Grace is how long the servers wait for a node; 0 unless it is away.
+func Grace(n *model.Node) time.Duration {
+	if n == nil || n.Status != model.NodeStatusAway {
+		return 0
+	}
+	grace, _ := time.ParseDuration(n.Attributes[AttrGrace]) // 0 when there is none
+	return grace
+}
+
+// Away takes in the servers' promise to wait for grace, asked for at sent. The lease
+// counts as renewed all through that time. A lease that is over stays so, because
+// the leader may have given the node up meanwhile.
+func (h *Held) Away(sent, now time.Time, grace time.Duration) {
+	if from := sent.Add(grace - Margin(grace)); from.After(h.from) && !h.Over(now) {
+		h.from = from
+	}
+}
+
+// Back gives up the rest of that promise. The node calls it before it registers,
+// because a registration ends the wait of the servers.
+func (h *Held) Back(now time.Time) {
+	if h.from.After(now) {
+		h.from = now
+	}
+}
