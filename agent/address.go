@@ -1,9 +1,11 @@
 package agent
 
 import (
+	"errors"
 	"net"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/model"
@@ -98,12 +100,12 @@ func listen(name, addr string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		hint := ""
-		if strings.Contains(err.Error(), "address already in use") {
+		if errors.Is(err, syscall.EADDRINUSE) {
 			hint = ": another process uses the port; stop it, or set ports." + name
 			if strings.HasSuffix(addr, ":"+strconv.Itoa(config.DefaultWANPort)) {
 				hint += " (a Steppe server takes this port unless its ports.wan says otherwise)"
 			}
-		} else if strings.Contains(err.Error(), "cannot assign requested address") {
+		} else if errors.Is(err, syscall.EADDRNOTAVAIL) {
 			hint = ": this machine does not have that address; set bind_addr"
 		}
 		return nil, model.Errorf(model.CodeInvalid, "cannot listen on %s for %s%s: %w", addr, name, hint, err)

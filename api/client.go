@@ -4,12 +4,13 @@
 //	c, err := api.New(api.FromEnv())
 //	jobs, meta, err := c.Jobs().List(ctx, &api.Query{Prefix: "web"})
 //
-// Errors of the server are *model.Error with the code that its status stands
-// for and its text; a server that cannot be reached is CodeUnavailable.
+// Errors of the server are *model.Error with the server's code and
+// text; a server that cannot be reached is CodeUnavailable.
 package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -290,20 +291,28 @@ func answerError(resp *http.Response) error {
 	if msg == "" {
 		msg = resp.Status
 	}
-	code := model.CodeInternal
-	switch resp.StatusCode {
-	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusMethodNotAllowed:
-		code = model.CodeInvalid
+	return model.Errorf(cmp.Or(model.Code(resp.Header.Get(CodeHeader)), CodeOfStatus(resp.StatusCode)), "%s", msg)
+}
+
+// CodeHeader carries the model.Code of an error. The status cannot, because existing clients
+// expect 500 for errors of many kinds.
+const CodeHeader = "X-Steppe-Error-Code"
+
+// CodeOfStatus is the code of an error without CodeHeader, as proxies and older agents send it.
+func CodeOfStatus(status int) model.Code {
+	switch status {
+	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusMethodNotAllowed, http.StatusNotImplemented:
+		return model.CodeInvalid
 	case http.StatusNotFound:
-		code = model.CodeNotFound
+		return model.CodeNotFound
 	case http.StatusConflict:
-		code = model.CodeConflict
+		return model.CodeConflict
 	case http.StatusForbidden, http.StatusUnauthorized:
-		code = model.CodeDenied
+		return model.CodeDenied
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		code = model.CodeUnavailable
+		return model.CodeUnavailable
 	}
-	return model.Errorf(code, "%s", msg)
+	return model.CodeInternal
 }
 
 func (c *Client) call(ctx context.Context, method, path string, q *Query, in, out any) (Meta, error) {

@@ -27,7 +27,7 @@ func (s *Server) clientRoutes() []Route {
 		put("/v1/client/allocation/{alloc}/restart", "Restart the tasks of an allocation in place.", s.allocRestart),
 		put("/v1/client/allocation/{alloc}/signal", "Signal the tasks of an allocation.", s.allocSignal),
 		here(get("/v1/client/allocation/{alloc}/checks", "Read an allocation's health checks.", s.allocChecks))[0],
-		get("/v1/client/allocation/{alloc}/gc", "Remove an ended allocation's directory.", s.allocGC),
+		get("/v1/client/allocation/{alloc}/gc", "Remove an ended allocation's directory.", writes(s.allocGC)),
 		stream("/v1/client/allocation/{alloc}/exec", "Run a command beside a task, by websocket.", s.allocExec),
 		stream("/v1/client/allocation/{alloc}/forward", "Connect to a port of an allocation, by websocket.", s.allocForward),
 		get("/v1/client/images", "List the images of a node.", s.imageList),
@@ -35,7 +35,7 @@ func (s *Server) clientRoutes() []Route {
 		put("/v1/client/images/prune", "Remove images of a node that no task uses.", s.imagePrune),
 		put("/v1/client/images/load", "Bring an archive of images to a node.", s.imageLoad),
 		get("/v1/client/stats", "Read a node's resource usage.", s.nodeStats),
-		get("/v1/client/gc", "Remove the directories of ended allocations of a node.", s.nodeGC),
+		get("/v1/client/gc", "Remove the directories of ended allocations of a node.", writes(s.nodeGC)),
 	}
 }
 

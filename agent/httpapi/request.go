@@ -15,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/httpapi/fault"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -38,6 +39,11 @@ type request struct {
 }
 
 func (q *request) run(h Handler) (any, error) {
+	if q.r.Method != http.MethodGet && q.r.Method != http.MethodHead {
+		if err := q.checkOrigin(); err != nil {
+			return nil, err
+		}
+	}
 	if err := q.parseQuery(); err != nil {
 		return nil, asBadRequest(err)
 	}
@@ -180,12 +186,12 @@ func (e *statusError) Error() string { return e.text }
 
 // writeError is the one place where a code becomes a status.
 func (q *request) writeError(err error) {
-	status := http.StatusInternalServerError
+	status, code := http.StatusInternalServerError, model.CodeOf(err)
 	var own *statusError
 	if errors.As(err, &own) {
-		status = own.status
+		status, code = own.status, api.CodeOfStatus(own.status)
 	} else {
-		switch model.CodeOf(err) {
+		switch code {
 		case model.CodeInvalid:
 			status = http.StatusBadRequest
 			if q.route.FaultStatus != 0 && q.r.Method != http.MethodGet {
@@ -203,11 +209,12 @@ func (q *request) writeError(err error) {
 		}
 	}
 	text := err.Error()
-	if model.CodeOf(err) == model.CodeNotLeader || model.CodeOf(err) == model.CodeUnavailable {
+	if code == model.CodeNotLeader || code == model.CodeUnavailable {
 		q.s.cfg.Logger.Debug("request failed", "path", q.r.URL.Path, "error", err)
 	}
 	q.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	q.w.Header().Set("X-Content-Type-Options", "nosniff")
+	q.w.Header().Set(api.CodeHeader, string(code))
 	q.w.WriteHeader(status)
 	_, _ = io.WriteString(q.w, text)
 }

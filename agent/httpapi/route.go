@@ -4,6 +4,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Handler answers one request: a value to be sent as JSON, or an error. A
@@ -87,6 +90,7 @@ func (s *Server) serve(r *Route) http.HandlerFunc {
 			handler = r.Methods[http.MethodGet]
 		}
 		if handler == nil {
+			w.Header().Set(api.CodeHeader, string(model.CodeInvalid))
 			http.Error(w, "Invalid method", http.StatusMethodNotAllowed)
 			return
 		}

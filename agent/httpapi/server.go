@@ -5,7 +5,8 @@
 //
 // Invariants:
 //   - every route is in routes(), with its methods and its documentation line;
-//   - an error's code becomes a status in one place (writeError);
+//   - an error's code becomes a status and a header in one place (writeError);
+//   - a web page of another origin writes nothing (checkOrigin);
 //   - a body is bounded before it is read, a slow reader by a write deadline.
 package httpapi
 
@@ -25,6 +26,8 @@ import (
 
 	"github.com/steppe-project/steppe/agent/httpapi/conns"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Limits of the listener. Each is there so that no client can hold up others.
@@ -95,13 +98,17 @@ func New(cfg Config) *Server {
 		http.Redirect(w, r, "/ui/", http.StatusTemporaryRedirect)
 	})
 	mux.HandleFunc("GET /ui/", servePage)
-	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) })
+	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(api.CodeHeader, string(model.CodeNotFound))
+		w.WriteHeader(http.StatusNotFound)
+	})
+	jobs := newJobPaths(s.routes)
 	s.handler = s.headers(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, poolPrefix) {
 			pools.ServeHTTP(w, r)
 			return
 		}
-		mux.ServeHTTP(w, r)
+		mux.ServeHTTP(w, jobs.escape(r))
 	}))
 	return s
 }

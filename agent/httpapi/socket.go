@@ -6,8 +6,6 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/url"
-	"strings"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
@@ -51,12 +49,7 @@ func (q *request) wantsSocket() error {
 	if !websocket.IsWebSocketUpgrade(q.r) {
 		return bad("this is a websocket: ask with Connection: upgrade and Upgrade: websocket")
 	}
-	if origin := q.r.Header.Get("Origin"); origin != "" {
-		if u, err := url.Parse(origin); err != nil || !strings.EqualFold(u.Host, q.r.Host) {
-			return model.Errorf(model.CodeDenied, "a page of %s may not do this", origin)
-		}
-	}
-	return nil
+	return q.checkOrigin()
 }
 
 // socket answers the request with a websocket, which the caller ends. The end of the

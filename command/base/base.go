@@ -25,11 +25,13 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Exit codes, as `steppe help exit-codes` lists them.
@@ -137,26 +139,27 @@ func (c *Command) report(o *IO, err error) int {
 	switch {
 	case errors.Is(err, api.ErrNoAgent):
 		o.Say("Is an agent running there? Start one with `steppe agent -dev`, or name another with -address or STEPPE_ADDR.")
-	case strings.Contains(err.Error(), noRegion) && o.Client != nil:
-		o.regions()
-	case strings.Contains(strings.ToLower(err.Error()), noLeader) && !o.client.Stale:
-		o.Say("Commands that only read can do without a leader: add -stale. What they show may be a little behind.")
+	case o.Client != nil && errors.As(err, new(*model.Error)) && Passing(err):
+		o.diagnose()
 	}
 	return c.fault()
 }
 
-// noRegion is the API's word for a region that it does not know.
-const noRegion = "No path to region"
-
-// noLeader is the word of servers and agents that know no leader.
-const noLeader = "no cluster leader"
-
-// regions says which there are.
-func (o *IO) regions() {
+// diagnose asks the agent whether the region is unknown or has no leader, and says what helps.
+func (o *IO) diagnose() {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	if known, err := o.Client.WithRegion("").Cluster().Regions(ctx); err == nil {
-		o.Say("The regions that the agent knows: %s", Clean(strings.Join(known, ", ")))
+	if region := o.Client.Config().Region; region != "" {
+		if known, err := o.Client.WithRegion("").Cluster().Regions(ctx); err == nil && !slices.Contains(known, region) {
+			o.Say("The regions that the agent knows: %s", Clean(strings.Join(known, ", ")))
+			return
+		}
+	}
+	if o.client.Stale {
+		return
+	}
+	if meta, err := o.Client.Get(ctx, "/v1/namespaces", &api.Query{Stale: true}, nil); err == nil && !meta.KnownLeader {
+		o.Say("Commands that only read can do without a leader: add -stale. What they show may be a little behind.")
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"strconv"
-	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
@@ -64,7 +63,7 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	req.Submission = l.submission
 	out, err := o.Client.Jobs().Register(ctx, l.job, req)
-	if err != nil && strings.Contains(err.Error(), "conflicting job modify index") {
+	if req.JobModifyIndex != 0 && overtaken(ctx, o, l.job, req, err) {
 		return model.Errorf(model.CodeConflict, "%w. The job has changed since: see what would happen now with steppe job plan", err)
 	}
 	if err != nil {

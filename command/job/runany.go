@@ -174,14 +174,25 @@ func (r *runAny) register(ctx context.Context, o *base.IO, l *loaded) (*api.Regi
 		req.JobModifyIndex = have.JobModifyIndex
 	}
 	out, err := o.Client.Jobs().Register(ctx, l.job, req)
-	if err != nil && req.EnforceIndex && strings.Contains(err.Error(), enforced) {
+	if overtaken(ctx, o, l.job, req, err) {
 		return nil, nil // somebody was faster
 	}
 	return out, err
 }
 
-// enforced is in the servers' answer when a job is not what the caller has seen.
-const enforced = "Enforcing job modify index"
+// overtaken tells whether a registration failed because the job has another modify index.
+// A full quota is a conflict too, so the job is read.
+func overtaken(ctx context.Context, o *base.IO, job *model.Job, req *api.Register, err error) bool {
+	if !req.EnforceIndex || model.CodeOf(err) != model.CodeConflict {
+		return false
+	}
+	q := &api.Query{}
+	if job.Namespace != model.DefaultNamespace {
+		q.Namespace = job.Namespace
+	}
+	now, _, err := o.Client.Jobs().Get(ctx, job.ID, q)
+	return model.CodeOf(err) == model.CodeNotFound && req.JobModifyIndex != 0 || err == nil && now.JobModifyIndex != req.JobModifyIndex
+}
 
 // output prints what the instances of a job wrote.
 func (r *runAny) output(ctx context.Context, o *base.IO, job *model.Job) error {

@@ -170,7 +170,8 @@ func (w *Workload) put(a *faults.Agent, op *Op, token string) (uint64, Outcome, 
 		return out.JobModifyIndex, OK, ""
 	case err == nil:
 		return 0, Unknown, "an answer without an index"
-	case op.Kind == CAS && strings.Contains(err.Error(), "Enforcing job modify index"):
+	case op.Kind == CAS && model.CodeOf(err) == model.CodeConflict,
+		op.Kind == CAS && strings.Contains(err.Error(), "Enforcing job modify index"): // the released version sends no code
 		return 0, Conflict, ""
 	}
 	return 0, Unknown, err.Error()

@@ -1,0 +1,106 @@
+package httpapi
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model"
+)
+
+func TestCodeReachesTheClient(t *testing.T) {
+	h := serverOn(t, func(srv *rpc.Server) {
+		rpc.Handle(srv, msg.JobRegister, func(_ context.Context, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
+			return nil, model.Errorf(model.Code(r.Job.ID), "no")
+		})
+	})
+	c, err := api.New(api.Config{Address: h.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, code := range []model.Code{model.CodeInvalid, model.CodeNotFound, model.CodeConflict, model.CodeDenied, model.CodeUnavailable, model.CodeInternal} {
+		if _, err := c.Jobs().Register(t.Context(), &model.Job{ID: string(code)}, nil); model.CodeOf(err) != code {
+			t.Errorf("%s arrived as %s: %v", code, model.CodeOf(err), err)
+		}
+	}
+}
+
+// echoing is the API with handlers that answer their route and the names in its path.
+func echoing(headers map[string]string) *Server {
+	s := New(Config{Logger: slog.New(slog.DiscardHandler), Headers: headers})
+	for _, r := range s.Routes() {
+		for method := range r.Methods {
+			r.Methods[method] = func(q *request) (any, error) {
+				return r.Path + " " + q.r.PathValue("id") + " " + q.r.PathValue("tag"), nil
+			}
+		}
+	}
+	return s
+}
+
+func ask(s *Server, method, path string, header http.Header) *httptest.ResponseRecorder {
+	w, r := httptest.NewRecorder(), httptest.NewRequest(method, "http://agent.test:4646"+path, nil)
+	maps.Copy(r.Header, header)
+	s.Handler().ServeHTTP(w, r)
+	return w
+}
+
+func TestIDsInPaths(t *testing.T) {
+	s := echoing(nil)
+	for _, r := range s.Routes() {
+		if !strings.Contains(r.Path, "/job/{") {
+			continue
+		}
+		for _, written := range []string{"a", "a/dispatch-1-2", "a%2Fb/c", "a%2Fsummary", "summary", "a/plan/b", ".", "a//b", "a/../b", "a/", "%C3%BC/100%25"} {
+			id, _ := url.PathUnescape(written)
+			want := r.Path + " " + id + " "
+			if strings.Contains(r.Path, "{tag}") {
+				want += "release/1.0"
+			}
+			path := strings.NewReplacer("{id}", written, "{tag}", "release/1.0").Replace(r.Path)
+			for method := range r.Methods {
+				if w := ask(s, method, path, nil); w.Body.String() != strconv.Quote(want) {
+					t.Errorf("%s %s: %d %s", method, path, w.Code, w.Body)
+				}
+			}
+		}
+	}
+}
+
+func TestForeignOrigin(t *testing.T) {
+	for _, c := range []struct {
+		origin, site, trusted string
+		want                  int
+	}{
+		{"", "", "", 200},
+		{"http://agent.test:4646", "", "", 200},
+		{"https://proxy.test", "same-origin", "", 200},
+		{"https://board.test", "cross-site", "https://board.test", 200},
+		{"https://page.test", "cross-site", "https://board.test", 403},
+		{"https://page.test", "", "*", 403},
+		{"http://agent.test:8080", "", "", 403},
+		{"null", "", "", 403},
+		{"", "cross-site", "", 403},
+	} {
+		s := echoing(map[string]string{"access-control-allow-origin": c.trusted})
+		for method, want := range map[string]int{"GET": 200, "PUT": c.want, "POST": c.want, "DELETE": c.want} {
+			if w := ask(s, method, "/v1/job/a", http.Header{"Origin": {c.origin}, "Sec-Fetch-Site": {c.site}}); w.Code != want {
+				t.Errorf("%s %+v: %d %s", method, c, w.Code, w.Body)
+			}
+		}
+	}
+	for _, path := range []string{"/v1/client/gc", "/v1/client/allocation/a/gc"} {
+		if w := ask(New(Config{}), "GET", path, http.Header{"Sec-Fetch-Site": {"cross-site"}}); w.Code != 403 {
+			t.Errorf("%s: %d", path, w.Code)
+		}
+	}
+}
