@@ -3,6 +3,7 @@ package agent
 import (
 	"errors"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -67,10 +68,22 @@ func announced(configured, bound string) (string, error) {
 		return bound, nil
 	}
 	ip := outwardIP()
+	if ip == "" && loopbackOnly() {
+		return "127.0.0.1", nil
+	}
 	if ip == "" {
 		return "", model.Errorf(model.CodeInvalid, "no address of this machine that others could reach was found: set advertise, or bind_addr")
 	}
 	return ip, nil
+}
+
+// loopbackOnly tells whether the machine has no link to others, as in a sandbox. A link without
+// an address counts as one: the machine may still be booting.
+func loopbackOnly() bool {
+	links, err := net.Interfaces()
+	return err == nil && !slices.ContainsFunc(links, func(l net.Interface) bool {
+		return l.Flags&(net.FlagBroadcast|net.FlagPointToPoint) != 0
+	})
 }
 
 // outwardIP is the first global address of an interface that is up, IPv4 before IPv6.

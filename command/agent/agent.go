@@ -73,6 +73,10 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if r.dev {
+		if !cfg.Client.Enabled { // generated configurations write enabled = false and count on -dev
+			cfg.Client.Enabled = true
+			o.Say("Warning: -dev runs a client although client.enabled is false; for a server alone, leave -dev out")
+		}
 		remove, err := devDirs(cfg)
 		defer remove()
 		if err != nil {
