@@ -2,12 +2,20 @@ package faults
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/plugins/serve"
 )
 
-func TestMain(m *testing.M) { os.Exit(Main(m)) }
+func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) == thirdParty {
+		serve.Driver(newPipedDriver())
+		return
+	}
+	os.Exit(Main(m))
+}
 
 // Configurations of agents.
 const (

@@ -59,7 +59,7 @@ func (s *Site) processes() []process {
 // environment for good, which would be waited for each time.
 func strangeShim(dir string) bool {
 	b, err := os.ReadFile(filepath.Join(dir, "cmdline"))
-	return err == nil && bytes.HasPrefix(b, []byte("steppe-shim "))
+	return err == nil && (bytes.HasPrefix(b, []byte("steppe-shim ")) || bytes.HasPrefix(b, []byte("steppe\x00__logs\x00")))
 }
 
 // alive tells whether a process is more than a zombie.
@@ -81,6 +81,9 @@ func role(dir string) (kind, driver string) {
 	args := strings.Split(string(b), "\x00")
 	if i := slices.Index(args, "__driver"); i >= 0 && i+1 < len(args) {
 		return "driver", args[i+1]
+	}
+	if filepath.Base(filepath.Dir(args[0])) == "plugins" {
+		return "driver", filepath.Base(args[0])
 	}
 	if slices.Contains(args, "__network") {
 		return "network", ""
