@@ -42,7 +42,8 @@ const MaxSpecBytes = 1024
 
 // Spec is one expression.
 type Spec struct {
-	expr *cronexpr.Expression
+	expr   *cronexpr.Expression
+	fields fields
 	// hourly is true when every hour matches.
 	hourly bool
 }
@@ -65,7 +66,7 @@ func Parse(text string) (*Spec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%q is not a cron expression: %w", text, err)
 	}
-	s := &Spec{expr: expr, hourly: f.everyHour()}
+	s := &Spec{expr: expr, fields: f, hourly: everyHour(f.hours())}
 	if s.expr.Next(probe).IsZero() {
 		return nil, fmt.Errorf("%q never comes true", text)
 	}
@@ -109,7 +110,24 @@ func Of(c *model.PeriodicConfig) (*Schedule, error) {
 		}
 		s.specs = append(s.specs, spec)
 	}
+	s.joinHours()
 	return s, nil
+}
+
+// joinHours marks expressions that differ in their hours only, and together name every hour.
+func (s *Schedule) joinHours() {
+	alike, hours := map[string][]*Spec{}, map[string][]string{}
+	for _, spec := range s.specs {
+		key := spec.fields.withoutHours()
+		alike[key], hours[key] = append(alike[key], spec), append(hours[key], spec.fields.hours())
+	}
+	for key, specs := range alike {
+		if len(specs) > 1 && everyHour(strings.Join(hours[key], ",")) {
+			for _, spec := range specs {
+				spec.hourly = true
+			}
+		}
+	}
 }
 
 // Next is the first slot after an instant, the zero time when there is none any more.

@@ -182,3 +182,30 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+// TestEveryHourInAnyNotation: the slots are an hour apart, also when the clocks change.
+func TestEveryHourInAnyNotation(t *testing.T) {
+	notations := [][]string{{"@hourly"}, {"0 30 0/1 * * * *"}, {"30 0-11 * * *", "30 12-23 * * *"}}
+	for _, hours := range strings.Fields("* ? */1 0/1 0-23 00-23 0-23/1 0-11,12-23 1-23,0 */2,1-23/2 0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18,19,20,21,22,23") {
+		notations = append(notations, []string{"30 " + hours + " * * *"})
+	}
+	even := func(from string, specs ...string) bool {
+		slots := schedule(t, "Europe/Berlin", specs...).Slots(at(t, from), at(t, from).Add(6*time.Hour), 10)
+		for i := 1; i < len(slots); i++ {
+			if slots[i].Sub(slots[i-1]) != time.Hour {
+				return false
+			}
+		}
+		return len(slots) == 6
+	}
+	for _, from := range []string{"2026-03-28T22:10:00Z", "2026-10-24T22:10:00Z"} {
+		for _, specs := range notations {
+			if !even(from, specs...) {
+				t.Errorf("%q after %s is not launched every hour", specs, from)
+			}
+		}
+		if even(from, "30 0-11,13-23 * * *") {
+			t.Errorf("after %s, 23 hours are taken for all", from)
+		}
+	}
+}

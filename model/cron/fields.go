@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/hashicorp/cronexpr"
 )
 
 // aliases are the short forms.
@@ -123,9 +126,20 @@ func number(word string, place int) int {
 	return slices.Index(names[place], strings.ToLower(word)[:min(short, len(word))])
 }
 
-// everyHour tells whether all hours match.
-func (f fields) everyHour() bool {
-	return slices.ContainsFunc(strings.Split(f[f.minute()+placeHour], ","), func(entry string) bool {
-		return slices.Contains([]string{"*", "?", "*/1", "0-23", "00-23"}, entry)
-	})
+func (f fields) hours() string { return f[f.minute()+placeHour] }
+
+func (f fields) withoutHours() string {
+	at := f.minute() + placeHour
+	return strings.Join(slices.Concat(f[:at], f[at+1:]), " ")
+}
+
+// everyHour tells whether a field names all hours. It asks the library, so the notation does not matter.
+func everyHour(field string) bool {
+	hours, err := cronexpr.Parse("0 " + field + " * * *")
+	if err != nil {
+		return false
+	}
+	const day = 24
+	slots := hours.NextN(probe, day)
+	return len(slots) == day && slots[day-1].Equal(probe.Add(day*time.Hour))
 }
