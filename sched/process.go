@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/launch"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/readiness"
@@ -33,6 +34,12 @@ func Process(state State, eval *model.Evaluation, env Env) Result {
 	}
 	if p.job != nil && !known(p.job.Type) {
 		done.Status, done.StatusDescription = model.EvalFailed, "no scheduler for jobs of type "+p.job.Type
+		return Result{Plan: p.plan}
+	}
+	if launch.IsChild(p.job) && !p.job.Stop && launch.Over(p.job, p.allocs, state.EvalsByJob(eval.Namespace, eval.JobID)) {
+		done.StatusDescription = "this launch is over, and nothing of it runs again: launch job " + p.job.ParentID + " anew"
+		p.plan.JobVersion = p.job.Version
+		p.annotate(&reconcile.Output{})
 		return Result{Plan: p.plan}
 	}
 	p.decide()

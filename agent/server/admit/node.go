@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/disconnect"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/launch"
 	"github.com/steppe-project/steppe/sched/place/class"
 )
 
@@ -388,7 +389,7 @@ func (d *Desk) evalsOfNode(snap *state.Snapshot, n *model.Node, requestID string
 		}
 	}
 	for job := range snap.Jobs(state.Range{}) {
-		if (job.Type == model.JobTypeSystem || job.Type == model.JobTypeSysbatch) && !job.Stop {
+		if (job.Type == model.JobTypeSystem || job.Type == model.JobTypeSysbatch) && !job.Stop && !launch.Done(job) {
 			add(job)
 		}
 	}

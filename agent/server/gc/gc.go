@@ -187,6 +187,9 @@ func (s *sweep) evals() {
 			continue
 		}
 		job := s.snap.Job(e.Namespace, e.JobID)
+		if launch.Done(job) {
+			continue // its evaluations show that it is over; they go with the job
+		}
 		var allocs []string
 		keep := false
 		for a := range s.snap.AllocsByEval(e.ID) {
