@@ -53,6 +53,8 @@ const (
 	// shutdownGrace bounds waiting for running handlers when serving ends. It is short
 	// because streams and blocking queries never end by themselves; their callers go on elsewhere.
 	shutdownGrace = 25 * time.Millisecond
+	// writeGraces is how many of those a write gets that another server may still answer.
+	writeGraces = 5
 
 	// pipeDepth is how many messages an in-process stream holds per direction.
 	pipeDepth = 16

@@ -41,6 +41,7 @@ type Server struct {
 	cfg     Config
 	running tally           // handlers' goroutines that gRPC does not wait for
 	calls   atomic.Int64    // calls and streams being answered
+	writes  atomic.Int64    // those of them that only the leader answers
 	ending  chan struct{}   // closed when Run gives running handlers their last time
 	base    context.Context // ends with Run; in-process streams end with it
 	end     context.CancelFunc
@@ -156,9 +157,7 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, opts []grpc.ServerO
 	}
 	graceful := make(chan struct{})
 	go func() { gs.GracefulStop(); close(graceful) }()
-	select {
-	case <-graceful:
-	case <-time.After(shutdownGrace):
+	if !s.drained(graceful) {
 		gs.Stop()
 		<-graceful
 	}
@@ -166,6 +165,27 @@ func (s *Server) serve(ctx context.Context, ln net.Listener, opts []grpc.ServerO
 		return err
 	}
 	return nil
+}
+
+// drained waits for done, and tells whether it came in time. It waits longer while
+// writes are on their way to the leader: their callers would not know the outcome.
+func (s *Server) drained(done <-chan struct{}) bool {
+	for range writeGraces {
+		more := false
+		if s.writes.Load() > 0 && s.cfg.Router != nil {
+			_, self, _ := s.cfg.Router.Leader()
+			more = !self
+		}
+		select {
+		case <-done:
+			return true
+		case <-time.After(shutdownGrace):
+		}
+		if !more {
+			break
+		}
+	}
+	return false
 }
 
 // serveStream handles every call and stream that arrives over the network.
@@ -238,6 +258,10 @@ func (s *Server) handle(st grpc.ServerStream, name string, md metadata.MD) error
 
 // dispatchCall answers one call. The result is a Message, or the leader's frame.
 func (s *Server) dispatchCall(ctx context.Context, h *handler, in *frame, hopped bool) (any, error) {
+	if h.spec.Forward == Leader {
+		s.writes.Add(1)
+		defer s.writes.Add(-1)
+	}
 	var req Message
 	decode := func() error {
 		if req == nil {
