@@ -26,6 +26,12 @@ func diskFigures(h *consensus.Host) []prometheus.Collector {
 	return []prometheus.Collector{
 		gauge("steppe_disk_level", "Room in the server's data directory: 0 ample, 1 short (no new work), 2 scarce.",
 			func(st space.Status) int64 { return int64(st.Level) }),
+		gauge("steppe_disk_hung", "1 while a write to the server's data directory hangs.", func(space.Status) int64 {
+			if h.Hung() != nil {
+				return 1
+			}
+			return 0
+		}),
 		gauge("steppe_disk_free_bytes", "Bytes free for the server's data directory.", func(st space.Status) int64 { return st.FreeBytes }),
 		gauge("steppe_disk_reserve_bytes", "Bytes of the reserve that is given up when the disk is full.", func(st space.Status) int64 { return st.HeldBytes }),
 	}

@@ -79,6 +79,9 @@ func (f *face) Health() map[string]httpapi.Health {
 		if st := a.srv.host.Space(); st.Level != space.Ample {
 			h = httpapi.Health{Message: "the disk of the data directory is full: " + st.Text()}
 		}
+		if err := a.srv.host.Hung(); err != nil {
+			h = httpapi.Health{Message: err.Error()}
+		}
 		out["server"] = h
 	}
 	if a.cl != nil {

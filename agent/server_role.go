@@ -14,9 +14,11 @@ import (
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/gc"
 	"github.com/steppe-project/steppe/agent/server/history"
+	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	keep "github.com/steppe-project/steppe/model/history"
 )
 
@@ -80,6 +82,7 @@ func (a *Agent) newServer() error {
 	s.host, err = consensus.Open(consensus.Config{
 		ID: a.id, Addr: a.ends.rpc.advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
 		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, understood()), CheckState: a.checkState, Now: wallClock(), Logger: a.log,
+		Adopt: a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true,
 	})
 	if err != nil {
 		return err
@@ -120,6 +123,28 @@ func (a *Agent) checkState(r io.Reader) error {
 		}
 	}
 	return nil
+}
+
+// adoptState puts the state of another cluster on hold: that cluster may still run the
+// same jobs. The hold is part of the restored state, so no leader sees one without the other.
+func (a *Agent) adoptState(r io.Reader) (io.WriterTo, error) {
+	s := state.New()
+	if err := fsm.NewAt(s, understood()).Restore(r); err != nil {
+		return nil, err
+	}
+	ours := a.srv.store.Snapshot().ClusterMetadata()
+	if ours == nil { // founded a moment ago
+		ours = &model.ClusterMetadata{ClusterID: ident.New(), CreateTime: a.srv.host.Now().UnixNano()}
+	}
+	if theirs := s.Snapshot().ClusterMetadata(); theirs != nil && theirs.ClusterID == ours.ClusterID {
+		return nil, nil
+	}
+	for _, m := range a.members() {
+		if m.Meta.Server && m.Status != gossip.StatusLeft && feature.Level(m.Meta.Level) < feature.Holds {
+			return nil, model.Errorf(model.CodeConflict, "the snapshot is of another cluster, and server %s is too old to keep its jobs on hold: upgrade that server first", m.Meta.Name)
+		}
+	}
+	return fsm.OnHold(s, ours), nil
 }
 
 func (a *Agent) serverConfig() server.Config {

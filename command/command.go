@@ -49,7 +49,7 @@ func Tree() []*base.Command {
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,
 		server.Members, server.Join, server.Leave, server.ForceLeave,
 		operator.RaftList, operator.RaftRemove, operator.RaftTransfer, operator.SnapshotSave, operator.SnapshotRestore,
-		operator.SnapshotInspect, operator.SnapshotVerify, operator.SchedulerGet, operator.SchedulerSet, operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
+		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotRelease, operator.SchedulerGet, operator.SchedulerSet, operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
 		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.API, operator.KeyGenerate, operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,
 		system.GC, system.Monitor, system.EventStream, system.Version, system.Status,
 		job.RunAny, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("start", job.Start), short("validate", job.Validate), short("init", job.Init),

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -31,6 +32,18 @@ func (c *SchedulerConfig) apply(x *tx) (result, error) {
 	next.CreateIndex, next.ModifyIndex = now.CreateIndex, x.index
 	x.Put(&next)
 	return &ConfigResult{Updated: true}, nil
+}
+
+// OnHold is the state of a scratch store with scheduling on hold, for a restore into
+// another cluster. That cluster keeps its identity, so the next such restore is held, too.
+func OnHold(scratch *state.Store, cluster *model.ClusterMetadata) *state.Snapshot {
+	x := scratch.Begin(scratch.Snapshot().Index())
+	config := *x.SchedulerConfig()
+	config.RestoreHold = true
+	x.Put(&config)
+	x.Put(cluster)
+	x.Publish()
+	return scratch.Snapshot()
 }
 
 // AutopilotConfig replaces the autopilot configuration; with CAS only when its

@@ -260,9 +260,13 @@ func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, e
 	if !h.Leadership().Self {
 		return ArchiveMeta{}, errNotLeader
 	}
-	return h.unpack(ctx, r, func(meta ArchiveMeta, state io.ReadCloser) error {
-		sm := &raft.SnapshotMeta{Version: raft.SnapshotVersion(meta.Version), Index: meta.Index, Term: meta.Term, Size: meta.Size}
-		if err := h.raft.Restore(sm, state, restoreTimeout); err != nil {
+	return h.unpack(ctx, r, func(meta ArchiveMeta, state *os.File) error {
+		size, err := h.adopt(state)
+		if err != nil {
+			return err
+		}
+		sm := &raft.SnapshotMeta{Version: raft.SnapshotVersion(meta.Version), Index: meta.Index, Term: meta.Term, Size: size}
+		if err := h.raft.Restore(sm, io.NewSectionReader(state, 0, size), restoreTimeout); err != nil {
 			return explainChange("restore snapshot", err)
 		}
 		h.cfg.Logger.Info("restored a snapshot", "index", meta.Index, "created", meta.Created, "bytes", meta.Size)
@@ -270,13 +274,29 @@ func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, e
 	})
 }
 
+// adopt lets Config.Adopt replace the state in a spool file, and returns where it ends.
+func (h *Host) adopt(spool *os.File) (size int64, err error) {
+	const header = int64(headerBytes)
+	if size, err = spool.Seek(0, io.SeekEnd); err != nil || h.cfg.Adopt == nil {
+		return size, err
+	}
+	state, err := h.cfg.Adopt(io.NewSectionReader(spool, header, size-header))
+	if err != nil || state == nil {
+		return size, err
+	}
+	if size, err = state.WriteTo(io.NewOffsetWriter(spool, header)); err != nil {
+		return 0, model.Errorf(model.CodeUnavailable, "restore: %w", err)
+	}
+	return header + size, nil
+}
+
 // VerifySnapshot does all of RestoreSnapshot but the restoring. Any server can.
 func (h *Host) VerifySnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, error) {
-	return h.unpack(ctx, r, func(ArchiveMeta, io.ReadCloser) error { return nil })
+	return h.unpack(ctx, r, func(ArchiveMeta, *os.File) error { return nil })
 }
 
 // unpack checks an archive, and that its state can be loaded, and then has it used.
-func (h *Host) unpack(ctx context.Context, r io.Reader, use func(meta ArchiveMeta, state io.ReadCloser) error) (meta ArchiveMeta, err error) {
+func (h *Host) unpack(ctx context.Context, r io.Reader, use func(meta ArchiveMeta, state *os.File) error) (meta ArchiveMeta, err error) {
 	spool, err := os.CreateTemp(h.cfg.Dir, spoolPrefix+"*")
 	if err != nil {
 		return meta, model.Errorf(model.CodeUnavailable, "restore: %w", err)
@@ -297,9 +317,6 @@ func (h *Host) unpack(ctx context.Context, r io.Reader, use func(meta ArchiveMet
 		if err := h.cfg.CheckState(spool); err != nil {
 			return meta, badArchive("its state cannot be loaded", err)
 		}
-	}
-	if _, err := spool.Seek(0, io.SeekStart); err != nil {
-		return meta, fmt.Errorf("restore: %w", err)
 	}
 	return meta, use(meta, spool)
 }

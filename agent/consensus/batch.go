@@ -17,7 +17,8 @@ type proposal struct {
 	ctx  context.Context
 	cmds []fsm.Command
 	size int
-	done chan result // buffered: the batcher never waits
+	done chan result     // buffered: the batcher never waits
+	hung <-chan struct{} // see batcher.abandon
 }
 
 // result is the fate of a proposal.
@@ -39,7 +40,8 @@ type batcher struct {
 	ended <-chan struct{} // closed when raft has ended
 
 	mu       sync.Mutex
-	open     error // nil while proposals are taken
+	open     error         // nil while proposals are taken
+	hung     chan struct{} // of the proposals since the last abandon
 	queue    []*proposal
 	bytes    int
 	commands int
@@ -59,7 +61,7 @@ type flight struct {
 
 func newBatcher(apply func([]byte) raft.ApplyFuture, now func() time.Time, last func() int64, disk func() *error, ended <-chan struct{}) *batcher {
 	return &batcher{
-		apply: apply, now: now, last: last, disk: disk, ended: ended, open: errNotLeader,
+		apply: apply, now: now, last: last, disk: disk, ended: ended, open: errNotLeader, hung: make(chan struct{}),
 		wake:  make(chan struct{}, 1),
 		slots: make(chan struct{}, maxEntriesInFlight), flight: make(chan flight, maxEntriesInFlight),
 	}
@@ -78,6 +80,14 @@ func (b *batcher) gate(err error) {
 	for _, p := range waiting {
 		p.done <- result{err: err}
 	}
+}
+
+// abandon ends the wait for entries that raft has: the disk hangs, and raft with it.
+func (b *batcher) abandon() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	close(b.hung)
+	b.hung = make(chan struct{})
 }
 
 // propose queues cmds in parts of at most one entry each and waits for all.
@@ -111,6 +121,8 @@ func (p *proposal) wait(ctx context.Context) ([]fsm.Outcome, error) {
 	select {
 	case r := <-p.done:
 		return r.outcomes, r.err
+	case <-p.hung:
+		return nil, unknown("the leader cannot write its log", errors.New("its disk hangs"))
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -156,6 +168,9 @@ func (b *batcher) enqueue(parts []*proposal) error {
 		return b.open
 	case len(b.queue) > 0 && (b.bytes+bytes > maxQueueBytes || b.commands+commands > maxQueueCommands):
 		return model.Errorf(model.CodeUnavailable, "too many changes are waiting to be written (%d); try again later", b.commands)
+	}
+	for _, p := range parts {
+		p.hung = b.hung
 	}
 	b.queue = append(b.queue, parts...)
 	b.bytes += bytes

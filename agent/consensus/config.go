@@ -31,8 +31,9 @@ const (
 
 	// maxAppendEntries bounds the entries in one message to a follower.
 	maxAppendEntries = 64
-	// logCacheEntries are kept in memory for followers that are nearly current.
+	// logCacheEntries and logCacheBytes bound what is kept in memory for followers that are nearly current.
 	logCacheEntries = 512
+	logCacheBytes   = 8 << 20
 	// retainSnapshots is how many stay on disk: the newest, and one in case it is damaged.
 	retainSnapshots = 2
 	// transportTimeout bounds one message to another server; snapshots get a multiple by size.
@@ -65,8 +66,11 @@ type Timing struct {
 	SnapshotInterval time.Duration
 	// SnapshotEntries since the last snapshot call for the next; more when the state is large. Default 8192.
 	SnapshotEntries uint64
-	// TrailingEntries stay in the log, for followers that are a little behind. Default 10240.
+	// TrailingEntries stay in the log, for followers that are a little behind; fewer when they
+	// are large (see compact). Default 10240.
 	TrailingEntries uint64
+	// Hang is how long a write may take before the disk counts as hanging. Default 4 s.
+	Hang time.Duration
 }
 
 func (t Timing) withDefaults() Timing {
@@ -80,6 +84,7 @@ func (t Timing) withDefaults() Timing {
 	set(&t.Lease, 400*time.Millisecond)
 	set(&t.Commit, 50*time.Millisecond)
 	set(&t.SnapshotInterval, 5*time.Second)
+	set(&t.Hang, 4*time.Second)
 	if t.SnapshotEntries == 0 {
 		t.SnapshotEntries = 8192
 	}
@@ -116,6 +121,13 @@ type Config struct {
 	// CheckState, when set, tries to load a state before an operator's snapshot
 	// replaces the cluster's with it: loading must not fail half way then.
 	CheckState func(r io.Reader) error
+	// Adopt, when set, reads the state of an operator's snapshot and returns the state
+	// to restore in its place; nil restores it as it is.
+	Adopt func(r io.Reader) (io.WriterTo, error)
+	// Deleted, when set, estimates the bytes deleted from the state so far.
+	Deleted func() int64
+	// Probe has the disk written to regularly, so that an idle server notices a hang, too.
+	Probe bool
 	// Timing may be left zero.
 	Timing Timing
 	// Now stamps entries; nil means time.Now.

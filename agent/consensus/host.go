@@ -28,6 +28,7 @@ type Host struct {
 	batch     *batcher
 	lease     lease
 	clock     *Clock
+	hang      *hang
 
 	notify   chan bool             // raft: this server leads, or no longer
 	observed chan raft.Observation // raft: another leader
@@ -69,7 +70,7 @@ func Open(cfg Config) (*Host, error) {
 	}
 	began := time.Now()
 	h := &Host{
-		cfg: cfg, logger: newLogger(cfg.Logger),
+		cfg: cfg, logger: newLogger(cfg.Logger), hang: newHang(),
 		notify: make(chan bool, 16), observed: make(chan raft.Observation, 16),
 		caughtUp: make(chan catchUp, 1), failed: make(chan error, 1), dead: make(chan struct{}), ended: make(chan struct{}),
 		lease: lease{length: leaseOf(cfg.Timing.Heartbeat)},
@@ -94,7 +95,7 @@ func Open(cfg Config) (*Host, error) {
 		name = storedName(h.store.stable)
 	}
 	h.name.Store(&name)
-	h.transport = openTransport(&cfg, h.logger, func() string { return *h.name.Load() }, h.store.logs, h.lease.ack)
+	h.transport = openTransport(&cfg, h.logger, func() string { return *h.name.Load() }, h.store.logs, h.hang, h.lease.ack)
 	if err := h.start(alone, fresh); err != nil {
 		// The first error is the one that tells.
 		_ = h.transport.Close()
@@ -184,6 +185,10 @@ func (h *Host) Run(ctx context.Context) error {
 	wg.Go(func() { h.pace(ctx) })
 	if h.store.space != nil {
 		wg.Go(func() { h.store.space.Run(ctx) })
+		wg.Go(func() { h.watchDisk(ctx) })
+		if h.cfg.Probe {
+			wg.Go(func() { h.probeDisk(ctx) })
+		}
 	}
 	var err error
 	select {
@@ -259,11 +264,15 @@ func (h *Host) publish(l Leadership) {
 func (h *Host) watch(ctx context.Context) {
 	var ready, catching uint64 // terms
 	for {
-		if h.raft.State() == raft.Leader {
+		disk := h.hang.state.Load()
+		if disk.aside != nil {
+			h.batch.gate(errNotLeader)
+			h.publish(*h.hang.leader.Load())
+		} else if h.raft.State() == raft.Leader {
 			term := h.raft.CurrentTerm()
 			switch {
 			case ready == term:
-				h.batch.gate(nil) // first: who hears of it may propose at once
+				h.batch.gate(disk.hung) // first: who hears of it may propose at once
 				h.publish(Leadership{Self: true, Term: term, ID: h.cfg.ID, Addr: h.cfg.Addr})
 			case catching != term:
 				catching = term
@@ -275,7 +284,12 @@ func (h *Host) watch(ctx context.Context) {
 			catching = 0
 			h.deny(h.raft.CurrentTerm())
 		}
+		if disk.hung != nil {
+			h.batch.abandon()
+		}
 		select {
+		case <-disk.changed:
+		case <-h.hang.heard:
 		case <-h.notify:
 		case <-h.observed:
 		case done := <-h.caughtUp:

@@ -276,7 +276,9 @@ func (h *Host) Stats() Stats {
 	if st := h.Space(); st.Level != space.Ample {
 		s.Disk = st.Text()
 	}
-	if s.State != raft.Leader.String() {
+	if err := h.Hung(); err != nil {
+		s.Disk, s.LastContact = err.Error(), h.cfg.Timing.Hang // unhealthy, whatever raft last knew
+	} else if s.State != raft.Leader.String() {
 		s.LastContact = -1
 		if last := h.raft.LastContact(); !last.IsZero() {
 			s.LastContact = time.Since(last)

@@ -33,14 +33,19 @@ func (h *Host) size() int64 {
 	return list[0].Size
 }
 
-// pace follows the size of snapshots until ctx ends.
+// pace follows the size of snapshots and of the log until ctx ends.
 func (h *Host) pace(ctx context.Context) {
 	tick := time.NewTicker(h.cfg.Timing.SnapshotInterval)
 	defer tick.Stop()
-	seen := int64(0)
+	look := time.NewTicker(compactInterval)
+	defer look.Stop()
+	seen, c := int64(0), compactor{Host: h}
 	for {
 		select {
 		case <-tick.C:
+		case <-look.C:
+			c.compact(ctx)
+			continue
 		case <-ctx.Done():
 			return
 		}

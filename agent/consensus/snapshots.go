@@ -54,11 +54,17 @@ func (s *snapshotSink) Close() error {
 		return nil
 	}
 	path := filepath.Join(s.of.dir, s.ID())
-	if rerr := errors.Join(os.RemoveAll(path), durable.SyncDir(s.of.dir)); rerr != nil {
+	if rerr := errors.Join(os.RemoveAll(path), os.RemoveAll(path+tmpSuffix), durable.SyncDir(s.of.dir)); rerr != nil {
 		s.of.fatal(fmt.Errorf("a snapshot failed and cannot be removed; mend the disk and remove %s, then start this server again: %w", path, rerr))
 		return errors.Join(err, rerr)
 	}
 	return err
+}
+
+// Cancel implements raft.SnapshotSink. Raft's own leaves the files when it cannot flush
+// them, which keeps a full disk full.
+func (s *snapshotSink) Cancel() error {
+	return errors.Join(s.SnapshotSink.Cancel(), os.RemoveAll(filepath.Join(s.of.dir, s.ID()+tmpSuffix)))
 }
 
 // Write implements raft.SnapshotSink.

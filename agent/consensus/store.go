@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -31,8 +32,9 @@ type store struct {
 	snapshots raft.SnapshotStore
 	close     func() error
 	trouble   *trouble.Log
-	space     *space.Space // nil in memory
-	covered   uint64       // by the newest snapshot at opening
+	space     *space.Space    // nil in memory
+	files     *segments.Store // nil in memory
+	covered   uint64          // by the newest snapshot at opening
 }
 
 // openStore opens or creates what cfg names. fatal is told, and must not block,
@@ -42,7 +44,7 @@ func openStore(cfg *Config, logger hclog.Logger, fatal func(error)) (store, erro
 		mem := raft.NewInmemStore()
 		logs := trouble.New(mem, fatal, nil)
 		snaps := raft.NewInmemSnapshotStore()
-		return store{&past.Log{LogStore: logs, Snapshots: snaps, Fatal: fatal}, mem, snaps, func() error { return nil }, logs, nil, 0}, nil
+		return store{&past.Log{LogStore: logs, Snapshots: snaps, Fatal: fatal}, mem, snaps, func() error { return nil }, logs, nil, nil, 0}, nil
 	}
 	if err := durable.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return store{}, explainOpen(cfg.Dir, err)
@@ -81,15 +83,11 @@ func openDir(cfg *Config, room *space.Space, logger hclog.Logger, fatal func(err
 		err = errors.Join(undoFounding(files, votes, covered), past.DropCovered(files, snaps))
 	}
 	logs := trouble.New(guard.TailedLog{LogStore: guard.Log{LogStore: files}, Tail: t}, fatal, room)
-	var cache *raft.LogCache
-	if err == nil {
-		cache, err = raft.NewLogCache(logCacheEntries, logs)
-	}
 	if err != nil {
 		return store{}, errors.Join(err, closeAll())
 	}
-	whole := &past.Log{LogStore: cache, Snapshots: snaps, Covered: covered, Fatal: fatal}
-	return store{whole, trouble.Votes{StableStore: votes, Log: logs}, snaps, closeAll, logs, room, covered}, nil
+	whole := &past.Log{LogStore: &logCache{LogStore: logs}, Snapshots: snaps, Covered: covered, Fatal: fatal}
+	return store{whole, trouble.Votes{StableStore: votes, Log: logs}, snaps, closeAll, logs, room, files, covered}, nil
 }
 
 // openLog opens the log, an old file turned into segments before, and reads all of
@@ -113,7 +111,7 @@ func openLog(cfg *Config, room *space.Space, t guard.Tail, covered uint64, logge
 		return nil, err
 	}
 	files, err := segments.Open(dir, segments.Options{
-		Bytes: cfg.SegmentBytes, Logger: logger,
+		Bytes: cmp.Or(cfg.SegmentBytes, int(logUnit(room))), Logger: logger,
 		Check: func(last uint64) error { return t.CheckLast(last, covered) },
 	})
 	if err != nil {

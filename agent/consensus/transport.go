@@ -21,6 +21,7 @@ type transport struct {
 	acked   func(id raft.ServerID, term uint64, sent time.Time)
 	streams *dial.Streams // nil without a network
 	logs    *past.Log
+	hang    *hang
 
 	in   chan raft.RPC // what raft reads
 	own  chan raft.RPC // what the host says to it
@@ -29,9 +30,9 @@ type transport struct {
 	done chan struct{}
 }
 
-func newTransport(w dial.Transport, cfg *Config, cluster func() string, logs *past.Log, acked func(raft.ServerID, uint64, time.Time)) *transport {
+func newTransport(w dial.Transport, cfg *Config, cluster func() string, logs *past.Log, hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
 	t := &transport{
-		Addressed: &dial.Addressed{Transport: w, ID: raft.ServerID(cfg.ID), Cluster: cluster, AddrOf: cfg.AddrOf}, acked: acked, logs: logs,
+		Addressed: &dial.Addressed{Transport: w, ID: raft.ServerID(cfg.ID), Cluster: cluster, AddrOf: cfg.AddrOf}, acked: acked, logs: logs, hang: hang,
 		in: make(chan raft.RPC), own: make(chan raft.RPC), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	go t.pump()
@@ -55,9 +56,19 @@ func (t *transport) pump() {
 
 // pass gives raft a message.
 func (t *transport) pass(rpc raft.RPC) {
-	select {
-	case t.in <- rpc:
-	case <-t.stop:
+	for {
+		disk := t.hang.state.Load()
+		if disk.aside != nil {
+			rpc.Respond(nil, disk.aside)
+			return
+		}
+		select {
+		case t.in <- rpc:
+			return
+		case <-t.stop:
+			return
+		case <-disk.changed:
+		}
 	}
 }
 
@@ -75,7 +86,7 @@ func (t *transport) ask(command any, body io.Reader) (raft.RPCResponse, bool) {
 
 // receive passes on what another server says, as raft can take it.
 func (t *transport) receive(rpc raft.RPC) {
-	err := cmp.Or(t.Astray(rpc.Command), t.twin(rpc))
+	err := cmp.Or(t.Astray(rpc.Command), t.twin(rpc), t.hang.aside())
 	if err != nil {
 		rpc.Respond(nil, err)
 		return
@@ -156,12 +167,16 @@ func (t *transport) interrupt() {
 }
 
 // AppendEntries implements raft.Transport. Heartbeats go this way. A follower
-// that answers in our term followed us at some time after sending; when the
+// that accepts in our term followed us at some time after sending; when the
 // answer arrives says nothing, it may have lain in a stopped process for long.
+// A follower that refuses has not restarted its election timer, and does not count.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if err := t.hang.aside(); err != nil {
+		return err
+	}
 	sent := time.Now()
 	err := t.Addressed.AppendEntries(id, target, args, resp)
-	if err == nil && resp.Term == args.Term {
+	if err == nil && resp.Success && resp.Term == args.Term {
 		t.acked(id, args.Term, sent)
 	}
 	return err
@@ -183,16 +198,16 @@ func (t *transport) callElection(id, addr string) {
 }
 
 // openTransport makes the transport of a configuration.
-func openTransport(cfg *Config, logger hclog.Logger, cluster func() string, logs *past.Log, acked func(raft.ServerID, uint64, time.Time)) *transport {
+func openTransport(cfg *Config, logger hclog.Logger, cluster func() string, logs *past.Log, hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
 	if cfg.Streams == nil {
 		_, inmem := raft.NewInmemTransport(raft.ServerAddress(cfg.Addr))
-		return newTransport(inmem, cfg, cluster, logs, acked)
+		return newTransport(inmem, cfg, cluster, logs, hang, acked)
 	}
 	st := dial.New(cfg.Streams, cfg.Addr)
 	nc := &raft.NetworkTransportConfig{
 		Stream: st, MaxPool: transportConns, Timeout: transportTimeout, Logger: logger, MsgpackUseNewTimeFormat: true,
 	}
-	t := newTransport(raft.NewNetworkTransportWithConfig(nc), cfg, cluster, logs, acked)
+	t := newTransport(raft.NewNetworkTransportWithConfig(nc), cfg, cluster, logs, hang, acked)
 	t.streams = st
 	return t
 }

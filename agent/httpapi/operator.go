@@ -35,6 +35,7 @@ func (s *Server) operatorRoutes() []Route {
 		get("/v1/operator/autopilot/health", "Read autopilot's view of the servers.", s.autopilotHealth),
 		stream("/v1/operator/snapshot", "Save the state, or restore it.", s.saveSnapshot).with(http.MethodPut, s.restoreSnapshot),
 		put("/v1/operator/snapshot/verify", "Tell whether a saved state could be restored.", s.verifySnapshot),
+		put("/v1/operator/snapshot/release", "Start scheduling after another cluster's snapshot was restored.", s.releaseSnapshot),
 		put("/v1/system/gc", "Collect what is over at once.", s.systemGC),
 		put("/v1/system/reconcile/summaries", "Recompute the job summaries.", s.reconcileSummaries),
 	}
@@ -117,6 +118,15 @@ func (s *Server) releaseBrake(q *request) (any, error) {
 	}
 	q.index(out.Index)
 	return casReply{out.Updated, out.Index}, nil
+}
+
+func (s *Server) releaseSnapshot(q *request) (any, error) {
+	out, err := msg.SnapshotRelease.Call(q.r.Context(), q.servers(), &msg.BrakeReleaseRequest{WriteOptions: q.writeOptions()})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return struct{ Released bool }{out.Updated}, nil
 }
 
 // cas reads ?cas=N.

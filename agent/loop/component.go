@@ -53,3 +53,7 @@ type Proposer interface {
 
 // Clock tells the time that components see.
 type Clock interface{ Now() time.Time }
+
+// OnHold marks a component that also steps while a restored state is on hold; all others
+// wait. It must read state.TableConfig, and is reset when the hold ends.
+type OnHold interface{ RunsOnHold() }

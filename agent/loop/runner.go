@@ -81,9 +81,18 @@ func (r *Runner) runOne(ctx context.Context, c Component) error {
 	for {
 		snap, sub := r.cfg.Source.Subscribe(c.Reads()...)
 		c.Reset(snap)
-		l := &looper{Config: r.cfg, c: c, sub: sub}
-		err := l.loop(ctx)
-		sub.Close()
+		l := &looper{Config: r.cfg, c: c, sub: sub, held: snap.SchedulerConfig().RestoreHold}
+		var err error
+		if _, runs := c.(OnHold); l.held && !runs {
+			sub.Close()
+			err = r.awaitRelease(ctx)
+		} else {
+			err = l.loop(ctx)
+			sub.Close()
+		}
+		if err == nil { // the hold began or ended
+			continue
+		}
 		if !errors.Is(err, state.ErrLagged) {
 			return fmt.Errorf("%s: %w", c.Name(), err)
 		}
@@ -95,15 +104,28 @@ func (r *Runner) runOne(ctx context.Context, c Component) error {
 	}
 }
 
+// awaitRelease returns when the state is not on hold any more.
+func (r *Runner) awaitRelease(ctx context.Context) error {
+	snap, sub := r.cfg.Source.Subscribe(state.TableConfig)
+	defer sub.Close()
+	for ; snap.SchedulerConfig().RestoreHold; snap = r.cfg.Source.Snapshot() {
+		if _, err := sub.Next(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // looper is one component's run between two resets.
 type looper struct {
 	Config
 	c       Component
 	sub     *state.Subscription
+	held    bool          // scheduling was on hold at the reset
 	backoff time.Duration // zero while all is well
 }
 
-// loop steps until ctx ends or the feed fails.
+// loop steps until ctx ends, the feed fails, or a hold begins or ends (nil).
 func (l *looper) loop(ctx context.Context) error {
 	due := true // the reset counts as a change
 	var wake time.Time
@@ -114,7 +136,12 @@ func (l *looper) loop(ctx context.Context) error {
 			return err
 		}
 		if n > 0 || due {
-			wake = l.step(ctx, Step{Component: l.c.Name(), Changes: n}, began)
+			// Taken after observing, so that it includes everything observed.
+			snap := l.Source.Snapshot()
+			if snap.SchedulerConfig().RestoreHold != l.held {
+				return nil
+			}
+			wake = l.step(ctx, snap, Step{Component: l.c.Name(), Changes: n}, began)
 		}
 		if due, err = l.wait(ctx, wake); err != nil {
 			return err
@@ -137,9 +164,7 @@ func (l *looper) observe() (int, error) {
 }
 
 // step decides and proposes once. It returns when to step again at the latest.
-func (l *looper) step(ctx context.Context, info Step, began time.Time) (wake time.Time) {
-	// Taken after observing, so that it includes everything observed.
-	snap := l.Source.Snapshot()
+func (l *looper) step(ctx context.Context, snap *state.Snapshot, info Step, began time.Time) (wake time.Time) {
 	cmds, wake := l.c.Step(l.Clock.Now(), snap)
 	info.Thinking, info.Commands = time.Since(began), len(cmds)
 	if len(cmds) > 0 {

@@ -167,7 +167,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.autopilot = pilot.New(deps.Host, s.autopilotConfig())
 	s.hub = session.New(session.Config{
 		ServerID: cfg.ID, Addr: cfg.Addr, Store: deps.Store, Caller: deps.RPC.Caller(), Servers: s.serverAddrs, Cluster: deps.Host.Cluster,
-		LeaseTTL: cfg.LeaseTTL, Logger: deps.Logger,
+		LeaseTTL: cfg.LeaseTTL, Aside: deps.Host.Aside, Logger: deps.Logger,
 	})
 	s.lease = liveness.NewDesk(liveness.New(cfg.LeaseTTL, &deadMembers{members: deps.Members, now: time.Now}), deps.Store, deps.Host, time.Now, deps.Logger)
 	s.register()
@@ -250,6 +250,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer s.worlds.Close()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.hub.Run(ctx) })
+	g.Go(func() error { s.returnMemory(ctx); return nil })
 	g.Go(func() error { return s.terms(ctx) })
 	err := g.Wait()
 	if errors.Is(err, context.Canceled) {

@@ -35,6 +35,9 @@ const evalsAtHand = 64
 func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	s.deps.Logger.Info("leading the cluster", "term", lead.Term)
 	defer s.deps.Logger.Info("no longer leading the cluster", "term", lead.Term)
+	if s.deps.Store.Snapshot().SchedulerConfig().RestoreHold {
+		s.deps.Logger.Warn(model.RestoreHoldText)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)

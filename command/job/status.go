@@ -41,6 +41,7 @@ func (s *status) Flags(fs *flag.FlagSet) {
 }
 
 func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
+	o.SayHold(ctx)
 	if len(args) == 0 {
 		return s.list(ctx, o)
 	}

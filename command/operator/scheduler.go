@@ -33,6 +33,7 @@ func (s *schedulerGet) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if done, err := o.Data(s.DataOptions, c); done {
 		return err
 	}
+	o.SayHold(ctx)
 	brake := lease.BrakeSettings(c.MassLoss)
 	o.Fields(
 		"Scheduler Algorithm", c.SchedulerAlgorithm, "Memory Oversubscription", base.YesNo(c.MemoryOversubscriptionEnabled),

@@ -67,7 +67,7 @@ func writeWhole(path string, r io.Reader) (int64, error) {
 // SnapshotRestore is "operator snapshot restore".
 var SnapshotRestore = &base.Command{
 	Name: "operator snapshot restore", Synopsis: "Replace the cluster's state by a saved one", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "The archive is verified before anything is replaced. Tasks that run and are not part of the restored state are stopped by their nodes.",
+	Long:    "The archive is verified before anything is replaced. Tasks that run and are not part of the restored state are stopped by their nodes. A snapshot of another cluster is put on hold: nothing is placed, launched or given up before steppe operator snapshot release.",
 	Example: "steppe operator snapshot restore backup.snap",
 	New:     func() base.Runner { return &snapshotRestore{} },
 }
@@ -81,7 +81,30 @@ func (*snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) erro
 		return err
 	}
 	o.Say("Restored the state of %s", args[0])
+	o.SayHold(ctx)
 	return nil
+}
+
+// SnapshotRelease is "operator snapshot release".
+var SnapshotRelease = &base.Command{
+	Name: "operator snapshot release", Synopsis: "Start scheduling after another cluster's snapshot was restored",
+	Long:    "Nodes of the snapshot that have not connected are then given up, their work is placed elsewhere, and periodic jobs are launched. Stop the jobs that must not run here first.",
+	Example: "steppe operator snapshot release",
+	New:     func() base.Runner { return &snapshotRelease{} },
+}
+
+type snapshotRelease struct{}
+
+func (*snapshotRelease) Flags(*flag.FlagSet) {}
+
+func (*snapshotRelease) Run(ctx context.Context, o *base.IO, _ []string) error {
+	released, err := o.Client.Cluster().ReleaseSnapshot(ctx)
+	if released {
+		o.Say("Released: scheduling goes on")
+	} else if err == nil {
+		o.Say("Scheduling was not on hold; nothing was changed")
+	}
+	return err
 }
 
 // withArchive has a file used whose checksums are right.

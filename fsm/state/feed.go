@@ -6,12 +6,21 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+
+	"github.com/steppe-project/steppe/model"
 )
 
 // FeedChanges bounds the changes kept for subscribers: more than a second of the
 // heaviest load (100,000 placements a second), about 10 MB and the rows that have
-// changed since. The latest entry is always kept whole.
+// changed since. The latest entry is kept whole until it was read.
 const FeedChanges = 1 << 17
+
+// FeedBytes bounds the replaced and deleted rows that the feed keeps alive for event streams
+// that resume. While a subscriber has yet to read them, the bound is feedUnreadBytes.
+const (
+	FeedBytes       = 32 << 20
+	feedUnreadBytes = 128 << 20
+)
 
 // feedReply bounds the changes that one Next returns, unless one entry alone
 // has more: enough to amortise the call, little enough to stay responsive.
@@ -35,6 +44,8 @@ type feed struct {
 	batches []batch
 	start   uint64 // sequence number of batches[0]
 	total   int    // changes in batches
+	bytes   int64  // of batches
+	churn   Churn
 	lost    uint64 // index of the latest entry that is no longer here
 	why     error  // what tells of that
 	subs    map[*Subscription]struct{}
@@ -46,6 +57,37 @@ type batch struct {
 	tables  tableSet
 	changes []Change
 	runs    []run
+	bytes   int64 // of the rows that it replaced or deleted
+}
+
+// Churn estimates the bytes of the rows that have left a store since it was made.
+type Churn struct{ Replaced, Deleted int64 }
+
+// Total is both together.
+func (c Churn) Total() int64 { return c.Replaced + c.Deleted }
+
+// weigh estimates what changes keep alive. New rows do not count: they are in the state,
+// or a later change counts them.
+func weigh(changes []Change) (c Churn) {
+	var counted *model.Job // neighbouring allocations share their job
+	for i := range changes {
+		row, ok := changes[i].Before.(interface{ Msgsize() int })
+		if !ok {
+			continue
+		}
+		size := int64(row.Msgsize())
+		if a, ok := row.(*model.Allocation); ok && a.Job != nil && a.Job != counted {
+			if after, _ := changes[i].After.(*model.Allocation); after == nil || after.Job != a.Job {
+				counted, size = a.Job, size+int64(a.Job.Msgsize())
+			}
+		}
+		if changes[i].After == nil {
+			c.Deleted += size
+		} else {
+			c.Replaced += size
+		}
+	}
+	return c
 }
 
 // run is neighbouring changes of one table.
@@ -85,26 +127,62 @@ func newTableSet(tables []Table) tableSet {
 // subscriber's snapshot and position always agree.
 func (f *feed) append(index uint64, changes []Change, publish func()) {
 	runs, set := runsOf(changes)
+	churn := weigh(changes)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	publish()
 	if len(changes) == 0 {
 		return
 	}
-	f.batches = append(f.batches, batch{index, set, changes, runs})
+	at := f.start + uint64(len(f.batches))
+	f.batches = append(f.batches, batch{index, set, changes, runs, churn.Total()})
 	f.total += len(changes)
-	drop := 0
-	for ; f.total > FeedChanges && drop < len(f.batches)-1; drop++ {
-		f.total -= len(f.batches[drop].changes)
-		f.lost, f.why = f.batches[drop].index, ErrLagged
-		f.batches[drop] = batch{}
-	}
-	f.batches, f.start = f.batches[drop:], f.start+uint64(drop)
+	f.bytes += churn.Total()
+	f.churn = Churn{f.churn.Replaced + churn.Replaced, f.churn.Deleted + churn.Deleted}
 	for sub := range f.subs {
 		if sub.tables&set != 0 {
 			sub.signal()
+		} else if sub.next == at {
+			sub.next++ // changes of other tables must not make it lag
 		}
 	}
+	f.trim()
+}
+
+// trim drops the oldest entries that are beyond the bounds; the lock is held.
+func (f *feed) trim() {
+	if f.total <= FeedChanges && f.bytes <= FeedBytes {
+		return
+	}
+	unread := f.start + uint64(len(f.batches))
+	for sub := range f.subs {
+		if sub.next >= f.start {
+			unread = min(unread, sub.next)
+		}
+	}
+	for f.bytes > FeedBytes && f.start < unread || len(f.batches) > 1 && (f.total > FeedChanges || f.bytes > feedUnreadBytes) {
+		oldest := &f.batches[0]
+		f.total -= len(oldest.changes)
+		f.bytes -= oldest.bytes
+		f.lost, f.why = oldest.index, ErrLagged
+		*oldest = batch{}
+		f.batches, f.start = f.batches[1:], f.start+1
+	}
+}
+
+// TrimFeed drops what the feed kept beyond FeedBytes for subscribers that have read it
+// by now, or are gone. Every write does so, too.
+func (s *Store) TrimFeed() {
+	s.feed.mu.Lock()
+	defer s.feed.mu.Unlock()
+	s.feed.trim()
+}
+
+// Churn is what has left the store so far.
+func (s *Store) Churn() Churn {
+	s.feed.mu.Lock()
+	defer s.feed.mu.Unlock()
+	return s.feed.churn
 }
 
 // reset drops everything: the state was replaced by one at index.
@@ -113,7 +191,7 @@ func (f *feed) reset(index uint64, publish func()) {
 	defer f.mu.Unlock()
 	publish()
 	f.start += uint64(len(f.batches)) + 1 // every position is too old now
-	f.batches, f.total, f.lost, f.why = nil, 0, index, ErrRestored
+	f.batches, f.total, f.bytes, f.lost, f.why = nil, 0, 0, index, ErrRestored
 	for sub := range f.subs {
 		sub.signal()
 	}

@@ -329,12 +329,12 @@ func TestSubscribeFrom(t *testing.T) {
 // A subscriber that does not read is told that it lagged, and costs no more.
 func TestLaggingSubscriber(t *testing.T) {
 	s := New()
-	_, sub := s.Subscribe(TableNodes)
+	_, sub := s.Subscribe(TableNodePools)
 	defer sub.Close()
 	const size = FeedChanges / 4
 	rows := make([]any, size)
 	for i := range rows {
-		rows[i] = node(i % 100)
+		rows[i] = &model.NodePool{Name: fmt.Sprint(i % 100)} // small: the number is what counts
 	}
 	for range 5 {
 		write(s, rows...)
@@ -354,5 +354,33 @@ func TestLaggingSubscriber(t *testing.T) {
 		if changes, err := recent.Poll(); err != nil || !gapless || len(changes) != size {
 			t.Fatalf("entry %d: %d changes, %v, %v", i, len(changes), gapless, err)
 		}
+	}
+}
+
+// Large rows are dropped by their bytes: early when all have read them, and at no cost to
+// a subscriber of other tables.
+func TestFeedBytes(t *testing.T) {
+	s := New()
+	_, slow := s.Subscribe(TableNodes)
+	_, other := s.Subscribe(TableEvals)
+	megabyte := string(make([]byte, 1<<20))
+	grow := func(bytes int) {
+		for range bytes >> 20 {
+			write(s, &model.Node{ID: "n", Name: megabyte})
+		}
+	}
+	grow(2 * FeedBytes)
+	if changes, err := slow.Poll(); err != nil || len(changes) != 2*FeedBytes>>20 {
+		t.Fatalf("a subscriber that is a little behind: %d changes, %v", len(changes), err)
+	}
+	if s.TrimFeed(); len(s.feed.batches) > FeedBytes>>20 {
+		t.Errorf("%d MB are kept that all have read", len(s.feed.batches))
+	}
+	grow(2 * feedUnreadBytes)
+	if _, err := slow.Poll(); !errors.Is(err, ErrLagged) || len(s.feed.batches) > FeedBytes>>20 {
+		t.Errorf("a subscriber that is stuck: %v, and %d MB are kept", err, len(s.feed.batches))
+	}
+	if _, err := other.Poll(); err != nil {
+		t.Errorf("a subscriber of another table: %v", err)
 	}
 }

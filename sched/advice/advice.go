@@ -165,6 +165,9 @@ func (d *decision) notes() []string {
 			out = append(out, fmt.Sprintf("evaluation %s waits for nodes or resources, and places what is missing as soon as that is possible", short(e.ID)))
 		}
 	}
+	if c := d.env.Config; c != nil && c.RestoreHold {
+		out = append(out, model.RestoreHoldText)
+	}
 	if c := d.env.Config; c != nil && c.PauseEvalBroker {
 		out = append(out, "the scheduler is paused by its configuration")
 	}

@@ -15,7 +15,7 @@ const (
 	segmentSuffix = ".wal" // raft-wal's
 	fileMode      = 0o600
 
-	// amplyFree is how many segments must be free for one to be allocated in advance:
+	// amplyFree is how many usual segments must be free for one to be allocated in advance:
 	// on a small or full disk a segment grows as it is written.
 	amplyFree = 16
 )
@@ -53,7 +53,7 @@ func (v *files) Create(dir, name string, size uint64) (types.WritableFile, error
 // system. What it cannot do is no error: appending will tell.
 func allocate(f *os.File, size int64) {
 	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(f.Fd()), &st); err != nil || int64(st.Bavail)*st.Bsize < amplyFree*size {
+	if err := unix.Fstatfs(int(f.Fd()), &st); err != nil || int64(st.Bavail)*st.Bsize < amplyFree*max(size, DefaultBytes) {
 		return
 	}
 	_ = unix.Fallocate(int(f.Fd()), 0, 0, size) // see above

@@ -314,6 +314,23 @@ func (s *Store) remove(from, to uint64) error {
 	return s.wal.DeleteRange(from, to)
 }
 
+// Segment is a full file of the log. Removing its last entry frees its bytes.
+type Segment struct {
+	Last  uint64
+	Bytes int64
+}
+
+// Full lists all segments but the one that is written to, oldest first.
+func (s *Store) Full() []Segment {
+	var out []Segment
+	for _, seg := range s.meta.state().Segments {
+		if !seg.SealTime.IsZero() {
+			out = append(out, Segment{seg.MaxIndex, max(int64(seg.IndexStart), int64(seg.SizeLimit))})
+		}
+	}
+	return out
+}
+
 // FirstIndex implements raft.LogStore.
 func (s *Store) FirstIndex() (uint64, error) {
 	s.mu.RLock()

@@ -33,6 +33,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -104,6 +105,8 @@ type Space struct {
 	path    string
 	reserve int64 // its size when it is there
 	mark    int64
+	total   int64
+	status  atomic.Pointer[Status] // readers must not wait for a disk that hangs
 
 	mu      sync.Mutex
 	level   Level
@@ -126,6 +129,7 @@ func Open(cfg Config) (*Space, error) {
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "the free space of %s cannot be read: %w", cfg.Dir, err)
 	}
+	s.total = total
 	s.reserve = min(cfg.Reserve, total/maxShare)
 	s.mark = s.reserve / markShare
 	if info, err := os.Stat(s.path); err == nil {
@@ -161,6 +165,7 @@ func (s *Space) Run(ctx context.Context) {
 func (s *Space) Look() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.publish()
 	_, free, err := s.measure()
 	if err != nil {
 		s.cfg.Logger.Warn("the free space of the data directory cannot be read", "dir", s.cfg.Dir, "error", err)
@@ -249,14 +254,18 @@ func (s *Space) Full() bool {
 }
 
 // Status tells how the disk stands.
-func (s *Space) Status() Status {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (s *Space) Status() Status { return *s.status.Load() }
+
+// Total is the size of the file system.
+func (s *Space) Total() int64 { return s.total }
+
+// publish renews Status; s.mu is held.
+func (s *Space) publish() {
 	st := Status{Level: s.level, FreeBytes: s.free, ReserveBytes: s.reserve, HeldBytes: s.held}
 	if s.level != Ample {
 		st.NeededBytes = s.needed()
 	}
-	return st
+	s.status.Store(&st)
 }
 
 // Refuse is why new work is refused (CodeUnavailable), nil in Ample.

@@ -15,6 +15,8 @@ package trouble
 import (
 	"fmt"
 	"runtime"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +45,8 @@ type Log struct {
 	last  atomic.Pointer[error]
 	over  atomic.Bool // fatal was told
 	done  chan struct{}
+	// Writes are those under way.
+	Writes Writes
 }
 
 // New makes one upon logs. fatal is told, and must not block, why the server must end.
@@ -65,6 +69,7 @@ func (s *Log) DeleteRange(from, to uint64) error {
 
 // try writes, once more when the reserved space was given up for it.
 func (s *Log) try(write func() error) error {
+	defer s.Writes.Begin()()
 	err := write()
 	if durable.OutOfSpace(err) && s.room != nil && s.room.Full() {
 		err = write()
@@ -134,4 +139,36 @@ func (s *Log) Stop() {
 	if s.over.CompareAndSwap(false, true) {
 		close(s.done)
 	}
+}
+
+// Writes knows how old the writes are that have not returned. It counts ticks and not
+// time, so that a process that was stopped does not blame its disk.
+type Writes struct {
+	mu    sync.Mutex
+	ticks int
+	began []int // oldest first
+}
+
+// Begin notes a write; end notes that it has returned.
+func (w *Writes) Begin() (end func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	at := w.ticks
+	w.began = append(w.began, at)
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		i := slices.Index(w.began, at)
+		w.began = slices.Delete(w.began, i, i+1)
+	}
+}
+
+// Tick counts a tick, and returns how many the oldest write has seen.
+func (w *Writes) Tick() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.ticks++; len(w.began) == 0 {
+		return 0
+	}
+	return w.ticks - w.began[0]
 }

@@ -233,7 +233,7 @@ type BrakeNode struct {
 	Since int64 // unix s
 }
 
-// BrakeReleaseRequest lets go of the brake.
+// BrakeReleaseRequest lets go of the brake, or of the hold after a restore.
 type BrakeReleaseRequest struct{ WriteOptions }
 
 // CASResponse tells whether a check-and-set write was done.

@@ -45,7 +45,11 @@ func (d *Desk) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (*msg
 		return nil, err
 	}
 	resp := registered(out)
-	resp.Warnings = warningsText(jobWarnings(job, oversubscribes(snap, job)))
+	warnings := jobWarnings(job, oversubscribes(snap, job))
+	if snap.SchedulerConfig().RestoreHold {
+		warnings = append(warnings, model.RestoreHoldText)
+	}
+	resp.Warnings = warningsText(warnings)
 	return resp, nil
 }
 

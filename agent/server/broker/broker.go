@@ -49,6 +49,7 @@ type Broker struct {
 	idle       map[*entry]struct{} // blocked ones with a newer one beside them
 	blocked    blockedTable
 	paused     bool
+	held       bool // see model.SchedulerConfiguration.RestoreHold
 	level      feature.Level
 }
 
@@ -147,6 +148,7 @@ func (b *Broker) Observe(changes []state.Change) {
 }
 
 func (b *Broker) observeConfig(config *model.SchedulerConfiguration) {
+	b.held = config != nil && config.RestoreHold
 	b.paused = config != nil && config.PauseEvalBroker
 	b.blocked.preempts = func(jobType string) bool {
 		return b.level >= feature.Preemption && sched.Preempts(config, jobType)
@@ -167,6 +169,9 @@ func (b *Broker) observeEval(id string, after *model.Evaluation) {
 
 // track takes in an evaluation that is not over.
 func (b *Broker) track(eval *model.Evaluation) {
+	if b.held && eval.TriggeredBy != model.TriggerJobDeregister {
+		return // the reset after the hold finds it
+	}
 	key := jobKey{eval.Namespace, eval.JobID}
 	q := b.jobs[key]
 	if q == nil {

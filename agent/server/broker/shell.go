@@ -51,3 +51,6 @@ func (q *Queue) note() {
 
 // Sizes returns the counts after the latest step. Any goroutine may call it.
 func (q *Queue) Sizes() Counts { return *q.counts.Load() }
+
+// RunsOnHold implements loop.OnHold: operators can stop jobs during a hold.
+func (q *Queue) RunsOnHold() {}

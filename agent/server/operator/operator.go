@@ -73,6 +73,7 @@ func (d *Desk) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.RaftTransfer, d.raftTransfer)
 	rpc.Handle(srv, msg.SchedulerSet, d.schedulerSet)
 	rpc.Handle(srv, msg.BrakeRelease, d.brakeRelease)
+	rpc.Handle(srv, msg.SnapshotRelease, d.snapshotRelease)
 	rpc.Handle(srv, msg.AutopilotSet, d.autopilotSet)
 	rpc.Handle(srv, msg.AutopilotHealth, d.autopilotHealth)
 	rpc.HandleStream(srv, msg.SnapshotSave, d.snapshotSave)
@@ -196,6 +197,7 @@ func (d *Desk) written() *msg.WriteMeta { return &msg.WriteMeta{Index: d.cfg.Sto
 
 func (d *Desk) schedulerSet(ctx context.Context, r *msg.SchedulerConfigRequest) (*msg.CASResponse, error) {
 	config := r.Config
+	config.RestoreHold = d.cfg.Store.Snapshot().SchedulerConfig().RestoreHold // no setting: see snapshotRelease
 	if config.SchedulerAlgorithm == "" {
 		config.SchedulerAlgorithm = model.AlgorithmBinpack
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -73,6 +74,24 @@ func (d *Desk) snapshotRestore(ctx context.Context, st *rpc.Stream[msg.WriteMeta
 		return err
 	}
 	return st.Send(d.written())
+}
+
+// snapshotRelease ends the hold after a restore. Updated is false when there was none, so
+// a script may release after every restore.
+func (d *Desk) snapshotRelease(ctx context.Context, r *msg.BrakeReleaseRequest) (*msg.CASResponse, error) {
+	if _, err := d.cfg.Host.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	config := *d.cfg.Store.Snapshot().SchedulerConfig()
+	if !config.RestoreHold {
+		return &msg.CASResponse{WriteMeta: *d.written()}, nil
+	}
+	config.RestoreHold = false
+	out, err := d.set(ctx, r.RequestID, &fsm.SchedulerConfig{Config: &config, CAS: true, Index: config.ModifyIndex})
+	if err == nil && !out.Updated {
+		err = model.Errorf(model.CodeConflict, "the scheduler configuration was changed meanwhile; try again")
+	}
+	return out, err
 }
 
 // snapshotVerify tells whether an archive that is streamed in could be restored; the

@@ -47,6 +47,9 @@ type Config struct {
 	Servers func() []string
 	// Cluster names the cluster, "" while the server belongs to none.
 	Cluster func() string
+	// Aside, which may be nil, tells why this server's state does not follow the
+	// cluster's. Its nodes are sent to other servers then.
+	Aside func() error
 	// LeaseTTL is told to nodes.
 	LeaseTTL time.Duration
 	Logger   *slog.Logger
@@ -79,6 +82,9 @@ type Hub struct {
 // New makes a hub without sessions.
 func New(cfg Config) *Hub {
 	_, sub := cfg.Store.Subscribe(state.TableAllocs)
+	if cfg.Aside == nil {
+		cfg.Aside = func() error { return nil }
+	}
 	life, end := context.WithCancel(context.Background())
 	return &Hub{
 		cfg: cfg, sub: sub, sessions: make(map[string]*session), renewed: make(map[string]*session), due: make(chan struct{}, 1),

@@ -68,6 +68,9 @@ func (h *Hub) serve(ctx context.Context, st *stream) error {
 	if first.Register == nil || first.Register.Node == nil {
 		return model.Errorf(model.CodeInvalid, "protocol error: a session begins with the node's registration")
 	}
+	if err := h.cfg.Aside(); err != nil {
+		return err
+	}
 	node := first.Register.Node
 	index, err := h.registerNode(ctx, node)
 	if err != nil {
@@ -163,6 +166,7 @@ func (s *session) handle(up *msg.NodeUp) error {
 	case up.Renew != nil:
 		s.renewSeq.Store(up.Renew.Seq)
 		s.hub.renew(s)
+		return s.hub.cfg.Aside()
 	case up.Report != nil:
 		return s.report(up.Report)
 	case up.Update != nil:

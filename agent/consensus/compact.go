@@ -1,0 +1,129 @@
+package consensus
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/consensus/segments"
+	"github.com/steppe-project/steppe/agent/consensus/space"
+)
+
+const (
+	// compactInterval is how often the log's size is looked at.
+	compactInterval = 500 * time.Millisecond
+	// compactRetry is the pause after a snapshot that failed: each try may fill the disk.
+	compactRetry = 30 * time.Second
+	// logGrowth is the multiple of what stays for followers at which the log is compacted.
+	logGrowth = 3
+	// diskShare and minUnit size the segments of a small file system.
+	diskShare = 32
+	minUnit   = 1 << 20
+	// quietDeletes is the most that is deleted between two looks that count as quiet.
+	quietDeletes = 64 << 10
+)
+
+// logUnit is the size of a segment, and the least that is worth a snapshot.
+func logUnit(room *space.Space) int64 {
+	return min(segments.DefaultBytes, max(room.Total()/diskShare, minUnit))
+}
+
+// compactor bounds the log and the snapshots by bytes. Raft counts entries only.
+type compactor struct {
+	*Host
+	seen, tried, saved int64 // Config.Deleted at the last look, try and snapshot
+	retry              time.Time
+}
+
+// compact takes a snapshot when that frees space: the log has outgrown the state, the
+// state has shrunk, or the disk is short of room.
+func (c *compactor) compact(ctx context.Context) {
+	if c.store.files == nil || c.Leadership().Addr == "" || c.Hung() != nil {
+		return
+	}
+	unit, deleted := logUnit(c.store.space), int64(0)
+	if c.cfg.Deleted != nil {
+		deleted = c.cfg.Deleted()
+	}
+	quiet := deleted-c.seen < quietDeletes
+	c.seen = deleted
+	if time.Now().Before(c.retry) && (!quiet || deleted-c.tried < unit) {
+		return
+	}
+	newest, older := c.sizes()
+	keep := max(unit, newest) // a follower that lacks more is better off with the snapshot
+	if c.Space().Level != space.Ample {
+		keep = 0
+	}
+	upTo := excess(c.store.files.Full(), c.adapter.applied.Load(), keep)
+	shrunk := quiet && newest > unit && deleted-c.saved > newest/2 || older > 2*newest+unit
+	if upTo == 0 && !shrunk {
+		return
+	}
+	c.tried, c.retry = deleted, time.Time{}
+	err := c.snapshotAndCut(ctx, upTo)
+	switch {
+	case err == nil:
+		c.saved = deleted
+	case ctx.Err() == nil && c.Space().Level != space.Ample && c.dropOlderSnapshot():
+	default:
+		c.retry = time.Now().Add(compactRetry) // raft has logged why
+	}
+}
+
+// excess is the last entry to remove so that about keep bytes of full segments stay; 0
+// while they hold less than logGrowth times that.
+func excess(full []segments.Segment, applied uint64, keep int64) (upTo uint64) {
+	total := int64(0)
+	for _, seg := range slices.Backward(full) {
+		if upTo == 0 && total >= keep && seg.Last < applied {
+			upTo = seg.Last
+		}
+		total += seg.Bytes
+	}
+	if total < logGrowth*keep {
+		return 0
+	}
+	return upTo
+}
+
+// sizes are those of the newest snapshot and of the one before; 0 for none.
+func (c *compactor) sizes() (newest, older int64) {
+	list, _ := c.store.snapshots.List() // raft logs a failure
+	if len(list) > 0 {
+		newest = list[0].Size
+	}
+	if len(list) > 1 {
+		older = list[1].Size
+	}
+	return newest, older
+}
+
+// snapshotAndCut has raft take a snapshot and remove the entries up to an index.
+func (c *compactor) snapshotAndCut(ctx context.Context, upTo uint64) error {
+	rc := c.raft.ReloadableConfig()
+	defer c.reload(rc)
+	if upTo > 0 {
+		rc.TrailingLogs = min(rc.TrailingLogs, c.raft.LastIndex()-upTo)
+		c.reload(rc)
+	}
+	_, err := c.snapshot(ctx)
+	return err
+}
+
+// dropOlderSnapshot makes room for the next snapshot, if the newest one is sound.
+func (c *compactor) dropOlderSnapshot() bool {
+	list, err := c.store.snapshots.List()
+	if err != nil || len(list) < 2 {
+		return false
+	}
+	_, state, err := c.store.snapshots.Open(list[0].ID) // compares the checksum
+	if err != nil || state.Close() != nil {
+		return false
+	}
+	err = os.RemoveAll(filepath.Join(c.cfg.Dir, snapshotsDir, list[1].ID))
+	c.cfg.Logger.Warn("the disk has no room for a third snapshot: removing the oldest", "snapshot", list[1].ID, "error", err)
+	return err == nil
+}

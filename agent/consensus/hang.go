@@ -1,0 +1,173 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Raft sends heartbeats from goroutines that never touch the disk, so a leader whose disk
+// hangs stays the leader. It cannot transfer the leadership either: its main loop waits
+// for the write. So such a server stands aside: it sends and takes no raft messages, the
+// others elect a leader, and it forwards requests there until the write returns.
+
+const (
+	// hangTicks is how often the writes are looked at within Timing.Hang.
+	hangTicks = 16
+	// probeFile is the name in Config.Dir that probes write to.
+	probeFile = "probe"
+)
+
+// diskState is whether the disk hangs.
+type diskState struct {
+	hung    error         // nil while it answers
+	aside   error         // hung, unless this server is the only voter
+	changed chan struct{} // closed when there is a newer state
+}
+
+// hang is what the host and its transport share about the disk.
+type hang struct {
+	state  atomic.Pointer[diskState]
+	leader atomic.Pointer[Leadership] // who sent heartbeats while this server stood aside
+	heard  chan struct{}              // signalled when leader changes
+}
+
+func newHang() *hang {
+	g := &hang{heard: make(chan struct{}, 1)}
+	g.set(nil, nil)
+	return g
+}
+
+func (g *hang) set(hung, aside error) {
+	g.leader.Store(&Leadership{})
+	if old := g.state.Swap(&diskState{hung, aside, make(chan struct{})}); old != nil {
+		close(old.changed)
+	}
+}
+
+func (g *hang) aside() error { return g.state.Load().aside }
+
+// hear notes who leads. Raft would write the new term first.
+func (g *hang) hear(req *raft.AppendEntriesRequest) {
+	if req.Term <= g.leader.Load().Term {
+		return
+	}
+	g.leader.Store(&Leadership{Term: req.Term, ID: string(req.ID), Addr: string(req.Addr)})
+	select {
+	case g.heard <- struct{}{}:
+	default:
+	}
+}
+
+// Hung is an error while a write to the server's disk does not return.
+func (h *Host) Hung() error { return h.hang.state.Load().hung }
+
+// Aside is Hung where other servers go on without this one.
+func (h *Host) Aside() error { return h.hang.aside() }
+
+// watchDisk notices writes that hang, and their return, until ctx ends. It acts before it
+// logs, because the agent's log may be on the same disk.
+func (h *Host) watchDisk(ctx context.Context) {
+	every(ctx, h.cfg.Timing.Hang/hangTicks, func() {
+		hangs := h.store.trouble.Writes.Tick() > hangTicks
+		if hangs == (h.Hung() != nil) {
+			return
+		}
+		if !hangs {
+			h.hang.set(nil, nil)
+			h.cfg.Logger.Info("the disk of the data directory answers again", "dir", h.cfg.Dir)
+			return
+		}
+		var hung error = model.Errorf(model.CodeUnavailable, "the disk of the server's data directory hangs: a write to %s has not returned for more than %v", h.cfg.Dir, h.cfg.Timing.Hang)
+		aside, effect := hung, "this server takes no part in the cluster"
+		if voters := h.voters(); len(voters) == 1 && voters[0] == raft.ServerID(h.cfg.ID) {
+			aside, effect = nil, "no other server can lead, so writes are refused"
+		} else if h.Leadership().Self {
+			effect = "this server hands the leadership over"
+		}
+		h.hang.set(hung, aside)
+		h.cfg.Logger.Error("the disk of the data directory hangs: "+effect, "dir", h.cfg.Dir, "waited", h.cfg.Timing.Hang,
+			"advice", "look at the disk and the kernel's log; the server goes on by itself when the disk answers")
+	})
+}
+
+// probeDisk writes a byte now and then until ctx ends.
+func (h *Host) probeDisk(ctx context.Context) {
+	every(ctx, h.cfg.Timing.Hang/2, func() {
+		defer h.store.trouble.Writes.Begin()()
+		f, err := os.OpenFile(filepath.Join(h.cfg.Dir, probeFile), os.O_WRONLY|os.O_CREATE|syscall.O_DSYNC, 0o600)
+		if err == nil {
+			_, err = f.WriteString("\n")
+			err = errors.Join(err, f.Close())
+		}
+		if err != nil { // an error is an answer; the log's own writes decide what follows from one
+			h.cfg.Logger.Debug("the probe of the disk failed", "error", err)
+		}
+	})
+}
+
+// every calls do at an interval until ctx ends.
+func every(ctx context.Context, interval time.Duration, do func()) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			do()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// SetHeartbeatHandler implements raft.Transport.
+func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.Addressed.SetHeartbeatHandler(func(rpc raft.RPC) {
+		req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+		if err := t.hang.aside(); ok && err != nil {
+			t.hang.hear(req)
+			rpc.Respond(nil, err)
+			return
+		}
+		handle(rpc)
+	})
+}
+
+// RequestPreVote implements raft.WithPreVote: a server that stands aside is no candidate.
+func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := t.hang.aside(); err != nil {
+		return err
+	}
+	return t.Addressed.RequestPreVote(id, target, args, resp)
+}
+
+// AppendEntriesPipeline implements raft.Transport.
+func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+	p, err := t.Addressed.AppendEntriesPipeline(id, target)
+	if err != nil {
+		return nil, err
+	}
+	return pipeline{p, t.hang}, nil
+}
+
+// pipeline stops while the server stands aside: followers take its messages for heartbeats.
+type pipeline struct {
+	raft.AppendPipeline
+	hang *hang
+}
+
+// AppendEntries implements raft.AppendPipeline.
+func (p pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if err := p.hang.aside(); err != nil {
+		return nil, err
+	}
+	return p.AppendPipeline.AppendEntries(args, resp)
+}

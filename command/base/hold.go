@@ -1,0 +1,20 @@
+package base
+
+import (
+	"context"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// holdPatience bounds the question of SayHold, which only adds to a command's output.
+const holdPatience = 2 * time.Second
+
+// SayHold tells the user when scheduling is on hold after a restore.
+func (o *IO) SayHold(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, holdPatience)
+	defer cancel()
+	if c, _, err := o.Client.Cluster().SchedulerConfig(ctx); err == nil && c != nil && c.RestoreHold {
+		o.Say("Note: %s", model.RestoreHoldText)
+	}
+}
