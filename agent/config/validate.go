@@ -11,8 +11,6 @@ import (
 
 	"github.com/hashicorp/go-version"
 	"github.com/hashicorp/hcl/v2"
-
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 // Problem is one fault: Path names the attribute ("server.encrypt"), Range its place
@@ -353,8 +351,9 @@ func (k *checker) durations() {
 			k.bad(path, "%q is negative", v)
 		}
 	}
-	if Duration(cl.RestartGrace) > lease.MaxGrace {
-		k.bad("client.restart_grace", "%q is more than %v", cl.RestartGrace, lease.MaxGrace)
+	const maxGrace = 24 * time.Hour // servers refuse more
+	if Duration(cl.RestartGrace) > maxGrace {
+		k.bad("client.restart_grace", "%q is more than %v", cl.RestartGrace, maxGrace)
 	}
 }
 
