@@ -18,7 +18,7 @@ import (
 
 // defaultUser runs tasks that name none; defaultPath finds their commands.
 const (
-	defaultUser = "nobody"
+	defaultUser = tasks.DefaultUser
 	defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 )
 

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/user"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/shim/tasks"
 )
 
 // Remove deletes the directory with all that is in it. One that is not there
@@ -47,40 +47,15 @@ func (d *Dir) unmount() error {
 // lookup finds the ids of the owner; known is false when the agent's own (or
 // any) user runs the task.
 func (o Owner) lookup() (uid, gid int, known bool) {
-	name := o.User
-	if name == "" {
+	if o.User == "" {
 		return 0, 0, false
 	}
-	first, second, both := strings.Cut(name, ":")
-	if id, err := strconv.Atoi(first); err == nil {
-		uid, gid = id, id
-		if u, err := user.LookupId(first); err == nil {
-			gid = number(u.Gid, id)
-		}
-		if both {
-			gid = number(second, gid)
-		}
-		return uid, gid, true
+	u, err := tasks.LookupUser(o.User)
+	if name, _, hasGroup := strings.Cut(o.User, ":"); err != nil && hasGroup { // the group may be an image's
+		u, err = tasks.LookupUser(name)
 	}
-	u, err := user.Lookup(first)
 	if err != nil {
 		return 0, 0, false
 	}
-	uid, gid = number(u.Uid, -1), number(u.Gid, -1)
-	if both {
-		if g, err := user.LookupGroup(second); err == nil {
-			gid = number(g.Gid, gid)
-		} else {
-			gid = number(second, gid)
-		}
-	}
-	return uid, gid, true
-}
-
-func number(text string, otherwise int) int {
-	n, err := strconv.Atoi(text)
-	if err != nil {
-		return otherwise
-	}
-	return n
+	return int(u.UID), int(u.GID), true
 }

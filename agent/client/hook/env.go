@@ -2,16 +2,19 @@ package hook
 
 import (
 	"context"
+	"iter"
 	"maps"
 	"net"
 	"net/netip"
-	"os/user"
+	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/client/allocdir"
 	"github.com/steppe-project/steppe/agent/client/hold"
+	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cores"
 	"github.com/steppe-project/steppe/plugins"
@@ -40,6 +43,17 @@ func environment(_ context.Context, b *Build) error {
 
 // NewEnv builds the table from what Build was given.
 func NewEnv(b *Build) *Env {
+	user := b.Task.User
+	if strings.Contains(user, "${") { // the user may come from env or meta, and these may name ${HOME}
+		user = newEnv(b, "").Replace(user)
+	}
+	if user == "" && b.Caps != nil && b.Caps.FSIsolation == plugins.FSChroot {
+		user = tasks.DefaultUser
+	}
+	return newEnv(b, user)
+}
+
+func newEnv(b *Build, user string) *Env {
 	e := &Env{task: make(map[string]string, 64), values: make(map[string]string, 64)}
 	e.addNode(b.Node, b.Region)
 	if b.Caps == nil || b.Caps.FSIsolation != plugins.FSImage {
@@ -47,18 +61,33 @@ func NewEnv(b *Build) *Env {
 		if e.task["PATH"] == "" {
 			e.task["PATH"] = defaultPath
 		}
-		e.addUser(e.Replace(b.Task.User))
+		e.addUser(user)
 	}
 	e.addIdentity(b)
 	e.addPaths(b)
 	e.addResources(b)
 	e.addPorts(b.Task.Name, b.ports(), b.given())
 	e.addMeta(b)
-	for k, v := range b.given().Env {
+	for k, v := range inOrder(b.given().Env) {
 		e.set(k, v)
 	}
 	e.addJobEnv(b.Task.Env)
 	return e
+}
+
+// inOrder yields a map by its keys. Names that need no cleaning come last, so that
+// A_B wins over A-B.
+func inOrder(m map[string]string) iter.Seq2[string, string] {
+	return func(yield func(string, string) bool) {
+		keys := slices.Sorted(maps.Keys(m))
+		for _, clean := range []bool{false, true} {
+			for _, k := range keys {
+				if (cleanName(k) == k) == clean && !yield(k, m[k]) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // set adds a variable under a name that shells can use; ${...} may also use the
@@ -84,16 +113,28 @@ func (e *Env) addNode(n *model.Node, region string) {
 	}
 }
 
-// addUser corrects the agent's own identity for a task of another user.
+// loginVariables describe the agent's user, and mislead a task of another one.
+var loginVariables = []string{
+	"HOME", "USER", "LOGNAME", "MAIL", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME",
+}
+
+// addUser makes HOME, USER and LOGNAME those of the task's user; "" is the agent's.
 func (e *Env) addUser(name string) {
-	if name == "" {
+	if name != "" {
+		for _, v := range loginVariables {
+			delete(e.task, v)
+		}
+	} else if name = strconv.Itoa(os.Geteuid()); e.task["HOME"] != "" { // a service manager sets none
 		return
 	}
-	u, err := user.Lookup(name)
+	u, err := tasks.LookupUser(name)
 	if err != nil {
 		return // the driver says so, in its own words
 	}
-	e.task["USER"], e.task["LOGNAME"], e.task["HOME"] = u.Username, u.Username, u.HomeDir
+	for _, kv := range u.LoginEnv(nil) {
+		k, v, _ := strings.Cut(kv, "=")
+		e.task[k] = v
+	}
 }
 
 func (e *Env) addIdentity(b *Build) {
@@ -180,13 +221,19 @@ func (e *Env) addPorts(task string, ports []model.PortMapping, given *hold.Task)
 	}
 }
 
-// addMeta: the task's meta wins over the group's, and that over the job's.
+// addMeta: the task's meta wins over the group's, and that over the job's. A key as it
+// is written wins over another's spelling in capitals.
 func (e *Env) addMeta(b *Build) {
 	for _, meta := range []map[string]string{b.Job.Meta, b.Group.Meta, b.Task.Meta} {
-		for k, v := range meta {
-			value := e.Replace(v)
-			e.set("NOMAD_META_"+k, value)
-			e.set("NOMAD_META_"+strings.ToUpper(k), value)
+		values := make(map[string]string, len(meta))
+		for k, v := range meta { // values may name the blocks further out, not each other
+			values[k] = e.Replace(v)
+		}
+		for k, v := range inOrder(values) {
+			e.set("NOMAD_META_"+strings.ToUpper(k), v)
+		}
+		for k, v := range inOrder(values) {
+			e.set("NOMAD_META_"+k, v)
 		}
 	}
 }
@@ -194,10 +241,10 @@ func (e *Env) addMeta(b *Build) {
 // addJobEnv adds the env block; its values may name anything above, not each other.
 func (e *Env) addJobEnv(env map[string]string) {
 	replaced := make(map[string]string, len(env))
-	for k, v := range env {
+	for k, v := range inOrder(env) {
 		replaced[e.Replace(k)] = e.Replace(v)
 	}
-	for k, v := range replaced {
+	for k, v := range inOrder(replaced) {
 		e.set(k, v)
 	}
 }

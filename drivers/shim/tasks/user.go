@@ -10,6 +10,9 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim"
 )
 
+// DefaultUser runs the tasks of a chroot that name no user.
+const DefaultUser = "nobody"
+
 // User is a resolved user of this machine.
 type User struct {
 	Name string // "" when the id has no entry
@@ -37,14 +40,14 @@ func LookupUser(spec string) (*User, error) {
 }
 
 func lookup(name string) (*User, error) {
-	entry, err := user.Lookup(name)
-	id, idErr := strconv.ParseUint(name, 10, 32)
-	if err != nil && idErr == nil {
-		if entry, err = user.LookupId(name); err != nil {
+	entry, err := findUser(name)
+	if err != nil {
+		return nil, fmt.Errorf("user %q: %w", name, err)
+	}
+	if entry == nil {
+		if id, err := strconv.ParseUint(name, 10, 32); err == nil {
 			return &User{Home: "/", Credential: shim.Credential{UID: uint32(id), GID: uint32(id)}}, nil
 		}
-	}
-	if err != nil {
 		return nil, fmt.Errorf("user %q does not exist on this machine", name)
 	}
 	uid, uidErr := strconv.ParseUint(entry.Uid, 10, 32)
@@ -53,7 +56,7 @@ func lookup(name string) (*User, error) {
 		return nil, fmt.Errorf("user %q has the ids %q and %q", name, entry.Uid, entry.Gid)
 	}
 	u := &User{Name: entry.Username, Home: entry.HomeDir, Credential: shim.Credential{UID: uint32(uid), GID: uint32(gid)}}
-	ids, err := entry.GroupIds()
+	ids, err := findGroups(entry)
 	if err != nil {
 		return nil, fmt.Errorf("groups of user %q: %w", name, err)
 	}
@@ -69,11 +72,19 @@ func lookupGroup(name string) (uint32, error) {
 	if g, err := user.LookupGroup(name); err == nil {
 		name = g.Gid
 	}
-	n, err := strconv.ParseUint(name, 10, 32)
-	if err != nil {
-		return 0, fmt.Errorf("group %q does not exist on this machine", name)
+	if n, err := strconv.ParseUint(name, 10, 32); err == nil {
+		return uint32(n), nil
 	}
-	return uint32(n), nil
+	line, err := getent("group", name)
+	if err != nil {
+		return 0, fmt.Errorf("group %q: %w", name, err)
+	}
+	if f := strings.Split(line, ":"); len(f) >= 3 {
+		if n, err := strconv.ParseUint(f[2], 10, 32); err == nil {
+			return uint32(n), nil
+		}
+	}
+	return 0, fmt.Errorf("group %q does not exist on this machine", name)
 }
 
 // MayBecome refuses a change of user that this process cannot make.
