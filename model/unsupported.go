@@ -46,7 +46,7 @@ var supported = map[string]string{
 	"Task": `Name Driver User Lifecycle Config Constraints Affinities Env Services Resources RestartPolicy DispatchPayload Meta KillTimeout LogConfig
 		Leader ShutdownDelay KillSignal`,
 	"TaskLifecycle":   "Hook Sidecar",
-	"Resources":       "CPU Cores MemoryMB Devices NUMA Networks",
+	"Resources":       "CPU Cores MemoryMB Devices NUMA Networks IOPS",
 	"NUMAResource":    "Affinity",
 	"RequestedDevice": "Name Count Constraints Affinities",
 	"LogConfig":       "MaxFiles MaxFileSizeMB Disabled",
@@ -75,7 +75,7 @@ const (
 )
 
 var refusals = []refusal{
-	{field: "Job.AllAtOnce RestartPolicy.RenderTemplates EphemeralDisk.Sticky EphemeralDisk.Migrate Resources.SecretsMB Resources.IOPS NUMAResource.Devices", hint: usePlain},
+	{field: "Job.AllAtOnce RestartPolicy.RenderTemplates EphemeralDisk.Sticky EphemeralDisk.Migrate Resources.SecretsMB NUMAResource.Devices", hint: usePlain},
 	{field: "Job.Multiregion", hint: "register the job in each region"},
 	{field: "Job.ConsulNamespace TaskGroup.Consul Task.Consul Task.Kind Service.Kind ServiceCheck.Expose", hint: useCatalogue},
 	{field: "Job.VaultNamespace Task.Vault Task.Secrets", hint: useSecrets},

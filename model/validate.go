@@ -201,7 +201,7 @@ func (v *validator) group(p Path, g *TaskGroup) {
 	if !same(g.Update, v.job.Update) { // else told once, at the job
 		v.update(p, g.Update)
 	}
-	v.restart(p.Attr("restart"), g.RestartPolicy)
+	v.restart(p.Attr("restart"), g.RestartPolicy, true)
 	v.reschedule(p.Attr("reschedule"), g.ReschedulePolicy)
 	v.notNegative(p.Attr("shutdown_delay"), g.ShutdownDelay)
 	v.notNegative(p.Attr("stop_after_client_disconnect"), g.StopAfterClientDisconnect)

@@ -21,19 +21,28 @@ func (v *validator) update(p Path, u *UpdateStrategy) {
 	}
 }
 
-func (v *validator) restart(p Path, r *RestartPolicy) {
+// UnlimitedAttempts in a restart block restarts a task every time.
+const UnlimitedAttempts = -1
+
+// AttemptsFit reports whether all attempts can be used up within one interval.
+func (r *RestartPolicy) AttemptsFit() bool {
+	return r.Delay <= 0 || int64(r.Attempts) <= int64(r.Interval/r.Delay)
+}
+
+// restart checks a restart block. A task's attempts need not fit: it may inherit the interval.
+func (v *validator) restart(p Path, r *RestartPolicy, mustFit bool) {
 	if r == nil {
 		return
 	}
 	v.oneOf(p.Attr("mode"), r.Mode, RestartModeFail, RestartModeDelay)
 	v.notNegative(p.Attr("delay"), r.Delay)
 	switch {
-	case r.Attempts < 0:
-		v.add(p.Attr("attempts"), "", "must not be negative, but is %d", r.Attempts)
-	case r.Attempts == 0:
+	case r.Attempts < UnlimitedAttempts:
+		v.add(p.Attr("attempts"), "-1 means no limit", "must be -1 or more, but is %d", r.Attempts)
+	case r.Attempts <= 0:
 	case r.Interval < minRestartInterval:
 		v.add(p.Attr("interval"), "", "must be at least %s, but is %s", minRestartInterval, r.Interval)
-	case r.Delay > 0 && int64(r.Attempts) > int64(r.Interval/r.Delay):
+	case mustFit && !r.AttemptsFit():
 		v.add(p, "a longer interval, a shorter delay or fewer attempts",
 			"%d restarts with a delay of %s do not fit in an interval of %s", r.Attempts, r.Delay, r.Interval)
 	}
@@ -44,7 +53,7 @@ func (v *validator) reschedule(p Path, r *ReschedulePolicy) {
 		return // never rescheduled: nothing else of the block counts
 	}
 	if r.Attempts < 0 {
-		v.add(p.Attr("attempts"), "", "must not be negative, but is %d", r.Attempts)
+		v.add(p.Attr("attempts"), "unlimited = true means no limit", "must not be negative, but is %d", r.Attempts)
 	}
 	if !r.Unlimited && r.Interval <= 0 {
 		v.add(p.Attr("interval"), "or unlimited = true", "attempts need an interval")

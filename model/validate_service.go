@@ -93,7 +93,7 @@ func (v *validator) check(p Path, g *TaskGroup, t *Task, s *Service, c *ServiceC
 		if c.Command == "" {
 			v.add(p.Attr("command"), "", "a script check needs a command")
 		}
-		if t == nil && c.TaskName == "" && s.TaskName == "" && len(g.Tasks) > 1 {
+		if t == nil && c.TaskName == "" && s.TaskName == "" {
 			v.add(p.Attr("task"), "task = the task to run it in", "the script check of a group's service needs a task")
 		}
 	}

@@ -142,7 +142,7 @@ func (v *validator) task(p Path, g *TaskGroup, t *Task) {
 	v.constraints(p, "a task's constraint", t.Constraints)
 	v.affinities(p, t.Affinities)
 	if !same(t.RestartPolicy, g.RestartPolicy) { // else told once, at the group
-		v.restart(p.Attr("restart"), t.RestartPolicy)
+		v.restart(p.Attr("restart"), t.RestartPolicy, false)
 	}
 	v.resources(p.Attr("resources"), t.Resources)
 	v.notNegative(p.Attr("kill_timeout"), t.KillTimeout)

@@ -91,7 +91,7 @@ func TestValidate(t *testing.T) {
 		{"env key", func(j *Job) { task(j).Env = map[string]string{"A=": "1"} }, "cannot be a key"},
 		{"task distinct_hosts", func(j *Job) { task(j).Constraints = []*Constraint{{Operand: relation.DistinctHosts}} }, "cannot be a task's constraint"},
 		{"restart mode", func(j *Job) { group(j).RestartPolicy.Mode = "x" }, "one of: fail, delay"},
-		{"restarts do not fit", func(j *Job) { task(j).RestartPolicy.Attempts = 1000 }, "do not fit in an interval"},
+		{"restarts do not fit", func(j *Job) { j.TaskGroups[0].RestartPolicy.Attempts = 1000 }, "do not fit in an interval"},
 		{"restart interval", func(j *Job) { task(j).RestartPolicy.Interval = 1 }, "must be at least 5s"},
 		{"reschedule delay", func(j *Job) { group(j).ReschedulePolicy.Delay = 1 }, "must be at least 5s"},
 		{"reschedule never", func(j *Job) { group(j).ReschedulePolicy = &ReschedulePolicy{} }, ""},

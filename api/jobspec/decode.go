@@ -78,14 +78,18 @@ func (d *decoder) argument(tree map[string]any, a *hclsyntax.Attribute, s *block
 	}
 	path := p.Attr(a.Name)
 	d.positions.set(path, a.Expr.Range())
+	d.positions.elements(path, a.Expr)
 	v, ok := d.value(a.Expr, ctx)
 	if !ok {
 		return
 	}
 	plain, err := plainValue(v, f)
 	if err != nil {
-		d.diags.add(a.Expr.Range(), "", "%s %v", a.Name, err)
+		d.diags.add(a.Expr.Range(), unitHint(v, f), "%s %v", a.Name, err)
 		return
+	}
+	if doubt := unitDoubt(v, plain, f); doubt != "" {
+		d.warn(a.Expr.Range(), "%s = %v %s", a.Name, plain, doubt)
 	}
 	if plain != nil {
 		tree[f.json] = plain
@@ -134,8 +138,11 @@ func (d *decoder) nested(tree map[string]any, in instance, f *field, p model.Pat
 		path = p.Label(in.typ, in.labels[0]).Occurrence(count[key])
 	case f.kind == kindBlocks:
 		path = p.Index(in.typ, count[in.typ])
-		count[in.typ]++
 	}
+	// The model may number a block that has a label here, or keep one of several apart.
+	d.positions.alias(p.Index(in.typ, count[in.typ]), in.at)
+	d.positions.alias(p.Attr(in.typ), in.at)
+	count[in.typ]++
 	if f.json == keyTasks { // a task of the job becomes a group of its own
 		group := p.Label("group", in.labels[0])
 		d.positions.set(group, in.at)
@@ -212,6 +219,7 @@ func (d *decoder) free(out map[string]any, in instance, p model.Path) {
 	for _, name := range sortedByPosition(in.body.Attributes) {
 		a := in.body.Attributes[name]
 		d.positions.set(p.Key(name), a.Expr.Range())
+		d.positions.elements(p.Key(name), a.Expr)
 		v, ok := d.value(a.Expr, in.ctx)
 		if !ok {
 			continue
@@ -224,13 +232,14 @@ func (d *decoder) free(out map[string]any, in instance, p model.Path) {
 		out[name] = plain
 	}
 	for _, b := range d.instances(in.body.Blocks, in.ctx) {
-		d.positions.set(p.Key(b.typ), b.at)
+		list, isList := out[b.typ].([]any)
+		path := p.Key(b.typ).Occurrence(len(list) + 1)
+		d.positions.set(path, b.at)
 		inner := map[string]any{}
-		d.free(inner, b, p.Key(b.typ))
+		d.free(inner, b, path)
 		for _, label := range slices.Backward(b.labels) {
 			inner = map[string]any{label: []any{inner}}
 		}
-		list, isList := out[b.typ].([]any)
 		if _, taken := out[b.typ]; taken && !isList {
 			d.diags.add(b.at, "", "%q is already set as an argument", b.typ)
 			continue

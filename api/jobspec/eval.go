@@ -124,6 +124,7 @@ type rewriter struct {
 	ctx       *hcl.EvalContext
 	bound     []string // variables of the for expressions around
 	condition bool     // within a condition
+	quoted    bool     // within ${...} of a string
 }
 
 func (r *rewriter) all(list []hclsyntax.Expression) {
@@ -147,11 +148,11 @@ func (r *rewriter) rewrite(expr hclsyntax.Expression) hclsyntax.Expression {
 	case *hclsyntax.ScopeTraversalExpr:
 		return r.reference(x)
 	case *hclsyntax.TemplateExpr:
-		r.all(x.Parts)
+		r.inString(func() { r.all(x.Parts) })
 	case *hclsyntax.TemplateJoinExpr:
 		x.Tuple = r.rewrite(x.Tuple)
 	case *hclsyntax.TemplateWrapExpr:
-		x.Wrapped = r.rewrite(x.Wrapped)
+		r.inString(func() { x.Wrapped = r.rewrite(x.Wrapped) })
 	case *hclsyntax.ParenthesesExpr:
 		x.Expression = r.rewrite(x.Expression)
 	case *hclsyntax.RelativeTraversalExpr:
@@ -179,6 +180,13 @@ func (r *rewriter) rewrite(expr hclsyntax.Expression) hclsyntax.Expression {
 		x.Val = r.rewrite(x.Val)
 	}
 	return &metered{Expression: expr, e: r.e}
+}
+
+func (r *rewriter) inString(rewrite func()) {
+	before := r.quoted
+	r.quoted = true
+	rewrite()
+	r.quoted = before
 }
 
 func (r *rewriter) conditional(expr hclsyntax.Expression) hclsyntax.Expression {
@@ -241,8 +249,31 @@ func (r *rewriter) reference(x *hclsyntax.ScopeTraversalExpr) hclsyntax.Expressi
 		r.e.warn(x.SrcRange, "%s is known on the node only: the condition compares the text", text)
 	} else if likely := misspelt[root]; likely != "" {
 		r.e.warn(x.SrcRange, "%s is left as text for the node; did you mean %s?", text, likely)
+	} else if one := len(x.Traversal) == 1; one && r.declares("var", root) {
+		r.e.warn(x.SrcRange, "%s is left as text for the node; did you mean var.%s?", text, root)
+	} else if one && r.declares("local", root) {
+		r.e.warn(x.SrcRange, "%s is left as text for the node; did you mean local.%s?", text, root)
+	} else if word := traversalText(x.Traversal); !r.quoted && !ofNode(x.Traversal) {
+		r.e.warn(x.SrcRange, "%s has no quotes and becomes the text %s: write %q", word, text, word)
 	}
 	return &hclsyntax.LiteralValueExpr{Val: cty.StringVal(text), SrcRange: x.SrcRange}
+}
+
+// declares reports whether var or local has the name. Names in capitals are passed over:
+// such variables are often handed on as environment variables of the same name.
+func (r *rewriter) declares(scope, name string) bool {
+	for ctx := r.ctx; ctx != nil && name != strings.ToUpper(name); ctx = ctx.Parent() {
+		if v, ok := ctx.Variables[scope]; ok {
+			return v.Type().IsObjectType() && v.Type().HasAttribute(name)
+		}
+	}
+	return false
+}
+
+// ofNode reports whether a reference is one that nodes fill in.
+func ofNode(t hcl.Traversal) bool {
+	root := t.RootName()
+	return strings.HasPrefix(root, "NOMAD_") || len(t) > 1 && slices.Contains([]string{"attr", "node", "meta", "env", "device", "secret"}, root)
 }
 
 // misspelt are roots that look like the file's own.

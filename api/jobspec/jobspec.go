@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -58,15 +59,12 @@ func Parse(filename string, src []byte, opts Options) (*File, error) {
 	if filename == "" {
 		filename = "input"
 	}
-	s := &sources{text: map[string][]byte{filename: src}}
-	for _, f := range opts.VarFiles {
-		s.text[f.Name] = f.Data
-	}
+	s := &sources{text: map[string][]byte{}}
 	e := &evaluator{diags: &diagnostics{}}
 	vars := &variables{
 		evaluator: e, sources: s, byName: map[string]*variable{}, functions: functions(opts.AllowFS, filepath.Dir(filename)),
 	}
-	body, ok := e.parse(Source{filename, src}, fileShape)
+	body, ok := vars.parse(Source{filename, src}, fileShape)
 	if !ok {
 		return nil, e.diags.err(s)
 	}
@@ -81,7 +79,7 @@ func Parse(filename string, src []byte, opts Options) (*File, error) {
 	if job == nil {
 		return nil, e.diags.err(s)
 	}
-	d := &decoder{evaluator: e, positions: Positions{ranges: map[string]hcl.Range{}, sources: s}}
+	d := &decoder{evaluator: e, positions: Positions{ranges: map[string]hcl.Range{}, aliases: map[string]hcl.Range{}, sources: s}}
 	built := p.job(d, job, ctx)
 	if e.diags.failed() {
 		return nil, e.diags.err(s)
@@ -90,20 +88,22 @@ func Parse(filename string, src []byte, opts Options) (*File, error) {
 }
 
 // parse makes the syntax tree of a text.
-func (e *evaluator) parse(src Source, shape *jsonShape) (*hclsyntax.Body, bool) {
+func (v *variables) parse(src Source, shape *jsonShape) (*hclsyntax.Body, bool) {
 	if len(src.Data) > MaxSourceBytes {
-		e.diags.add(hcl.Range{Filename: src.Name}, "", "the file is %d bytes long; at most %d are accepted", len(src.Data), MaxSourceBytes)
+		v.diags.add(hcl.Range{Filename: src.Name}, "", "the file is %d bytes long; at most %d are accepted", len(src.Data), MaxSourceBytes)
 		return nil, false
 	}
-	if bytes.HasPrefix(bytes.TrimSpace(src.Data), []byte("{")) {
-		return e.jsonBody(src, shape)
+	src.Data = textfile.Decode(src.Data)
+	v.sources.text[src.Name] = src.Data
+	if textfile.IsJSON(src.Data) {
+		return v.jsonBody(src, shape)
 	}
-	if !e.scan(src.Data, src.Name, hclsyntax.LexConfig) {
+	if !v.scan(src.Data, src.Name, hclsyntax.LexConfig) {
 		return nil, false
 	}
 	file, diags := hclsyntax.ParseConfig(src.Data, src.Name, hcl.InitialPos)
 	if diags.HasErrors() {
-		e.diags.addHCL(diags)
+		v.diags.addHCL(textfile.Explain(src.Name, src.Data, diags))
 		return nil, false
 	}
 	return file.Body.(*hclsyntax.Body), true
@@ -224,6 +224,10 @@ func inherit(group, job map[string]any) {
 func ParseJSON(data []byte) (*model.Job, []string, error) {
 	if len(data) > model.MaxJobBytes {
 		return nil, nil, model.Errorf(model.CodeInvalid, "the job is %d bytes long; at most %d are accepted", len(data), model.MaxJobBytes)
+	}
+	data = textfile.Decode(data)
+	if bad := textfile.BadEncoding("input", data); bad != nil {
+		return nil, nil, model.Errorf(model.CodeInvalid, "%w", bad)
 	}
 	if _, deep := model.TooDeep(data); deep {
 		return model.DecodeJob(data) // says where

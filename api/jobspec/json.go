@@ -3,12 +3,14 @@ package jobspec
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	hcljson "github.com/hashicorp/hcl/v2/json"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -22,22 +24,32 @@ func (e *evaluator) jsonBody(src Source, shape *jsonShape) (*hclsyntax.Body, boo
 		e.diags.add(hcl.Range{Filename: src.Name, Start: pos, End: pos}, "", "the file nests deeper than %d levels", model.MaxNesting)
 		return nil, false
 	}
-	file, diags := hcljson.Parse(src.Data, src.Name)
-	if diags.HasErrors() {
-		e.diags.addHCL(diags)
+	if bad := textfile.BadEncoding(src.Name, src.Data); bad != nil {
+		e.diags.addHCL(bad)
 		return nil, false
 	}
-	attrs, diags := file.Body.JustAttributes()
+	top, diags := hcljson.ParseExpression(src.Data, src.Name)
 	if diags.HasErrors() {
-		e.diags.addHCL(diags)
+		e.diags.addHCL(textfile.Explain(src.Name, src.Data, diags))
 		return nil, false
 	}
 	c := &jsonConverter{e: e}
-	body := &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, SrcRange: hcl.Range{Filename: src.Name, Start: hcl.InitialPos, End: hcl.InitialPos}}
-	for _, name := range sortedAttributes(attrs) {
-		c.property(body, name, attrs[name].Expr, attrs[name].NameRange, shape)
+	start := hcl.Range{Filename: src.Name, Start: hcl.InitialPos, End: hcl.InitialPos}
+	body := &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, SrcRange: start, EndRange: start}
+	pairs, _ := hcl.ExprMap(top)
+	for _, pair := range pairs {
+		c.property(body, textOf(pair.Key), pair.Value, pair.Key.Range(), shape)
 	}
 	return body, true
+}
+
+// textOf is a JSON string as written; "" for other values.
+func textOf(expr hcl.Expression) string {
+	v, diags := expr.Value(nil)
+	if diags.HasErrors() || v.IsNull() || v.Type() != cty.String {
+		return ""
+	}
+	return v.AsString()
 }
 
 // rawDepth is the deepest nesting of brackets, strings not regarded.
@@ -55,57 +67,86 @@ func rawDepth(data []byte) int {
 	return deepest
 }
 
-func sortedAttributes(attrs hcl.Attributes) []string {
-	names := make([]string, 0, len(attrs))
-	for n := range attrs {
-		names = append(names, n)
-	}
-	slices.SortFunc(names, func(a, b string) int { return attrs[a].NameRange.Start.Byte - attrs[b].NameRange.Start.Byte })
-	return names
-}
+// comment is the name of a property that HCL's rules for JSON pass over.
+const comment = "//"
 
 // jsonShape is what the conversion needs of a schema.
 type jsonShape struct {
 	labels int
 	blocks func(name string) *jsonShape // nil = an argument
+	// labelled gives the shape of a body that depends on its label.
+	labelled func(label string) *jsonShape
+	code     string // the argument whose string is code, not a template
+	isMap    bool   // it may be an argument as well: env, meta
+	free     bool   // and has no schema: config
 }
 
 func shapeOf(s *block) *jsonShape {
-	labels := 0
+	shape := &jsonShape{}
 	if s.label != "" {
-		labels = 1
+		shape.labels = 1
 	}
-	return &jsonShape{labels: labels, blocks: func(name string) *jsonShape {
-		if name == "dynamic" {
-			return dynamicShape(s)
-		}
-		if f := s.fields[name]; f != nil && f.kind.isBlock() {
+	shape.blocks = func(name string) *jsonShape {
+		switch f := s.fields[name]; {
+		case name == "dynamic":
+			return dynamicShape(shape)
+		case f == nil:
+		case f.kind.isBlock():
 			return shapeOf(f.block)
+		case f.kind == kindAnyMap:
+			return freeShape(true)
+		case f.kind.isMap():
+			return &jsonShape{blocks: noBlocks, isMap: true}
 		}
 		return nil
+	}
+	return shape
+}
+
+// freeShape is that of a block without schema, or of what may be a block within one.
+func freeShape(outermost bool) *jsonShape {
+	shape := &jsonShape{isMap: outermost, free: true}
+	shape.blocks = func(name string) *jsonShape {
+		if name == "dynamic" {
+			return dynamicShape(shape)
+		}
+		return freeShape(false)
+	}
+	return shape
+}
+
+// dynamicShape is that of dynamic blocks within parent. The label says whose body content is.
+func dynamicShape(parent *jsonShape) *jsonShape {
+	return &jsonShape{labels: 1, labelled: func(label string) *jsonShape {
+		content := plainShape
+		if made := parent.blocks(label); made != nil && made.blocks != nil {
+			content = &jsonShape{blocks: made.blocks}
+		}
+		return &jsonShape{labels: 1, code: "iterator", blocks: func(name string) *jsonShape {
+			if name == "content" {
+				return content
+			}
+			return nil
+		}}
 	}}
 }
 
-// dynamicShape is that of dynamic blocks within s. The label says whose body
-// content is, which the conversion does not know yet: content may hold the
-// blocks of any child.
-func dynamicShape(s *block) *jsonShape {
-	content := &jsonShape{blocks: func(name string) *jsonShape {
-		for _, f := range s.fields {
-			if f.kind.isBlock() {
-				if inner := shapeOf(f.block).blocks(name); inner != nil {
-					return inner
-				}
-			}
-		}
-		return nil
-	}}
-	return &jsonShape{labels: 1, blocks: func(name string) *jsonShape {
-		if name == "content" {
-			return content
-		}
-		return nil
-	}}
+// isBlock decides for a value that may be a block or an argument. Converters write
+// every block as a list of objects.
+func (s *jsonShape) isBlock(expr hcl.Expression) bool {
+	if !s.isMap && !s.free {
+		return true
+	}
+	_, notList := hcl.ExprList(expr)
+	return s.isMap && notList == nil || s.free && holds(expr, "for_each") && holds(expr, "dynamic")
+}
+
+// holds reports whether a value has a property of that name, at any depth.
+func holds(expr hcl.Expression, name string) bool {
+	list, _ := hcl.ExprList(expr)
+	pairs, _ := hcl.ExprMap(expr)
+	return slices.ContainsFunc(list, func(e hcl.Expression) bool { return holds(e, name) }) ||
+		slices.ContainsFunc(pairs, func(p hcl.KeyValuePair) bool { return textOf(p.Key) == name || holds(p.Value, name) })
 }
 
 var (
@@ -118,7 +159,7 @@ var (
 		case "variables", "locals":
 			return plainShape
 		case "variable":
-			return &jsonShape{labels: 1, blocks: func(name string) *jsonShape {
+			return &jsonShape{labels: 1, code: "type", blocks: func(name string) *jsonShape {
 				if name == "validation" {
 					return plainShape
 				}
@@ -132,10 +173,11 @@ var (
 type jsonConverter struct{ e *evaluator }
 
 func (c *jsonConverter) property(body *hclsyntax.Body, name string, expr hcl.Expression, nameAt hcl.Range, shape *jsonShape) {
-	if name == "//" {
-		return // a comment, by HCL's rules for JSON
+	if name == comment {
+		return
 	}
-	if inner := shape.blocks(name); inner != nil {
+	inner := shape.blocks(name)
+	if inner != nil && inner.isBlock(expr) {
 		c.blocks(body, name, expr, nameAt, inner, nil, nil)
 		return
 	}
@@ -144,7 +186,10 @@ func (c *jsonConverter) property(body *hclsyntax.Body, name string, expr hcl.Exp
 		return
 	}
 	x := c.expression(expr)
-	if name == "type" || name == "iterator" {
+	if object, ok := x.(*hclsyntax.ObjectConsExpr); ok && inner != nil && inner.isMap {
+		object.Items = slices.DeleteFunc(object.Items, func(i hclsyntax.ObjectConsItem) bool { return literalKey(i.KeyExpr) == comment })
+	}
+	if name != "" && name == shape.code {
 		x = c.bare(expr, x)
 	}
 	body.Attributes[name] = &hclsyntax.Attribute{
@@ -154,14 +199,14 @@ func (c *jsonConverter) property(body *hclsyntax.Body, name string, expr hcl.Exp
 
 // bare reads an argument whose string is code: a type, an iterator's name.
 func (c *jsonConverter) bare(expr hcl.Expression, otherwise hclsyntax.Expression) hclsyntax.Expression {
-	v, diags := expr.Value(nil)
-	if diags.HasErrors() || v.IsNull() || v.Type() != cty.String {
+	code := textOf(expr)
+	if inner, wrapped := strings.CutPrefix(code, "${"); wrapped { // converters write every expression so
+		code = strings.TrimSuffix(inner, "}")
+	}
+	if !c.e.scan([]byte(code), expr.Range().Filename, hclsyntax.LexExpression) {
 		return otherwise
 	}
-	if !c.e.scan([]byte(v.AsString()), expr.Range().Filename, hclsyntax.LexExpression) {
-		return otherwise
-	}
-	x, diags := hclsyntax.ParseExpression([]byte(v.AsString()), expr.Range().Filename, expr.Range().Start)
+	x, diags := hclsyntax.ParseExpression([]byte(code), expr.Range().Filename, expr.Range().Start)
 	if diags.HasErrors() {
 		return otherwise
 	}
@@ -181,24 +226,28 @@ func (c *jsonConverter) blocks(body *hclsyntax.Body, name string, expr hcl.Expre
 	}
 	pairs, diags := hcl.ExprMap(expr)
 	if diags.HasErrors() {
-		c.e.diags.add(expr.Range(), "", "the block %q must be an object", name)
+		if v, _ := expr.Value(nil); !v.IsNull() { // null is no block
+			c.e.diags.add(expr.Range(), "", "the block %q must be an object", name)
+		}
 		return
+	}
+	if shape.labelled != nil && len(labels) > 0 {
+		shape = shape.labelled(labels[0])
 	}
 	block := &hclsyntax.Block{
 		Type: name, Labels: labels, LabelRanges: labelAt, TypeRange: at, OpenBraceRange: expr.Range(), CloseBraceRange: expr.Range(),
 		Body: &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, SrcRange: expr.Range(), EndRange: expr.Range()},
 	}
 	for _, pair := range pairs {
-		key, diags := pair.Key.Value(nil)
-		if diags.HasErrors() || key.Type() != cty.String {
-			c.e.diags.addHCL(diags)
+		key := textOf(pair.Key)
+		if key == comment {
 			continue
 		}
 		if len(labels) < shape.labels {
-			c.blocks(body, name, pair.Value, at, shape, append(slices.Clone(labels), key.AsString()), append(slices.Clone(labelAt), pair.Key.Range()))
+			c.blocks(body, name, pair.Value, at, shape, append(slices.Clone(labels), key), append(slices.Clone(labelAt), pair.Key.Range()))
 			continue
 		}
-		c.property(block.Body, key.AsString(), pair.Value, pair.Key.Range(), shape)
+		c.property(block.Body, key, pair.Value, pair.Key.Range(), shape)
 	}
 	if len(labels) == shape.labels {
 		body.Blocks = append(body.Blocks, block)

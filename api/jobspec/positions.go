@@ -1,10 +1,13 @@
 package jobspec
 
 import (
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
 
 	"github.com/steppe-project/steppe/model"
 )
@@ -21,10 +24,75 @@ type Range struct {
 // Positions leads from the path of a problem to its place in the job file.
 type Positions struct {
 	ranges  map[string]hcl.Range
+	aliases map[string]hcl.Range // further paths by which problems name a place
 	sources *sources
 }
 
 func (p Positions) set(path model.Path, at hcl.Range) { p.ranges[string(path)] = at }
+
+// alias notes the first place of a path.
+func (p Positions) alias(path model.Path, at hcl.Range) {
+	if _, known := p.aliases[string(path)]; !known && len(p.aliases) < maxAliasCount && len(path) < maxAliasPath {
+		p.aliases[string(path)] = at
+	}
+}
+
+// Bounds of the aliases. Beyond them a problem is shown at the block around it.
+const (
+	maxAliasCount = 50_000
+	maxAliasPath  = 512
+)
+
+// elements notes the places within a map or list that is written out.
+func (p Positions) elements(path model.Path, expr hclsyntax.Expression) {
+	if len(path) >= maxAliasPath {
+		return
+	}
+	switch x := expr.(type) {
+	case *hclsyntax.ObjectConsExpr:
+		for _, item := range x.Items {
+			if key := literalKey(item.KeyExpr); key != "" {
+				p.alias(path.Key(key), item.ValueExpr.Range())
+				p.elements(path.Key(key), item.ValueExpr)
+			}
+		}
+	case *hclsyntax.TupleConsExpr:
+		for i, e := range x.Exprs {
+			p.alias(path.Occurrence(i+1), e.Range())
+			p.elements(path.Occurrence(i+1), e)
+		}
+	}
+}
+
+// literalKey is a map's key that needs no evaluation; "" for others.
+func literalKey(expr hclsyntax.Expression) string {
+	if k, ok := expr.(*hclsyntax.ObjectConsKeyExpr); ok {
+		expr = k.Wrapped
+	}
+	if t, ok := expr.(*hclsyntax.TemplateExpr); ok && t.IsStringLiteral() {
+		return textOf(t)
+	}
+	return hcl.ExprAsKeyword(expr)
+}
+
+// inherited splits a path at the task or group that may have its block from further out.
+var inherited = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(.*)\.(?:task|group)\["(?:[^"\\]|\\.)*"\](\.(?:vault|secret|restart|update|migrate|reschedule)\b.*)$`)
+})
+
+// written is where the file sets a path, or the block that it inherits from does.
+func (p Positions) written(path string) (hcl.Range, bool) {
+	if at, ok := p.ranges[path]; ok {
+		return at, true
+	}
+	if at, ok := p.aliases[path]; ok {
+		return at, true
+	}
+	if m := inherited().FindStringSubmatch(path); m != nil {
+		return p.written(m[1] + m[2])
+	}
+	return hcl.Range{}, false
+}
 
 // Find is the place of a path, or of the nearest block around it.
 func (p Positions) Find(path string) (Range, bool) {
@@ -43,7 +111,7 @@ func (p Positions) Has(path string) bool {
 
 func (p Positions) find(path string) (hcl.Range, bool) {
 	for path != "" {
-		if at, ok := p.ranges[path]; ok {
+		if at, ok := p.written(path); ok {
 			return at, true
 		}
 		path = path[:max(0, strings.LastIndexAny(path, ".[#"))]
@@ -61,7 +129,7 @@ func (p Positions) Annotate(problems []model.Problem) error {
 	for _, problem := range problems {
 		at, ok := p.find(problem.Path)
 		message := problem.Message
-		if _, exact := p.ranges[problem.Path]; !exact || !ok {
+		if _, exact := p.written(problem.Path); !exact || !ok {
 			message = model.Problem{Path: problem.Path, Message: problem.Message}.String()
 		} else if name := attributeOf(problem.Path); name != "" && !strings.Contains(message, name) {
 			message = name + ": " + message

@@ -130,9 +130,7 @@ func asMap(v cty.Value, element func(cty.Value) (any, error)) (any, error) {
 	return out, nil
 }
 
-// schemaless turns any value into strings, bools, int64, float64, lists and
-// maps. A map within a map becomes a list of one map: existing drivers expect
-// the same of config { auth { ... } } and config { auth = { ... } }.
+// schemaless turns any value into strings, bools, int64, float64, lists and maps.
 func schemaless(v cty.Value) (any, error) {
 	if v.IsNull() {
 		return nil, nil
@@ -145,19 +143,21 @@ func schemaless(v cty.Value) (any, error) {
 	case t == cty.Number:
 		return schemalessNumber(v)
 	case t.IsMapType() || t.IsObjectType():
-		return asMap(v, nestedSchemaless)
+		return asMap(v, schemaless)
 	case v.CanIterateElements():
 		return asList(v, "values", schemaless)
 	}
 	return nil, fmt.Errorf("cannot be a %s", v.Type().FriendlyName())
 }
 
+// nestedSchemaless makes a map within a map a list of one map: existing drivers expect
+// the same of config { auth { ... } } and config { auth = { ... } }. Maps within a list stay maps.
 func nestedSchemaless(v cty.Value) (any, error) {
-	plain, err := schemaless(v)
-	if m, ok := plain.(map[string]any); ok && err == nil {
-		return []any{m}, nil
+	if t := v.Type(); v.IsNull() || !t.IsMapType() && !t.IsObjectType() {
+		return schemaless(v)
 	}
-	return plain, err
+	m, err := asMap(v, nestedSchemaless)
+	return []any{m}, err
 }
 
 func schemalessNumber(v cty.Value) (any, error) {

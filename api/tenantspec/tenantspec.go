@@ -1,5 +1,5 @@
 // Package tenantspec reads the files that describe namespaces, node pools and quotas:
-// HCL, or JSON in the form of the API.
+// HCL, HCL's JSON form, or JSON in the form of the API.
 //
 // Contract: an attribute or a block that is not known is an error with file, line and
 // name; so is one that is set twice. What the values may be, the servers say.
@@ -17,7 +17,9 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/gohcl"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
+	hcljson "github.com/hashicorp/hcl/v2/json"
 
+	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -30,10 +32,20 @@ func decode(name string, src []byte, v any) error {
 	if len(src) > MaxFileBytes {
 		return model.Errorf(model.CodeInvalid, "%s: larger than the limit of %d bytes", name, MaxFileBytes)
 	}
-	file, diags := hclsyntax.ParseConfig(src, name, hcl.InitialPos)
-	if !diags.HasErrors() {
+	parse := hclsyntax.ParseConfig
+	if textfile.IsJSON(src) {
+		parse = hcljson.ParseWithStartPos
+	}
+	file, diags := parse(src, name, hcl.InitialPos)
+	if diags.HasErrors() {
+		diags = textfile.Explain(name, src, diags)
+	} else {
 		diags = gohcl.DecodeBody(file.Body, nil, v)
 	}
+	return firstError(name, diags)
+}
+
+func firstError(name string, diags hcl.Diagnostics) error {
 	for _, d := range diags {
 		if d.Severity != hcl.DiagError {
 			continue
@@ -47,8 +59,25 @@ func decode(name string, src []byte, v any) error {
 	return nil
 }
 
-// isJSON tells JSON from HCL.
-func isJSON(src []byte) bool { return bytes.HasPrefix(bytes.TrimSpace(src), []byte("{")) }
+// read reads a file in any of its forms: HCL, the API's JSON, or HCL's JSON.
+func read[T any](name string, src []byte, fromHCL func(string, []byte) (*T, error)) (*T, error) {
+	src = textfile.Decode(src)
+	if !textfile.IsJSON(src) {
+		return fromHCL(name, src)
+	}
+	if err := firstError(name, textfile.Explain(name, src, textfile.BadEncoding(name, src))); err != nil {
+		return nil, err
+	}
+	v := new(T)
+	err := decodeJSON(name, src, v)
+	if err != nil && json.Valid(src) {
+		// The API's names have capitals, so the form that was meant tells the fault.
+		if v, hclErr := fromHCL(name, src); hclErr == nil || !bytes.Contains(src, []byte(`"Name"`)) {
+			return v, hclErr
+		}
+	}
+	return v, err
+}
 
 func decodeJSON(name string, src []byte, v any) error {
 	dec := json.NewDecoder(bytes.NewReader(src))
@@ -92,10 +121,10 @@ type schedulerBlock struct {
 
 // Namespace reads a namespace.
 func Namespace(name string, src []byte) (*tenancy.Namespace, error) {
-	if isJSON(src) {
-		n := &tenancy.Namespace{}
-		return n, decodeJSON(name, src, n)
-	}
+	return read(name, src, namespaceOf)
+}
+
+func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 	var f struct {
 		Name         string     `hcl:"name"`
 		Description  string     `hcl:"description,optional"`
@@ -139,10 +168,10 @@ func Namespace(name string, src []byte) (*tenancy.Namespace, error) {
 
 // NodePool reads a node pool.
 func NodePool(name string, src []byte) (*model.NodePool, error) {
-	if isJSON(src) {
-		p := &model.NodePool{}
-		return p, decodeJSON(name, src, p)
-	}
+	return read(name, src, nodePoolOf)
+}
+
+func nodePoolOf(name string, src []byte) (*model.NodePool, error) {
 	var f struct {
 		Pool struct {
 			Name        string     `hcl:"name,label"`
@@ -170,10 +199,10 @@ func NodePool(name string, src []byte) (*model.NodePool, error) {
 
 // Quota reads a quota. A limit that names no region is for the region that is asked.
 func Quota(name string, src []byte) (*tenancy.Quota, error) {
-	if isJSON(src) {
-		q := &tenancy.Quota{}
-		return q, decodeJSON(name, src, q)
-	}
+	return read(name, src, quotaOf)
+}
+
+func quotaOf(name string, src []byte) (*tenancy.Quota, error) {
 	var f struct {
 		Name        string `hcl:"name"`
 		Description string `hcl:"description,optional"`

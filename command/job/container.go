@@ -14,6 +14,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -238,7 +239,7 @@ func (c *container) readEnv() ([][2]string, error) {
 		if err != nil {
 			return nil, model.Errorf(model.CodeInvalid, "%w", err)
 		}
-		for line := range strings.Lines(strings.TrimPrefix(string(data), "\ufeff")) {
+		for line := range strings.Lines(string(textfile.Decode(data))) {
 			if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "#") {
 				lines = append(lines, line)
 			}

@@ -15,19 +15,25 @@
 package job
 
 import (
-	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"flag"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/dustin/go-humanize"
 
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/jobcheck"
+	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rules"
 )
@@ -151,13 +157,13 @@ func readSource(in io.Reader, path, name string) ([]byte, error) {
 	if len(src) > jobspec.MaxSourceBytes {
 		return nil, model.Errorf(model.CodeInvalid, "%s is too large: a job file has at most %s", name, humanize.IBytes(jobspec.MaxSourceBytes))
 	}
-	return src, nil
+	return textfile.Decode(src), nil
 }
 
 // isAPIJSON tells the API's JSON from a job file in HCL's JSON form, which has a
 // "job" at its top.
 func isAPIJSON(src []byte) bool {
-	if !bytes.HasPrefix(bytes.TrimSpace(src), []byte("{")) {
+	if !textfile.IsJSON(src) {
 		return false
 	}
 	var top map[string]json.RawMessage
@@ -170,6 +176,9 @@ func isAPIJSON(src []byte) bool {
 }
 
 func fromJSON(name string, src []byte) (*loaded, error) {
+	if bad := textfile.Explain(name, src, textfile.BadEncoding(name, src)); bad != nil {
+		return nil, model.Errorf(model.CodeInvalid, "%w", bad)
+	}
 	var wrapped struct{ Job json.RawMessage }
 	body := src
 	if err := json.Unmarshal(src, &wrapped); err == nil && len(wrapped.Job) > 0 {
@@ -196,7 +205,9 @@ func (l *loaded) check(o *base.IO) error {
 	}
 	job := *l.job
 	job.NodePool = cmp.Or(job.NodePool, model.DefaultNodePool)
-	problems := rules.Problems(&job)
+	drivers := jobcheck.Drivers(&job, l.offered(o))
+	l.caution(o, drivers.Cautions)
+	problems := append(rules.Problems(&job), drivers.Problems...)
 	if len(problems) == 0 {
 		return nil
 	}
@@ -208,4 +219,41 @@ func (l *loaded) check(o *base.IO) error {
 		lines = append(lines, p.String())
 	}
 	return &base.Exit{Code: base.ExitError, Text: strings.Join(lines, "\n")}
+}
+
+// caution prints warnings with their places in the file.
+func (l *loaded) caution(o *base.IO, cautions []model.Problem) {
+	for _, c := range cautions {
+		text := c.String()
+		if l.file != nil {
+			if at, ok := l.file.Positions.Find(c.Path); ok {
+				text = fmt.Sprintf("%s:%d:%d: %s", at.Filename, at.Line, at.Column, c.Message)
+			}
+		}
+		warn(o, text)
+	}
+}
+
+// nodesPatience bounds asking for the nodes' drivers.
+const nodesPatience = 5 * time.Second
+
+// offered asks the cluster, once and only if needed, whether a node has a driver.
+func (l *loaded) offered(o *base.IO) func(driver string) bool {
+	if o.Client == nil {
+		return nil
+	}
+	list := sync.OnceValues(func() ([]*model.NodeListStub, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), nodesPatience)
+		defer cancel()
+		client := o.Client
+		if l.region != "" {
+			client = client.WithRegion(l.region)
+		}
+		nodes, _, err := client.Nodes().List(ctx, nil)
+		return nodes, err
+	})
+	return func(driver string) bool {
+		nodes, err := list() // the request that follows reports an agent that does not answer
+		return err != nil || slices.ContainsFunc(nodes, func(n *model.NodeListStub) bool { return n.Drivers[driver] != nil })
+	}
 }

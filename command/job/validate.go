@@ -11,7 +11,7 @@ import (
 // Validate is "job validate".
 var Validate = &base.Command{
 	Name: "job validate", Synopsis: "Check a job file", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "Reads a job file (- is standard input) and tells every fault with its place. No agent is needed.",
+	Long:    "Reads a job file (- is standard input) and tells every fault with its place, in the settings of built-in drivers too. It warns of what is valid and rarely meant, such as a duration without a unit. No agent is needed.",
 	Example: "steppe job validate web.hcl", Offline: true,
 	New: func() base.Runner { return &validate{} },
 }
@@ -28,9 +28,7 @@ func (v *validate) Run(_ context.Context, o *base.IO, args []string) error {
 	if err := l.check(o); err != nil {
 		return err
 	}
-	for _, w := range rules.Warnings(l.job) {
-		warn(o, w)
-	}
+	l.caution(o, rules.Cautions(l.job))
 	o.Print("Job validation successful")
 	return nil
 }

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/deadline"
@@ -28,6 +29,7 @@ func (c *checker) groups() {
 		c.scaling(p.Attr("scaling"), g)
 		c.reschedule(p.Attr("reschedule"), g.ReschedulePolicy)
 		c.alone(p, g)
+		c.mainTask(p, g)
 		c.devices(p, g)
 		c.memoryNodes(p, g)
 	}
@@ -71,5 +73,12 @@ func (c *checker) scaling(p model.Path, g *model.TaskGroup) {
 		c.add(p, fmt.Sprintf("scaling needs 0 <= min <= max <= %d, not min %d and max %d", model.MaxCount, s.Min, s.Max), "")
 	case n < s.Min || n > s.Max:
 		c.add(p, fmt.Sprintf("count %d is not between scaling's min %d and max %d", n, s.Min, s.Max), "")
+	}
+}
+
+// mainTask refuses a group whose tasks all run before or after a main task that is not there.
+func (c *checker) mainTask(p model.Path, g *model.TaskGroup) {
+	if len(g.Tasks) > 0 && !slices.ContainsFunc(g.Tasks, func(t *model.Task) bool { return t.Lifecycle == nil }) {
+		c.add(p, fmt.Sprintf("group %q must have at least one main task: all of its tasks have a lifecycle block", g.Name), "add a task without one")
 	}
 }

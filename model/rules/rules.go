@@ -37,6 +37,7 @@ func Problems(j *model.Job) []model.Problem {
 	c.stateful()
 	c.groups()
 	c.budgets()
+	c.values()
 	return slices.Concat(model.Validate(j), c.problems, precedence.Problems(j), model.Unsupported(j))
 }
 

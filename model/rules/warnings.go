@@ -9,29 +9,97 @@ import (
 	"github.com/steppe-project/steppe/model/deploy"
 )
 
-// Warnings are what may be had of a job, and may not be what was meant: budgets that let
-// nothing leave, partitions that let nothing be updated. Counts change by scaling, and
-// canaries may be as many as the count: so it is no fault.
+// Warnings are the texts of Cautions.
 func Warnings(j *model.Job) []string {
 	var out []string
-	for _, g := range j.TaskGroups {
-		if g != nil && rated(g) {
-			out = append(out, fmt.Sprintf("mbits in a network block of group %q has no effect: bandwidth is not shared out", g.Name))
-		}
-		if g == nil || g.Count == 0 {
-			continue
-		}
-		if g.DisruptionBudget.Keeps(g.Count) >= g.Count {
-			out = append(out, fmt.Sprintf("the disruption_budget of group %q keeps all instances, %d of %d: nothing gives way to other jobs, drains wait for their deadlines, and updates go on only with as many canaries as instances", g.Name, g.Count, g.Count))
-		}
-		if u, end := deploy.Strategy(j, g), ends(g); u != nil && end >= u.HealthyDeadline && u.HealthyDeadline > 0 {
-			out = append(out, fmt.Sprintf("instances of group %q may take %s to end (shutdown_delay and kill_timeout), and healthy_deadline is %s: one that has to wait for its predecessor on the same node may be called unhealthy before it begins", g.Name, end, u.HealthyDeadline))
-		}
-		if s := g.Stateful; s != nil && s.Partition >= g.Count {
-			out = append(out, fmt.Sprintf("partition = %d of group %q spares all of its %d instances: no update replaces any; with %d the highest ordinal alone is updated", s.Partition, g.Name, g.Count, g.Count-1))
-		}
+	for _, p := range Cautions(j) {
+		out = append(out, p.Message)
 	}
 	return out
+}
+
+// Cautions find what is accepted in a canonical job and may not be what was meant. Each
+// message stands without its path.
+func Cautions(j *model.Job) []model.Problem {
+	c := &checker{job: j}
+	for _, g := range j.TaskGroups {
+		if g == nil {
+			return nil // not canonical
+		}
+		p := model.JobPath.Label("group", g.Name)
+		c.noEffect(p, g)
+		c.idleChecks(p, g)
+		c.endlessRestarts(p, g)
+		c.stalls(p, g)
+	}
+	withoutValue(j, func(p model.Path, attribute, operator string) {
+		if operator == "!=" || operator == "not" {
+			c.warn(p, `value is missing: %s is compared with the empty text; operator = "is_set" asks whether a node has it`, attribute)
+		}
+	})
+	return c.problems
+}
+
+func (c *checker) warn(p model.Path, format string, args ...any) {
+	c.add(p, fmt.Sprintf(format, args...), "")
+}
+
+// noEffect finds arguments of old job files that ask for nothing any more.
+func (c *checker) noEffect(p model.Path, g *model.TaskGroup) {
+	if rated(g) {
+		c.warn(p, "mbits in a network block of group %q has no effect: bandwidth is not shared out", g.Name)
+	}
+	for _, t := range g.Tasks {
+		if t.Resources != nil && t.Resources.IOPS != 0 {
+			c.warn(p.Label("task", t.Name).Attr("resources").Attr("iops"), "iops of task %q has no effect: disk operations are not shared out", t.Name)
+		}
+	}
+}
+
+// idleChecks finds the checks of services, which nothing runs yet.
+func (c *checker) idleChecks(p model.Path, g *model.TaskGroup) {
+	in := func(p model.Path, services []*model.Service) {
+		for i, s := range services {
+			if len(s.Checks) > 0 {
+				c.warn(p.Index("service", i).Index("check", 0), "the checks of service %q in group %q are not run by this version: "+
+					"an instance counts as healthy when its tasks run, in deployments too, and no check restarts a task", s.Name, g.Name)
+			}
+		}
+	}
+	in(p, g.Services)
+	for _, t := range g.Tasks {
+		in(p.Label("task", t.Name), t.Services)
+	}
+}
+
+// endlessRestarts finds tasks that are meant to fail after their attempts, and never use them up.
+func (c *checker) endlessRestarts(p model.Path, g *model.TaskGroup) {
+	for _, t := range g.Tasks {
+		r, at := t.RestartPolicy, p.Label("task", t.Name).Attr("restart").Attr("attempts")
+		switch {
+		case r == nil || r.Mode != model.RestartModeFail:
+		case r.Attempts == model.UnlimitedAttempts:
+			c.warn(at, `attempts = -1 restarts task %q without limit: it never fails and is never rescheduled, though its mode is "fail"`, t.Name)
+		case !r.AttemptsFit():
+			c.warn(at, "%d restarts of task %q with a delay of %s take longer than the interval of %s: it never fails and is never rescheduled; set a longer interval", r.Attempts, t.Name, r.Delay, r.Interval)
+		}
+	}
+}
+
+// stalls finds what holds up updates and drains. Counts change by scaling, so it is no fault.
+func (c *checker) stalls(p model.Path, g *model.TaskGroup) {
+	if g.Count == 0 {
+		return
+	}
+	if g.DisruptionBudget.Keeps(g.Count) >= g.Count {
+		c.warn(p, "the disruption_budget of group %q keeps all instances, %d of %d: nothing gives way to other jobs, drains wait for their deadlines, and updates go on only with as many canaries as instances", g.Name, g.Count, g.Count)
+	}
+	if u, end := deploy.Strategy(c.job, g), ends(g); u != nil && end >= u.HealthyDeadline && u.HealthyDeadline > 0 {
+		c.warn(p, "instances of group %q may take %s to end (shutdown_delay and kill_timeout), and healthy_deadline is %s: one that has to wait for its predecessor on the same node may be called unhealthy before it begins", g.Name, end, u.HealthyDeadline)
+	}
+	if s := g.Stateful; s != nil && s.Partition >= g.Count {
+		c.warn(p, "partition = %d of group %q spares all of its %d instances: no update replaces any; with %d the highest ordinal alone is updated", s.Partition, g.Name, g.Count, g.Count-1)
+	}
 }
 
 // rated tells whether a group asks for bandwidth.

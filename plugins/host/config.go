@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hcldec"
 	hcljson "github.com/hashicorp/hcl/v2/json"
 	"github.com/steppe-project/steppe/plugins"
+	"github.com/zclconf/go-cty/cty"
 )
 
 // Limits of one configuration block, as JSON.
@@ -20,6 +21,8 @@ const (
 	maxConfigBytes = 8 << 20
 	// maxConfigDepth keeps the recursive parsers from a stack overflow.
 	maxConfigDepth = 100
+	// maxProblems bounds what is told: finding the path of each reads the whole block.
+	maxProblems = 50
 )
 
 // ConfigError lists everything wrong with a configuration block.
@@ -111,6 +114,41 @@ func (d *Decoder) Decode(config map[string]any, vars map[string]string) (out []b
 	return appendMsgpack(nil, value)
 }
 
+// Check finds what Decode would refuse on any node, as a *ConfigError. The variables that
+// known denies come back as unknown: a node's environment may still have them.
+func (d *Decoder) Check(config map[string]any, known func(name string) bool) (unknown []Problem, err error) {
+	if d.spec == nil {
+		_, err := d.Decode(config, nil)
+		return nil, err
+	}
+	defer func() {
+		if r := recover(); r != nil { // as in Decode
+			err = fmt.Errorf("the plugin's schema is not usable: %v", r)
+		}
+	}()
+	src, err := d.source(config)
+	if err != nil {
+		return nil, err
+	}
+	file, diags := hcljson.Parse(src, "config")
+	if diags.HasErrors() {
+		return nil, fromDiagnostics(diags, src)
+	}
+	ctx := &hcl.EvalContext{Variables: map[string]cty.Value{}, Functions: functions}
+	for _, t := range hcldec.Variables(file.Body, d.spec) {
+		ctx.Variables[t.RootName()] = cty.DynamicVal
+		path, _ := segments(t)
+		if name := strings.Join(path, "."); !known(name) && len(unknown) < maxProblems {
+			text := fmt.Sprintf("the job gives the task no variable %q, and without it the task does not start; %s", name, escapeAdvice(name))
+			unknown = append(unknown, Problem{pathAt(src, t.SourceRange().Start.Byte), text})
+		}
+	}
+	if _, diags := hcldec.Decode(file.Body, d.spec, ctx); diags.HasErrors() {
+		return unknown, fromDiagnostics(diags, src)
+	}
+	return unknown, nil
+}
+
 // source is config as JSON in the shape that the schema expects.
 func (d *Decoder) source(config map[string]any) ([]byte, error) {
 	if config == nil {
@@ -132,7 +170,7 @@ func (d *Decoder) source(config map[string]any) ([]byte, error) {
 	if err := decoder.Decode(&body); err != nil {
 		return nil, problem("", "not a configuration: %v", err)
 	}
-	if problems := checkTemplates("", body); len(problems) > 0 {
+	if problems := checkTemplates("", plainPercents(body)); len(problems) > 0 {
 		return nil, &ConfigError{problems}
 	}
 	shapeBody(d.spec, body)
@@ -163,7 +201,7 @@ func jsonDepth(src []byte) int {
 func fromDiagnostics(diags hcl.Diagnostics, src []byte) error {
 	out := &ConfigError{}
 	for _, d := range diags {
-		if d.Severity != hcl.DiagError {
+		if d.Severity != hcl.DiagError || len(out.Problems) == maxProblems {
 			continue
 		}
 		p := Problem{Message: strings.TrimSuffix(d.Detail, ".")}

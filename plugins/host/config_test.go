@@ -91,6 +91,8 @@ func TestDecodeConfig(t *testing.T) {
 		{"variables", map[string]any{"command": "run", "count": "${NOMAD_PORT_http}", "args": []any{
 			"-l=:${NOMAD_PORT_http}", "${attr.kernel.name}/${attr.cpu.arch}", `${env["HOME"]}`, "${env.USER}", `${meta["a-b"]}${meta.a-b}`, "${node.unique.id}",
 		}}, with(map[string]any{"count": 8080.0, "args": []any{"-l=:8080", "linux/amd64", "/root", "nobody", "dashdash", "n1"}})},
+		{"percent", map[string]any{"command": "run", "args": []any{"%{http_code}", "%{if a}", "%{", "%{${FOO}}", "$%{a}%{~b}", "5% %{a}\n%{b}${FOO}", "%{%{a}}", "${FOO}%{a}"}},
+			with(map[string]any{"args": []any{"%{http_code}", "%{if a}", "%{", "%{foo}", "$%{a}%{~b}", "5% %{a}\n%{b}foo", "%{%{a}}", "foo%{a}"}})},
 		{"escapes", map[string]any{"command": "run", "args": []any{"$${FOO} $FOO ${FOO} %%{http_code}"}},
 			with(map[string]any{"args": []any{"${FOO} $FOO foo %{http_code}"}})},
 		{"functions", map[string]any{"command": "${upper(FOO)}"}, with(map[string]any{"command": "FOO"})},
@@ -146,11 +148,11 @@ func TestDecodeConfigErrors(t *testing.T) {
 		{"too many blocks", map[string]any{"command": "x", "mount": []any{map[string]any{"source": "a"}, map[string]any{"source": "b"}, map[string]any{"source": "c"}}},
 			[]string{"No more than 2"}},
 		{"unknown variable", map[string]any{"command": "x", "args": []any{"a", "-p=${NOMAD_PORT_htp}"}},
-			[]string{`args[1]: there is no variable "NOMAD_PORT_htp", did you mean "NOMAD_PORT_http"?; to pass ${NOMAD_PORT_htp} on as it is, write $${NOMAD_PORT_htp}`}},
+			[]string{`args[1]: there is no variable "NOMAD_PORT_htp", did you mean "NOMAD_PORT_http"?; to pass ${NOMAD_PORT_htp} on as it is, write $$${NOMAD_PORT_htp} in a job file, or $${NOMAD_PORT_htp} in the API's JSON`}},
 		{"two unknown variables", map[string]any{"command": "${attr.nope}", "args": []any{"${FOO_BAR_BAZ}"}}, []string{`command: there is no variable "attr.nope"`, `args[0]: there is no variable "FOO_BAR_BAZ"`}},
 		{"a whole object", map[string]any{"command": "${attr}"}, []string{`there is no variable "attr"`}},
 		{"broken template", map[string]any{"command": "${FOO:-x}"}, []string{"command: "}},
-		{"loop", map[string]any{"command": "%{for x in [1,2]}%{for y in [1,2]}a%{endfor}%{endfor}"}, []string{"command: loops are"}},
+		{"loop", map[string]any{"command": "${[for x in [1,2]: [for y in [1,2]: y]]}"}, []string{"command: loops are"}},
 		{"too deep", map[string]any{"command": "x", "extra": deep}, []string{"levels deep"}},
 		{"too large", map[string]any{"command": strings.Repeat("x", maxConfigBytes)}, []string{"more than the"}},
 		{"template too large", map[string]any{"command": "${FOO}" + strings.Repeat("x", maxTemplateBytes)}, []string{"at most"}},
@@ -188,7 +190,7 @@ func TestNestedTemplates(t *testing.T) {
 		t.Error("a sum of many is accepted")
 	}
 	for _, text := range []string{"(", "[", "{", "{a=", "!", "-", "1?1:", `"${`, "a.", "a[", "f(", "1+", "1*-", "%{if true}", "~", "<<A\n${", "1+1}${"} {
-		for n, start := range map[int]string{maxTemplateParts - 1: "${", 10 * maxTemplateParts: "%{if "} {
+		for n, start := range map[int]string{maxTemplateParts - 1: "${", 10 * maxTemplateParts: "${"} {
 			if _, err := DecodeConfig(taskSpec, map[string]any{"command": start + strings.Repeat(text, n)}, nil); err == nil {
 				t.Errorf("%q repeated is accepted", text)
 			}

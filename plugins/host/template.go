@@ -97,6 +97,29 @@ func checkTemplates(path string, v any) []Problem {
 	return out
 }
 
+// plainPercents escapes every %{ in the strings of v, in place: on the node only ${...}
+// means anything. %%{ stays the escape that registered jobs use it as.
+func plainPercents(v any) any {
+	switch v := v.(type) {
+	case string:
+		return strings.ReplaceAll(strings.ReplaceAll(v, "%%{", "%{"), "%{", "%%{")
+	case []any:
+		for i := range v {
+			v[i] = plainPercents(v[i])
+		}
+	case map[string]any:
+		for key := range v {
+			v[key] = plainPercents(v[key])
+		}
+	}
+	return v
+}
+
+// escapeAdvice says how a ${...} reaches the task. A job file takes away one $ and the node another.
+func escapeAdvice(inner string) string {
+	return fmt.Sprintf("to pass ${%s} on as it is, write $$${%[1]s} in a job file, or $${%[1]s} in the API's JSON", inner)
+}
+
 func sortedKeys[V any](m map[string]V) []string {
 	keys := make([]string, 0, len(m))
 	for k := range m {
@@ -119,7 +142,7 @@ func checkTemplate(text string) string {
 	}
 	expr, diags := hclsyntax.ParseTemplate([]byte(text), "template", hcl.InitialPos)
 	if diags.HasErrors() {
-		return "" // the decoder tells it with its place
+		return fmt.Sprintf("the node cannot read a ${...} in it (%s); %s", diags[0].Summary, escapeAdvice("..."))
 	}
 	loops := false
 	hclsyntax.VisitAll(expr, func(n hclsyntax.Node) hcl.Diagnostics {

@@ -37,7 +37,7 @@ func evalContext(traversals []hcl.Traversal, vars map[string]string, src []byte)
 		value, found := lookup(path, vars)
 		switch {
 		case !ok || !found:
-			complain(t, "there is no variable %q%s; to pass ${%s} on as it is, write $${%s}", name, suggestion(name, vars), name, name)
+			complain(t, "there is no variable %q%s; %s", name, suggestion(name, vars), escapeAdvice(name))
 		case !root.set(path, value):
 			complain(t, "the variable %q cannot be used beside another whose name begins with it", name)
 		}

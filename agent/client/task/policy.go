@@ -29,6 +29,9 @@ func (s *Status) judge(d Desired, now time.Time) verdict {
 	if p.Attempts == 0 && p.Mode == model.RestartModeFail {
 		return verdict{reason: reasonNoRestarts}
 	}
+	if p.Attempts == model.UnlimitedAttempts { // no interval slows it down, so the delay must
+		return verdict{restart: true, after: jittered(max(p.Delay, time.Second), d.Seed, s.Restarts), reason: reasonWithinPolicy}
+	}
 	if s.WindowCount == 0 || now.Sub(s.WindowStart) >= p.Interval || now.Before(s.WindowStart) {
 		s.WindowStart, s.WindowCount = now, 0
 	}

@@ -1,0 +1,55 @@
+package jobspec
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/zclconf/go-cty/cty"
+)
+
+// Numbers beyond these were most likely meant in another unit.
+const (
+	leastMHz    = 10       // below it: cores
+	mostMemory  = 2 << 20  // MB; above it: bytes
+	mostDisk    = 50 << 20 // MB; above it: bytes
+	leastDiskMB = 10       // below it: GB
+)
+
+// unitDoubt says what a bare number means, where its author will have meant something else.
+// A second or more in nanoseconds is written on purpose, by generators.
+func unitDoubt(v cty.Value, plain any, f *field) string {
+	n, _ := plain.(int64)
+	switch {
+	case n <= 0:
+	case f.kind == kindDuration && v.Type() == cty.Number && n < int64(time.Second):
+		return fmt.Sprintf(`has no unit and means %s: write "%ds" for seconds`, time.Duration(n), n)
+	case f.json == "CPU" && n < leastMHz:
+		return fmt.Sprintf("means %d MHz: write cores = %d for whole cores", n, n)
+	case f.json == "SizeMB" && n < leastDiskMB:
+		return fmt.Sprintf("means %d MB: write %d for %d GB", n, n<<10, n)
+	case strings.HasSuffix(f.json, "MB") && (n > mostDisk || n > mostMemory && f.json != "SizeMB"):
+		return fmt.Sprintf("is in MB, not in bytes: write %d for that many bytes", n>>20)
+	}
+	return ""
+}
+
+// unitHint helps with a refused text that lacks a unit, or has one where none goes.
+func unitHint(v cty.Value, f *field) string {
+	if v.IsNull() || v.Type() != cty.String {
+		return ""
+	}
+	_, notNumber := strconv.ParseFloat(v.AsString(), 64)
+	switch {
+	case f.kind == kindDuration && notNumber == nil:
+		return fmt.Sprintf(`the unit is missing: "%.20ss" for seconds`, v.AsString())
+	case f.kind == kindDuration && strings.HasSuffix(v.AsString(), "d"):
+		return `the largest unit is the hour: a day is "24h"`
+	case strings.HasSuffix(f.json, "MB"):
+		return "it counts MB and takes no unit: 1024 is 1 GB"
+	case f.json == "CPU":
+		return "it counts MHz and takes no unit"
+	}
+	return ""
+}

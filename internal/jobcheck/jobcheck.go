@@ -1,0 +1,182 @@
+// Package jobcheck finds, without an agent, what a node would refuse of a job's tasks:
+// drivers that do not exist, and settings that do not fit a built-in driver's schema.
+// It asks the drivers' own schemas and the node's own decoder.
+package jobcheck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/agext/levenshtein"
+
+	"github.com/steppe-project/steppe/drivers/container"
+	"github.com/steppe-project/steppe/drivers/exec"
+	"github.com/steppe-project/steppe/drivers/mock"
+	"github.com/steppe-project/steppe/drivers/rawexec"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+	"github.com/steppe-project/steppe/plugins/host"
+)
+
+// decoders are those of the built-in drivers, by their names in job files.
+var decoders = sync.OnceValue(func() map[string]*host.Decoder {
+	drivers := map[string]plugins.Driver{exec.Name: &exec.Driver{}, rawexec.Name: &rawexec.Driver{}, mock.Name: &mock.Driver{}}
+	for _, name := range container.Names {
+		drivers[name] = &container.Driver{}
+	}
+	out := map[string]*host.Decoder{}
+	for name, d := range drivers {
+		spec, err := d.TaskConfigSchema(context.Background())
+		if err == nil {
+			out[name], err = host.NewDecoder(spec)
+		}
+		if err != nil {
+			panic("the schema of a built-in driver: " + err.Error())
+		}
+	}
+	return out
+})
+
+// replaceable is the built-in name that a published plugin has too, with another schema.
+const replaceable = "podman"
+
+// Findings are problems, which keep a task from starting, and cautions, which may.
+type Findings struct{ Problems, Cautions []model.Problem }
+
+// Drivers checks the tasks of a canonical job. offered reports whether a node has a
+// driver that is not built in; nil means that nobody can be asked.
+func Drivers(j *model.Job, offered func(driver string) bool) Findings {
+	var f Findings
+	for _, g := range j.TaskGroups {
+		for _, t := range g.Tasks {
+			p := model.JobPath.Label("group", g.Name).Label("task", t.Name)
+			if d := decoders()[t.Driver]; d != nil {
+				f.config(p.Attr("config"), d, t, variablesOf(j, g, t))
+			} else if t.Driver != "" && (offered == nil || !offered(t.Driver)) {
+				f.driver(p.Attr("driver"), t.Driver)
+			}
+		}
+	}
+	return f
+}
+
+// driver refuses a misspelt name. Any other name may be that of a plugin.
+func (f *Findings) driver(p model.Path, name string) {
+	problem := model.Problem{Path: string(p), Message: fmt.Sprintf("unknown driver %q", name)}
+	switch meant := misspelt(name); {
+	case meant != "":
+		problem.Hint = fmt.Sprintf("did you mean %q?", meant)
+	case strings.Contains(name, "${"):
+		problem.Hint = "write the name in quotes: nodes do not fill it in"
+	default:
+		problem.Message += ": it is not built in (docker, exec and raw_exec are), so the task needs a node with that plugin, and its config is not checked"
+		f.Cautions = append(f.Cautions, problem)
+		return
+	}
+	f.Problems = append(f.Problems, problem)
+}
+
+// misspelt is the built-in driver that is one slip away from name. Plugins add to
+// these names (exec2, containerd), so that is no slip.
+func misspelt(name string) string {
+	name = strings.ToLower(strings.Trim(name, "${} "))
+	letters := func(s string) []byte { return slices.Sorted(slices.Values([]byte(s))) }
+	for _, known := range slices.Sorted(maps.Keys(decoders())) {
+		if added, ok := strings.CutPrefix(name, known); ok && !strings.HasSuffix(known, added) {
+			continue
+		}
+		if d := levenshtein.Distance(name, known, nil); d <= 1 || d == 2 && slices.Equal(letters(name), letters(known)) {
+			return known
+		}
+	}
+	return ""
+}
+
+func (f *Findings) config(p model.Path, d *host.Decoder, t *model.Task, known func(string) bool) {
+	doubts, err := d.Check(t.Config, known)
+	var faults []host.Problem
+	if refused := (*host.ConfigError)(nil); errors.As(err, &refused) {
+		faults = refused.Problems
+	} else if err != nil {
+		faults = []host.Problem{{Message: err.Error()}}
+	} else {
+		faults, doubts = badDurations(t.Config), append(doubts, tinySizes(t.Config)...)
+	}
+	if t.Driver == replaceable {
+		faults, doubts = nil, append(faults, doubts...)
+	}
+	f.Problems = append(f.Problems, placed(p, t.Driver, faults)...)
+	f.Cautions = append(f.Cautions, placed(p, t.Driver, doubts)...)
+}
+
+// durations are the settings of built-in drivers that are times; schemas call them strings.
+var durations = []string{"image_pull_timeout", "run_for", "kill_after", "start_block_for", "plugin_exit_after", "stdout_repeat_duration"}
+
+func badDurations(config map[string]any) (out []host.Problem) {
+	for _, name := range durations {
+		text := fmt.Sprint(config[name])
+		if _, err := time.ParseDuration(text); err != nil && config[name] != nil && text != "" && !strings.Contains(text, "${") {
+			out = append(out, host.Problem{Path: name, Message: fmt.Sprintf(`%.40q is not a duration with a unit, such as "30s"`, text)})
+		}
+	}
+	return out
+}
+
+// leastBytes is the size below which a bare number was most likely meant as MB.
+const leastBytes = 16 << 10
+
+// tinySizes finds the sizes of a container that count bytes, where the rest of a job counts MB.
+func tinySizes(config map[string]any) (out []host.Problem) {
+	check := func(path string, size any) {
+		if n, err := strconv.Atoi(fmt.Sprint(size)); err == nil && n > 0 && n <= leastBytes {
+			out = append(out, host.Problem{Path: path, Message: fmt.Sprintf(`%d has no unit and means bytes: write "%[1]dm" for MB`, n)})
+		}
+	}
+	check("shm_size", config["shm_size"])
+	for _, name := range []string{"mount", "mounts"} {
+		for i, mount := range blocks(config[name]) {
+			for _, options := range blocks(mount["tmpfs_options"]) {
+				check(fmt.Sprintf("%s[%d].tmpfs_options.size", name, i), options["size"])
+			}
+		}
+	}
+	return out
+}
+
+// blocks reads a map, or a list of maps.
+func blocks(v any) (out []map[string]any) {
+	switch v := v.(type) {
+	case map[string]any:
+		out = append(out, v)
+	case []any:
+		for _, e := range v {
+			out = append(out, blocks(e)...)
+		}
+	}
+	return out
+}
+
+// placed turns the decoder's paths, such as mount[1].type, into paths of the job.
+func placed(config model.Path, driver string, problems []host.Problem) (out []model.Problem) {
+	for _, problem := range problems {
+		p, what := config, "config"
+		for step := range strings.FieldsFuncSeq(problem.Path, func(r rune) bool { return r == '.' || r == '[' }) {
+			if i, err := strconv.Atoi(strings.TrimSuffix(step, "]")); err == nil {
+				p = p.Occurrence(i + 1)
+			} else {
+				p = p.Key(step)
+			}
+			what = problem.Path
+		}
+		out = append(out, model.Problem{Path: string(p), Message: fmt.Sprintf("%s of driver %s: %s", what, driver, problem.Message)})
+	}
+	slices.SortFunc(out, func(a, b model.Problem) int { return strings.Compare(a.Message, b.Message) })
+	return slices.Compact(out)
+}

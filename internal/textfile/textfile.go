@@ -1,0 +1,169 @@
+// Package textfile reads text files as editors and shells save them, and names the
+// characters that make HCL and JSON fail although nobody sees them. Job files, variable
+// files, agent configurations and the files of tenants all pass through it.
+package textfile
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"golang.org/x/text/encoding"
+	utf "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/encoding/unicode/utf32"
+)
+
+// Decode returns a text as UTF-8 with \n line ends and without a byte order mark.
+// Line numbers stay. Bytes of an unknown encoding stay too: see BadEncoding.
+func Decode(src []byte) []byte {
+	if e := wideEncoding(src); e != nil {
+		if text, err := e.NewDecoder().Bytes(src); err == nil {
+			src = text
+		}
+	}
+	src = bytes.TrimLeft(src, "\ufeff")
+	src = bytes.TrimSuffix(src, []byte("\x1a")) // the end mark that DOS tools append
+	switch {
+	case !bytes.Contains(src, []byte("\r")):
+		return src
+	case !bytes.Contains(src, []byte("\n")):
+		return bytes.ReplaceAll(src, []byte("\r"), []byte("\n"))
+	}
+	return regexp.MustCompile(`\r+\n`).ReplaceAll(src, []byte("\n"))
+}
+
+// wideEncoding recognises UTF-16 and UTF-32 by a byte order mark, and UTF-16 also by the
+// zero bytes of its first characters.
+func wideEncoding(src []byte) encoding.Encoding {
+	starts := func(mark string) bool { return bytes.HasPrefix(src, []byte(mark)) }
+	zeros := func(i int) bool { return len(src) >= 4 && src[i] == 0 && src[i+2] == 0 && src[1-i] != 0 }
+	switch {
+	case starts("\xff\xfe\x00\x00"), starts("\x00\x00\xfe\xff"):
+		return utf32.UTF32(utf32.LittleEndian, utf32.UseBOM)
+	case starts("\xff\xfe"), zeros(1):
+		return utf.UTF16(utf.LittleEndian, utf.UseBOM)
+	case starts("\xfe\xff"), zeros(0):
+		return utf.UTF16(utf.BigEndian, utf.UseBOM)
+	}
+	return nil
+}
+
+// IsJSON tells a decoded text of JSON from one of HCL.
+func IsJSON(src []byte) bool { return bytes.HasPrefix(bytes.TrimSpace(src), []byte("{")) }
+
+// BadEncoding refuses JSON that is not UTF-8: its parsers would replace the bytes
+// silently. The parsers of HCL refuse them, and Explain then says why.
+func BadEncoding(name string, src []byte) hcl.Diagnostics {
+	if !IsJSON(src) {
+		return nil
+	}
+	return firstBadByte(name, src)
+}
+
+func firstBadByte(name string, src []byte) hcl.Diagnostics {
+	for at := 0; at < len(src); {
+		r, size := utf8.DecodeRune(src[at:])
+		if r == utf8.RuneError && size == 1 {
+			return fault(name, src, at, fmt.Sprintf("the byte 0x%02X is not UTF-8", src[at]), "save the file as UTF-8")
+		}
+		at += size
+	}
+	return nil
+}
+
+// Explain replaces a parser's errors by one that names their cause, if that is a character
+// which is hard to see.
+func Explain(name string, src []byte, diags hcl.Diagnostics) hcl.Diagnostics {
+	find := strayInHCL
+	if IsJSON(src) {
+		find = strayInJSON
+	}
+	if cause := find(name, src); cause != nil {
+		return cause
+	}
+	return diags
+}
+
+func strayInJSON(name string, src []byte) hcl.Diagnostics {
+	var syntax *json.SyntaxError
+	if !errors.As(json.Unmarshal(src, new(json.RawMessage)), &syntax) || syntax.Offset < 1 {
+		return nil
+	}
+	return stray(name, src, int(syntax.Offset)-1)
+}
+
+func strayInHCL(name string, src []byte) hcl.Diagnostics {
+	heredoc := regexp.MustCompile(`^(<<-?[\pL\d_-]+)[\t\p{Zs}]+\n`)
+	tokens, _ := hclsyntax.LexConfig(src, name, hcl.InitialPos)
+	for _, t := range tokens {
+		at := t.Range.Start.Byte
+		switch t.Type {
+		case hclsyntax.TokenQuotedNewline:
+			return nil // a quote is missing, so text is taken for code from here on
+		case hclsyntax.TokenBadUTF8:
+			return firstBadByte(name, src)
+		case hclsyntax.TokenInvalid:
+			return stray(name, src, at)
+		case hclsyntax.TokenLessThan:
+			if m := heredoc.FindSubmatch(src[at:]); m != nil {
+				at += len(m[1])
+				r, _ := utf8.DecodeRune(src[at:])
+				what, _ := describe(r)
+				return fault(name, src, at, fmt.Sprintf("%s after %s", what, m[1]), "delete it")
+			}
+		}
+	}
+	return nil
+}
+
+// stray names the character at an offset, unless it is plain to see.
+func stray(name string, src []byte, at int) hcl.Diagnostics {
+	r, size := utf8.DecodeRune(src[at:])
+	switch {
+	case r == utf8.RuneError && size <= 1:
+		return firstBadByte(name, src)
+	case r < utf8.RuneSelf && (unicode.IsPrint(r) || r == '\n' || r == '\t'):
+		return nil
+	}
+	what, remedy := describe(r)
+	if n := bytes.Count(src, src[at:at+size]); n > 1 {
+		remedy += fmt.Sprintf(" (the file has %d of them)", n)
+	}
+	return fault(name, src, at, fmt.Sprintf("%s (%U)", what, r), remedy)
+}
+
+func describe(r rune) (what, remedy string) {
+	switch {
+	case r == ' ':
+		return "a space", "delete it"
+	case r == '\t':
+		return "a tab", "delete it"
+	case r == '\u00a0', r == '\u202f':
+		return "a no-break space", "replace it with a space"
+	case r == '\u200b':
+		return "a zero-width space", "delete it"
+	case r == '\ufeff':
+		return "a byte order mark", "delete it"
+	case unicode.Is(unicode.Zs, r):
+		return "a typographic space", "replace it with a space"
+	case unicode.Is(unicode.Quotation_Mark, r):
+		return fmt.Sprintf("a typographic quote %c", r), `replace it with "`
+	case unicode.Is(unicode.Dash, r):
+		return fmt.Sprintf("a typographic dash %c", r), "replace it with -"
+	case !unicode.IsPrint(r):
+		return "an invisible character", "delete it"
+	}
+	return fmt.Sprintf("the character %c", r), "delete it, or put it in quotes"
+}
+
+func fault(name string, src []byte, at int, what, remedy string) hcl.Diagnostics {
+	line := src[bytes.LastIndexByte(src[:at], '\n')+1 : at]
+	pos := hcl.Pos{Line: 1 + bytes.Count(src[:at], []byte("\n")), Column: 1 + utf8.RuneCount(line), Byte: at}
+	return hcl.Diagnostics{{Severity: hcl.DiagError, Summary: what, Detail: remedy, Subject: &hcl.Range{Filename: name, Start: pos, End: pos}}}
+}
