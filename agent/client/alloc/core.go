@@ -177,7 +177,7 @@ func (c *Core) WakeAt(o Order, now time.Time) time.Time {
 	consider(c.judgeAt(o))
 	consider(c.overAt(now))
 	for _, t := range c.tasks {
-		if !o.holds(t.role) || t.status.Phase != task.Delaying {
+		if !o.holds(t.role) && !t.status.Restarting || t.status.Phase != task.Delaying {
 			consider(t.status.WakeAt)
 		}
 	}
@@ -221,11 +221,12 @@ func (c *Core) stopping(o Order, i int, now time.Time) task.Action {
 func (c *Core) desired(o Order, t *coreTask, w wish, now time.Time) task.Desired {
 	d := task.Desired{
 		Start: w.start, Hold: o.holds(t.role), Stop: w.stop != causeNone, Fails: t.status.Overran || overruns(w, t.status), NoDelay: o.noDelay() || w.stop == causeNever,
-		RestartNonce: t.nonce, Revive: t.revive,
+		RestartNonce: t.nonce, Revive: t.revive, GroupDelay: c.group.ShutdownDelay,
 		RestartOnSuccess: t.role.restartsOnSuccess(o.Assigned.Job.Type),
 		KillTimeout:      t.task.KillTimeout, KillSignal: t.task.KillSignal, ShutdownDelay: t.task.ShutdownDelay,
 		Seed: seedOf(c.id, t.task.Name),
 	}
+	d.StayUp, d.StayDown = c.restartTurn(t)
 	if c.maxKill > 0 {
 		d.KillTimeout = min(d.KillTimeout, c.maxKill)
 	}

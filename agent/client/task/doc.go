@@ -16,6 +16,7 @@
 // Invariants:
 //
 //   - Dead is final, unless a restart of all tasks is asked for.
+//   - A restart that is asked for passes through Draining, as a stop does.
 //   - At most one Start is outstanding, and none while the task runs.
 //   - A task that is to stop is never started again.
 //   - Within one restart interval a task restarts at most Attempts times by

@@ -31,11 +31,11 @@ type Status struct {
 	LastRestart time.Time
 	StartedAt   time.Time
 	FinishedAt  time.Time
-	WakeAt      time.Time // end of Delaying or Draining
+	WakeAt      time.Time // end of Delaying, of Draining, or of the group's delay before a restart
 	// WindowStart and WindowCount are the restarts of the current interval.
 	WindowStart time.Time
 	WindowCount int
-	// Restarting: the kill under way is for a restart that was asked for.
+	// Restarting: a restart was asked for, and the new start has not begun.
 	Restarting bool
 	// StopSeen: the wish to stop has been acted on (and its event written).
 	StopSeen bool
@@ -111,6 +111,10 @@ type Desired struct {
 	// Revive makes that include a task that has ended.
 	RestartNonce uint64
 	Revive       bool
+	// A restart that was asked for waits GroupDelay first. Then the task keeps running
+	// while StayUp is set, and is not started again while StayDown is.
+	GroupDelay       time.Duration
+	StayUp, StayDown bool
 
 	Policy model.RestartPolicy
 	// RestartOnSuccess: an end with exit code 0 counts as an end too soon.

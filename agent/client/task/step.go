@@ -8,7 +8,7 @@ import (
 )
 
 // Step decides what happens next. It may be called at any time with
-// Observed{}; Status.WakeAt, when set in Delaying or Draining, is when it must
+// Observed{}; Status.WakeAt, when set, is when it must
 // be called at the latest.
 func Step(s Status, d Desired, o Observed, now time.Time) (Status, Action) {
 	m := machine{s: s, d: d, now: now}
@@ -94,7 +94,7 @@ func (m *machine) exited(o Observed) {
 			m.event(killedEvent(o.At))
 		}
 		m.die(m.d.Fails && (m.s.StopSeen || failed)) // else it was done before it was told to end
-	case m.s.Phase == Killing: // for a restart
+	case m.s.Phase == Killing || m.s.Restarting:
 		m.restartNow()
 	case !failed && !m.d.RestartOnSuccess:
 		m.die(false)
@@ -138,7 +138,6 @@ func (m *machine) again() {
 
 // restartNow starts the task again outside of the policy.
 func (m *machine) restartNow() {
-	m.s.Restarting = false
 	m.s.Phase, m.s.WakeAt = Delaying, m.now
 }
 
@@ -165,16 +164,11 @@ func (m *machine) want() {
 			m.start()
 		}
 	case Delaying:
-		if restart || !m.d.Hold && !m.now.Before(m.s.WakeAt) {
-			m.s.Restarts++
-			m.s.LastRestart = m.now
-			m.start()
-		}
+		m.wantBack(restart)
 	case Running:
-		if restart {
-			m.s.RestartSeen = m.d.RestartNonce
-			m.event(restartSignalEvent(m.now))
-			m.s.Restarting = true
+		m.wantRestarted(restart)
+	case Draining:
+		if m.s.Restarting && !m.now.Before(m.s.WakeAt) {
 			m.kill()
 		}
 	case Dead:
@@ -185,6 +179,37 @@ func (m *machine) want() {
 	}
 }
 
+// wantRestarted ends a running task for a restart, as a stop would.
+func (m *machine) wantRestarted(asked bool) {
+	if asked && !m.s.Restarting {
+		m.event(restartSignalEvent(m.now))
+		m.s.Restarting, m.s.WakeAt = true, m.now.Add(m.d.GroupDelay)
+	}
+	if !m.s.Restarting || m.now.Before(m.s.WakeAt) {
+		return
+	}
+	if m.s.WakeAt = (time.Time{}); !m.d.StayUp {
+		m.drain()
+	}
+}
+
+// wantBack starts a task again when its time and its turn have come.
+func (m *machine) wantBack(asked bool) {
+	if asked {
+		m.s.Restarting = true
+		m.restartNow()
+	}
+	due := !m.now.Before(m.s.WakeAt)
+	if m.s.Restarting {
+		due = !m.d.StayDown
+	}
+	if due && (asked || !m.d.Hold) {
+		m.s.Restarts++
+		m.s.LastRestart = m.now
+		m.start()
+	}
+}
+
 // wantRevived starts a dead task again if that is asked for.
 func (m *machine) wantRevived(restart bool) {
 	if !restart || !m.d.Revive || m.s.StopSeen {
@@ -192,13 +217,11 @@ func (m *machine) wantRevived(restart bool) {
 	}
 	m.event(restartSignalEvent(m.now))
 	m.s.Failed = false
-	m.s.Restarts++
-	m.s.LastRestart = m.now
-	m.start()
+	m.wantBack(true)
 }
 
 func (m *machine) start() {
-	m.s.Phase, m.s.WakeAt = Starting, time.Time{}
+	m.s.Phase, m.s.WakeAt, m.s.Restarting = Starting, time.Time{}, false
 	m.a.Verb = VerbStart
 }
 
@@ -217,16 +240,21 @@ func (m *machine) wantStopped() {
 			m.a.Verb = VerbCancel
 		}
 	case Running:
-		if m.d.ShutdownDelay > 0 && !m.d.NoDelay {
-			m.s.Phase, m.s.WakeAt = Draining, m.now.Add(m.d.ShutdownDelay)
-			return
-		}
-		m.kill()
+		m.drain()
 	case Draining:
 		if m.d.NoDelay || !m.now.Before(m.s.WakeAt) {
 			m.kill()
 		}
 	}
+}
+
+// drain lets the task's shutdown delay pass before the kill.
+func (m *machine) drain() {
+	if m.d.ShutdownDelay > 0 && !m.d.NoDelay {
+		m.s.Phase, m.s.WakeAt = Draining, m.now.Add(m.d.ShutdownDelay)
+		return
+	}
+	m.kill()
 }
 
 func (m *machine) kill() {

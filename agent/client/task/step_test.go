@@ -308,3 +308,13 @@ func TestFirstStart(t *testing.T) {
 		t.Errorf("it had ended well before: %+v", s)
 	}
 }
+
+func TestUnlimitedAttempts(t *testing.T) {
+	var s Status
+	d := Desired{Policy: model.RestartPolicy{Attempts: model.UnlimitedAttempts, Interval: time.Hour, Mode: model.RestartModeFail}}
+	for range 10 {
+		if v := s.judge(d, time.Unix(1, 0)); !v.restart || v.after < time.Second || v.after > 2*time.Second {
+			t.Fatalf("%+v", v)
+		}
+	}
+}

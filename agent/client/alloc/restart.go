@@ -1,0 +1,47 @@
+package alloc
+
+import "github.com/steppe-project/steppe/agent/client/task"
+
+// restartTurn orders a restart of several tasks. They end as in a stop: the leader, the
+// others, the sidecars. They come back as in a start: prestart, main, poststart.
+func (c *Core) restartTurn(t *coreTask) (stayUp, stayDown bool) {
+	if !t.restarting() {
+		return false, false
+	}
+	for _, other := range c.tasks {
+		s := other.status
+		if other != t && other.restarting() && s.Up() {
+			stayUp = stayUp || other.stopRank() < t.stopRank()
+			stayDown = stayDown || other.role != t.role || t.task.Leader
+		}
+		if other.role.startRank() < t.role.startRank() {
+			stayDown = stayDown || other.restarting() || s.Phase == task.Starting || other.role == rolePrestart && t.role != rolePoststop && !s.Succeeded()
+		}
+	}
+	return stayUp, stayDown
+}
+
+// restarting reports whether a restart was asked for and the new start has not begun.
+func (t *coreTask) restarting() bool {
+	return !t.status.StopSeen && (t.status.Restarting || t.nonce > t.status.RestartSeen)
+}
+
+func (t *coreTask) stopRank() int {
+	switch {
+	case t.task.Leader:
+		return 0
+	case t.role.sidecar():
+		return 2
+	}
+	return 1
+}
+
+func (r role) startRank() int {
+	switch r {
+	case rolePrestart, rolePrestartSidecar:
+		return 0
+	case roleMain:
+		return 1
+	}
+	return 2
+}
