@@ -31,6 +31,8 @@ func parseLevel(name string) (slog.Level, error) {
 		return slog.LevelWarn, nil
 	case "error", "err":
 		return slog.LevelError, nil
+	case "off":
+		return slog.LevelError + 1, nil
 	}
 	return 0, model.Errorf(model.CodeInvalid, "Unknown log level: %q is not one of trace, debug, info, warn, error", name)
 }
@@ -41,6 +43,7 @@ type Logs struct {
 	mu       sync.RWMutex
 	monitors map[*monitor]struct{}
 	out      slog.Handler
+	level    slog.LevelVar // of out
 }
 
 type monitor struct {
@@ -75,15 +78,25 @@ func (b *lineBuffer) Write(p []byte) (int, error) {
 
 // NewLogs writes to w in the configured form.
 func NewLogs(cfg *config.Config, w io.Writer) (*Logs, error) {
-	level, err := parseLevel(cfg.LogLevel)
-	if err != nil {
+	l := &Logs{monitors: map[*monitor]struct{}{}}
+	if err := l.SetLevel(cfg.LogLevel); err != nil {
 		return nil, err
 	}
-	return &Logs{monitors: map[*monitor]struct{}{}, out: newHandler(w, level, cfg.LogJSON)}, nil
+	l.out = newHandler(w, &l.level, cfg.LogJSON, cfg.LogIncludeLocation)
+	return l, nil
 }
 
-func newHandler(w io.Writer, level slog.Level, asJSON bool) slog.Handler {
-	opts := &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+// SetLevel changes what is written from now on.
+func (l *Logs) SetLevel(name string) error {
+	level, err := parseLevel(name)
+	if err == nil {
+		l.level.Set(level)
+	}
+	return err
+}
+
+func newHandler(w io.Writer, level slog.Leveler, asJSON, source bool) slog.Handler {
+	opts := &slog.HandlerOptions{Level: level, AddSource: source, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.LevelKey && a.Value.Any() == levelTrace {
 			a.Value = slog.StringValue("TRACE")
 		}
@@ -105,7 +118,7 @@ func (l *Logs) Monitor(ctx context.Context, level string, asJSON bool) (<-chan [
 		return nil, err
 	}
 	m := &monitor{buf: &lineBuffer{lines: make(chan []byte, maxMonitorLines)}}
-	m.handler = newHandler(m.buf, lv, asJSON)
+	m.handler = newHandler(m.buf, lv, asJSON, false)
 	l.mu.Lock()
 	l.monitors[m] = struct{}{}
 	l.mu.Unlock()

@@ -119,7 +119,9 @@ func (a *Agent) joinAddrs() []string {
 	var out []string
 	for _, list := range [][]string{s.RetryJoin, s.StartJoin, s.ServerJoin.RetryJoin, s.ServerJoin.StartJoin, c.Servers, c.ServerJoin.RetryJoin, c.ServerJoin.StartJoin} {
 		for _, addr := range list {
-			out = append(out, gossipAddr(addr))
+			if !config.IsDiscovery(addr) {
+				out = append(out, gossipAddr(addr))
+			}
 		}
 	}
 	if len(out) > 0 {

@@ -39,6 +39,9 @@ func (a *Agent) loadHTTP() error {
 		return model.Errorf(model.CodeInvalid, "tls.cert_file and tls.key_file: %w", err)
 	}
 	out := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}
+	if t.MinVersion == "tls13" {
+		out.MinVersion = tls.VersionTLS13
+	}
 	if t.VerifyHTTPSClient {
 		pem, err := os.ReadFile(t.CAFile)
 		if err != nil {

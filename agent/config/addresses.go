@@ -6,10 +6,10 @@ import (
 	"github.com/hashicorp/go-sockaddr/template"
 )
 
-// resolveTemplates replaces addresses that are written as a question to the
+// ResolveTemplates replaces addresses that are written as a question to the
 // machine, such as {{ GetInterfaceIP "eth0" }}, by its answer: one configuration
 // then fits many machines.
-func (c *Config) resolveTemplates() error {
+func (c *Config) ResolveTemplates() error {
 	k := &checker{c: c}
 	for path, text := range map[string]*string{
 		"bind_addr": &c.BindAddr, "client.network_interface": &c.Client.NetworkInterface,

@@ -40,7 +40,7 @@ var agents = map[string]func(c *Config) map[string][2]any{
 			"client", c.Client.Enabled, false, "gc", c.Client.GCDiskUsage, 90, "conns", *c.Limits.HTTPMaxConns, 0, "publish", c.Telemetry.PublishNode, true)
 	},
 	"tls.hcl": func(c *Config) map[string][2]any {
-		return is("tls", *c.TLS, TLS{true, true, "/etc/nomad.d/ca.pem", "/etc/nomad.d/server.pem", "/etc/nomad.d/server-key.pem", true, true})
+		return is("tls", *c.TLS, TLS{true, true, "/etc/nomad.d/ca.pem", "/etc/nomad.d/server.pem", "/etc/nomad.d/server-key.pem", true, true, ""})
 	},
 	"telemetry.hcl": func(c *Config) map[string][2]any {
 		return is("telemetry", *c.Telemetry, Telemetry{true, true, true, true, "1s", false})

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // maxCore is the greatest number of a processor core that lists may name.
@@ -43,6 +44,7 @@ func (k *checker) client() {
 			k.bad("client.options", "%s: %q is not true or false", name, v)
 		}
 	}
+	k.units()
 	k.ranges("client.reserved.cores", cl.Reserved.Cores, 0, maxCore)
 	k.ranges("client.reservable_cores", cl.ReservableCores, 0, maxCore)
 	k.ranges("client.reserved.reserved_ports", cl.Reserved.ReservedPorts, 1, 65535)
@@ -65,6 +67,34 @@ func (k *checker) client() {
 	for _, v := range cl.HostVolumes {
 		if !filepath.IsAbs(v.Path) {
 			k.bad("client.host_volume["+v.Name+"].path", "%q is not an absolute path", v.Path)
+		}
+	}
+}
+
+// Numbers beyond these were most likely meant in another unit.
+const (
+	leastMB    = 16       // up to it: GB
+	mostMemory = 32 << 20 // above it: bytes
+	mostDisk   = 500 << 20
+	leastMHz   = 16 // up to it: cores
+)
+
+// units warns of amounts that make no sense in the unit they have.
+func (k *checker) units() {
+	cl := k.c.Client
+	for path, n := range map[string]int{
+		"client.memory_total_mb": cl.MemoryTotalMB, "client.reserved.memory": cl.Reserved.Memory,
+		"client.disk_total_mb": cl.DiskTotalMB, "client.disk_free_mb": cl.DiskFreeMB, "client.reserved.disk": cl.Reserved.Disk,
+	} {
+		if n > 0 && n <= leastMB {
+			k.warn(path, "%d means MB: write %d for GB", n, n<<10)
+		} else if n > mostDisk || n > mostMemory && strings.Contains(path, "memory") {
+			k.warn(path, "%d means MB: write %d for that many bytes", n, n>>20)
+		}
+	}
+	for path, n := range map[string]int{"client.cpu_total_compute": cl.CPUTotalCompute, "client.reserved.cpu": cl.Reserved.CPU} {
+		if n > 0 && n <= leastMHz {
+			k.warn(path, "%d means MHz, not cores", n)
 		}
 	}
 }
@@ -103,6 +133,14 @@ func (k *checker) plugins() {
 		for name := range config {
 			if !slices.Contains(known, name) {
 				k.bad(place+name, "there is no such attribute: %s knows %s", p.Name, strings.Join(known, ", "))
+			}
+		}
+		for name, v := range map[string]any{
+			"image_pull_timeout": config["image_pull_timeout"], "pull_activity_timeout": config["pull_activity_timeout"],
+			"gc.image_delay": oneBlock(config["gc"])["image_delay"],
+		} {
+			if _, err := time.ParseDuration(fmt.Sprint(v)); err != nil && v != nil && v != "" {
+				k.warn(place+name, "%s; the driver refuses it", noDuration(fmt.Sprint(v)))
 			}
 		}
 		if on, set := config["enabled"]; set && !isBool(fmt.Sprint(on)) {

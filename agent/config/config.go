@@ -30,6 +30,16 @@ type Config struct {
 	LogJSON bool `hcl:"log_json,optional"`
 	// LogFile appends logs to a file too. Default none.
 	LogFile string `hcl:"log_file,optional"`
+	// LogRotateBytes and LogRotateDuration bound the size and age of LogFile, and
+	// LogRotateMaxFiles how many older ones are kept. Default: no bound.
+	LogRotateBytes    int64  `hcl:"log_rotate_bytes,optional"`
+	LogRotateDuration string `hcl:"log_rotate_duration,optional"`
+	LogRotateMaxFiles int    `hcl:"log_rotate_max_files,optional"`
+	// LogIncludeLocation adds the source file and line to each entry. Default false.
+	LogIncludeLocation bool `hcl:"log_include_location,optional"`
+	// EnableSyslog writes the log to the machine's syslog too, as SyslogFacility (LOCAL0).
+	EnableSyslog   bool   `hcl:"enable_syslog,optional"`
+	SyslogFacility string `hcl:"syslog_facility,optional"`
 	// EnableDebug serves pprof under /debug/pprof. Default false (dev: true).
 	EnableDebug bool `hcl:"enable_debug,optional"`
 	// LeaveOnInterrupt leaves the cluster for good on SIGINT. Default false.
@@ -63,7 +73,6 @@ type Config struct {
 	Consul    []*Foreign `hcl:"consul,block"`
 	Sentinel  []*Foreign `hcl:"sentinel,block"`
 	Audit     []*Foreign `hcl:"audit,block"`
-	Keyring   []*Foreign `hcl:"keyring,block"`
 	Reporting []*Foreign `hcl:"reporting,block"`
 	Users     []*Foreign `hcl:"users,block"`
 	RPC       []*Foreign `hcl:"rpc,block"`
@@ -75,6 +84,8 @@ type Config struct {
 	Files []string
 	// places maps an attribute path to where it was set.
 	places map[string]hcl.Range
+	// others are the settings of other agents that files have, by path: see others.go.
+	others map[string]*item
 }
 
 // Ports are the listeners' ports; 0 takes any free one.
@@ -111,7 +122,7 @@ type Server struct {
 	// BootstrapExpect is the number of servers that found a new cluster
 	// together: 0 (join only) to 7, odd. Default 0.
 	BootstrapExpect int `hcl:"bootstrap_expect,optional"`
-	// DataDir defaults to data_dir/server.
+	// DataDir has no effect: it is data_dir/server.
 	DataDir string `hcl:"data_dir,optional"`
 	// NumSchedulers is the number of parallel scheduler workers, 0..64; 0 only
 	// queues. Default: the number of cores.
@@ -315,6 +326,8 @@ type TLS struct {
 	KeyFile           string `hcl:"key_file,optional"`
 	VerifyServerHost  bool   `hcl:"verify_server_hostname,optional"`
 	VerifyHTTPSClient bool   `hcl:"verify_https_client,optional"`
+	// MinVersion of HTTP is "tls12" or "tls13". RPC always has 1.3.
+	MinVersion string `hcl:"tls_min_version,optional"`
 }
 
 // Limits bound connections.
@@ -346,5 +359,6 @@ type UI struct {
 
 // FreeAttrs is a block of free attributes.
 type FreeAttrs struct {
-	Body hcl.Body `hcl:",remain"`
+	Body  hcl.Body   `hcl:",remain"`
+	under *FreeAttrs // the block of an earlier plugin block of the same name
 }

@@ -68,7 +68,7 @@ func Default() *Config {
 			ServerStabilizationTime: "10s",
 		},
 		UI:     &UI{Enabled: true},
-		places: map[string]hcl.Range{},
+		places: map[string]hcl.Range{}, others: map[string]*item{},
 	}
 }
 

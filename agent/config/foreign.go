@@ -2,7 +2,8 @@ package config
 
 import (
 	"fmt"
-	"reflect"
+	"maps"
+	"slices"
 	"sort"
 
 	"github.com/hashicorp/hcl/v2"
@@ -23,7 +24,6 @@ var instead = map[string]string{
 	"consul":    "Steppe has its own service catalogue and gossip; use retry_join, and remove the block",
 	"sentinel":  "there is no replacement; remove the block",
 	"audit":     "use the event stream; remove the block",
-	"keyring":   "keys are kept in the replicated state; remove the block",
 	"reporting": "Steppe reports nothing to anybody; remove the block",
 	"users":     "dynamic users are not supported by this version; remove the block",
 	"rpc":       "RPC needs no tuning; remove the block",
@@ -32,7 +32,7 @@ var instead = map[string]string{
 
 func (c *Config) foreign() map[string][]*Foreign {
 	return map[string][]*Foreign{
-		"vault": c.Vault, "consul": c.Consul, "sentinel": c.Sentinel, "audit": c.Audit, "keyring": c.Keyring,
+		"vault": c.Vault, "consul": c.Consul, "sentinel": c.Sentinel, "audit": c.Audit,
 		"reporting": c.Reporting, "users": c.Users, "rpc": c.RPC, "eventlog": c.Eventlog,
 	}
 }
@@ -49,37 +49,59 @@ func (c *Config) checkForeign() (warnings []string, problems []Problem) {
 	for _, name := range names {
 		for _, b := range blocks[name] {
 			place := b.Body.MissingItemRange()
-			if why := wants(b.Body); why != "" {
+			if why := wants(name, b.Body); why != "" {
 				problems = append(problems, Problem{
 					Path: name, Range: &place, Message: fmt.Sprintf("block %q sets %s: Steppe does without this: %s", name, why, instead[name]),
 				})
 				continue
 			}
-			warnings = append(warnings, fmt.Sprintf("%s:%d: block %q is ignored: it is empty or disabled", place.Filename, place.Start.Line, name))
+			warnings = append(warnings, fmt.Sprintf("%s:%d: block %q is ignored: it switches nothing on", place.Filename, place.Start.Line, name))
 		}
 	}
 	return warnings, problems
 }
 
-// wants names what a foreign block enables: nothing if it is empty or says
-// enabled = false.
-func wants(body hcl.Body) string {
+// switches are the attributes that decide whether a block asks for anything.
+var switches = map[string][]string{
+	"vault": {"enabled"}, "audit": {"enabled"}, "eventlog": {"enabled"}, "rpc": {}, "reporting": {}, "users": {},
+	"consul": {"auto_advertise", "client_auto_join", "server_auto_join"},
+}
+
+// wants names what a foreign block switches on; "" for nothing.
+func wants(block string, body hcl.Body) string {
 	attrs, _ := body.JustAttributes()
-	if a, ok := attrs["enabled"]; ok {
-		v, diags := a.Expr.Value(nil)
-		v, err := convert.Convert(weak(v, reflect.TypeFor[bool]()), cty.Bool)
-		if !diags.HasErrors() && err == nil && v.IsKnown() && !v.IsNull() && v.False() {
-			return ""
+	set := func(name string) bool { return attrs[name] != nil }
+	names, known := switches[block]
+	if set("enabled") {
+		names = []string{"enabled"}
+	} else if !known || block == "consul" && !slices.ContainsFunc(names, set) { // Consul is on unless it is switched off
+		names = slices.Sorted(maps.Keys(attrs))
+	}
+	for _, name := range names {
+		if set(name) {
+			if v, _ := attrs[name].Expr.Value(nil); isOn(v) {
+				return name
+			}
 		}
-		return "enabled"
 	}
-	names := make([]string, 0, len(attrs))
-	for n := range attrs {
-		names = append(names, n)
+	return ""
+}
+
+// isOn reports whether a value says more than false, zero or nothing.
+func isOn(v cty.Value) bool {
+	if v.IsNull() || !v.IsKnown() {
+		return false
 	}
-	sort.Strings(names)
-	if len(names) > 0 {
-		return names[0]
+	if v.CanIterateElements() {
+		return slices.ContainsFunc(v.AsValueSlice(), isOn)
+	}
+	return !slices.Contains([]string{"", "0", "false"}, textOf(v))
+}
+
+// textOf is a string, number or bool as text; "" for other values.
+func textOf(v cty.Value) string {
+	if s, err := convert.Convert(v, cty.String); err == nil && s.IsKnown() && !s.IsNull() {
+		return s.AsString()
 	}
 	return ""
 }

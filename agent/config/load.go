@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"sort"
 	"strings"
 
@@ -18,6 +19,8 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 	ctyjson "github.com/zclconf/go-cty/cty/json"
+
+	"github.com/steppe-project/steppe/internal/textfile"
 )
 
 // MaxFileBytes bounds one configuration file; real ones are a few kilobytes.
@@ -36,7 +39,7 @@ func Load(paths []string, c *Config) error {
 		}
 		c.Files = append(c.Files, f)
 	}
-	return c.resolveTemplates()
+	return c.ResolveTemplates()
 }
 
 func expand(paths []string) ([]string, error) {
@@ -81,13 +84,18 @@ func loadFile(path string, c *Config) error {
 }
 
 func decode(path string, src []byte, c *Config) error {
+	src = textfile.Decode(src)
+	if bad := textfile.BadEncoding(path, src); bad != nil {
+		return diagError(path, src, bad)
+	}
 	if err := checkDepth(path, src); err != nil {
 		return err
 	}
 	items, diags := read(path, src)
 	if diags.HasErrors() {
-		return diagError(path, src, diags)
+		return diagError(path, src, textfile.Explain(path, src, diags))
 	}
+	items = c.takeOthers(items, "")
 	var b builder
 	body := b.body(items, reflect.TypeFor[Config](), hcl.Range{Filename: path, Start: hcl.InitialPos, End: hcl.InitialPos})
 	if diags := append(b.diags, decodeOver(body, c)...); diags.HasErrors() {
@@ -119,7 +127,7 @@ func checkDepth(path string, src []byte) error {
 func decodeOver(body hcl.Body, c *Config) hcl.Diagnostics {
 	kept := *c
 	c.Plugins = nil
-	c.Vault, c.Consul, c.Sentinel, c.Audit, c.Keyring = nil, nil, nil, nil, nil
+	c.Vault, c.Consul, c.Sentinel, c.Audit = nil, nil, nil, nil
 	c.Reporting, c.Users, c.RPC, c.Eventlog = nil, nil, nil, nil
 	volumes, networks := c.Client.HostVolumes, c.Client.HostNetworks
 	meta, options, chroot := c.Client.MetaMap, c.Client.OptionsMap, c.Client.ChrootEnv
@@ -131,31 +139,67 @@ func decodeOver(body hcl.Body, c *Config) hcl.Diagnostics {
 	c.Plugins = joinPlugins(kept.Plugins, c.Plugins)
 	c.Vault, c.Consul = append(kept.Vault, c.Vault...), append(kept.Consul, c.Consul...)
 	c.Sentinel, c.Audit = append(kept.Sentinel, c.Sentinel...), append(kept.Audit, c.Audit...)
-	c.Keyring, c.Reporting = append(kept.Keyring, c.Keyring...), append(kept.Reporting, c.Reporting...)
+	c.Reporting = append(kept.Reporting, c.Reporting...)
 	c.Users, c.RPC = append(kept.Users, c.Users...), append(kept.RPC, c.RPC...)
 	c.Eventlog = append(kept.Eventlog, c.Eventlog...)
 	c.Client.HostVolumes = append(volumes, c.Client.HostVolumes...)
 	c.Client.HostNetworks = append(networks, c.Client.HostNetworks...)
 	c.Client.MetaMap = joinMaps(meta, c.Client.MetaMap)
-	c.Client.OptionsMap = joinMaps(options, c.Client.OptionsMap)
+	c.Client.OptionsMap = joinMaps(options, newOptionNames(c.Client.OptionsMap))
 	c.Client.ChrootEnv = joinMaps(chroot, c.Client.ChrootEnv)
 	return diags
 }
 
-// joinPlugins lets a later block of the same plugin replace an earlier one.
+// joinPlugins lays a later block of the same plugin over the earlier one.
 func joinPlugins(old, more []*Plugin) []*Plugin {
 	for _, p := range more {
-		replaced := false
-		for i := range old {
-			if old[i].Name == p.Name {
-				old[i], replaced = p, true
-			}
-		}
-		if !replaced {
+		i := slices.IndexFunc(old, func(o *Plugin) bool { return o.Name == p.Name })
+		if i < 0 {
 			old = append(old, p)
+			continue
+		}
+		if p.Args != nil {
+			old[i].Args = p.Args
+		}
+		if p.Config != nil {
+			p.Config.under = old[i].Config
+			old[i].Config = p.Config
 		}
 	}
 	return old
+}
+
+// overlay lays the settings of later over those of earlier. Blocks are merged; values
+// and lists are replaced.
+func overlay(earlier, later map[string]any) map[string]any {
+	for name, v := range later {
+		if a, b := oneBlock(earlier[name]), oneBlock(v); a != nil && b != nil {
+			_, list := v.([]any)
+			if v = overlay(a, b); list {
+				v = []any{v}
+			}
+		}
+		earlier[name] = v
+	}
+	return earlier
+}
+
+// oneBlock reads a block, or blocks with different labels, as one map; nil for all else.
+func oneBlock(v any) map[string]any {
+	list, _ := v.([]any)
+	if len(list) == 0 {
+		m, _ := v.(map[string]any)
+		return m
+	}
+	out := map[string]any{}
+	for _, e := range list {
+		m, ok := e.(map[string]any)
+		want := len(out) + len(m)
+		if maps.Copy(out, m); !ok || len(out) != want {
+			return nil
+		}
+	}
+	return out
 }
 
 // joinMaps lays b over a.
@@ -196,7 +240,15 @@ func (f *FreeAttrs) Map() (map[string]any, error) {
 	if f == nil || f.Body == nil {
 		return nil, nil
 	}
-	return bodyMap(f.Body)
+	own, err := bodyMap(f.Body)
+	if err != nil || f.under == nil {
+		return own, err
+	}
+	earlier, err := f.under.Map()
+	if err != nil {
+		return nil, err
+	}
+	return overlay(earlier, own), nil
 }
 
 func bodyMap(body hcl.Body) (map[string]any, error) {

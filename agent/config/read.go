@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/json"
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/steppe-project/steppe/internal/textfile"
 )
 
 // read parses a file: JSON by its ending, HCL 1, or HCL 2 when it is not that.
@@ -20,6 +22,11 @@ import (
 func read(path string, src []byte) ([]*item, hcl.Diagnostics) {
 	if strings.HasSuffix(path, ".json") {
 		return readJSON(path, src)
+	}
+	if textfile.IsJSON(src) { // HCL 1 reads JSON too, but knows no lines in it
+		if items, diags := readJSON(path, src); !diags.HasErrors() {
+			return items, nil
+		}
 	}
 	items, old := readOld(path, src)
 	if old == nil {
@@ -41,18 +48,15 @@ func read(path string, src []byte) ([]*item, hcl.Diagnostics) {
 }
 
 func readJSON(path string, src []byte) ([]*item, hcl.Diagnostics) {
-	file, diags := json.Parse(src, path)
+	top, diags := json.ParseExpression(src, path)
 	if diags.HasErrors() {
 		return nil, diags
 	}
-	attrs, diags := file.Body.JustAttributes()
-	var out []*item
-	for name, a := range attrs {
-		v, d := readExpr(a.Expr)
-		diags = append(diags, d...)
-		out = append(out, &item{key: name, place: a.NameRange, value: v})
+	v, diags := readExpr(top)
+	if !v.isObject() {
+		return nil, hcl.Diagnostics{oldFault(path, token.Pos{}, "the file is not a JSON object")}
 	}
-	return out, diags
+	return v.object, diags
 }
 
 // readBody reads HCL 2.
@@ -86,7 +90,7 @@ func readExpr(e hcl.Expression) (*value, hcl.Diagnostics) {
 			diags = append(diags, d...)
 			v, d := readExpr(p.Value)
 			diags = append(diags, d...)
-			if k.IsKnown() && !k.IsNull() && k.Type() == cty.String {
+			if k.IsKnown() && !k.IsNull() && k.Type() == cty.String && k.AsString() != "//" { // a comment in JSON
 				out.object = append(out.object, &item{key: k.AsString(), place: p.Key.Range(), value: v})
 			}
 		}

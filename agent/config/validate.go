@@ -70,14 +70,23 @@ const (
 type checker struct {
 	c        *Config
 	problems Problems
+	warnings []string
 }
 
 func (k *checker) bad(path, format string, args ...any) {
+	k.problems = append(k.problems, k.problem(path, format, args...))
+}
+
+func (k *checker) warn(path, format string, args ...any) {
+	k.warnings = append(k.warnings, k.problem(path, format, args...).String())
+}
+
+func (k *checker) problem(path, format string, args ...any) Problem {
 	p := Problem{Path: path, Message: fmt.Sprintf(format, args...)}
 	if r, ok := k.c.places[path]; ok {
 		p.Range = &r
 	}
-	k.problems = append(k.problems, p)
+	return p
 }
 
 // Validate finds every fault of the finished configuration and the warnings to
@@ -98,6 +107,9 @@ func (c *Config) Validate() (warnings []string, err error) {
 		k.client()
 	}
 	k.unsupported()
+	k.logs()
+	k.ignored()
+	warnings = append(warnings, k.warnings...)
 	more, foreign := c.checkForeign()
 	warnings = append(warnings, more...)
 	k.problems = append(k.problems, foreign...)
@@ -145,11 +157,6 @@ func (k *checker) general() {
 	if p := c.Ports.WAN; p < NoWAN || p > 65535 {
 		k.bad("ports.wan", "%d is not a port (0 to 65535, or -1: the region stands alone)", p)
 	}
-	switch c.LogLevel {
-	case "trace", "debug", "info", "warn", "error", "TRACE", "DEBUG", "INFO", "WARN", "ERROR":
-	default:
-		k.bad("log_level", "%q is not one of trace, debug, info, warn, error", c.LogLevel)
-	}
 	if net.ParseIP(c.BindAddr) == nil {
 		k.bad("bind_addr", "%q is not an IP address", c.BindAddr)
 	}
@@ -165,9 +172,36 @@ func (k *checker) general() {
 	k.tls()
 }
 
+// leastLogBytes is the size below which log_rotate_bytes was most likely meant as MB.
+const leastLogBytes = 1024
+
+func (k *checker) logs() {
+	c := k.c
+	switch strings.ToLower(c.LogLevel) {
+	case "trace", "debug", "info", "warn", "error", "err", "off":
+	default:
+		k.bad("log_level", "%q is not one of trace, debug, info, warn, error, off", c.LogLevel)
+	}
+	for path, n := range map[string]int64{
+		"log_rotate_bytes": c.LogRotateBytes, "log_rotate_max_files": int64(c.LogRotateMaxFiles), "log_rotate_duration": int64(max(0, Duration(c.LogRotateDuration))),
+	} {
+		if n < 0 {
+			k.bad(path, "%d is negative (0: no limit)", n)
+		} else if n > 0 && c.LogFile == "" {
+			k.warn(path, "has no effect without log_file")
+		}
+	}
+	if n := c.LogRotateBytes; n > 0 && n < leastLogBytes {
+		k.warn("log_rotate_bytes", "%d means bytes: write %d for MB", n, n<<20)
+	}
+}
+
 // connections checks who may come, and where others are sent.
 func (k *checker) connections() {
 	l, a := k.c.Limits, k.c.Advertise
+	if len(strings.Fields(k.c.Addresses.HTTP)) > 1 {
+		k.bad("addresses.http", "several addresses are not supported by this version: name one, or 0.0.0.0 for all")
+	}
 	for path, n := range map[string]*int{"limits.http_max_conns_per_client": l.HTTPMaxConns, "limits.rpc_max_conns_per_client": l.RPCMaxConns} {
 		if n != nil && *n < 0 {
 			k.bad(path, "%d is negative (0: no limit)", *n)
@@ -196,6 +230,13 @@ func isAddress(s string) bool {
 
 func (k *checker) tls() {
 	t := k.c.TLS
+	switch t.MinVersion {
+	case "", "tls12", "tls13":
+	case "tls10", "tls11":
+		k.warn("tls.tls_min_version", "has no effect: nothing older than TLS 1.2 is spoken")
+	default:
+		k.bad("tls.tls_min_version", "%q is not tls12 or tls13", t.MinVersion)
+	}
 	if t.VerifyHTTPSClient && !t.HTTP {
 		k.bad("tls.verify_https_client", "callers show no certificates without tls.http, and nobody would be refused: set http = true, or remove it")
 	}
@@ -318,7 +359,7 @@ func (k *checker) unsupported() {
 	if k.c.ACL.Enabled {
 		k.bad("acl.enabled", "access control is not supported by this version; starting without it would be unsafe")
 	}
-	if k.c.Client.CgroupParent != "" {
+	if p := strings.Trim(k.c.Client.CgroupParent, "/"); p != "" && p != "nomad" && p != "nomad.slice" {
 		k.bad("client.cgroup_parent", "another cgroup parent is not supported by this version: it is nomad or nomad.slice, as plugins expect")
 	}
 }
@@ -336,6 +377,7 @@ func (k *checker) durations() {
 		"client.max_kill_timeout": cl.MaxKillTimeout, "client.gc_interval": cl.GCInterval, "client.gc_max_age": cl.GCMaxAge,
 		"client.restart_grace":                cl.RestartGrace,
 		"client.server_join.retry_interval":   cl.ServerJoin.RetryInterval,
+		"log_rotate_duration":                 k.c.LogRotateDuration,
 		"telemetry.collection_interval":       k.c.Telemetry.CollectionInterval,
 		"limits.https_handshake_timeout":      k.c.Limits.HTTPSHandshakeTimeout,
 		"limits.rpc_handshake_timeout":        k.c.Limits.RPCHandshakeTimeout,
@@ -346,7 +388,7 @@ func (k *checker) durations() {
 			continue
 		}
 		if d, err := time.ParseDuration(v); err != nil {
-			k.bad(path, "%q is not a duration such as 30s or 5m", v)
+			k.bad(path, "%s", noDuration(v))
 		} else if d < 0 {
 			k.bad(path, "%q is negative", v)
 		}
@@ -355,6 +397,14 @@ func (k *checker) durations() {
 	if Duration(cl.RestartGrace) > maxGrace {
 		k.bad("client.restart_grace", "%q is more than %v", cl.RestartGrace, maxGrace)
 	}
+}
+
+// noDuration says what is wrong with a text that is no duration.
+func noDuration(text string) string {
+	if _, err := strconv.ParseFloat(text, 64); err == nil {
+		return fmt.Sprintf(`%s has no unit: write "%[1]ss" for seconds`, text)
+	}
+	return fmt.Sprintf("%q is not a duration such as 30s or 5m", text)
 }
 
 // Duration reads a time that Validate has passed; "" is 0.

@@ -5,7 +5,6 @@ package agent
 import (
 	"context"
 	"flag"
-	"io"
 	"os"
 	"os/signal"
 	"strings"
@@ -23,7 +22,9 @@ var Agent = &base.Command{
 	Name: "agent", Synopsis: "Run an agent: a server, a client, or both", Offline: true,
 	Long: `With -dev: both roles on loopback, nothing kept, everything stopped at the end. Given a data directory, it works in a new directory below it and touches nothing else there. Without -dev the configuration says what the agent is; -config may be given many times, files and directories (their *.hcl and *.json), later ones lie over earlier ones, other options over all.
 
-SIGINT and SIGTERM end the agent: tasks of a client go on and are taken over by the next start. SIGHUP has it read its certificates anew.`,
+SIGINT and SIGTERM end the agent: tasks of a client go on and are taken over by the next start. SIGHUP reopens the log file, and reads log_level and the certificates anew.
+
+Other options of existing scripts (-consul-*, -vault-*, -rejoin, ...) give a warning, or are refused with the reason if they switch something on.`,
 	Example: "steppe agent -dev\nsteppe agent -config /etc/steppe.d",
 	New:     func() base.Runner { return &run{} },
 }
@@ -34,7 +35,7 @@ type run struct {
 	dataDir, bind, region, dc, name, level string
 	encrypt, pool, class                   string
 	expect                                 int
-	json                                   bool
+	json, location                         bool
 	fs                                     *flag.FlagSet // knows which were given
 }
 
@@ -59,17 +60,53 @@ func (r *run) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&r.encrypt, "encrypt", "", "The region's `key` in base64.")
 	fs.StringVar(&r.level, "log-level", "", "The `level` of the log: trace, debug, info, warn, error.")
 	fs.BoolVar(&r.json, "log-json", false, "Write the log as JSON lines.")
+	fs.BoolVar(&r.location, "log-include-location", false, "Add the source file and line to each entry of the log.")
+	fs.Var(&r.join, "join", "An `address` to join, as -retry-join.")
+	fs.String("plugin-dir", "", "The `directory` of plugins. Default: plugins in the data directory.")
+	fs.String("state-dir", "", "The `directory` of the client's state. Default: client in the data directory.")
+	fs.String("alloc-dir", "", "The `directory` of allocations. Default: alloc in the data directory.")
+	fs.String("network-interface", "", "The `interface` whose address tasks get.")
+	registerOthers(fs)
 }
 
-func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
+// configuration reads the files and lays the options over them.
+func (r *run) configuration() (*config.Config, error) {
 	cfg := config.Default()
 	if r.dev {
 		cfg.SetDev("")
 	}
 	if err := config.Load(r.configs, cfg); err != nil {
+		return nil, err
+	}
+	return cfg, r.apply(cfg)
+}
+
+// reloadLog is what SIGHUP does to the log.
+func (r *run) reloadLog(out *logOutput, logs *agent.Logs) {
+	if err := out.reopen(); err != nil {
+		logs.Logger().Error("log_file was not reopened", "error", err)
+	}
+	cfg, err := r.configuration()
+	if err == nil {
+		err = logs.SetLevel(cfg.LogLevel)
+	}
+	if err != nil {
+		// Only the words before the quoted source: a line of the file may hold a key.
+		fault, _, _ := strings.Cut(err.Error(), ":\n")
+		logs.Logger().Error("log_level stays: the configuration cannot be read", "error", strings.Join(strings.Fields(fault), " "))
+	}
+}
+
+func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
+	hangups := make(chan os.Signal, 1) // from here on SIGHUP does not end the process
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
+	ignored, err := checkOthers(r.fs)
+	if err != nil {
 		return err
 	}
-	if err := r.apply(cfg); err != nil {
+	cfg, err := r.configuration()
+	if err != nil {
 		return err
 	}
 	if r.dev {
@@ -87,16 +124,16 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return &base.Exit{Code: base.ExitError, Text: "The configuration has faults:\n" + err.Error()}
 	}
-	out, closeLog, err := logOutput(cfg, o.Err)
+	out, err := openLog(cfg, o.Err)
 	if err != nil {
 		return err
 	}
-	defer closeLog()
+	defer out.close()
 	logs, err := agent.NewLogs(cfg, out)
 	if err != nil {
 		return err
 	}
-	for _, w := range warnings {
+	for _, w := range append(ignored, warnings...) {
 		logs.Logger().Warn(w)
 	}
 	a, err := agent.New(cfg, logs)
@@ -104,14 +141,14 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	o.Say("Steppe v%s agent: region %s, datacenter %s, roles %s", version.Number, cfg.Region, cfg.Datacenter, roles(cfg))
-	return untilSignal(ctx, a, cfg, logs)
+	return untilSignal(ctx, a, cfg, logs, hangups, func() { r.reloadLog(out, logs) })
 }
 
 // untilSignal runs the agent until SIGINT or SIGTERM, which ends it, or has it
 // leave for good where the configuration says so. A second one does not wait.
-func untilSignal(ctx context.Context, a *agent.Agent, cfg *config.Config, logs *agent.Logs) error {
+func untilSignal(ctx context.Context, a *agent.Agent, cfg *config.Config, logs *agent.Logs, hangups <-chan os.Signal, reloadLog func()) error {
 	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	defer signal.Stop(signals)
 	if ctx.Err() != nil { // it came while the agent was being made, and nothing runs yet
 		logs.Logger().Info("signal received before the start was over")
@@ -125,11 +162,10 @@ func untilSignal(ctx context.Context, a *agent.Agent, cfg *config.Config, logs *
 		select {
 		case err := <-done:
 			return err
+		case <-hangups:
+			reloadLog()
+			_ = a.Reload() // it says so itself
 		case s := <-signals:
-			if s == syscall.SIGHUP {
-				_ = a.Reload() // it says so itself
-				continue
-			}
 			leave := s == os.Interrupt && cfg.LeaveOnInterrupt || s == syscall.SIGTERM && cfg.LeaveOnTerminate
 			logs.Logger().Info("signal received", "signal", s.String(), "leave", leave)
 			if leave && a.Leave(ctx) == nil {
@@ -155,6 +191,7 @@ func (r *run) apply(cfg *config.Config) error {
 	texts := map[string]*string{
 		"data-dir": &cfg.DataDir, "bind": &cfg.BindAddr, "region": &cfg.Region, "dc": &cfg.Datacenter, "node": &cfg.Name,
 		"log-level": &cfg.LogLevel, "encrypt": &cfg.Encrypt, "node-pool": &cfg.Client.NodePool, "node-class": &cfg.Client.NodeClass,
+		"plugin-dir": &cfg.PluginDir, "state-dir": &cfg.Client.StateDir, "alloc-dir": &cfg.Client.AllocDir, "network-interface": &cfg.Client.NetworkInterface,
 	}
 	r.fs.Visit(func(f *flag.Flag) { // what was given counts, be it to switch something off
 		switch f.Name {
@@ -164,6 +201,8 @@ func (r *run) apply(cfg *config.Config) error {
 			cfg.Client.Enabled = r.client
 		case "log-json":
 			cfg.LogJSON = r.json
+		case "log-include-location":
+			cfg.LogIncludeLocation = r.location
 		case "bootstrap-expect":
 			cfg.Server.BootstrapExpect = r.expect
 		default:
@@ -184,16 +223,5 @@ func (r *run) apply(cfg *config.Config) error {
 		}
 		cfg.Client.MetaMap[k] = v
 	}
-	return nil
-}
-
-func logOutput(cfg *config.Config, stderr io.Writer) (io.Writer, func(), error) {
-	if cfg.LogFile == "" {
-		return stderr, func() {}, nil
-	}
-	f, err := os.OpenFile(cfg.LogFile, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o640)
-	if err != nil {
-		return nil, nil, model.Errorf(model.CodeInvalid, "log_file: %w", err)
-	}
-	return io.MultiWriter(stderr, f), func() { _ = f.Close() }, nil
+	return cfg.ResolveTemplates()
 }

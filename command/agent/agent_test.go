@@ -2,6 +2,7 @@ package agent
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -60,6 +61,21 @@ func TestGivenOptionsCount(t *testing.T) {
 		if got.Server.Enabled != wanted.Server.Enabled || got.Client.Enabled != wanted.Client.Enabled || got.LogJSON != wanted.LogJSON ||
 			got.Server.BootstrapExpect != wanted.Server.BootstrapExpect || got.Client.NodeClass != wanted.Client.NodeClass {
 			t.Errorf("%q was not taken", args)
+		}
+	}
+}
+
+func TestOptionsOfOtherAgents(t *testing.T) {
+	for args, want := range map[string]string{
+		"-vault-enabled=false": "[] <nil>", "-consul-token secret": "[-consul-token has no effect", "-acl-enabled": "[] -acl-enabled is not supported",
+	} {
+		fs := flag.NewFlagSet("agent", flag.ContinueOnError)
+		(&run{}).Flags(fs)
+		if err := fs.Parse(strings.Fields(args)); err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(checkOthers(fs)); !strings.HasPrefix(got, want) || strings.Contains(got, "secret") {
+			t.Errorf("%s: %s", args, got)
 		}
 	}
 }

@@ -109,7 +109,7 @@ func (c *Command) lists() (own, common []*flag.Flag) {
 	fs.VisitAll(func(f *flag.Flag) {
 		if shared[f.Name] {
 			common = append(common, f)
-		} else {
+		} else if f.Usage != "" { // the others are only accepted, for existing scripts
 			own = append(own, f)
 		}
 	})

@@ -1,0 +1,160 @@
+package config
+
+import (
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// other is a row of settings that other agents know and this one does not act on.
+// They give a warning. With refuse set, a value that asks for something is a fault.
+type other struct {
+	block, names string // a name may end in *
+	why          string
+	refuse       bool
+	usual        string // the value that asks for nothing, besides false, 0 and ""
+}
+
+var others = []other{
+	{names: "disable_anonymous_signature", why: "Steppe never calls home"},
+	{names: "keyring", why: "this version keeps no keys with another service", refuse: true},
+	{block: "acl", names: "token_ttl policy_ttl role_ttl replication_token token_min_expiration_ttl token_max_expiration_ttl", why: noACL},
+	{block: "ui", names: "consul vault label content_security_policy show_cli_hints", why: "this version has no web console"},
+
+	{block: "server", names: "authoritative_region acl_token_gc_threshold oidc_issuer root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold", why: noACL},
+	{block: "server", names: "client_introduction", why: "the encrypt key or certificates decide which clients may join", refuse: true},
+	{block: "server", names: "csi_volume_claim_gc_interval csi_volume_claim_gc_threshold csi_plugin_gc_threshold", why: noVolumes},
+	{block: "server", names: "license_path", why: "Steppe needs no licence"},
+	{block: "server", names: "enable_event_broker", why: "the event stream is always on"},
+	{block: "server", names: "protocol_version start_timeout search plan_rejection_tracker", why: untuned},
+	{block: "server", names: "raft_boltdb raft_logstore raft_snapshot_threshold raft_snapshot_interval raft_trailing_logs", why: "servers bound their log by themselves"},
+	{block: "server", names: "raft_multiplier", why: "the timing of elections is fixed", refuse: true, usual: "1"},
+	{block: "server", names: "job_max_source_size", why: "job_version_max_mb bounds what is kept of a job"},
+	{block: "server", names: "job_max_count", why: "a quota bounds the number of instances", refuse: true, usual: "50000"},
+
+	{block: "client", names: "network_speed", why: "bandwidth is not shared out"},
+	{block: "client", names: "cni_path cni_config_dir", why: "the bridge is built in, and no CNI plugin is run"},
+	{block: "client", names: "template artifact", why: "this version refuses jobs with such blocks"},
+	{block: "client", names: "host_volumes_dir host_volume_plugin_dir gc_volumes_on_node_gc", why: noVolumes},
+	{block: "client", names: "nomad_service_discovery", why: "this version has no service catalogue"},
+	{block: "client", names: "users alloc_mounts_dir common_plugin_dir", why: "this version has nothing that uses it"},
+	{block: "client", names: "cpu_disable_dmidecode fingerprint client_min_port client_max_port", why: untuned},
+	{block: "client", names: "bind_wildcard_default_host_network", why: "a port's host_network chooses its address"},
+	{block: "client", names: "disable_remote_exec", why: "alloc exec cannot be switched off in this version", refuse: true},
+	{block: "client", names: "drain_on_shutdown", why: "run steppe node drain before the agent is stopped", refuse: true},
+	{block: "client", names: "default_ineligible", why: "run steppe node eligibility -disable once the node is there", refuse: true},
+	{block: "client", names: "bridge_network_subnet_ipv6", why: "the bridge has IPv4 only", refuse: true},
+	{block: "client", names: "preferred_address_family", why: "network_interface and host_network choose the addresses", refuse: true, usual: "ipv4"},
+	{block: "client.reserved", names: "iops", why: "disk operations are not shared out"},
+
+	{block: "tls", names: "tls_prefer_server_cipher_suites", why: "Go's library orders the cipher suites"},
+	{block: "tls", names: "tls_cipher_suites", why: `the cipher suites are those of Go's library; tls_min_version = "tls13" narrows them`, refuse: true},
+	{block: "tls", names: "rpc_upgrade_mode", why: "a port never takes both plain and encrypted connections", refuse: true},
+
+	{block: "telemetry", names: "statsite_address statsd_address datadog_address circonus_api_token circonus_submission_url", why: noPush, refuse: true},
+	{block: "telemetry", names: "datadog_tags circonus_*", why: noPush},
+	{block: "telemetry", why: allMetrics, names: `filter_default prefix_filter in_memory_collection_interval in_memory_retention_period
+		include_alloc_metadata_in_metrics allowed_metadata_keys_in_metrics disable_dispatched_job_summary_metrics disable_tagged_metrics
+		disable_quota_utilization_metrics disable_rpc_rate_metrics_labels disable_allocation_hook_metrics backwards_compatible_metrics`},
+}
+
+// Reasons that several rows share.
+const (
+	noACL      = "this version has no access control"
+	noVolumes  = "this version has no volumes"
+	untuned    = "Steppe has no such setting"
+	noPush     = "metrics are not pushed; scrape /v1/metrics?format=prometheus"
+	allMetrics = "/v1/metrics serves the same metrics whatever is set"
+	everJoins  = "an agent tries to join until it succeeds"
+)
+
+// idle are settings that are decoded and checked, and that nothing reads.
+var idle = []other{
+	{block: "server", names: "retry_max retry_interval rejoin_after_leave server_join.retry_max server_join.retry_interval", why: everJoins},
+	{block: "server", names: "max_heartbeats_per_second failover_heartbeat_ttl event_buffer_size", why: untuned},
+	{block: "client", names: "server_join.retry_max server_join.retry_interval", why: everJoins},
+	{block: "client", names: "gc_parallel_destroys", why: untuned},
+	{block: "client", names: "no_host_uuid", why: "a node's id is always random, and kept in data_dir"},
+	{block: "limits", names: "https_handshake_timeout rpc_handshake_timeout", why: "the time for a handshake is fixed"},
+	{block: "telemetry", names: "collection_interval disable_hostname use_node_name", why: allMetrics},
+}
+
+// options are the keys of client.options that are acted on.
+var options = []string{"driver.raw_exec.enable", "driver.mock.enable", "driver.allowlist", "driver.denylist", "env.denylist"}
+
+// rowOf finds the first row that has a path.
+func rowOf(rows []other, path string) *other {
+	for i, row := range rows {
+		for name := range strings.FieldsSeq(row.names) {
+			if ok, _ := filepath.Match(strings.TrimPrefix(row.block+"."+name, "."), path); ok {
+				return &rows[i]
+			}
+		}
+	}
+	return nil
+}
+
+// takeOthers takes the settings of other agents out of a file's items, for Validate.
+func (c *Config) takeOthers(items []*item, prefix string) []*item {
+	return slices.DeleteFunc(items, func(it *item) bool {
+		path := prefix + it.key
+		if rowOf(others, path) != nil {
+			c.others[path], c.places[path] = it, it.place
+			return true
+		}
+		if slices.ContainsFunc(others, func(row other) bool { return row.block == path }) {
+			for _, o := range it.value.objects() {
+				o.object = c.takeOthers(o.object, path+".")
+			}
+		}
+		return false
+	})
+}
+
+// newOptionNames renames the options that have older names.
+func newOptionNames(m map[string]string) map[string]string {
+	for old, name := range map[string]string{"driver.whitelist": "driver.allowlist", "driver.blacklist": "driver.denylist", "env.blacklist": "env.denylist"} {
+		if v, set := m[old]; set && m[name] == "" {
+			m[name] = v
+			delete(m, old)
+		}
+	}
+	return m
+}
+
+// ignored reports every setting that has no effect. It never shows a value, which may be a secret.
+func (k *checker) ignored() {
+	for _, path := range slices.Sorted(maps.Keys(k.c.places)) {
+		row := rowOf(idle, path)
+		if it := k.c.others[path]; it != nil {
+			row = rowOf(others, path)
+			if v := it.value.cty(); row.refuse && isOn(v) && (row.usual == "" || textOf(v) != row.usual) {
+				k.bad(path, "is not supported, so remove it: %s", row.why)
+				continue
+			}
+		}
+		if row != nil {
+			k.warn(path, "has no effect: %s", row.why)
+		}
+	}
+	s, cl := k.c.Server, k.c.Client
+	for _, name := range slices.Sorted(maps.Keys(cl.OptionsMap)) {
+		if !slices.Contains(options, name) {
+			k.warn("client.options", "%q has no effect: drivers take their settings from plugin blocks, and the options are %s", name, strings.Join(options, ", "))
+		}
+	}
+	if own := filepath.Join(k.c.DataDir, "server"); s.DataDir != "" && filepath.Clean(s.DataDir) != own {
+		k.warn("server.data_dir", "has no effect: the server's state is in %s; mount its disk there", own)
+	}
+	for path, list := range map[string][]string{
+		"server.retry_join": s.RetryJoin, "server.server_join.retry_join": s.ServerJoin.RetryJoin, "client.server_join.retry_join": cl.ServerJoin.RetryJoin,
+	} {
+		if slices.ContainsFunc(list, IsDiscovery) {
+			k.warn(path, "provider=... has no effect: no cloud is asked for addresses; name agents by address or DNS name")
+		}
+	}
+}
+
+// IsDiscovery tells a query to a cloud, which may hold credentials, from an address to join.
+func IsDiscovery(addr string) bool { return strings.Contains(addr, "=") }
