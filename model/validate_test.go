@@ -155,7 +155,8 @@ func TestValidate(t *testing.T) {
 		{"check type", check(ServiceCheck{Type: "udp"}), "one of: http, tcp, grpc, script"},
 		{"check path", check(ServiceCheck{Type: "http"}), "needs a path"},
 		{"check interval", check(ServiceCheck{Type: "tcp", Interval: 1, Timeout: time.Second}), "interval: must be at least 1s"},
-		{"check script", check(ServiceCheck{Type: "script"}), "needs a command"},
+		{"check script", check(ServiceCheck{Type: "script", TaskName: "t"}), "needs a command"},
+		{"check script without task", check(ServiceCheck{Type: "script", Command: "x"}), "needs a task"},
 		{"check counts", check(ServiceCheck{Type: "tcp", SuccessBeforePassing: -1}), "must not be negative"},
 		{"artifact", func(j *Job) {
 			task(j).Artifacts = []*TaskArtifact{{GetterSource: "x", GetterMode: "any", RelativeDest: "../../etc"}}

@@ -28,7 +28,7 @@ func prepareDirs(c *Config) error {
 	for _, d := range []struct {
 		path string
 		mode os.FileMode
-	}{{c.StateDir, 0o700}, {c.AllocDir, 0o711}} {
+	}{{c.AllocDir, 0o711}, {c.StateDir, 0o700}} { // in this order: tasks pass through a parent that both share
 		if err := durable.MkdirAll(d.path, d.mode); err != nil {
 			return model.Errorf(model.CodeInvalid, "the client's directory cannot be used: %w", err)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/httpapi/jobjson"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/internal/jobcheck"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rules"
 	"github.com/steppe-project/steppe/model/scaling"
@@ -197,7 +198,12 @@ func (s *Server) validateJob(q *request) (any, error) {
 		}
 	}
 	job.Canonicalize()
-	return jobjson.ValidationOf(rules.Problems(job), warnings), nil
+	drivers := jobcheck.Drivers(job, nil)
+	warnings = append(warnings, rules.Warnings(job)...)
+	for _, c := range drivers.Cautions {
+		warnings = append(warnings, c.String())
+	}
+	return jobjson.ValidationOf(append(rules.Problems(job), drivers.Problems...), warnings), nil
 }
 
 func (q *request) jobQuery() *msg.JobQuery {

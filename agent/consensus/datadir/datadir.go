@@ -47,6 +47,7 @@ const (
 	idFile     = "agent-id"
 	serverData = "server/raft"
 
+	topMode  = 0o711 // tasks of other users pass through to their directories
 	dirMode  = 0o700
 	fileMode = 0o600
 )
@@ -65,7 +66,7 @@ func Open(path string) (*Dir, error) {
 	if err != nil {
 		return nil, model.Errorf(model.CodeInvalid, "data directory %q: %w", path, err)
 	}
-	if err := durable.MkdirAll(abs, dirMode); err != nil {
+	if err := durable.MkdirAll(abs, topMode); err != nil {
 		return nil, explain("create data directory", abs, err)
 	}
 	d := &Dir{path: abs}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
@@ -151,5 +152,22 @@ func TestRefusals(t *testing.T) {
 	write("f", "")(t, filepath.Dir(file))
 	if _, err := Open(filepath.Join(file, "d")); model.CodeOf(err) != model.CodeInvalid || !strings.Contains(err.Error(), "a part of the path is a file") {
 		t.Errorf("file in the path: %v", err)
+	}
+}
+
+// Tasks of other users pass through a new data directory, and can read nothing in it.
+func TestOthersPassThrough(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0o022))
+	top := filepath.Join(t.TempDir(), "var")
+	d, err := Open(filepath.Join(top, "data"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	sub, _ := d.Sub("server")
+	for path, want := range map[string]os.FileMode{top: 0o711, d.Path(): 0o711, sub: 0o700, d.Path() + "/agent-id": 0o600} {
+		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != want {
+			t.Errorf("%s: %v, %v", path, info, err)
+		}
 	}
 }

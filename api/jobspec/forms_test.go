@@ -1,0 +1,76 @@
+package jobspec
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+)
+
+const nativeForm = `
+variable "ports" {
+  type    = list(string)
+  default = ["http"]
+}
+job "a" {
+  type = "batch"
+  meta { type = "string" }
+  group "g" {
+    network {
+      dynamic "port" {
+        for_each = var.ports
+        iterator = p
+        labels   = [p.value]
+        content {}
+      }
+    }
+    task "t" {
+      driver = "docker"
+      env { A = "1" }
+      config {
+        command = <<EOF
+one
+EOF
+        mounts = [{ type = "bind", bind_options = { propagation = "rshared" } }]
+        dynamic "mount" {
+          for_each = var.ports
+          content { target = mount.value }
+        }
+      }
+    }
+  }
+}
+`
+
+// Every form of a file gives the same job.
+func TestFormsAgree(t *testing.T) {
+	parse := func(text string) *File {
+		f, err := Parse("job", []byte(text), Options{})
+		if err != nil || len(f.Warnings) > 0 {
+			t.Fatalf("%v, %+v", err, f)
+		}
+		return f
+	}
+	job := parse(nativeForm).Job
+	if got := part(t, job, "TaskGroups.0.Tasks.0.Config.mounts.0.bind_options"); got != `{"propagation":"rshared"}` {
+		t.Errorf("a map in a list became %s", got)
+	}
+	want, _ := json.Marshal(job)
+	const config = `"command": "one\n", "mounts": [{"type": "bind", "bind_options": {"propagation": "rshared"}}]`
+	for name, text := range map[string]string{
+		"Windows": "\ufeff" + strings.ReplaceAll(nativeForm, "\n", "\r\n"),
+		"UTF-16":  "\xff\xfe" + strings.Join(strings.Split(nativeForm, ""), "\x00") + "\x00",
+		"objects": `{"variable": {"ports": {"type": "list(string)", "default": ["http"]}}, "variable": {"b": {"default": 1}},
+			"job": {"a": {"type": "batch", "meta": {"//": "a comment", "type": "string"}, "update": null, "group": {"g": {
+			"network": {"port": {"http": {}}},
+			"task": {"t": {"driver": "docker", "env": {"A": 1}, "config": {` + config + `, "mount": {"target": "http"}}}}}}}}}`,
+		"lists": `{"variable": {"ports": [{"type": "${list(string)}", "default": ["http"]}]},
+			"job": [{"a": [{"type": "batch", "meta": [{"type": "string"}], "group": {"g": [{
+			"network": [{"dynamic": {"port": [{"for_each": "${var.ports}", "iterator": "${p}", "labels": ["${p.value}"], "content": [{}]}]}}],
+			"task": {"t": [{"driver": "docker", "env": [{"A": "1"}], "config": [{` + config + `,
+			"dynamic": {"mount": [{"for_each": "${var.ports}", "content": [{"target": "${mount.value}"}]}]}}]}]}}]}}]}]}`,
+	} {
+		if got, _ := json.Marshal(parse(text).Job); string(got) != string(want) {
+			t.Errorf("%s:\n%s\nwant\n%s", name, got, want)
+		}
+	}
+}
