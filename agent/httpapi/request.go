@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/agent/httpapi/fault"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -152,6 +153,7 @@ func (q *request) body(v any, optional bool) error {
 	if err != nil {
 		return err
 	}
+	raw = textfile.Decode(raw) // curl sends a file as it was saved
 	if len(bytes.TrimSpace(raw)) == 0 {
 		if optional {
 			return nil

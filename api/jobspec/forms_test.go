@@ -15,6 +15,13 @@ job "a" {
   type = "batch"
   meta { type = "string" }
   group "g" {
+    scaling {
+      policy {
+        check "c" {
+          strategy "s" { target = 1 }
+        }
+      }
+    }
     network {
       dynamic "port" {
         for_each = var.ports
@@ -61,10 +68,12 @@ func TestFormsAgree(t *testing.T) {
 		"UTF-16":  "\xff\xfe" + strings.Join(strings.Split(nativeForm, ""), "\x00") + "\x00",
 		"objects": `{"variable": {"ports": {"type": "list(string)", "default": ["http"]}}, "variable": {"b": {"default": 1}},
 			"job": {"a": {"type": "batch", "meta": {"//": "a comment", "type": "string"}, "update": null, "group": {"g": {
+			"scaling": {"policy": {"check": {"c": {"strategy": {"s": {"target": 1}}}}}},
 			"network": {"port": {"http": {}}},
 			"task": {"t": {"driver": "docker", "env": {"A": 1}, "config": {` + config + `, "mount": {"target": "http"}}}}}}}}}`,
 		"lists": `{"variable": {"ports": [{"type": "${list(string)}", "default": ["http"]}]},
 			"job": [{"a": [{"type": "batch", "meta": [{"type": "string"}], "group": {"g": [{
+			"scaling": [{"policy": [{"check": {"c": [{"strategy": {"s": [{"target": 1}]}}]}}]}],
 			"network": [{"dynamic": {"port": [{"for_each": "${var.ports}", "iterator": "${p}", "labels": ["${p.value}"], "content": [{}]}]}}],
 			"task": {"t": [{"driver": "docker", "env": [{"A": "1"}], "config": [{` + config + `,
 			"dynamic": {"mount": [{"for_each": "${var.ports}", "content": [{"target": "${mount.value}"}]}]}}]}]}}]}}]}]}`,

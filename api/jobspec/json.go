@@ -93,6 +93,8 @@ func shapeOf(s *block) *jsonShape {
 		case f == nil:
 		case f.kind.isBlock():
 			return shapeOf(f.block)
+		case f.json == "Policy":
+			return policyShape(0)
 		case f.kind == kindAnyMap:
 			return freeShape(true)
 		case f.kind.isMap():
@@ -111,6 +113,18 @@ func freeShape(outermost bool) *jsonShape {
 			return dynamicShape(shape)
 		}
 		return freeShape(false)
+	}
+	return shape
+}
+
+// policyShape is that of a scaling policy and of the blocks with a label that scalers read in it.
+func policyShape(labels int) *jsonShape {
+	shape := &jsonShape{labels: labels, isMap: labels == 0, free: true}
+	shape.blocks = func(name string) *jsonShape {
+		if name == "check" || name == "strategy" || name == "target" {
+			return policyShape(1)
+		}
+		return freeShape(false).blocks(name)
 	}
 	return shape
 }
@@ -137,8 +151,16 @@ func (s *jsonShape) isBlock(expr hcl.Expression) bool {
 	if !s.isMap && !s.free {
 		return true
 	}
-	_, notList := hcl.ExprList(expr)
-	return s.isMap && notList == nil || s.free && holds(expr, "for_each") && holds(expr, "dynamic")
+	if s.labels > 0 { // labels lead to lists of bodies
+		pairs, _ := hcl.ExprMap(expr)
+		return len(pairs) > 0 && !slices.ContainsFunc(pairs, func(p hcl.KeyValuePair) bool { return !isList(p.Value) })
+	}
+	return s.isMap && isList(expr) || s.free && holds(expr, "for_each") && holds(expr, "dynamic")
+}
+
+func isList(expr hcl.Expression) bool {
+	_, diags := hcl.ExprList(expr)
+	return !diags.HasErrors()
 }
 
 // holds reports whether a value has a property of that name, at any depth.

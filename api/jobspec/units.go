@@ -12,7 +12,7 @@ import (
 // Numbers beyond these were most likely meant in another unit.
 const (
 	leastMHz    = 10       // below it: cores
-	mostMemory  = 2 << 20  // MB; above it: bytes
+	mostMemory  = 15 << 20 // MB; above it: bytes
 	mostDisk    = 50 << 20 // MB; above it: bytes
 	leastDiskMB = 10       // below it: GB
 )

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -32,14 +33,13 @@ var otherFlags = []struct {
 		texts: "vault-address vault-token vault-create-from-role vault-ca-file vault-ca-path vault-cert-file vault-key-file vault-namespace vault-tls-server-name"},
 }
 
-// registerOthers gives them no usage, so that help leaves them out.
 func registerOthers(fs *flag.FlagSet) {
 	for _, row := range otherFlags {
 		for name := range strings.FieldsSeq(row.switches) {
-			fs.Bool(name, false, "")
+			fs.Bool(name, false, base.Unlisted)
 		}
 		for name := range strings.FieldsSeq(row.texts) {
-			fs.String(name, "", "")
+			fs.String(name, "", base.Unlisted)
 		}
 	}
 }

@@ -102,6 +102,9 @@ func cutWord(text, mark string) (string, bool) {
 	return word, ok && end
 }
 
+// Unlisted is the usage of an option that help leaves out.
+const Unlisted = "Known for existing scripts."
+
 // lists are the command's own options and those it shares with others.
 func (c *Command) lists() (own, common []*flag.Flag) {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
@@ -109,7 +112,7 @@ func (c *Command) lists() (own, common []*flag.Flag) {
 	fs.VisitAll(func(f *flag.Flag) {
 		if shared[f.Name] {
 			common = append(common, f)
-		} else if f.Usage != "" { // the others are only accepted, for existing scripts
+		} else if f.Usage != Unlisted {
 			own = append(own, f)
 		}
 	})

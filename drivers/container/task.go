@@ -299,3 +299,9 @@ func (t *taskConfig) refuse(b *settings.Block) error {
 	slices.Sort(t.warnings)
 	return errors.Join(errs...)
 }
+
+// CheckTask finds what every node would refuse of a task's encoded config block.
+func CheckTask(msgpack []byte) error {
+	_, err := parseTask(msgpack)
+	return err
+}

@@ -167,3 +167,9 @@ func (p *planner) joinLast(tree *cgroup.Tree) ([]string, error) {
 	}
 	return files, nil
 }
+
+// CheckTask finds what every node would refuse of a task's encoded config block.
+func CheckTask(msgpack []byte) error {
+	_, err := parseTask(config{pidMode: modePrivate, ipcMode: modePrivate}, msgpack)
+	return err
+}

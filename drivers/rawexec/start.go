@@ -216,3 +216,9 @@ func check(path string) error {
 	}
 	return nil
 }
+
+// CheckTask finds what every node would refuse of a task's encoded config block.
+func CheckTask(msgpack []byte) error {
+	_, err := parseTask(msgpack)
+	return err
+}

@@ -87,7 +87,7 @@ var rules = []rule{
 	{pkgs: "api/...", only: []string{"model", "api", "internal/textfile"}, ban: []string{"github.com/hashicorp/go-memdb", "google.golang.org/grpc"}, why: "the public SDK speaks model over HTTP"},
 	{pkgs: "internal/textfile", only: []string{"-"}, why: "the SDK and the configuration read files through it"},
 	{pkgs: "internal/jobcheck", only: []string{"model", "plugins", "drivers"}, why: "the CLI and the HTTP API ask it, and it needs no agent"},
-	{pkgs: "agent/config", only: []string{"internal/textfile"}, why: "configuration is read by others, not the other way round"},
+	{pkgs: "agent/config", only: []string{"internal/textfile", "model/lease"}, why: "configuration is read by others, not the other way round"},
 	{pkgs: "agent/rpc/...", only: []string{"model", "agent/rpc"}, why: "transport carries messages and knows nobody who sends them"},
 	{pkgs: "agent/consensus", only: []string{"model", "fsm", "internal", "agent/consensus/space", "agent/consensus/guard", "agent/consensus/segments", "agent/consensus/migrate", "agent/consensus/past", "agent/consensus/dial", "agent/consensus/trouble"}, why: "the raft host replicates bytes"},
 	{pkgs: "agent/consensus/segments", only: []string{"internal/durable", "agent/consensus/guard"}, why: "files know nothing of what is in them"},

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/agext/levenshtein"
 
@@ -107,7 +106,7 @@ func (f *Findings) config(p model.Path, d *host.Decoder, t *model.Task, known fu
 	} else if err != nil {
 		faults = []host.Problem{{Message: err.Error()}}
 	} else {
-		faults, doubts = badDurations(t.Config), append(doubts, tinySizes(t.Config)...)
+		faults, doubts = badValues(d, t), append(doubts, tinySizes(t.Config)...)
 	}
 	if t.Driver == replaceable {
 		faults, doubts = nil, append(faults, doubts...)
@@ -116,14 +115,30 @@ func (f *Findings) config(p model.Path, d *host.Decoder, t *model.Task, known fu
 	f.Cautions = append(f.Cautions, placed(p, t.Driver, doubts)...)
 }
 
-// durations are the settings of built-in drivers that are times; schemas call them strings.
-var durations = []string{"image_pull_timeout", "run_for", "kill_after", "start_block_for", "plugin_exit_after", "stdout_repeat_duration"}
-
-func badDurations(config map[string]any) (out []host.Problem) {
-	for _, name := range durations {
-		text := fmt.Sprint(config[name])
-		if _, err := time.ParseDuration(text); err != nil && config[name] != nil && text != "" && !strings.Contains(text, "${") {
-			out = append(out, host.Problem{Path: name, Message: fmt.Sprintf(`%.40q is not a duration with a unit, such as "30s"`, text)})
+// badValues asks the driver itself about each setting that is the same on every node.
+// It asks for one at a time, so that each fault has its place.
+func badValues(d *host.Decoder, t *model.Task) (out []host.Problem) {
+	check, required := container.CheckTask, "image"
+	switch t.Driver {
+	case mock.Name:
+		return nil
+	case exec.Name:
+		check, required = exec.CheckTask, "command"
+	case rawexec.Name:
+		check, required = rawexec.CheckTask, "command"
+	}
+	for name, value := range t.Config {
+		if strings.Contains(fmt.Sprint(value), "${") {
+			continue
+		}
+		one := map[string]any{required: "any"}
+		one[name] = value
+		encoded, err := d.Decode(one, nil)
+		if err == nil {
+			err = check(encoded)
+		}
+		if err != nil {
+			out = append(out, host.Problem{Path: name, Message: strings.ReplaceAll(err.Error(), "\n", "; ")})
 		}
 	}
 	return out
@@ -175,7 +190,11 @@ func placed(config model.Path, driver string, problems []host.Problem) (out []mo
 			}
 			what = problem.Path
 		}
-		out = append(out, model.Problem{Path: string(p), Message: fmt.Sprintf("%s of driver %s: %s", what, driver, problem.Message)})
+		text := fmt.Sprintf("%s of driver %s: %s", what, driver, problem.Message)
+		if strings.HasPrefix(problem.Message, what) {
+			text = fmt.Sprintf("driver %s: %s", driver, problem.Message)
+		}
+		out = append(out, model.Problem{Path: string(p), Message: text})
 	}
 	slices.SortFunc(out, func(a, b model.Problem) int { return strings.Compare(a.Message, b.Message) })
 	return slices.Compact(out)
