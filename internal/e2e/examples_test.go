@@ -32,6 +32,12 @@ func TestExamplesRun(t *testing.T) {
 					t.Errorf("the memory is not named:\n%s", out)
 				}
 			}
+			if name == "crash" {
+				want = 1
+				if !strings.Contains(out, "exit code 1, stderr: cat: /etc/app.conf") {
+					t.Errorf("the cause is not named:\n%s", out)
+				}
+			}
 			if code != want {
 				t.Errorf("exit %d, want %d:\n%s", code, want, out)
 			}
