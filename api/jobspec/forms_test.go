@@ -83,3 +83,15 @@ func TestFormsAgree(t *testing.T) {
 		}
 	}
 }
+
+func TestVariableFilesAsSaved(t *testing.T) {
+	parse := func(vars string) (*File, error) {
+		return Parse("job", []byte("variable \"a\" {}\njob \"j\" { name = var.a }"), Options{VarFiles: []Source{{"vars", []byte(vars)}}})
+	}
+	if f, err := parse("\ufeffa = <<E\r\nx\r\nE"); err != nil || f.Job.Name != "x\n" {
+		t.Errorf("%+v, %v", f, err)
+	}
+	if _, err := parse("a =\u00a01"); err == nil || !strings.HasPrefix(err.Error(), "vars:1:4: a no-break space") {
+		t.Error(err)
+	}
+}

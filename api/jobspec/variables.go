@@ -210,6 +210,9 @@ func (v *variables) outside(origin, text string) hcl.Range {
 func (v *variables) fromFile(f Source, strict bool) {
 	body, ok := v.parse(f, plainShape)
 	if !ok {
+		for _, x := range v.byName { // the file may have set it: its fault is the only one to tell
+			x.value = cty.DynamicVal
+		}
 		return
 	}
 	for _, b := range body.Blocks {

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"unicode"
 	"unicode/utf8"
 
@@ -29,13 +30,15 @@ func Decode(src []byte) []byte {
 	}
 	src = bytes.TrimLeft(src, "\ufeff")
 	src = bytes.TrimSuffix(src, []byte("\x1a")) // the end mark that DOS tools append
-	switch {
-	case !bytes.Contains(src, []byte("\r")):
-		return src
-	case !bytes.Contains(src, []byte("\n")):
-		return bytes.ReplaceAll(src, []byte("\r"), []byte("\n"))
+	if cr := bytes.Contains(src, []byte("\r")); cr && !bytes.Contains(src, []byte("\n")) {
+		src = bytes.ReplaceAll(src, []byte("\r"), []byte("\n"))
+	} else if cr {
+		src = regexp.MustCompile(`\r+\n`).ReplaceAll(src, []byte("\n"))
 	}
-	return regexp.MustCompile(`\r+\n`).ReplaceAll(src, []byte("\n"))
+	if last, _ := utf8.DecodeLastRune(src); last != '\n' && last != '}' && bytes.Contains(src, []byte("<<")) {
+		src = append(slices.Clip(src), '\n') // the mark that ends a heredoc needs a line end
+	}
+	return src
 }
 
 // wideEncoding recognises UTF-16 and UTF-32 by a byte order mark, and UTF-16 also by the
