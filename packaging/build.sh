@@ -13,7 +13,7 @@ root=$work/root
 install -D -m 755 bin/steppe "$root/usr/bin/steppe"
 install -D -m 644 packaging/steppe.service "$root/usr/lib/systemd/system/steppe.service"
 install -D -m 640 packaging/steppe.hcl "$root/etc/steppe.d/steppe.hcl"
-install -d -m 700 "$root/var/lib/steppe"
+install -d -m 711 "$root/var/lib/steppe"
 install -D -m 644 LICENSE "$root/usr/share/doc/steppe/copyright"
 install -d "$root/usr/share/doc/steppe/demo"
 install -m 755 internal/demo/demo.sh internal/demo/image.sh "$root/usr/share/doc/steppe/demo/"

@@ -33,6 +33,6 @@ func (r *restart) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := o.Client.Allocations().Restart(ctx, a.ID, task, r.all); err != nil {
 		return err
 	}
-	o.Say("%s of allocation %s restarted", taskText(task), base.ShortID(a.ID, false))
+	o.Say("%s of allocation %s: restart begun", taskText(task), base.ShortID(a.ID, false))
 	return nil
 }

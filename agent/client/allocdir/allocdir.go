@@ -95,10 +95,15 @@ func (d *Dir) Open() (*os.Root, error) {
 	return root, err
 }
 
-// Build creates the shared part. It may be called again.
+// Build creates the shared part. It may be called again. The directory is closed to the
+// machine's users until a task has to pass through it, since much in it is open to all.
 func (d *Dir) Build() error {
+	err := errors.Join(os.MkdirAll(filepath.Dir(d.path), 0o711), os.MkdirAll(d.path, 0o700))
+	if err != nil {
+		return fmt.Errorf("build allocation directory: %w", err)
+	}
 	return build(d.path, []entry{
-		{"", 0o711}, {Shared, 0o777 | os.ModeSticky}, {Shared + "/data", 0o777}, {Shared + "/" + Logs, 0o777}, {Shared + "/" + Temp, 0o777 | os.ModeSticky},
+		{Shared, 0o777 | os.ModeSticky}, {Shared + "/data", 0o777}, {Shared + "/" + Logs, 0o777}, {Shared + "/" + Temp, 0o777 | os.ModeSticky},
 	})
 }
 
@@ -109,6 +114,8 @@ type Owner struct {
 	// Isolated tasks see their directories through a root file system of their
 	// own and may run as any user there.
 	Isolated bool
+	// Mounted: root mounts the directories for the task, which never uses their paths on the machine.
+	Mounted bool
 }
 
 // BuildTask creates a task's directories. It may be called again. A user
@@ -116,6 +123,11 @@ type Owner struct {
 func (d *Dir) BuildTask(task string, owner Owner) error {
 	if !plain(task) || task == Shared {
 		return model.Errorf(model.CodeInvalid, "task name %q cannot be a directory", task)
+	}
+	if !owner.Mounted {
+		if err := build(d.path, []entry{{"", 0o711}}); err != nil {
+			return err
+		}
 	}
 	uid, gid, known := owner.lookup()
 	secrets := os.FileMode(0o700)

@@ -161,3 +161,15 @@ func TestRemoveUnmounts(t *testing.T) {
 		t.Errorf("what was mounted is gone: %v", err)
 	}
 }
+
+func TestClosedUntilATaskPasses(t *testing.T) {
+	d, _ := New(t.TempDir(), "a")
+	for i, want := range []os.FileMode{0o700, 0o711, 0o711} {
+		if d.Build() != nil || d.BuildTask("t", Owner{Mounted: i != 1}) != nil {
+			t.Fatal("not built")
+		}
+		if info, _ := os.Stat(d.Path()); info.Mode().Perm() != want {
+			t.Errorf("after task %d: %v", i, info.Mode())
+		}
+	}
+}

@@ -12,6 +12,7 @@ func directories(_ context.Context, b *Build) error {
 	b.Config.AllocDir = b.Dir.Path()
 	return b.Dir.BuildTask(b.Task.Name, allocdir.Owner{
 		User: b.Env.Replace(b.Task.User), Isolated: isolated(b.Caps),
+		Mounted: isolated(b.Caps) && b.Caps.RotatesLogs, // third-party drivers may mount without root
 	})
 }
 
