@@ -59,6 +59,12 @@ func (f *face) Self() map[string]any {
 func (f *face) Members() []*msg.Member {
 	var out []*msg.Member
 	for _, m := range (*Agent)(f).members() {
+		if m.Pruned() {
+			continue
+		}
+		if m.Leaving() {
+			m.Status = "leaving"
+		}
 		out = append(out, operator.Member(m))
 	}
 	return out
@@ -116,20 +122,20 @@ func (f *face) Join(ctx context.Context, addrs []string, wan bool) (int, error) 
 }
 
 // ForceLeave implements httpapi.Membership.
-func (f *face) ForceLeave(name string) error {
+func (f *face) ForceLeave(name string, prune, strict bool) error {
 	a := (*Agent)(f)
 	for _, m := range append(a.members(), a.federated()...) {
 		if m.ID != name && m.Meta.Name+"."+m.Meta.Region != name && m.Meta.Name != name {
 			continue
 		}
-		if m.Status == gossip.StatusAlive {
+		if strict && m.Status == gossip.StatusAlive {
 			return model.Errorf(model.CodeConflict, "member %q is alive: it can leave by itself (steppe server leave)", name)
 		}
-		if m.Meta.Region != a.cfg.Region {
-			return a.wan.ForceLeave(m.ID)
+		if a.wan != nil {
+			a.wan.Dismiss(m.ID, prune)
 		}
-		a.forgetWAN(m.ID)
-		return a.gossip.ForceLeave(m.ID)
+		a.gossip.Dismiss(m.ID, prune)
+		return nil
 	}
 	return model.Errorf(model.CodeNotFound, "no member %q", name)
 }

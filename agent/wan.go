@@ -101,7 +101,7 @@ func (a *Agent) federated() []gossip.Member {
 	if a.wan == nil {
 		return nil
 	}
-	return slices.DeleteFunc(a.wan.Members(), func(m gossip.Member) bool { return m.Meta.Region == a.cfg.Region })
+	return slices.DeleteFunc(a.wan.Members(), func(m gossip.Member) bool { return m.Meta.Region == a.cfg.Region || m.Pruned() && !m.Leaving() })
 }
 
 // forgetWAN makes a failed server of the region count as left in other regions too.

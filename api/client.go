@@ -364,6 +364,9 @@ func answerFault(ctx context.Context, path string, err error) error {
 func metaOf(h http.Header) Meta {
 	var m Meta
 	m.Index, _ = strconv.ParseUint(h.Get("X-Nomad-Index"), 10, 64)
+	if h.Get("X-Nomad-Knownleader") != "" {
+		m.Index = max(m.Index, 1) // a read with index 0 would not block
+	}
 	m.KnownLeader, _ = strconv.ParseBool(h.Get("X-Nomad-Knownleader"))
 	ms, _ := strconv.ParseInt(h.Get("X-Nomad-Lastcontact"), 10, 64)
 	m.LastContact = time.Duration(ms) * time.Millisecond

@@ -343,7 +343,7 @@ func (c Cluster) SetServers(ctx context.Context, addrs ...string) error {
 
 // ForceLeave makes a failed member count as left.
 func (c Cluster) ForceLeave(ctx context.Context, name string) error {
-	_, err := c.c.Put(ctx, "/v1/agent/force-leave", params("node", name), nil, nil)
+	_, err := c.c.Put(ctx, "/v1/agent/force-leave", params("node", name, "strict", "true"), nil, nil)
 	return err
 }
 

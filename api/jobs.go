@@ -23,6 +23,11 @@ type Register struct {
 	PreserveCounts bool
 	EvalPriority   int
 	Submission     *model.JobSubmission
+	// PreserveResources keeps the resources of the tasks that the job already has.
+	PreserveResources bool
+	// KeepScaled is for jobs that come from a file: a group that was scaled keeps its count,
+	// unless the job has another count than it was last registered with.
+	KeepScaled bool
 }
 
 // Registered answers a write that created an evaluation.
@@ -32,6 +37,7 @@ type Registered struct {
 	JobModifyIndex  uint64
 	Warnings        string
 	Index           uint64
+	Note            string // what became of scaled counts, a line for each group
 }
 
 // Validation is the answer of Validate.
@@ -86,6 +92,9 @@ type JobPlan struct {
 	Stops              []PlannedStop
 	NextPeriodicLaunch time.Time
 	Warnings           string
+	Note               string // as in Registered
+	// Replaced are the instances that the whole update replaces; Stops are its first step.
+	Replaced []PlannedStop
 }
 
 // PlannedPlacement is an instance that would be placed.
@@ -96,8 +105,19 @@ type PlannedStop struct{ ID, TaskGroup, Name, NodeID, NodeName, Description stri
 
 // Plan tells what registering a job would do; nothing is changed.
 func (j Jobs) Plan(ctx context.Context, job *model.Job, diff bool, q *Query) (*JobPlan, error) {
+	return j.PlanWith(ctx, job, nil, diff, q)
+}
+
+// PlanWith is Plan for a registration with options. With the parameter context the
+// difference has what stays, too.
+func (j Jobs) PlanWith(ctx context.Context, job *model.Job, r *Register, diff bool, q *Query) (*JobPlan, error) {
+	in := struct {
+		Job  *model.Job
+		Diff bool
+		*Register
+	}{job, diff, r}
 	var out JobPlan
-	_, err := j.c.Put(ctx, "/v1/job/"+esc(job.ID)+"/plan", q, map[string]any{"Job": job, "Diff": diff}, &out)
+	_, err := j.c.Put(ctx, "/v1/job/"+esc(job.ID)+"/plan", q, in, &out)
 	return &out, err
 }
 
@@ -172,7 +192,7 @@ func (j Jobs) Submission(ctx context.Context, id string, version uint64, q *Quer
 // Deregister stops a job; purge forgets it too.
 func (j Jobs) Deregister(ctx context.Context, id string, purge, noShutdownDelay bool, q *Query) (*Registered, error) {
 	var out Registered
-	_, err := j.c.Delete(ctx, "/v1/job/"+esc(id), with(q, "purge", boolText(purge), "no_shutdown_delay", boolText(noShutdownDelay)), &out)
+	_, err := j.c.Delete(ctx, "/v1/job/"+esc(id), with(q, "strict", "true", "purge", boolText(purge), "no_shutdown_delay", boolText(noShutdownDelay)), &out)
 	return &out, err
 }
 
@@ -186,7 +206,14 @@ func (j Jobs) Evaluate(ctx context.Context, id string, forceReschedule bool, q *
 
 // Scale sets one group's count.
 func (j Jobs) Scale(ctx context.Context, id, group string, count int, message string, q *Query) (*Registered, error) {
-	in := map[string]any{"Target": map[string]string{"Group": group}, "Count": count, "Message": message}
+	return j.ScaleAt(ctx, id, group, count, message, 0, q)
+}
+
+// ScaleAt is Scale if the job's modify index is still index; 0 is any.
+func (j Jobs) ScaleAt(ctx context.Context, id, group string, count int, message string, index uint64, q *Query) (*Registered, error) {
+	in := map[string]any{
+		"Target": map[string]string{"Group": group}, "Count": count, "Message": message, "EnforceIndex": index != 0, "JobModifyIndex": index,
+	}
 	var out Registered
 	_, err := j.c.Put(ctx, "/v1/job/"+esc(id)+"/scale", q, in, &out)
 	return &out, err

@@ -3062,44 +3062,62 @@ func (z *PromoteDeployment) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *RegisterJob) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 5
-	// string "Job"
-	o = append(o, 0x85, 0xa3, 0x4a, 0x6f, 0x62)
-	if z.Job == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Job.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Job")
-			return
-		}
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.KeepScaled == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
-	// string "EnforceIndex"
-	o = append(o, 0xac, 0x45, 0x6e, 0x66, 0x6f, 0x72, 0x63, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendBool(o, z.EnforceIndex)
-	// string "JobModifyIndex"
-	o = append(o, 0xae, 0x4a, 0x6f, 0x62, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.JobModifyIndex)
-	// string "Eval"
-	o = append(o, 0xa4, 0x45, 0x76, 0x61, 0x6c)
-	if z.Eval == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Eval.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Eval")
-			return
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Job"
+		o = append(o, 0xa3, 0x4a, 0x6f, 0x62)
+		if z.Job == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Job.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Job")
+				return
+			}
 		}
-	}
-	// string "Submission"
-	o = append(o, 0xaa, 0x53, 0x75, 0x62, 0x6d, 0x69, 0x73, 0x73, 0x69, 0x6f, 0x6e)
-	if z.Submission == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Submission.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Submission")
-			return
+		// string "EnforceIndex"
+		o = append(o, 0xac, 0x45, 0x6e, 0x66, 0x6f, 0x72, 0x63, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendBool(o, z.EnforceIndex)
+		// string "JobModifyIndex"
+		o = append(o, 0xae, 0x4a, 0x6f, 0x62, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.JobModifyIndex)
+		// string "Eval"
+		o = append(o, 0xa4, 0x45, 0x76, 0x61, 0x6c)
+		if z.Eval == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Eval.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Eval")
+				return
+			}
+		}
+		// string "Submission"
+		o = append(o, 0xaa, 0x53, 0x75, 0x62, 0x6d, 0x69, 0x73, 0x73, 0x69, 0x6f, 0x6e)
+		if z.Submission == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Submission.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Submission")
+				return
+			}
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "KeepScaled"
+			o = append(o, 0xaa, 0x4b, 0x65, 0x65, 0x70, 0x53, 0x63, 0x61, 0x6c, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.KeepScaled)
 		}
 	}
 	return
@@ -3186,6 +3204,12 @@ func (z *RegisterJob) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "KeepScaled":
+			z.KeepScaled, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "KeepScaled")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -3218,6 +3242,7 @@ func (z *RegisterJob) Msgsize() (s int) {
 	} else {
 		s += z.Submission.Msgsize()
 	}
+	s += 11 + msgp.BoolSize
 	return
 }
 

@@ -44,7 +44,12 @@ func (c *TransitionAllocs) needs() feature.Level {
 }
 
 // needs is what came with what the job asks for.
-func (c *RegisterJob) needs() feature.Level { return level.Of(c.Job) }
+func (c *RegisterJob) needs() feature.Level {
+	if c.KeepScaled {
+		return max(level.Of(c.Job), feature.Counts)
+	}
+	return level.Of(c.Job)
+}
 
 // needs is what the plan needs.
 func (c *ApplyPlan) needs() feature.Level { return level.OfPlan(c.Plan) }

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/history"
 	"github.com/steppe-project/steppe/model/launch"
+	"github.com/steppe-project/steppe/model/scaling"
 )
 
 // RegisterJob creates a job or a new version of it, with the evaluation that
@@ -28,6 +29,9 @@ type RegisterJob struct {
 	JobModifyIndex uint64
 	Eval           *model.Evaluation // nil: none
 	Submission     *model.JobSubmission
+	// KeepScaled lets scaled counts stay, see scaling.Settle. Apply decides that, so that no
+	// scaling action is lost in between.
+	KeepScaled bool `msg:",omitempty"`
 }
 
 // JobResult tells what became of a job.
@@ -57,13 +61,14 @@ func (c *RegisterJob) apply(x *tx) (result, error) {
 			return nil, err
 		}
 	}
+	job, origins := scaling.Settle(c.Job, now, x.origins(now), c.KeepScaled)
 	if now != nil {
 		if x.FeatureLevel() >= feature.Launches {
-			if err := launch.CheckUpdate(now, c.Job); err != nil {
+			if err := launch.CheckUpdate(now, job); err != nil {
 				return nil, err
 			}
 		}
-		same, err := message.SameSpec(now, c.Job)
+		same, err := message.SameSpec(now, job)
 		if err != nil {
 			return nil, err
 		}
@@ -71,14 +76,16 @@ func (c *RegisterJob) apply(x *tx) (result, error) {
 			if err := x.admit(now, now); err != nil {
 				return nil, err
 			}
+			x.putOrigins(now, origins)
 			return x.jobResult(now, c.Eval)
 		}
 	}
-	if err := x.admit(c.Job, now); err != nil {
+	if err := x.admit(job, now); err != nil {
 		return nil, err
 	}
-	next := *c.Job
+	next := *job
 	x.putJob(&next, now)
+	x.putOrigins(&next, origins)
 	if c.Submission != nil {
 		x.Put(&state.Submission{Namespace: next.Namespace, JobID: next.ID, Version: next.Version, Index: x.index, Text: c.Submission})
 	}

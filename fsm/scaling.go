@@ -1,10 +1,12 @@
 package fsm
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/launch"
 	"github.com/steppe-project/steppe/model/scaling"
 )
@@ -64,6 +66,9 @@ func (c *ScaleJob) apply(x *tx) (result, error) {
 	out, err := x.jobResult(next, eval)
 	if err == nil && c.Event != nil {
 		x.putScalingEvent(c, next, int64(now.TaskGroups[at].Count), eval)
+		if next != now {
+			x.noteOrigin(next, now.TaskGroups[at])
+		}
 	}
 	return out, err
 }
@@ -106,6 +111,7 @@ func (x *tx) putScalingEvent(c *ScaleJob, job *model.Job, previous int64, eval *
 		Namespace: job.Namespace, JobID: job.ID, Groups: make(map[string][]*scaling.Event), ModifyIndex: x.index,
 	}
 	if last := x.ScalingEvents(job.Namespace, job.ID); last != nil {
+		next.Origins = last.Origins
 		for _, g := range job.TaskGroups {
 			if events := last.Groups[g.Name]; len(events) > 0 {
 				next.Groups[g.Name] = events
@@ -115,4 +121,45 @@ func (x *tx) putScalingEvent(c *ScaleJob, job *model.Job, previous int64, eval *
 	events := append([]*scaling.Event{&event}, next.Groups[c.Group]...)
 	next.Groups[c.Group] = events[:min(len(events), MaxScalingEvents)]
 	x.Put(next)
+}
+
+// origins is a copy of the origins of a job's scaled groups; nil has none.
+func (x *tx) origins(job *model.Job) map[string]scaling.Origin {
+	out := map[string]scaling.Origin{}
+	if job != nil {
+		if row := x.ScalingEvents(job.Namespace, job.ID); row != nil {
+			maps.Copy(out, row.Origins)
+		}
+	}
+	return out
+}
+
+// putOrigins writes them, if they have changed.
+func (x *tx) putOrigins(job *model.Job, origins map[string]scaling.Origin) {
+	row := x.ScalingEvents(job.Namespace, job.ID)
+	if row == nil || maps.Equal(row.Origins, origins) {
+		return
+	}
+	next := *row
+	next.Origins, next.ModifyIndex = nil, x.index
+	if len(origins) > 0 { // an empty map would not survive a snapshot
+		next.Origins = origins
+	}
+	x.Put(&next)
+}
+
+// noteOrigin remembers the count that a group had before it was first scaled.
+func (x *tx) noteOrigin(job *model.Job, before *model.TaskGroup) {
+	origins := x.origins(job)
+	if _, known := origins[before.Name]; !known && x.FeatureLevel() >= feature.Counts {
+		origins[before.Name] = scaling.Origin{Count: before.Count, Version: job.Version}
+		x.putOrigins(job, origins)
+	}
+}
+
+// revertOrigins forgets the scaling that a revert to a version undoes.
+func (x *tx) revertOrigins(to *model.Job) {
+	origins := x.origins(to)
+	maps.DeleteFunc(origins, func(_ string, o scaling.Origin) bool { return to.Version < o.Version })
+	x.putOrigins(to, origins)
 }

@@ -66,6 +66,7 @@ func (x *tx) goBack(now, to *model.Job, deployment string) *model.Job {
 	next.Stop, next.SubmitTime = false, x.time
 	x.putJob(&next, now)
 	x.copySubmission(&next, to)
+	x.revertOrigins(to)
 	d := deploy.New(deployment, &next, x.now(), func(*model.TaskGroup) bool { return false })
 	if d = stateful.Narrow(d, &next, x.AllocsByJob(next.Namespace, next.ID)); d != nil && x.FeatureLevel() >= deploy.LevelOf(&next) {
 		d.CreateIndex = x.index

@@ -19,6 +19,9 @@ type SchedulerConfiguration struct {
 	Rebalance                     *RebalanceConfig `msg:",omitempty" json:",omitempty"` // nil: off
 	CreateIndex                   uint64
 	ModifyIndex                   uint64
+	// NodeLimitForFeasibilityChecks is kept for clients that compare what they set with what
+	// they read. It has no effect: the scheduler rates every node.
+	NodeLimitForFeasibilityChecks uint `msg:",omitempty" json:",omitempty"`
 	// RestoreHold is set when the state came from another cluster's snapshot. The
 	// servers start and give up nothing until an operator releases the hold.
 	RestoreHold bool `msg:",omitempty" json:",omitempty"`

@@ -16410,16 +16410,20 @@ func (z *ScalingPolicy) Msgsize() (s int) {
 func (z *SchedulerConfiguration) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.Rebalance == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.RestoreHold == false {
+	if z.NodeLimitForFeasibilityChecks == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.RestoreHold == false {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -16477,6 +16481,11 @@ func (z *SchedulerConfiguration) MarshalMsg(b []byte) (o []byte, err error) {
 		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
 		o = msgp.AppendUint64(o, z.ModifyIndex)
 		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "NodeLimitForFeasibilityChecks"
+			o = append(o, 0xbd, 0x4e, 0x6f, 0x64, 0x65, 0x4c, 0x69, 0x6d, 0x69, 0x74, 0x46, 0x6f, 0x72, 0x46, 0x65, 0x61, 0x73, 0x69, 0x62, 0x69, 0x6c, 0x69, 0x74, 0x79, 0x43, 0x68, 0x65, 0x63, 0x6b, 0x73)
+			o = msgp.AppendUint(o, z.NodeLimitForFeasibilityChecks)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "RestoreHold"
 			o = append(o, 0xab, 0x52, 0x65, 0x73, 0x74, 0x6f, 0x72, 0x65, 0x48, 0x6f, 0x6c, 0x64)
 			o = msgp.AppendBool(o, z.RestoreHold)
@@ -16603,6 +16612,12 @@ func (z *SchedulerConfiguration) UnmarshalMsg(bts []byte) (o []byte, err error) 
 				err = msgp.WrapError(err, "ModifyIndex")
 				return
 			}
+		case "NodeLimitForFeasibilityChecks":
+			z.NodeLimitForFeasibilityChecks, bts, err = msgp.ReadUintBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeLimitForFeasibilityChecks")
+				return
+			}
 		case "RestoreHold":
 			z.RestoreHold, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
@@ -16629,7 +16644,7 @@ func (z *SchedulerConfiguration) Msgsize() (s int) {
 	} else {
 		s += 1 + 8 + msgp.BoolSize + 9 + msgp.IntSize + 8 + msgp.Float64Size
 	}
-	s += 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 12 + msgp.BoolSize
+	s += 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 30 + msgp.UintSize + 12 + msgp.BoolSize
 	return
 }
 

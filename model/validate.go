@@ -125,8 +125,15 @@ func (v *validator) jobNames(j *Job) {
 	if j.ID == "" {
 		v.add(p, "", "Missing job ID")
 	} else {
-		v.text(p.Attr("id"), "job ID", j.ID)
-		if strings.ContainsFunc(j.ID, unicode.IsSpace) {
+		id := j.ID
+		if j.Name != j.ID { // existing API clients may send a line feed in the id of a job with a name of its own
+			id = strings.ReplaceAll(id, "\n", "_")
+		}
+		v.text(p.Attr("id"), "job ID", id)
+		if j.ID == "." {
+			v.add(p.Attr("id"), "give the job another name", `the job ID "." cannot be part of a URL`)
+		}
+		if strings.ContainsFunc(id, unicode.IsSpace) {
 			v.add(p.Attr("id"), "", "the job ID %q contains a space", shorten(j.ID))
 		}
 		if escapes(j.ID) || strings.HasPrefix(j.ID, "/") {

@@ -78,7 +78,16 @@ type Member struct {
 	Since time.Time
 
 	leaving time.Time // when it announced to leave
+	pruned  bool
 }
+
+// Leaving tells whether a living member would count as left if it failed now.
+func (m Member) Leaving() bool {
+	return m.Status == StatusAlive && time.Since(m.leaving) < intentMemory
+}
+
+// Pruned tells whether an operator took the member off this agent's list.
+func (m Member) Pruned() bool { return m.pruned && (m.Status == StatusLeft || m.Leaving()) }
 
 // EventType says what happened to a member.
 type EventType string

@@ -62,6 +62,16 @@ func (p *Pool) ForceLeave(id string) error {
 	return nil
 }
 
+// Dismiss is ForceLeave for a member of any status. One that has just ended is still alive
+// to gossip: it is Leaving. An unknown id changes nothing.
+func (p *Pool) Dismiss(id string, prune bool) {
+	p.departed(id, nil)
+	p.table.change(id, func(m *Member) EventType {
+		m.pruned = prune
+		return silent
+	})
+}
+
 // departed notes that id leaves or has left, and passes it on when it is news.
 // sent, when set, is closed when all that should know were told.
 func (p *Pool) departed(id string, sent chan struct{}) {

@@ -120,7 +120,7 @@ func (s *Server) volumeRoutes() []Route {
 // laterRoutes are what later versions have.
 func (s *Server) laterRoutes() []Route {
 	empty := (*request).emptyList
-	keyring, variables := later("the keyring over HTTP is"), later("variables are")
+	variables := later("variables are")
 	return []Route{
 		get("/v1/services", "No service is registered yet: the catalogue comes later.", empty),
 		get("/v1/service/{name}", "No service is registered yet.", empty),
@@ -130,12 +130,10 @@ func (s *Server) laterRoutes() []Route {
 		get("/v1/job/{id}/actions", "No actions yet.", empty),
 		get("/v1/vars", "No variables yet.", empty),
 		get("/v1/var/{path...}", "No variables yet.", missing("variable")).with(http.MethodPut, variables).with(http.MethodDelete, variables),
-		get("/v1/jobs/statuses", "Later.", later("statuses of jobs are")).with(http.MethodPut, later("statuses of jobs are")),
 		get("/v1/client/allocation/{alloc}/snapshot", "Later.", later("moving an allocation's data is")),
 		every("/v1/client/identity", "Later.", later("identities of nodes are")),
 		put("/v1/client/identity/renew", "Later.", later("identities of nodes are")),
 		get("/v1/agent/monitor/export", "Later.", later("export of logs is")),
-		every("/v1/operator/keyring/{rest...}", "Later.", keyring),
 		get("/v1/operator/upgrade-check/{check}", "Later.", later("upgrade checks are")),
 	}
 }

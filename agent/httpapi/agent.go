@@ -4,12 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/httpapi/memberjson"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Agent is what the process says of itself. Implemented by the composition root.
@@ -35,8 +37,9 @@ type Membership interface {
 	// Join contacts agents of the region, or with wan servers of other regions,
 	// and returns how many answered.
 	Join(ctx context.Context, addrs []string, wan bool) (int, error)
-	// ForceLeave makes a failed member count as left.
-	ForceLeave(name string) error
+	// ForceLeave makes a failed member count as left, and prune takes it off this agent's list.
+	// A living member is refused if strict, and else counts as left when it fails within a minute.
+	ForceLeave(name string, prune, strict bool) error
 	// Leave leaves for good and then ends the agent.
 	Leave(ctx context.Context) error
 	// Servers are the RPC addresses of the known servers.
@@ -64,7 +67,7 @@ func (s *Server) agentRoutes() []Route {
 		put("/v1/agent/leave", "Leave the region for good and end this agent.", own(s.leave)),
 		get("/v1/agent/schedulers", "List this server's schedulers.", s.schedulers),
 		get("/v1/agent/schedulers/config", "Count this server's schedulers.", s.schedulersConfig).
-			with(http.MethodPut, later("changing the number of schedulers at run time is")),
+			with(http.MethodPut, setSchedulers),
 		stream("/v1/metrics", "Read this agent's metrics.", s.metrics),
 	), members)
 }
@@ -158,15 +161,23 @@ func (s *Server) forceLeave(q *request) (any, error) {
 	if node == "" {
 		return nil, bad("missing node to force leave")
 	}
-	return nil, s.cfg.Agent.ForceLeave(node)
+	prune, err := q.flag("prune")
+	if err != nil {
+		return nil, err
+	}
+	err = s.cfg.Agent.ForceLeave(node, prune, q.strict())
+	if model.CodeOf(err) == model.CodeNotFound && !q.strict() {
+		return nil, nil
+	}
+	return nil, err
 }
 
 func (s *Server) leave(q *request) (any, error) {
 	return struct{}{}, s.cfg.Agent.Leave(context.WithoutCancel(q.r.Context()))
 }
 
-// schedulerTypes are what every worker decides about.
-var schedulerTypes = []string{"batch", "service", "sysbatch", "system"}
+// schedulerTypes are what every worker decides about. "_core" is the clients' name for garbage collection.
+var schedulerTypes = []string{"_core", "batch", "service", "sysbatch", "system"}
 
 // schedulers lists the workers: all alike, and known by number only.
 func (s *Server) schedulers(*request) (any, error) {
@@ -182,6 +193,21 @@ func (s *Server) schedulers(*request) (any, error) {
 	}
 	return map[string]any{"server_id": id, "schedulers": list}, nil
 }
+
+// setSchedulers refuses. Scripts turn a busy leader's schedulers off, and here that would stop the cluster.
+func setSchedulers(q *request) (any, error) {
+	var body struct {
+		Count int `json:"num_schedulers"`
+	}
+	if err := q.body(&body, true); err != nil || body.Count < 0 {
+		return nil, bad("Invalid request")
+	}
+	return nil, &statusError{http.StatusNotImplemented, "changing the schedulers at run time is not supported by this version, because only the leader schedules: " +
+		"set server.num_schedulers, or pause with steppe operator scheduler set-config -pause-eval-broker=true"}
+}
+
+// levelOfLine finds the level in a line of the text log.
+var levelOfLine = regexp.MustCompile(`^time=(\S+) level=(\w+)`)
 
 func (s *Server) schedulersConfig(*request) (any, error) {
 	id, n := s.cfg.Agent.Schedulers()
@@ -209,6 +235,7 @@ func (s *Server) monitor(q *request) (any, error) {
 	for l := range lines {
 		data := l
 		if !plain {
+			l = levelOfLine.ReplaceAll(l, []byte("$1 [$2]")) // the form that existing clients read
 			if data, err = json.Marshal(struct{ Data []byte }{l}); err != nil {
 				return nil, errDone
 			}

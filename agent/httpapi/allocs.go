@@ -36,7 +36,7 @@ func (s *Server) listAllocs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
+	q.listMeta(out.QueryMeta)
 	return orEmpty(out.Allocs), nil
 }
 
@@ -60,7 +60,7 @@ func (s *Server) getAlloc(q *request) (any, error) {
 	if out.Alloc == nil {
 		return nil, model.Errorf(model.CodeNotFound, "alloc not found")
 	}
-	return out.Alloc, nil
+	return out.Alloc.Public(), nil
 }
 
 func (s *Server) stopAlloc(q *request) (any, error) {
@@ -68,8 +68,12 @@ func (s *Server) stopAlloc(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	reschedule, err := q.flag("reschedule")
+	if err != nil {
+		return nil, err
+	}
 	out, err := msg.AllocStop.Call(q.r.Context(), q.servers(), &msg.AllocStopRequest{
-		WriteOptions: q.writeOptions(), AllocID: q.r.PathValue("id"), NoShutdownDelay: noDelay,
+		WriteOptions: q.writeOptions(), AllocID: q.r.PathValue("id"), NoShutdownDelay: noDelay, Reschedule: reschedule,
 	})
 	if err != nil {
 		return nil, err

@@ -99,7 +99,7 @@ func TestForeignOrigin(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"/v1/client/gc", "/v1/client/allocation/a/gc"} {
-		if w := ask(New(Config{}), "GET", path, http.Header{"Sec-Fetch-Site": {"cross-site"}}); w.Code != 403 {
+		if w := ask(New(Config{Logger: slog.New(slog.DiscardHandler)}), "GET", path, http.Header{"Sec-Fetch-Site": {"cross-site"}}); w.Code != 403 {
 			t.Errorf("%s: %d", path, w.Code)
 		}
 	}

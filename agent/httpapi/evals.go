@@ -9,7 +9,7 @@ import (
 
 func (s *Server) evalRoutes() []Route {
 	return []Route{
-		get("/v1/evaluations", "List evaluations.", s.listEvals).with(http.MethodDelete, later("deleting evaluations is")),
+		get("/v1/evaluations", "List evaluations, or delete some while the broker is paused.", s.listEvals).with(http.MethodDelete, s.deleteEvals),
 		get("/v1/evaluations/count", "Count evaluations.", s.countEvals),
 		get("/v1/evaluation/{id}", "Read an evaluation.", s.getEval),
 		get("/v1/evaluation/{id}/allocations", "List an evaluation's allocations.", s.evalAllocs),
@@ -28,7 +28,7 @@ func (s *Server) listEvals(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
+	q.listMeta(out.QueryMeta)
 	return orEmpty(out.Evals), nil
 }
 
@@ -64,6 +64,35 @@ func (s *Server) evalAllocs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
+	q.listMeta(out.QueryMeta)
 	return orEmpty(out.Allocs), nil
+}
+
+func (s *Server) deleteEvals(q *request) (any, error) {
+	var body struct {
+		EvalIDs []string
+		Filter  string
+	}
+	if err := q.body(&body, false); err != nil {
+		return nil, err
+	}
+	if (len(body.EvalIDs) == 0) == (body.Filter == "") {
+		return nil, bad("name the evaluations to delete by EvalIDs or by Filter, one of the two")
+	}
+	if body.Filter != "" {
+		q.query.Filter = body.Filter
+		found, err := msg.EvalList.Call(q.r.Context(), q.servers(), q.evalList())
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range found.Evals {
+			body.EvalIDs = append(body.EvalIDs, e.ID)
+		}
+	}
+	out, err := msg.EvalDelete.Call(q.r.Context(), q.servers(), &msg.EvalDeleteRequest{WriteOptions: q.writeOptions(), IDs: body.EvalIDs})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return struct{ Count int }{len(body.EvalIDs)}, nil
 }

@@ -43,7 +43,7 @@ func (fakeAgent) Monitor(context.Context, string, bool) (<-chan []byte, error) {
 	return c, nil
 }
 func (fakeAgent) Join(context.Context, []string, bool) (int, error) { return 1, nil }
-func (fakeAgent) ForceLeave(string) error                           { return nil }
+func (fakeAgent) ForceLeave(string, bool, bool) error               { return nil }
 func (fakeAgent) Schedulers() (string, int)                         { return "s1", 2 }
 func (fakeAgent) Reload() error                                     { return nil }
 func (fakeAgent) Leave(context.Context) error                       { return nil }

@@ -5,12 +5,14 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/httpapi/jobjson"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/internal/jobcheck"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/rules"
 	"github.com/steppe-project/steppe/model/scaling"
 )
@@ -18,7 +20,9 @@ import (
 func (s *Server) jobRoutes() []Route {
 	return []Route{
 		get("/v1/jobs", "List jobs.", s.listJobs).with(http.MethodPut, s.registerJob).faults(http.StatusInternalServerError),
-		here(put("/v1/jobs/parse", "Turn a job file into the job's JSON.", s.parseJob))[0],
+		get("/v1/jobs/statuses", "List jobs with their instances and newest deployment, the last changed first; a body names the Jobs.", s.jobStatuses).
+			with(http.MethodPut, s.jobStatuses),
+		here(put("/v1/jobs/parse", "Turn a job file into the job's JSON; without Canonicalize, attributes of the job that the file leaves out are null.", s.parseJob))[0],
 		here(put("/v1/validate/job", "Check a job without registering it.", s.validateJob))[0],
 		get("/v1/job/{id}", "Read a job.", s.getJob).with(http.MethodPut, s.registerJob).
 			with(http.MethodDelete, s.deregisterJob).faults(http.StatusInternalServerError),
@@ -28,7 +32,7 @@ func (s *Server) jobRoutes() []Route {
 		get("/v1/job/{id}/summary", "Count a job's allocations by group and state.", s.jobSummary),
 		get("/v1/job/{id}/submission", "Read the text a job version came from.", s.jobSubmission),
 		put("/v1/job/{id}/evaluate", "Have the scheduler look at a job again.", s.evaluateJob),
-		put("/v1/job/{id}/plan", "Tell what registering a job would do.", s.planJob).faults(http.StatusInternalServerError),
+		put("/v1/job/{id}/plan", "Tell what registering a job would do; context: the difference has what stays, too.", s.planJob).faults(http.StatusInternalServerError),
 		get("/v1/job/{id}/scale", "Read the counts of a job's groups.", s.jobScaleStatus).
 			with(http.MethodPut, s.scaleJob),
 		put("/v1/job/{id}/dispatch", "Launch a parameterized job.", s.dispatchJob),
@@ -49,16 +53,40 @@ func (s *Server) listJobs(q *request) (any, error) {
 	return orEmpty(out.Jobs), nil
 }
 
+func (s *Server) jobStatuses(q *request) (any, error) {
+	var body struct {
+		Jobs            []model.NamespacedID
+		IncludeChildren bool
+	}
+	if err := q.body(&body, true); err != nil {
+		return nil, err
+	}
+	children, err := q.flag("include_children")
+	if err != nil {
+		return nil, err
+	}
+	out, err := msg.JobStatuses.Call(q.r.Context(), q.servers(), &msg.JobStatusesRequest{
+		QueryOptions: q.query, Jobs: body.Jobs, IncludeChildren: children || body.IncludeChildren,
+	})
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Jobs), nil
+}
+
 // registerBody is what clients PUT. Unknown fields of the job become warnings.
 type registerBody struct {
-	Job            json.RawMessage
-	Submission     *model.JobSubmission
-	EnforceIndex   bool
-	JobModifyIndex uint64
-	PreserveCounts bool
-	EvalPriority   int
-	Region         string
-	Namespace      string
+	Job               json.RawMessage
+	Submission        *model.JobSubmission
+	EnforceIndex      bool
+	JobModifyIndex    uint64
+	PreserveCounts    bool
+	PreserveResources bool
+	KeepScaled        bool
+	EvalPriority      int
+	Region            string
+	Namespace         string
 }
 
 // job reads the job of a request, and finds the region that the request is for.
@@ -103,7 +131,7 @@ func (s *Server) registerJob(q *request) (any, error) {
 	req := &msg.JobRegisterRequest{
 		WriteOptions: q.writeOptions(), Job: job, Submission: body.Submission,
 		EnforceIndex: body.EnforceIndex, JobModifyIndex: body.JobModifyIndex,
-		PreserveCounts: body.PreserveCounts, EvalPriority: body.EvalPriority,
+		PreserveCounts: body.PreserveCounts, PreserveResources: body.PreserveResources, KeepScaled: body.KeepScaled, EvalPriority: body.EvalPriority,
 	}
 	req.Namespace = job.Namespace
 	out, err := msg.JobRegister.Call(q.r.Context(), q.servers(), req)
@@ -116,7 +144,7 @@ func (s *Server) registerJob(q *request) (any, error) {
 	}
 	return jobjson.Registered{
 		EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, JobModifyIndex: out.JobModifyIndex,
-		Index: out.Index, Warnings: jobjson.WarningText(warnings),
+		Index: out.Index, Warnings: jobjson.WarningText(warnings), Note: strings.Join(out.Notes, "\n"),
 	}, nil
 }
 
@@ -136,7 +164,10 @@ func (s *Server) planJob(q *request) (any, error) {
 	if q.r.PathValue("id") != job.ID {
 		return nil, &statusError{http.StatusBadRequest, "Job ID does not match"}
 	}
-	req := &msg.JobPlanRequest{WriteOptions: q.writeOptions(), Job: job, Diff: body.Diff}
+	req := &msg.JobPlanRequest{
+		WriteOptions: q.writeOptions(), Job: job, Diff: body.Diff,
+		PreserveCounts: body.PreserveCounts, PreserveResources: body.PreserveResources, KeepScaled: body.KeepScaled,
+	}
 	req.Namespace = job.Namespace
 	out, err := msg.JobPlan.Call(q.r.Context(), q.servers(), req)
 	if err != nil {
@@ -146,7 +177,19 @@ func (s *Server) planJob(q *request) (any, error) {
 	if out.Warnings != "" {
 		warnings = append(warnings, out.Warnings)
 	}
-	return jobjson.Of(out, jobjson.WarningText(warnings)), nil
+	return jobjson.Of(out, jobjson.WarningText(warnings)), q.dropContext(out.Diff)
+}
+
+// dropContext leaves out of differences what did not change, unless ?context asks for it.
+// Existing clients print all that they get.
+func (q *request) dropContext(diffs ...*jobdiff.Job) error {
+	whole, err := q.flag("context")
+	for _, d := range diffs {
+		if d != nil && !whole {
+			d.DropContext()
+		}
+	}
+	return err
 }
 
 // asBadRequest keeps 400 for a malformed body on routes whose faults are 500.
@@ -177,9 +220,10 @@ func (s *Server) parseJob(q *request) (any, error) {
 	if err != nil {
 		return nil, bad("%s", err.Error())
 	}
-	if body.Canonicalize {
-		file.Job.Canonicalize()
+	if !body.Canonicalize {
+		return jobjson.AsWritten(file)
 	}
+	file.Job.Canonicalize()
 	return file.Job, nil
 }
 
@@ -240,6 +284,10 @@ func (s *Server) deregisterJob(q *request) (any, error) {
 	out, err := msg.JobDeregister.Call(q.r.Context(), q.servers(), &msg.JobDeregisterRequest{
 		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Purge: purge, NoShutdownDelay: noDelay, EvalPriority: int(priority),
 	})
+	if model.CodeOf(err) == model.CodeNotFound && !q.strict() {
+		q.index(0)
+		return jobjson.Registered{Warnings: "job not found: nothing was stopped"}, nil
+	}
 	return q.registered(out, err)
 }
 
@@ -272,10 +320,11 @@ func (s *Server) jobVersions(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	versions := jobjson.VersionsOf(out.Versions, diffs && base == nil)
 	if base != nil {
-		return jobjson.VersionsAgainst(base, out.Versions), nil
+		versions = jobjson.VersionsAgainst(base, out.Versions)
 	}
-	return jobjson.VersionsOf(out.Versions, diffs), nil
+	return versions, q.dropContext(versions.Diffs...)
 }
 
 // baseVersion is the version that the others are to be compared with; nil when none is
@@ -318,7 +367,7 @@ func (s *Server) jobAllocs(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
+	q.listMeta(out.QueryMeta)
 	return orEmpty(out.Allocs), nil
 }
 
@@ -327,7 +376,7 @@ func (s *Server) jobEvals(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
+	q.listMeta(out.QueryMeta)
 	return orEmpty(out.Evals), nil
 }
 
@@ -407,7 +456,7 @@ func (s *Server) scaleJob(q *request) (any, error) {
 	out, err := msg.JobScale.Call(q.r.Context(), q.servers(), &msg.JobScaleRequest{
 		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Group: body.Target["Group"], Count: body.Count,
 		Message: body.Message, Error: body.Error, Meta: body.Meta, PolicyOverride: body.PolicyOverride,
-		EnforceIndex: body.EnforceIndex, JobModifyIndex: body.JobModifyIndex,
+		EnforceIndex: body.EnforceIndex || body.JobModifyIndex != 0, JobModifyIndex: body.JobModifyIndex, // existing clients send the index alone
 	})
 	return q.registered(out, err)
 }

@@ -114,20 +114,21 @@ func (s *Server) getNode(q *request) (any, error) {
 	if out.Node == nil {
 		return nil, model.Errorf(model.CodeNotFound, "node not found")
 	}
-	return out.Node, nil
+	return out.Node.Public(), nil
 }
 
 func (s *Server) nodeAllocs(q *request) (any, error) {
-	id, err := q.nodeID()
-	if err != nil {
-		return nil, err
-	}
+	id := q.r.PathValue("id")
 	out, err := msg.NodeAllocs.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: id})
 	if err != nil {
 		return nil, err
 	}
 	q.meta(out.QueryMeta)
-	return orEmpty(out.Allocs), nil
+	list := make([]any, len(out.Allocs))
+	for i, a := range out.Allocs {
+		list[i] = a.Public()
+	}
+	return list, nil
 }
 
 func (s *Server) nodeDrain(q *request) (any, error) {

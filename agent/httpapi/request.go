@@ -76,6 +76,10 @@ func (q *request) flag(name string) (bool, error) {
 	return b, nil
 }
 
+// strict tells whether removing what is not there is an error. Existing clients expect
+// success; package api asks for the error.
+func (q *request) strict() bool { return q.param("strict") == "true" }
+
 func (q *request) number(name string) (int64, error) {
 	v := q.param(name)
 	if v == "" {
@@ -249,6 +253,15 @@ func (q *request) meta(m msg.QueryMeta) {
 	h.Set("X-Nomad-Lastcontact", strconv.FormatInt(m.LastContact.Milliseconds(), 10))
 	if m.NextToken != "" {
 		h.Set("X-Nomad-Nexttoken", m.NextToken)
+	}
+}
+
+// listMeta is meta for allocations and evaluations. Existing clients expect index 0 while
+// there has never been one. A caller that watches gets 1, because 0 never blocks.
+func (q *request) listMeta(m msg.QueryMeta) {
+	q.meta(m)
+	if m.Index <= 1 && q.param("index") == "" && q.param("wait") == "" {
+		q.index(0)
 	}
 }
 

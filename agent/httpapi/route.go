@@ -96,6 +96,7 @@ func (s *Server) serve(r *Route) http.HandlerFunc {
 		}
 		q := &request{s: s, w: w, r: req, route: r}
 		out, err := q.run(handler)
+		s.cfg.Logger.Debug("request", "method", req.Method, "path", req.URL.Path)
 		switch {
 		case err == errDone:
 		case err == errBroken:
@@ -117,7 +118,7 @@ func (s *Server) table() []Route {
 	var all []Route
 	for _, part := range [][]Route{
 		s.jobRoutes(), s.allocRoutes(), s.nodeRoutes(), s.tenantRoutes(), s.evalRoutes(), s.clientRoutes(), s.agentRoutes(),
-		s.operatorRoutes(), s.keyringRoutes(), s.forecastRoutes(), s.rolloutRoutes(), s.statusRoutes(), s.absentRoutes(),
+		s.operatorRoutes(), s.keyringRoutes(), s.signingRoutes(), s.forecastRoutes(), s.rolloutRoutes(), s.statusRoutes(), s.absentRoutes(),
 	} {
 		all = append(all, part...)
 	}

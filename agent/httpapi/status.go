@@ -93,7 +93,7 @@ func (q *request) topics() (map[string][]string, error) {
 	out := map[string][]string{}
 	for _, t := range q.r.URL.Query()["topic"] {
 		topic, key, ok := strings.Cut(t, ":")
-		if topic == "" {
+		if topic == "" || strings.HasPrefix(key, ":") {
 			return nil, bad("Invalid key value pair for topic: %q", t)
 		}
 		if !ok || key == "" {

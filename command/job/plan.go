@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
@@ -29,10 +30,10 @@ const mostNodes = 20
 // Plan is "job plan".
 var Plan = &base.Command{
 	Name: "job plan", Synopsis: "Show what running a job file would do", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long: `Reads a job file (- is standard input) and shows in what it differs from the job as it runs, what the scheduler would stop and place and where, and what could not be placed and why. It is decided by the code that would do it, on the state as it is; nothing is changed. The job modify index that it prints lets job run do only what was shown: it refuses if the job has changed meanwhile.
+	Long: `Reads a job file (- is standard input) and shows in what it differs from the job as it runs, which instances the update replaces, what the scheduler would stop and place first and where, and what could not be placed and why. It is decided by the code that would do it, on the state as it is; nothing is changed. The job modify index that it prints lets job run do only what was shown: it refuses if the job has changed meanwhile.
 
 Exit codes: 0 no instance is to be stopped or placed, 1 some are (also when not all of them could be, or a failed deployment keeps them from it), 255 an error.`,
-	Example: "steppe job plan web.hcl\nsteppe job plan -var image=v2 -diff=false web.hcl",
+	Example: "steppe job plan web.hcl\nsteppe job plan -var image=v2 -diff=false web.hcl\nsteppe job plan -json web.hcl",
 	Fault:   planError,
 	New:     func() base.Runner { return &plan{} },
 }
@@ -41,15 +42,27 @@ type plan struct {
 	file    fileOptions
 	diff    bool
 	verbose bool
+	keep    keepOptions
+	data    base.DataOptions
 }
 
 func (p *plan) Flags(fs *flag.FlagSet) {
 	p.file.register(fs)
+	p.keep.register(fs)
+	fs.Lookup("json").Usage = "Print the plan as JSON. For a file in the API's JSON it only names the file's form, as with job run: use -json-output."
+	fs.BoolVar(&p.data.JSON, "json-output", false, "Print the plan as JSON, whatever form the file has.")
+	fs.StringVar(&p.data.Template, "t", "", "Print the plan through a Go `template`.")
 	fs.BoolVar(&p.diff, "diff", true, "Show what changes in the job.")
 	fs.BoolVar(&p.verbose, "verbose", false, "Show all placements, and of a changed block also what stays.")
 }
 
 func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
+	req, err := p.keep.request()
+	if err != nil {
+		return err
+	}
+	asJSON := p.file.json
+	p.file.json = false // the file's form is recognised
 	l, err := p.file.load(o, args[0])
 	if err != nil {
 		return err
@@ -60,21 +73,79 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 	if l.region != "" {
 		o.Client = o.Client.WithRegion(l.region)
 	}
-	out, err := o.Client.Jobs().Plan(ctx, l.job, p.diff, nil)
+	if asJSON && l.file != nil {
+		p.data.JSON = true
+	} else if asJSON && p.data == (base.DataOptions{}) {
+		o.Say("-json names the form of this file. For the plan as JSON: -json-output")
+	}
+	out, err := o.Client.Jobs().PlanWith(ctx, l.job, req, p.diff, &api.Query{Params: map[string]string{"context": strconv.FormatBool(p.verbose)}})
 	if err != nil {
 		return err
 	}
 	warn(o, out.Warnings)
-	if p.diff && out.Diff != nil {
-		o.Print("%s", difftext.Of(o, out.Diff, p.verbose))
+	done, err := o.Data(p.data, out)
+	if !done {
+		p.print(o, l.job, out, args[0])
 	}
-	p.dryRun(o, l.job, out)
-	p.placements(o, out)
-	o.Print("\nJob Modify Index: %d\nTo run just what is shown here:\n\n    steppe job run -check-index %d %s", out.JobModifyIndex, out.JobModifyIndex, args[0])
-	if changes(out) {
+	if err == nil && changes(out) {
 		return &base.Exit{Code: planChanges}
 	}
-	return nil
+	return err
+}
+
+func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan, path string) {
+	if p.diff && out.Diff != nil {
+		countLater(out)
+		o.Print("%s", difftext.Of(o, out.Diff, p.verbose))
+	}
+	if out.Note != "" {
+		note(o.Print, out.Note+"\n\n")
+	}
+	p.dryRun(o, job, out)
+	p.replaced(o, out)
+	p.placements(o, out)
+	options := map[string]bool{"-preserve-counts": p.keep.counts, "-preserve-resources": p.keep.resources, "-reset-counts": p.keep.reset}
+	args := append(slices.DeleteFunc(base.Keys(options), func(name string) bool { return !options[name] }), path)
+	same := ""
+	if len(p.file.vars)+len(p.file.varFiles) > 0 { // values may be secret, so they are not repeated
+		same = ", with the same -var and -var-file options"
+	}
+	o.Print("\nJob Modify Index: %d\nTo run just what is shown here%s:\n\n    steppe job run -check-index %[1]d %[3]s", out.JobModifyIndex, same, strings.Join(args, " "))
+}
+
+// countLater renames the instances that the first step ignores and a later one replaces.
+func countLater(out *api.JobPlan) {
+	first, later := map[string]bool{}, map[string]uint64{}
+	for _, s := range out.Stops {
+		first[s.ID] = true
+	}
+	for _, r := range out.Replaced {
+		if !first[r.ID] {
+			later[r.TaskGroup]++
+		}
+	}
+	for _, g := range out.Diff.TaskGroups {
+		if n := min(later[g.Name], g.Updates["ignore"]); n > 0 {
+			g.Updates["replaced later"] = n
+			if g.Updates["ignore"] -= n; g.Updates["ignore"] == 0 {
+				delete(g.Updates, "ignore")
+			}
+		}
+	}
+}
+
+// replaced lists the instances that the whole update replaces.
+func (p *plan) replaced(o *base.IO, out *api.JobPlan) {
+	if len(out.Replaced) > 0 {
+		o.Print("\nTo be replaced (%d):", len(out.Replaced))
+	}
+	for i, r := range out.Replaced {
+		if i == mostNodes && !p.verbose {
+			o.Print("  and %d more; -verbose lists them", len(out.Replaced)-i)
+			return
+		}
+		o.Print("  %s (%s) on %s", base.Clean(r.Name), base.ShortID(r.ID, p.verbose), base.Clean(nodeText(r.NodeName, r.NodeID)))
+	}
 }
 
 // changes tells whether instances are to be stopped or placed, also when not all of

@@ -5,7 +5,6 @@ import (
 	"flag"
 	"strconv"
 
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/launch"
@@ -23,24 +22,28 @@ Exit codes: 0 they run (batch: have completed), 1 an error, failed tasks or a fa
 
 type run struct {
 	following
-	file           fileOptions
-	output         bool
-	preserveCounts bool
-	checkIndex     string
-	evalPriority   int
+	file         fileOptions
+	output       bool
+	keep         keepOptions
+	checkIndex   string
+	evalPriority int
 }
 
 func (r *run) Flags(fs *flag.FlagSet) {
 	r.following.Flags(fs)
 	r.file.register(fs)
 	fs.BoolVar(&r.output, "output", false, "Print the job as the API's JSON and register nothing.")
-	fs.BoolVar(&r.preserveCounts, "preserve-counts", false, "Keep the counts of groups that the job already has.")
+	r.keep.register(fs)
 	fs.StringVar(&r.checkIndex, "check-index", "", "Register only if the job's modify `index` is still this; 0: only if there is no such job.")
 	fs.IntVar(&r.evalPriority, "eval-priority", 0, "The evaluation's `priority`, 1 to 100. Default: the job's.")
 }
 
 func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
-	req := &api.Register{PreserveCounts: r.preserveCounts, EvalPriority: r.evalPriority}
+	req, err := r.keep.request()
+	if err != nil {
+		return err
+	}
+	req.EvalPriority = r.evalPriority
 	if r.checkIndex != "" {
 		index, err := strconv.ParseUint(r.checkIndex, 10, 64)
 		if err != nil {
@@ -70,6 +73,7 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	warn(o, out.Warnings)
+	note(o.Say, out.Note)
 	if launch.IsTemplate(l.job) {
 		registered(o, l.job)
 		return nil

@@ -14,18 +14,20 @@ import (
 // Scale is "job scale".
 var Scale = &base.Command{
 	Name: "job scale", Synopsis: "Set a group's count", Args: "JOB [GROUP] COUNT", MinArgs: 2, MaxArgs: 3,
-	Long:    "Sets how many instances of a group run, and follows until they do. GROUP may be left out when the job has one group only.",
+	Long:    "Sets how many instances of a group run, and follows until they do. GROUP may be left out when the job has one group only. The count stays when the job's file is run again, until the count in the file changes or job run -reset-counts is used.",
 	Example: "steppe job scale web 5\nsteppe job scale web servers 5",
 	New:     func() base.Runner { return &scale{} },
 }
 
 type scale struct {
 	following
-	message string
+	message    string
+	checkIndex uint64
 }
 
 func (s *scale) Flags(fs *flag.FlagSet) {
 	s.following.Flags(fs)
+	fs.Uint64Var(&s.checkIndex, "check-index", 0, "Scale only if the job's modify `index` is still this.")
 	fs.StringVar(&s.message, "message", "", "Why, a `text` for the record; job scaling-events shows it.")
 }
 
@@ -45,12 +47,12 @@ func (s *scale) Run(ctx context.Context, o *base.IO, args []string) error {
 	if group, err = groupOf(job, group); err != nil {
 		return err
 	}
-	out, err := o.Client.Jobs().Scale(ctx, job.ID, group, count, s.message, &api.Query{Namespace: job.Namespace})
+	out, err := o.Client.Jobs().ScaleAt(ctx, job.ID, group, count, s.message, s.checkIndex, &api.Query{Namespace: job.Namespace})
 	if err != nil {
 		return err
 	}
 	if job.Stop {
-		o.Say("Job %q is stopped, and stays so. The count of group %q is kept, %d; to start the job with it: steppe job run -preserve-counts FILE", base.Clean(job.ID), base.Clean(group), count)
+		o.Say("Job %q is stopped, and stays so. The count of group %q is kept, %d; to start the job with it: steppe job start %[1]s", base.Clean(job.ID), base.Clean(group), count)
 		return nil
 	}
 	return s.end(ctx, o, out, job.ID, job.Namespace)
@@ -76,4 +78,27 @@ func groupOf(job *model.Job, name string) (string, error) {
 		hint = " (did you mean " + strconv.Quote(c) + "?)"
 	}
 	return "", model.Errorf(model.CodeNotFound, "job %q has no group %q%s; it has: %s", job.ID, name, hint, strings.Join(names, ", "))
+}
+
+// keepOptions say what job run and job plan keep of the job as it runs.
+type keepOptions struct{ counts, resources, reset bool }
+
+func (k *keepOptions) register(fs *flag.FlagSet) {
+	fs.BoolVar(&k.counts, "preserve-counts", false, "Keep the counts of groups that the job already has, also where the file changes them.")
+	fs.BoolVar(&k.reset, "reset-counts", false, "Give every group the file's count. Without it a count that was scaled stays until the file changes its count.")
+	fs.BoolVar(&k.resources, "preserve-resources", false, "Keep the resources of tasks that the job already has.")
+}
+
+func (k *keepOptions) request() (*api.Register, error) {
+	if k.counts && k.reset {
+		return nil, model.Errorf(model.CodeInvalid, "-preserve-counts and -reset-counts exclude each other")
+	}
+	return &api.Register{PreserveCounts: k.counts, PreserveResources: k.resources, KeepScaled: !k.reset}, nil
+}
+
+// note prints what the servers say of scaled counts.
+func note(line func(string, ...any), text string) {
+	for l := range strings.Lines(text) {
+		line("%s", base.Clean(strings.TrimSpace(l)))
+	}
 }

@@ -39,6 +39,8 @@ type ScalingEvents struct {
 	JobID       string
 	Groups      map[string][]*scaling.Event
 	ModifyIndex uint64
+	// Origins are the groups whose count was set by scaling; feature level Counts.
+	Origins map[string]scaling.Origin `msg:",omitempty"`
 }
 
 // Launches is how far a periodic job's schedule has been worked through.

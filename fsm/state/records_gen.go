@@ -209,34 +209,60 @@ func (z *Request) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *ScalingEvents) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
-	// string "Namespace"
-	o = append(o, 0x84, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "JobID"
-	o = append(o, 0xa5, 0x4a, 0x6f, 0x62, 0x49, 0x44)
-	o = msgp.AppendString(o, z.JobID)
-	// string "Groups"
-	o = append(o, 0xa6, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x73)
-	o = msgp.AppendMapHeader(o, uint32(len(z.Groups)))
-	for za0001, za0002 := range z.Groups {
-		o = msgp.AppendString(o, za0001)
-		o = msgp.AppendArrayHeader(o, uint32(len(za0002)))
-		for za0003 := range za0002 {
-			if za0002[za0003] == nil {
-				o = msgp.AppendNil(o)
-			} else {
-				o, err = za0002[za0003].MarshalMsg(o)
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Origins == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "JobID"
+		o = append(o, 0xa5, 0x4a, 0x6f, 0x62, 0x49, 0x44)
+		o = msgp.AppendString(o, z.JobID)
+		// string "Groups"
+		o = append(o, 0xa6, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x73)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Groups)))
+		for za0001, za0002 := range z.Groups {
+			o = msgp.AppendString(o, za0001)
+			o = msgp.AppendArrayHeader(o, uint32(len(za0002)))
+			for za0003 := range za0002 {
+				if za0002[za0003] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = za0002[za0003].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Groups", za0001, za0003)
+						return
+					}
+				}
+			}
+		}
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Origins"
+			o = append(o, 0xa7, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Origins)))
+			for za0004, za0005 := range z.Origins {
+				o = msgp.AppendString(o, za0004)
+				o, err = za0005.MarshalMsg(o)
 				if err != nil {
-					err = msgp.WrapError(err, "Groups", za0001, za0003)
+					err = msgp.WrapError(err, "Origins", za0004)
 					return
 				}
 			}
 		}
 	}
-	// string "ModifyIndex"
-	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.ModifyIndex)
 	return
 }
 
@@ -328,6 +354,34 @@ func (z *ScalingEvents) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ModifyIndex")
 				return
 			}
+		case "Origins":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Origins")
+				return
+			}
+			if z.Origins == nil {
+				z.Origins = make(map[string]scaling.Origin, zb0004)
+			} else if len(z.Origins) > 0 {
+				clear(z.Origins)
+			}
+			for zb0004 > 0 {
+				var za0005 scaling.Origin
+				zb0004--
+				var za0004 string
+				za0004, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Origins")
+					return
+				}
+				bts, err = za0005.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Origins", za0004)
+					return
+				}
+				z.Origins[za0004] = za0005
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -356,7 +410,13 @@ func (z *ScalingEvents) Msgsize() (s int) {
 			}
 		}
 	}
-	s += 12 + msgp.Uint64Size
+	s += 12 + msgp.Uint64Size + 8 + msgp.MapHeaderSize
+	if z.Origins != nil {
+		for za0004, za0005 := range z.Origins {
+			_ = za0005
+			s += msgp.StringPrefixSize + len(za0004) + za0005.Msgsize()
+		}
+	}
 	return
 }
 

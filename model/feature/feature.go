@@ -98,10 +98,13 @@ const (
 	// Holds promises that every leader waits for a node that is away, and for the operator
 	// after a restore: older servers would take nodes down when their leases end.
 	Holds Level = 23
+	// Counts keeps the count that a scaled group was registered with, and the scheduler
+	// setting NodeLimitForFeasibilityChecks: older servers would drop both.
+	Counts Level = 24
 )
 
 // Newest is the level that this binary understands, and all below it.
-const Newest = Holds
+const Newest = Counts
 
 // Description says what a level brings.
 type Description struct {
@@ -136,6 +139,7 @@ func All() []Description {
 		{NUMA, "numa", "Tasks ask for cores of one memory node."},
 		{Networks, "networks", "Groups have a network of their own, and tasks ports of their own."},
 		{Holds, "holds", "Every leader waits for an agent that was told to end, and for the operator after another cluster's snapshot was restored."},
+		{Counts, "counts", "A count that was scaled stays when a job file is run again with the same count."},
 	}
 }
 

@@ -1,6 +1,7 @@
 package jobdiff
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/steppe-project/steppe/model"
@@ -69,4 +70,28 @@ func (f *Field) annotate() {
 	default:
 		f.Annotations = []string{ForcesDestroy}
 	}
+}
+
+// DropContext removes what did not change. An unchanged group stays by name, because its
+// Updates tell what happens to its instances.
+func (d *Job) DropContext() {
+	d.Fields, d.Objects = changes(d.Fields, d.Objects)
+	for _, g := range d.TaskGroups {
+		g.Fields, g.Objects = changes(g.Fields, g.Objects)
+		g.Tasks = keep(g.Tasks, func(t *Task) bool { return t.Type != None })
+		for _, t := range g.Tasks {
+			t.Fields, t.Objects = changes(t.Fields, t.Objects)
+		}
+	}
+}
+
+func changes(fields []*Field, objects []*Object) ([]*Field, []*Object) {
+	objects = keep(objects, func(o *Object) bool { return o.Type != None })
+	for _, o := range objects {
+		// The name tells which of several services or ports has changed.
+		label := keep(slices.Clone(o.Fields), func(f *Field) bool { return f.Type == None && (f.Name == "Name" || f.Name == "Label") })
+		o.Fields, o.Objects = changes(o.Fields, o.Objects)
+		o.Fields = append(label, o.Fields...)
+	}
+	return keep(fields, func(f *Field) bool { return f.Type != None }), objects
 }

@@ -111,6 +111,9 @@ func OfAutopilot(c *model.AutopilotConfiguration) feature.Level {
 
 // OfScheduler is Rebalancing once that was set.
 func OfScheduler(c *model.SchedulerConfiguration) feature.Level {
+	if c != nil && c.NodeLimitForFeasibilityChecks != 0 {
+		return feature.Counts
+	}
 	if c != nil && c.Rebalance != nil {
 		return feature.Rebalancing
 	}

@@ -1,6 +1,10 @@
 package scaling
 
-import "github.com/steppe-project/steppe/model"
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/model"
+)
 
 // CheckCount compares a count with the group's scaling bounds.
 func CheckCount(g *model.TaskGroup, count int) error {
@@ -17,4 +21,43 @@ func CheckCount(g *model.TaskGroup, count int) error {
 		return model.Errorf(model.CodeInvalid, "group count was greater than scaling policy maximum: %d > %d", count, g.Scaling.Max)
 	}
 	return nil
+}
+
+// Counts are the counts of a job's groups by name; nil has none.
+func Counts(job *model.Job) map[string]int {
+	counts := map[string]int{}
+	if job != nil {
+		for _, g := range job.TaskGroups {
+			counts[g.Name] = g.Count
+		}
+	}
+	return counts
+}
+
+// Settle decides the counts of a job that replaces now, and which origins still hold. It
+// changes none of its arguments.
+//
+// With keep the job comes from a file: a group that repeats the count of its origin keeps the
+// scaled count, within its new bounds. Without keep every count is taken as sent, and an origin
+// holds where the count stays: a program may have read the job to change something else.
+func Settle(job, now *model.Job, origins map[string]Origin, keep bool) (*model.Job, map[string]Origin) {
+	if len(origins) == 0 || job.Type != now.Type {
+		return job, nil
+	}
+	next, counts, held := *job, Counts(now), map[string]Origin{}
+	next.TaskGroups = slices.Clone(job.TaskGroups)
+	for i, g := range job.TaskGroups {
+		origin, scaled := origins[g.Name]
+		count, exists := counts[g.Name]
+		switch {
+		case !scaled || !exists:
+		case keep && g.Count == origin.Count:
+			group := *g
+			group.Count = Within(g, count)
+			next.TaskGroups[i], held[g.Name] = &group, origin
+		case !keep && g.Count == count:
+			held[g.Name] = origin
+		}
+	}
+	return &next, held
 }

@@ -18,6 +18,12 @@ type Event struct {
 	CreateIndex   uint64
 }
 
+// Origin is what a group was before it was scaled.
+type Origin struct {
+	Count   int    // as it was registered
+	Version uint64 // the job's first version with a scaled count
+}
+
 // RawJSON is a JSON value that is kept byte for byte: numbers in the meta data
 // of scalers are times in nanoseconds, which a float64 would round.
 type RawJSON []byte

@@ -29,7 +29,7 @@ func invalid(format string, args ...any) error {
 // described checks what namespaces, node pools and quotas have in common.
 func described(what, name, also, description string, meta map[string]string) error {
 	if !model.PlainName(name, MaxNameBytes, also) {
-		return invalid("invalid name %q of a %s: 1 to %d letters, digits and %s", name, what, MaxNameBytes, charactersOf(also))
+		return invalid("invalid name %q. The name of a %s has 1 to %d letters, digits and %s", name, what, MaxNameBytes, charactersOf(also))
 	}
 	if len(description) > MaxDescriptionBytes {
 		return invalid("the description of %s %q has %d bytes; at most %d", what, name, len(description), MaxDescriptionBytes)

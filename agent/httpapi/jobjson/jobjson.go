@@ -1,15 +1,18 @@
 // Package jobjson is what clients expect of writes and plans of jobs, in the form of the
 // public API.
 //
-// Contract: what the API has under a name keeps it; Placements and Stops are ours.
+// Contract: what the API has under a name keeps it; Placements, Stops, Replaced and Note are ours.
 package jobjson
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
@@ -25,6 +28,8 @@ type Reply struct {
 	Warnings           string
 	Placements         []*msg.PlannedPlacement
 	Stops              []*msg.PlannedStop
+	Replaced           []*msg.PlannedStop
+	Note               string `json:",omitempty"`
 	Index              uint64
 	LastContact        int64
 	KnownLeader        bool
@@ -33,8 +38,9 @@ type Reply struct {
 // Of is a plan with the warnings of both sides.
 func Of(out *msg.JobPlanResponse, warnings string) Reply {
 	return Reply{
-		Annotations: out.Annotations, FailedTGAllocs: out.FailedTGAllocs, JobModifyIndex: out.JobModifyIndex, CreatedEvals: out.CreatedEvals,
+		Annotations: cmp.Or(out.Annotations, &model.PlanAnnotations{}), FailedTGAllocs: out.FailedTGAllocs, JobModifyIndex: out.JobModifyIndex, CreatedEvals: out.CreatedEvals,
 		Diff: out.Diff, NextPeriodicLaunch: out.NextPeriodicLaunch, Warnings: warnings,
+		Replaced: append([]*msg.PlannedStop{}, out.Replaced...), Note: strings.Join(out.Notes, "\n"),
 		Placements: append([]*msg.PlannedPlacement{}, out.Placements...), Stops: append([]*msg.PlannedStop{}, out.Stops...), Index: out.Index,
 	}
 }
@@ -45,6 +51,7 @@ type Registered struct {
 	EvalCreateIndex uint64
 	JobModifyIndex  uint64
 	Warnings        string
+	Note            string `json:",omitempty"`
 	Index           uint64
 	LastContact     int64
 	KnownLeader     bool
@@ -122,4 +129,25 @@ func WarningText(warnings []string) string {
 		return warnings[0]
 	}
 	return fmt.Sprintf("%d warning(s):\n\n* %s", len(warnings), strings.Join(warnings, "\n* "))
+}
+
+// AsWritten is a parsed job with null for the job's attributes that its file leaves out.
+// Clients look for null before they put in their own region or namespace.
+func AsWritten(file *jobspec.File) (map[string]json.RawMessage, error) {
+	text, err := json.Marshal(file.Job)
+	if err != nil {
+		return nil, err
+	}
+	var job map[string]json.RawMessage
+	if err := json.Unmarshal(text, &job); err != nil {
+		return nil, err
+	}
+	for field, attr := range map[string]string{
+		"Region": "region", "Namespace": "namespace", "Type": "type", "Priority": "priority", "AllAtOnce": "all_at_once", "NodePool": "node_pool",
+	} {
+		if !file.Positions.Has(string(model.JobPath.Attr(attr))) {
+			job[field] = nil
+		}
+	}
+	return job, nil
 }

@@ -48,6 +48,7 @@ type AllocStopRequest struct {
 	WriteOptions
 	AllocID         string
 	NoShutdownDelay bool
+	Reschedule      bool
 }
 
 // EvalIDResponse names the evaluation a write created.

@@ -325,9 +325,9 @@ func (z *AllocResponse) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *AllocStopRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 3
+	// map header, size 4
 	// string "WriteOptions"
-	o = append(o, 0x83, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+	o = append(o, 0x84, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
 	o, err = z.WriteOptions.MarshalMsg(o)
 	if err != nil {
 		err = msgp.WrapError(err, "WriteOptions")
@@ -339,6 +339,9 @@ func (z *AllocStopRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "NoShutdownDelay"
 	o = append(o, 0xaf, 0x4e, 0x6f, 0x53, 0x68, 0x75, 0x74, 0x64, 0x6f, 0x77, 0x6e, 0x44, 0x65, 0x6c, 0x61, 0x79)
 	o = msgp.AppendBool(o, z.NoShutdownDelay)
+	// string "Reschedule"
+	o = append(o, 0xaa, 0x52, 0x65, 0x73, 0x63, 0x68, 0x65, 0x64, 0x75, 0x6c, 0x65)
+	o = msgp.AppendBool(o, z.Reschedule)
 	return
 }
 
@@ -378,6 +381,12 @@ func (z *AllocStopRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NoShutdownDelay")
 				return
 			}
+		case "Reschedule":
+			z.Reschedule, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Reschedule")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -392,7 +401,7 @@ func (z *AllocStopRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *AllocStopRequest) Msgsize() (s int) {
-	s = 1 + 13 + z.WriteOptions.Msgsize() + 8 + msgp.StringPrefixSize + len(z.AllocID) + 16 + msgp.BoolSize
+	s = 1 + 13 + z.WriteOptions.Msgsize() + 8 + msgp.StringPrefixSize + len(z.AllocID) + 16 + msgp.BoolSize + 11 + msgp.BoolSize
 	return
 }
 

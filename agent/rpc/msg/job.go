@@ -13,12 +13,14 @@ import (
 // JobRegisterRequest creates or updates a job.
 type JobRegisterRequest struct {
 	WriteOptions
-	Job            *model.Job
-	Submission     *model.JobSubmission
-	EnforceIndex   bool
-	JobModifyIndex uint64
-	PreserveCounts bool
-	EvalPriority   int
+	Job               *model.Job
+	Submission        *model.JobSubmission
+	EnforceIndex      bool
+	JobModifyIndex    uint64
+	PreserveCounts    bool
+	EvalPriority      int
+	PreserveResources bool
+	KeepScaled        bool // a scaled count stays unless the job changes the count it was registered with
 }
 
 // JobRegisterResponse names the evaluation that was created with the job ("" for
@@ -29,6 +31,7 @@ type JobRegisterResponse struct {
 	EvalCreateIndex uint64
 	JobModifyIndex  uint64
 	Warnings        string
+	Notes           []string // what became of scaled counts
 }
 
 // JobDeregisterRequest stops a job, and forgets it with Purge.
@@ -67,6 +70,10 @@ type JobPlanRequest struct {
 	WriteOptions
 	Job  *model.Job
 	Diff bool
+	// These are as in JobRegisterRequest.
+	PreserveCounts    bool
+	PreserveResources bool
+	KeepScaled        bool
 }
 
 // JobPlanResponse says it; nothing was changed. Index is that of the state that it
@@ -83,6 +90,9 @@ type JobPlanResponse struct {
 	// NextPeriodicLaunch is when a periodic job is launched next; zero for others.
 	NextPeriodicLaunch time.Time
 	Warnings           string
+	Notes              []string
+	// Replaced are the instances that the whole update replaces; Stops are its first step.
+	Replaced []*PlannedStop
 }
 
 // PlannedPlacement is an instance that would be placed.
@@ -173,4 +183,70 @@ type TaskGroupScaleStatus struct {
 	Healthy   int
 	Unhealthy int
 	Events    []*scaling.Event // newest first
+}
+
+// EvalDeleteRequest removes evaluations while the broker is paused.
+type EvalDeleteRequest struct {
+	WriteOptions
+	IDs []string
+}
+
+// JobStatusesRequest lists jobs with their instances, the last changed first.
+type JobStatusesRequest struct {
+	QueryOptions
+	Jobs            []model.NamespacedID // only these; none: all of the namespace
+	IncludeChildren bool
+}
+
+// JobStatusesResponse is a page of them.
+type JobStatusesResponse struct {
+	QueryMeta
+	Jobs []*JobStatus
+}
+
+// JobStatus is a job with its instances; its JSON is the public one.
+type JobStatus struct {
+	ID               string
+	Namespace        string
+	Name             string
+	Type             string
+	NodePool         string
+	Datacenters      []string
+	Priority         int
+	Version          uint64
+	SubmitTime       int64
+	ModifyIndex      uint64
+	ParentID         string
+	Stop             bool
+	Status           string
+	IsPack           bool
+	GroupCountSum    int
+	Allocs           []JobStatusAlloc
+	ChildStatuses    []string `msg:",allownil"` // nil unless the job launches others
+	LatestDeployment *JobStatusDeployment
+}
+
+// JobStatusAlloc is an instance in a JobStatus.
+type JobStatusAlloc struct {
+	ID               string
+	Group            string
+	ClientStatus     string
+	NodeID           string
+	JobVersion       uint64
+	FollowupEvalID   string
+	DeploymentStatus struct {
+		Canary  bool
+		Healthy *bool
+	}
+}
+
+// JobStatusDeployment is the newest deployment in a JobStatus.
+type JobStatusDeployment struct {
+	ID                string
+	IsActive          bool
+	JobVersion        uint64
+	Status            string
+	StatusDescription string
+	AllAutoPromote    bool
+	RequiresPromotion bool
 }

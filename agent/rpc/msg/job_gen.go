@@ -10,6 +10,90 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
+func (z *EvalDeleteRequest) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "WriteOptions"
+	o = append(o, 0x82, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+	o, err = z.WriteOptions.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "WriteOptions")
+		return
+	}
+	// string "IDs"
+	o = append(o, 0xa3, 0x49, 0x44, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.IDs)))
+	for za0001 := range z.IDs {
+		o = msgp.AppendString(o, z.IDs[za0001])
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *EvalDeleteRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "WriteOptions":
+			bts, err = z.WriteOptions.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "WriteOptions")
+				return
+			}
+		case "IDs":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "IDs")
+				return
+			}
+			if cap(z.IDs) >= int(zb0002) {
+				z.IDs = (z.IDs)[:zb0002]
+			} else {
+				z.IDs = make([]string, zb0002)
+			}
+			for za0001 := range z.IDs {
+				z.IDs[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "IDs", za0001)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *EvalDeleteRequest) Msgsize() (s int) {
+	s = 1 + 13 + z.WriteOptions.Msgsize() + 4 + msgp.ArrayHeaderSize
+	for za0001 := range z.IDs {
+		s += msgp.StringPrefixSize + len(z.IDs[za0001])
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *JobDeregisterRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 5
@@ -350,9 +434,9 @@ func (z *JobListResponse) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *JobPlanRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 3
+	// map header, size 6
 	// string "WriteOptions"
-	o = append(o, 0x83, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+	o = append(o, 0x86, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
 	o, err = z.WriteOptions.MarshalMsg(o)
 	if err != nil {
 		err = msgp.WrapError(err, "WriteOptions")
@@ -372,6 +456,15 @@ func (z *JobPlanRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Diff"
 	o = append(o, 0xa4, 0x44, 0x69, 0x66, 0x66)
 	o = msgp.AppendBool(o, z.Diff)
+	// string "PreserveCounts"
+	o = append(o, 0xae, 0x50, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x43, 0x6f, 0x75, 0x6e, 0x74, 0x73)
+	o = msgp.AppendBool(o, z.PreserveCounts)
+	// string "PreserveResources"
+	o = append(o, 0xb1, 0x50, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x52, 0x65, 0x73, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x73)
+	o = msgp.AppendBool(o, z.PreserveResources)
+	// string "KeepScaled"
+	o = append(o, 0xaa, 0x4b, 0x65, 0x65, 0x70, 0x53, 0x63, 0x61, 0x6c, 0x65, 0x64)
+	o = msgp.AppendBool(o, z.KeepScaled)
 	return
 }
 
@@ -422,6 +515,24 @@ func (z *JobPlanRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Diff")
 				return
 			}
+		case "PreserveCounts":
+			z.PreserveCounts, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PreserveCounts")
+				return
+			}
+		case "PreserveResources":
+			z.PreserveResources, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PreserveResources")
+				return
+			}
+		case "KeepScaled":
+			z.KeepScaled, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "KeepScaled")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -442,16 +553,16 @@ func (z *JobPlanRequest) Msgsize() (s int) {
 	} else {
 		s += z.Job.Msgsize()
 	}
-	s += 5 + msgp.BoolSize
+	s += 5 + msgp.BoolSize + 15 + msgp.BoolSize + 18 + msgp.BoolSize + 11 + msgp.BoolSize
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
 func (z *JobPlanResponse) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 10
+	// map header, size 12
 	// string "WriteMeta"
-	o = append(o, 0x8a, 0xa9, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4d, 0x65, 0x74, 0x61)
+	o = append(o, 0x8c, 0xa9, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4d, 0x65, 0x74, 0x61)
 	o, err = z.WriteMeta.MarshalMsg(o)
 	if err != nil {
 		err = msgp.WrapError(err, "WriteMeta")
@@ -545,6 +656,26 @@ func (z *JobPlanResponse) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Warnings"
 	o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
 	o = msgp.AppendString(o, z.Warnings)
+	// string "Notes"
+	o = append(o, 0xa5, 0x4e, 0x6f, 0x74, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Notes)))
+	for za0006 := range z.Notes {
+		o = msgp.AppendString(o, z.Notes[za0006])
+	}
+	// string "Replaced"
+	o = append(o, 0xa8, 0x52, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Replaced)))
+	for za0007 := range z.Replaced {
+		if z.Replaced[za0007] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Replaced[za0007].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Replaced", za0007)
+				return
+			}
+		}
+	}
 	return
 }
 
@@ -753,6 +884,55 @@ func (z *JobPlanResponse) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Warnings")
 				return
 			}
+		case "Notes":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Notes")
+				return
+			}
+			if cap(z.Notes) >= int(zb0006) {
+				z.Notes = (z.Notes)[:zb0006]
+			} else {
+				z.Notes = make([]string, zb0006)
+			}
+			for za0006 := range z.Notes {
+				z.Notes[za0006], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Notes", za0006)
+					return
+				}
+			}
+		case "Replaced":
+			var zb0007 uint32
+			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Replaced")
+				return
+			}
+			if cap(z.Replaced) >= int(zb0007) {
+				z.Replaced = (z.Replaced)[:zb0007]
+			} else {
+				z.Replaced = make([]*PlannedStop, zb0007)
+			}
+			for za0007 := range z.Replaced {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Replaced[za0007] = nil
+				} else {
+					if z.Replaced[za0007] == nil {
+						z.Replaced[za0007] = new(PlannedStop)
+					}
+					bts, err = z.Replaced[za0007].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Replaced", za0007)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -815,7 +995,18 @@ func (z *JobPlanResponse) Msgsize() (s int) {
 			s += z.Stops[za0005].Msgsize()
 		}
 	}
-	s += 19 + msgp.TimeSize + 9 + msgp.StringPrefixSize + len(z.Warnings)
+	s += 19 + msgp.TimeSize + 9 + msgp.StringPrefixSize + len(z.Warnings) + 6 + msgp.ArrayHeaderSize
+	for za0006 := range z.Notes {
+		s += msgp.StringPrefixSize + len(z.Notes[za0006])
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0007 := range z.Replaced {
+		if z.Replaced[za0007] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Replaced[za0007].Msgsize()
+		}
+	}
 	return
 }
 
@@ -914,9 +1105,9 @@ func (z *JobQuery) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *JobRegisterRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 7
+	// map header, size 9
 	// string "WriteOptions"
-	o = append(o, 0x87, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+	o = append(o, 0x89, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
 	o, err = z.WriteOptions.MarshalMsg(o)
 	if err != nil {
 		err = msgp.WrapError(err, "WriteOptions")
@@ -956,6 +1147,12 @@ func (z *JobRegisterRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "EvalPriority"
 	o = append(o, 0xac, 0x45, 0x76, 0x61, 0x6c, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
 	o = msgp.AppendInt(o, z.EvalPriority)
+	// string "PreserveResources"
+	o = append(o, 0xb1, 0x50, 0x72, 0x65, 0x73, 0x65, 0x72, 0x76, 0x65, 0x52, 0x65, 0x73, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x73)
+	o = msgp.AppendBool(o, z.PreserveResources)
+	// string "KeepScaled"
+	o = append(o, 0xaa, 0x4b, 0x65, 0x65, 0x70, 0x53, 0x63, 0x61, 0x6c, 0x65, 0x64)
+	o = msgp.AppendBool(o, z.KeepScaled)
 	return
 }
 
@@ -1041,6 +1238,18 @@ func (z *JobRegisterRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "EvalPriority")
 				return
 			}
+		case "PreserveResources":
+			z.PreserveResources, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PreserveResources")
+				return
+			}
+		case "KeepScaled":
+			z.KeepScaled, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "KeepScaled")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1067,16 +1276,16 @@ func (z *JobRegisterRequest) Msgsize() (s int) {
 	} else {
 		s += z.Submission.Msgsize()
 	}
-	s += 13 + msgp.BoolSize + 15 + msgp.Uint64Size + 15 + msgp.BoolSize + 13 + msgp.IntSize
+	s += 13 + msgp.BoolSize + 15 + msgp.Uint64Size + 15 + msgp.BoolSize + 13 + msgp.IntSize + 18 + msgp.BoolSize + 11 + msgp.BoolSize
 	return
 }
 
 // MarshalMsg implements msgp.Marshaler
 func (z *JobRegisterResponse) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 5
+	// map header, size 6
 	// string "WriteMeta"
-	o = append(o, 0x85, 0xa9, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4d, 0x65, 0x74, 0x61)
+	o = append(o, 0x86, 0xa9, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4d, 0x65, 0x74, 0x61)
 	o, err = z.WriteMeta.MarshalMsg(o)
 	if err != nil {
 		err = msgp.WrapError(err, "WriteMeta")
@@ -1094,6 +1303,12 @@ func (z *JobRegisterResponse) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Warnings"
 	o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
 	o = msgp.AppendString(o, z.Warnings)
+	// string "Notes"
+	o = append(o, 0xa5, 0x4e, 0x6f, 0x74, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Notes)))
+	for za0001 := range z.Notes {
+		o = msgp.AppendString(o, z.Notes[za0001])
+	}
 	return
 }
 
@@ -1145,6 +1360,25 @@ func (z *JobRegisterResponse) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Warnings")
 				return
 			}
+		case "Notes":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Notes")
+				return
+			}
+			if cap(z.Notes) >= int(zb0002) {
+				z.Notes = (z.Notes)[:zb0002]
+			} else {
+				z.Notes = make([]string, zb0002)
+			}
+			for za0001 := range z.Notes {
+				z.Notes[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Notes", za0001)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1159,7 +1393,10 @@ func (z *JobRegisterResponse) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *JobRegisterResponse) Msgsize() (s int) {
-	s = 1 + 10 + z.WriteMeta.Msgsize() + 7 + msgp.StringPrefixSize + len(z.EvalID) + 16 + msgp.Uint64Size + 15 + msgp.Uint64Size + 9 + msgp.StringPrefixSize + len(z.Warnings)
+	s = 1 + 10 + z.WriteMeta.Msgsize() + 7 + msgp.StringPrefixSize + len(z.EvalID) + 16 + msgp.Uint64Size + 15 + msgp.Uint64Size + 9 + msgp.StringPrefixSize + len(z.Warnings) + 6 + msgp.ArrayHeaderSize
+	for za0001 := range z.Notes {
+		s += msgp.StringPrefixSize + len(z.Notes[za0001])
+	}
 	return
 }
 
@@ -1632,6 +1869,780 @@ func (z *JobScaleStatusResponse) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += z.Status.Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *JobStatus) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 18
+	// string "ID"
+	o = append(o, 0xde, 0x0, 0x12, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "Namespace"
+	o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o = msgp.AppendString(o, z.Namespace)
+	// string "Name"
+	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "Type"
+	o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
+	o = msgp.AppendString(o, z.Type)
+	// string "NodePool"
+	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x6f, 0x6c)
+	o = msgp.AppendString(o, z.NodePool)
+	// string "Datacenters"
+	o = append(o, 0xab, 0x44, 0x61, 0x74, 0x61, 0x63, 0x65, 0x6e, 0x74, 0x65, 0x72, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Datacenters)))
+	for za0001 := range z.Datacenters {
+		o = msgp.AppendString(o, z.Datacenters[za0001])
+	}
+	// string "Priority"
+	o = append(o, 0xa8, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
+	o = msgp.AppendInt(o, z.Priority)
+	// string "Version"
+	o = append(o, 0xa7, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendUint64(o, z.Version)
+	// string "SubmitTime"
+	o = append(o, 0xaa, 0x53, 0x75, 0x62, 0x6d, 0x69, 0x74, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendInt64(o, z.SubmitTime)
+	// string "ModifyIndex"
+	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.ModifyIndex)
+	// string "ParentID"
+	o = append(o, 0xa8, 0x50, 0x61, 0x72, 0x65, 0x6e, 0x74, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ParentID)
+	// string "Stop"
+	o = append(o, 0xa4, 0x53, 0x74, 0x6f, 0x70)
+	o = msgp.AppendBool(o, z.Stop)
+	// string "Status"
+	o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+	o = msgp.AppendString(o, z.Status)
+	// string "IsPack"
+	o = append(o, 0xa6, 0x49, 0x73, 0x50, 0x61, 0x63, 0x6b)
+	o = msgp.AppendBool(o, z.IsPack)
+	// string "GroupCountSum"
+	o = append(o, 0xad, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x43, 0x6f, 0x75, 0x6e, 0x74, 0x53, 0x75, 0x6d)
+	o = msgp.AppendInt(o, z.GroupCountSum)
+	// string "Allocs"
+	o = append(o, 0xa6, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Allocs)))
+	for za0002 := range z.Allocs {
+		o, err = z.Allocs[za0002].MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Allocs", za0002)
+			return
+		}
+	}
+	// string "ChildStatuses"
+	o = append(o, 0xad, 0x43, 0x68, 0x69, 0x6c, 0x64, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73, 0x65, 0x73)
+	if z.ChildStatuses == nil { // allownil: if nil
+		o = msgp.AppendNil(o)
+	} else {
+		o = msgp.AppendArrayHeader(o, uint32(len(z.ChildStatuses)))
+		for za0003 := range z.ChildStatuses {
+			o = msgp.AppendString(o, z.ChildStatuses[za0003])
+		}
+	}
+	// string "LatestDeployment"
+	o = append(o, 0xb0, 0x4c, 0x61, 0x74, 0x65, 0x73, 0x74, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x6d, 0x65, 0x6e, 0x74)
+	if z.LatestDeployment == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o, err = z.LatestDeployment.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "LatestDeployment")
+			return
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *JobStatus) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Type":
+			z.Type, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Type")
+				return
+			}
+		case "NodePool":
+			z.NodePool, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodePool")
+				return
+			}
+		case "Datacenters":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Datacenters")
+				return
+			}
+			if cap(z.Datacenters) >= int(zb0002) {
+				z.Datacenters = (z.Datacenters)[:zb0002]
+			} else {
+				z.Datacenters = make([]string, zb0002)
+			}
+			for za0001 := range z.Datacenters {
+				z.Datacenters[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Datacenters", za0001)
+					return
+				}
+			}
+		case "Priority":
+			z.Priority, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Priority")
+				return
+			}
+		case "Version":
+			z.Version, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Version")
+				return
+			}
+		case "SubmitTime":
+			z.SubmitTime, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SubmitTime")
+				return
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		case "ParentID":
+			z.ParentID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ParentID")
+				return
+			}
+		case "Stop":
+			z.Stop, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stop")
+				return
+			}
+		case "Status":
+			z.Status, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Status")
+				return
+			}
+		case "IsPack":
+			z.IsPack, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "IsPack")
+				return
+			}
+		case "GroupCountSum":
+			z.GroupCountSum, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "GroupCountSum")
+				return
+			}
+		case "Allocs":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Allocs")
+				return
+			}
+			if cap(z.Allocs) >= int(zb0003) {
+				z.Allocs = (z.Allocs)[:zb0003]
+			} else {
+				z.Allocs = make([]JobStatusAlloc, zb0003)
+			}
+			for za0002 := range z.Allocs {
+				bts, err = z.Allocs[za0002].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Allocs", za0002)
+					return
+				}
+			}
+		case "ChildStatuses":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.ChildStatuses = nil
+			} else {
+				var zb0004 uint32
+				zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ChildStatuses")
+					return
+				}
+				if z.ChildStatuses != nil && cap(z.ChildStatuses) >= int(zb0004) {
+					z.ChildStatuses = (z.ChildStatuses)[:zb0004]
+				} else {
+					z.ChildStatuses = make([]string, zb0004)
+				}
+				for za0003 := range z.ChildStatuses {
+					z.ChildStatuses[za0003], bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "ChildStatuses", za0003)
+						return
+					}
+				}
+			}
+		case "LatestDeployment":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.LatestDeployment = nil
+			} else {
+				if z.LatestDeployment == nil {
+					z.LatestDeployment = new(JobStatusDeployment)
+				}
+				bts, err = z.LatestDeployment.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "LatestDeployment")
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *JobStatus) Msgsize() (s int) {
+	s = 3 + 3 + msgp.StringPrefixSize + len(z.ID) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Type) + 9 + msgp.StringPrefixSize + len(z.NodePool) + 12 + msgp.ArrayHeaderSize
+	for za0001 := range z.Datacenters {
+		s += msgp.StringPrefixSize + len(z.Datacenters[za0001])
+	}
+	s += 9 + msgp.IntSize + 8 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 9 + msgp.StringPrefixSize + len(z.ParentID) + 5 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.BoolSize + 14 + msgp.IntSize + 7 + msgp.ArrayHeaderSize
+	for za0002 := range z.Allocs {
+		s += z.Allocs[za0002].Msgsize()
+	}
+	s += 14 + msgp.ArrayHeaderSize
+	for za0003 := range z.ChildStatuses {
+		s += msgp.StringPrefixSize + len(z.ChildStatuses[za0003])
+	}
+	s += 17
+	if z.LatestDeployment == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.LatestDeployment.Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *JobStatusAlloc) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 7
+	// string "ID"
+	o = append(o, 0x87, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "Group"
+	o = append(o, 0xa5, 0x47, 0x72, 0x6f, 0x75, 0x70)
+	o = msgp.AppendString(o, z.Group)
+	// string "ClientStatus"
+	o = append(o, 0xac, 0x43, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+	o = msgp.AppendString(o, z.ClientStatus)
+	// string "NodeID"
+	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.NodeID)
+	// string "JobVersion"
+	o = append(o, 0xaa, 0x4a, 0x6f, 0x62, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendUint64(o, z.JobVersion)
+	// string "FollowupEvalID"
+	o = append(o, 0xae, 0x46, 0x6f, 0x6c, 0x6c, 0x6f, 0x77, 0x75, 0x70, 0x45, 0x76, 0x61, 0x6c, 0x49, 0x44)
+	o = msgp.AppendString(o, z.FollowupEvalID)
+	// string "DeploymentStatus"
+	o = append(o, 0xb0, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x6d, 0x65, 0x6e, 0x74, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+	// map header, size 2
+	// string "Canary"
+	o = append(o, 0x82, 0xa6, 0x43, 0x61, 0x6e, 0x61, 0x72, 0x79)
+	o = msgp.AppendBool(o, z.DeploymentStatus.Canary)
+	// string "Healthy"
+	o = append(o, 0xa7, 0x48, 0x65, 0x61, 0x6c, 0x74, 0x68, 0x79)
+	if z.DeploymentStatus.Healthy == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o = msgp.AppendBool(o, *z.DeploymentStatus.Healthy)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *JobStatusAlloc) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Group":
+			z.Group, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Group")
+				return
+			}
+		case "ClientStatus":
+			z.ClientStatus, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ClientStatus")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "JobVersion":
+			z.JobVersion, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "JobVersion")
+				return
+			}
+		case "FollowupEvalID":
+			z.FollowupEvalID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "FollowupEvalID")
+				return
+			}
+		case "DeploymentStatus":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "DeploymentStatus")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "DeploymentStatus")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "Canary":
+					z.DeploymentStatus.Canary, bts, err = msgp.ReadBoolBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "DeploymentStatus", "Canary")
+						return
+					}
+				case "Healthy":
+					if msgp.IsNil(bts) {
+						bts, err = msgp.ReadNilBytes(bts)
+						if err != nil {
+							return
+						}
+						z.DeploymentStatus.Healthy = nil
+					} else {
+						if z.DeploymentStatus.Healthy == nil {
+							z.DeploymentStatus.Healthy = new(bool)
+						}
+						*z.DeploymentStatus.Healthy, bts, err = msgp.ReadBoolBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "DeploymentStatus", "Healthy")
+							return
+						}
+					}
+				default:
+					bts, err = msgp.Skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "DeploymentStatus")
+						return
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *JobStatusAlloc) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Group) + 13 + msgp.StringPrefixSize + len(z.ClientStatus) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 11 + msgp.Uint64Size + 15 + msgp.StringPrefixSize + len(z.FollowupEvalID) + 17 + 1 + 7 + msgp.BoolSize + 8
+	if z.DeploymentStatus.Healthy == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.BoolSize
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *JobStatusDeployment) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 7
+	// string "ID"
+	o = append(o, 0x87, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "IsActive"
+	o = append(o, 0xa8, 0x49, 0x73, 0x41, 0x63, 0x74, 0x69, 0x76, 0x65)
+	o = msgp.AppendBool(o, z.IsActive)
+	// string "JobVersion"
+	o = append(o, 0xaa, 0x4a, 0x6f, 0x62, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendUint64(o, z.JobVersion)
+	// string "Status"
+	o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+	o = msgp.AppendString(o, z.Status)
+	// string "StatusDescription"
+	o = append(o, 0xb1, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendString(o, z.StatusDescription)
+	// string "AllAutoPromote"
+	o = append(o, 0xae, 0x41, 0x6c, 0x6c, 0x41, 0x75, 0x74, 0x6f, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x65)
+	o = msgp.AppendBool(o, z.AllAutoPromote)
+	// string "RequiresPromotion"
+	o = append(o, 0xb1, 0x52, 0x65, 0x71, 0x75, 0x69, 0x72, 0x65, 0x73, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendBool(o, z.RequiresPromotion)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *JobStatusDeployment) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "IsActive":
+			z.IsActive, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "IsActive")
+				return
+			}
+		case "JobVersion":
+			z.JobVersion, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "JobVersion")
+				return
+			}
+		case "Status":
+			z.Status, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Status")
+				return
+			}
+		case "StatusDescription":
+			z.StatusDescription, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "StatusDescription")
+				return
+			}
+		case "AllAutoPromote":
+			z.AllAutoPromote, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AllAutoPromote")
+				return
+			}
+		case "RequiresPromotion":
+			z.RequiresPromotion, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequiresPromotion")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *JobStatusDeployment) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.BoolSize + 11 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Status) + 18 + msgp.StringPrefixSize + len(z.StatusDescription) + 15 + msgp.BoolSize + 18 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *JobStatusesRequest) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "QueryOptions"
+	o = append(o, 0x83, 0xac, 0x51, 0x75, 0x65, 0x72, 0x79, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+	o, err = z.QueryOptions.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "QueryOptions")
+		return
+	}
+	// string "Jobs"
+	o = append(o, 0xa4, 0x4a, 0x6f, 0x62, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Jobs)))
+	for za0001 := range z.Jobs {
+		o, err = z.Jobs[za0001].MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Jobs", za0001)
+			return
+		}
+	}
+	// string "IncludeChildren"
+	o = append(o, 0xaf, 0x49, 0x6e, 0x63, 0x6c, 0x75, 0x64, 0x65, 0x43, 0x68, 0x69, 0x6c, 0x64, 0x72, 0x65, 0x6e)
+	o = msgp.AppendBool(o, z.IncludeChildren)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *JobStatusesRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "QueryOptions":
+			bts, err = z.QueryOptions.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "QueryOptions")
+				return
+			}
+		case "Jobs":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Jobs")
+				return
+			}
+			if cap(z.Jobs) >= int(zb0002) {
+				z.Jobs = (z.Jobs)[:zb0002]
+			} else {
+				z.Jobs = make([]model.NamespacedID, zb0002)
+			}
+			for za0001 := range z.Jobs {
+				bts, err = z.Jobs[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Jobs", za0001)
+					return
+				}
+			}
+		case "IncludeChildren":
+			z.IncludeChildren, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "IncludeChildren")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *JobStatusesRequest) Msgsize() (s int) {
+	s = 1 + 13 + z.QueryOptions.Msgsize() + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Jobs {
+		s += z.Jobs[za0001].Msgsize()
+	}
+	s += 16 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *JobStatusesResponse) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "QueryMeta"
+	o = append(o, 0x82, 0xa9, 0x51, 0x75, 0x65, 0x72, 0x79, 0x4d, 0x65, 0x74, 0x61)
+	o, err = z.QueryMeta.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "QueryMeta")
+		return
+	}
+	// string "Jobs"
+	o = append(o, 0xa4, 0x4a, 0x6f, 0x62, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Jobs)))
+	for za0001 := range z.Jobs {
+		if z.Jobs[za0001] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Jobs[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Jobs", za0001)
+				return
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *JobStatusesResponse) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "QueryMeta":
+			bts, err = z.QueryMeta.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "QueryMeta")
+				return
+			}
+		case "Jobs":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Jobs")
+				return
+			}
+			if cap(z.Jobs) >= int(zb0002) {
+				z.Jobs = (z.Jobs)[:zb0002]
+			} else {
+				z.Jobs = make([]*JobStatus, zb0002)
+			}
+			for za0001 := range z.Jobs {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Jobs[za0001] = nil
+				} else {
+					if z.Jobs[za0001] == nil {
+						z.Jobs[za0001] = new(JobStatus)
+					}
+					bts, err = z.Jobs[za0001].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Jobs", za0001)
+						return
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *JobStatusesResponse) Msgsize() (s int) {
+	s = 1 + 10 + z.QueryMeta.Msgsize() + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Jobs {
+		if z.Jobs[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Jobs[za0001].Msgsize()
+		}
 	}
 	return
 }

@@ -13,6 +13,7 @@ var (
 	JobForce       = rpc.Method[JobForceRequest, JobLaunchResponse]{Name: "Job.PeriodicForce", Forward: rpc.Leader, Keyed: true}
 	JobGet         = rpc.Method[JobQuery, JobResponse]{Name: "Job.Get", Forward: rpc.LeaderOrStale}
 	JobList        = rpc.Method[JobListRequest, JobListResponse]{Name: "Job.List", Forward: rpc.LeaderOrStale}
+	JobStatuses    = rpc.Method[JobStatusesRequest, JobStatusesResponse]{Name: "Job.Statuses", Forward: rpc.LeaderOrStale}
 	JobVersions    = rpc.Method[JobQuery, JobVersionsResponse]{Name: "Job.Versions", Forward: rpc.LeaderOrStale}
 	JobSummary     = rpc.Method[JobQuery, JobSummaryResponse]{Name: "Job.Summary", Forward: rpc.LeaderOrStale}
 	JobSubmission  = rpc.Method[JobQuery, JobSubmissionResponse]{Name: "Job.Submission", Forward: rpc.LeaderOrStale}
@@ -47,12 +48,13 @@ var (
 
 // Allocations and evaluations.
 var (
-	AllocList = rpc.Method[AllocListRequest, AllocListResponse]{Name: "Alloc.List", Forward: rpc.LeaderOrStale}
-	AllocGet  = rpc.Method[IDQuery, AllocResponse]{Name: "Alloc.Get", Forward: rpc.LeaderOrStale}
-	AllocStop = rpc.Method[AllocStopRequest, EvalIDResponse]{Name: "Alloc.Stop", Forward: rpc.Leader, Keyed: true}
-	EvalList  = rpc.Method[EvalListRequest, EvalListResponse]{Name: "Eval.List", Forward: rpc.LeaderOrStale}
-	EvalCount = rpc.Method[EvalListRequest, CountResponse]{Name: "Eval.Count", Forward: rpc.LeaderOrStale}
-	EvalGet   = rpc.Method[IDQuery, EvalResponse]{Name: "Eval.Get", Forward: rpc.LeaderOrStale}
+	AllocList  = rpc.Method[AllocListRequest, AllocListResponse]{Name: "Alloc.List", Forward: rpc.LeaderOrStale}
+	AllocGet   = rpc.Method[IDQuery, AllocResponse]{Name: "Alloc.Get", Forward: rpc.LeaderOrStale}
+	AllocStop  = rpc.Method[AllocStopRequest, EvalIDResponse]{Name: "Alloc.Stop", Forward: rpc.Leader, Keyed: true}
+	EvalList   = rpc.Method[EvalListRequest, EvalListResponse]{Name: "Eval.List", Forward: rpc.LeaderOrStale}
+	EvalCount  = rpc.Method[EvalListRequest, CountResponse]{Name: "Eval.Count", Forward: rpc.LeaderOrStale}
+	EvalDelete = rpc.Method[EvalDeleteRequest, WriteMeta]{Name: "Eval.Delete", Forward: rpc.Leader, Keyed: true}
+	EvalGet    = rpc.Method[IDQuery, EvalResponse]{Name: "Eval.Get", Forward: rpc.LeaderOrStale}
 )
 
 // Nodes, as operators see them.
@@ -119,6 +121,8 @@ var (
 	SystemReconcile   = rpc.Method[SystemGCRequest, WriteMeta]{Name: "System.ReconcileSummaries", Forward: rpc.Leader}
 	Search            = rpc.Method[SearchRequest, SearchResponse]{Name: "Search.Find", Forward: rpc.LeaderOrStale}
 	EventStream       = rpc.StreamMethod[EventStreamRequest, EventBatch]{Name: "Event.Stream"}
+	SigningKeyRotate  = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.RotateSigning", Forward: rpc.Leader, Keyed: true}
+	SigningKeyDelete  = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.DeleteSigning", Forward: rpc.Leader, Keyed: true}
 	SigningKeys       = rpc.Method[StatusRequest, SigningKeysResponse]{Name: "Keyring.Public", Forward: rpc.LeaderOrStale}
 )
 

@@ -105,6 +105,9 @@ func (d *Desk) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg.Job
 	if snap.SchedulerConfig().RejectJobRegistration {
 		return nil, errRegistration
 	}
+	if r.EnforcePrior && job.Version != r.PriorVersion && !wasDone(snap, r.RequestID) { // existing clients know the first words
+		return nil, model.Errorf(model.CodeConflict, "enforcing version: job %q is at version %d, not %d", job.ID, job.Version, r.PriorVersion)
+	}
 	version := r.Version
 	if r.Tag != "" {
 		tagged := taggedVersion(snap, job, r.Tag)

@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/model/rules"
 	"github.com/steppe-project/steppe/model/scaling"
@@ -32,14 +34,28 @@ func (d *Desk) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (*msg
 	if err := d.checkJob(snap, job); err != nil {
 		return nil, err
 	}
+	now := snap.Job(job.Namespace, job.ID)
 	if r.PreserveCounts {
-		preserveCounts(job, snap.Job(job.Namespace, job.ID))
+		preserveCounts(job, now)
+	}
+	if r.PreserveResources && now != nil {
+		preserveResources(job, now)
+		if err := d.checkJob(snap, job); err != nil {
+			return nil, err
+		}
+	}
+	// A job with the present modify index was read from the servers: its sender saw the scaled counts.
+	keep := r.KeepScaled && !r.PreserveCounts && now != nil && job.JobModifyIndex != now.JobModifyIndex
+	var notes []string
+	if keep {
+		notes = countNotes(snap, job, now)
 	}
 	clearServerFields(job)
 	job.SubmitTime = d.cfg.Now().UnixNano()
 	out, err := d.propose(ctx, r.RequestID, &fsm.RegisterJob{
 		Job: job, EnforceIndex: r.EnforceIndex, JobModifyIndex: r.JobModifyIndex,
 		Eval: d.eval(job, model.TriggerJobRegister, r.EvalPriority, r.RequestID), Submission: r.Submission,
+		KeepScaled: keep && snap.FeatureLevel() >= feature.Counts,
 	})
 	if err != nil {
 		return nil, err
@@ -50,6 +66,7 @@ func (d *Desk) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (*msg
 		warnings = append(warnings, model.RestoreHoldText)
 	}
 	resp.Warnings = warningsText(warnings)
+	resp.Notes = notes
 	return resp, nil
 }
 
@@ -114,16 +131,25 @@ func clearServerFields(job *model.Job) {
 // preserveCounts gives groups the count they have now, or the nearest that their new bounds
 // let them have.
 func preserveCounts(job, now *model.Job) {
-	if now == nil {
-		return
-	}
-	counts := make(map[string]int, len(now.TaskGroups))
-	for _, g := range now.TaskGroups {
-		counts[g.Name] = g.Count
-	}
+	counts := scaling.Counts(now)
 	for _, g := range job.TaskGroups {
 		if n, ok := counts[g.Name]; ok {
 			g.Count = scaling.Within(g, n)
+		}
+	}
+}
+
+// preserveResources gives tasks the resources that they have now.
+func preserveResources(job, now *model.Job) {
+	have := map[[2]string]*model.Resources{}
+	for _, g := range now.Copy().TaskGroups {
+		for _, t := range g.Tasks {
+			have[[2]string{g.Name, t.Name}] = t.Resources
+		}
+	}
+	for _, g := range job.TaskGroups {
+		for _, t := range g.Tasks {
+			t.Resources = cmp.Or(have[[2]string{g.Name, t.Name}], t.Resources)
 		}
 	}
 }
@@ -253,6 +279,9 @@ func (d *Desk) allocStop(ctx context.Context, r *msg.AllocStopRequest) (*msg.Eva
 	transition := model.DesiredTransition{Migrate: &yes}
 	if r.NoShutdownDelay {
 		transition.NoShutdownDelay = &yes
+	}
+	if r.Reschedule {
+		transition.Reschedule = &yes
 	}
 	eval := d.eval(job, model.TriggerAllocStop, 0, r.RequestID)
 	out, err := d.propose(ctx, r.RequestID, &fsm.TransitionAllocs{

@@ -3,6 +3,7 @@ package admit
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -116,4 +117,38 @@ func checkScaling(r *msg.JobScaleRequest) error {
 		return model.Errorf(model.CodeInvalid, "scaling action count is %d; at most %d", *r.Count, model.MaxCount)
 	}
 	return nil
+}
+
+// countNotes says what running a job file does to the counts that were scaled.
+func countNotes(snap *state.Snapshot, file, now *model.Job) []string {
+	row := snap.ScalingEvents(now.Namespace, now.ID)
+	if row == nil {
+		return nil
+	}
+	next, _ := scaling.Settle(file, now, row.Origins, true)
+	before, after := scaling.Counts(now), scaling.Counts(next)
+	const back = "For the file's count: steppe job run -reset-counts FILE"
+	var notes []string
+	for _, g := range file.TaskGroups {
+		was, is := before[g.Name], after[g.Name]
+		origin, scaled := row.Origins[g.Name]
+		switch {
+		case is != g.Count && is == was:
+			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and stays at %d: the file's count, %d, has not changed. %s", g.Name, was, is, g.Count, back))
+		case is != g.Count:
+			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and gets %d, the nearest count within its new bounds; the file says %d. %s", g.Name, was, is, g.Count, back))
+		case is == was:
+		case scaled && origin.Count != is:
+			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and gets %d: the file changed its count from %d.", g.Name, was, is, origin.Count))
+		case scaledTo(row.Groups[g.Name], was): // before the cluster kept origins
+			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and gets the file's count, %d.", g.Name, was, is))
+		}
+	}
+	return notes
+}
+
+// scaledTo tells whether the newest scaling action with a count set this one.
+func scaledTo(events []*scaling.Event, count int) bool {
+	i := slices.IndexFunc(events, func(e *scaling.Event) bool { return e.Count != nil })
+	return i >= 0 && *events[i].Count == int64(count)
 }

@@ -89,7 +89,7 @@ func ofAlloc(c *state.Change) (model.Event, bool) {
 	}
 	return model.Event{
 		Topic: model.TopicAllocation, Type: kind, Key: alloc.ID, Namespace: alloc.Namespace, FilterKeys: keys,
-		Index: c.Index, Payload: map[string]any{"Allocation": &shown},
+		Index: c.Index, Payload: map[string]any{"Allocation": shown.Public()},
 	}, true
 }
 
@@ -124,7 +124,7 @@ func ofNode(c *state.Change) (model.Event, bool) {
 		kind = typeNodeEvent
 	}
 	return model.Event{
-		Topic: model.TopicNode, Type: kind, Key: node.ID, Index: c.Index, Payload: map[string]any{"Node": node},
+		Topic: model.TopicNode, Type: kind, Key: node.ID, Index: c.Index, Payload: map[string]any{"Node": node.Public()},
 	}, true
 }
 

@@ -1,7 +1,9 @@
 package forecast
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -10,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
 	"github.com/steppe-project/steppe/model/jobdiff"
+	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
 // Proposer is the part of consensus.Proposer that forecasts need: they begin with
@@ -62,13 +65,14 @@ func (d *Desk) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (*msg.JobPlan
 	before := w.Store.Snapshot()
 	out, err := d.cfg.Register(ctx, w, &msg.JobRegisterRequest{
 		WriteOptions: msg.WriteOptions{Namespace: r.Job.Namespace}, Job: r.Job,
+		PreserveCounts: r.PreserveCounts, PreserveResources: r.PreserveResources, KeepScaled: r.KeepScaled,
 	})
 	if err != nil {
 		return nil, err
 	}
 	job := planned(w.Store.Snapshot(), r.Job)
 	now := before.Job(job.Namespace, job.ID)
-	resp := &msg.JobPlanResponse{WriteMeta: msg.WriteMeta{Index: before.Index()}, Warnings: out.Warnings}
+	resp := &msg.JobPlanResponse{WriteMeta: msg.WriteMeta{Index: before.Index()}, Warnings: out.Warnings, Notes: out.Notes}
 	if now != nil {
 		resp.JobModifyIndex = now.JobModifyIndex
 	}
@@ -87,6 +91,7 @@ func (d *Desk) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (*msg.JobPlan
 		return nil, err
 	}
 	d.tell(resp, w.Store.Snapshot(), plan)
+	resp.Replaced = replaced(before, job, plan)
 	return resp, w.stuck(ctx, job, resp)
 }
 
@@ -127,6 +132,41 @@ func (d *Desk) tell(resp *msg.JobPlanResponse, snap *state.Snapshot, plan *model
 			ID: a.ID, TaskGroup: a.TaskGroup, Name: a.Name, NodeID: a.NodeID, NodeName: nodeName(snap, a.NodeID), Description: s.Description,
 		})
 	}
+}
+
+// replaced lists the instances that the whole update replaces. The plan is only its first
+// step, and counts the others as ignored.
+func replaced(snap *state.Snapshot, job *model.Job, plan *model.Plan) []*msg.PlannedStop {
+	decided := map[string]bool{} // by the first step; true: replaced
+	rolls := map[string]bool{}   // groups of which the first step replaces an instance
+	for _, s := range plan.Stops {
+		decided[s.ID] = reconcile.Updates(s.Description)
+		if a := snap.Alloc(s.ID); a != nil && decided[s.ID] {
+			rolls[a.TaskGroup] = true
+		}
+	}
+	for _, g := range plan.Groups {
+		for _, u := range g.InPlace {
+			decided[u.ID] = false
+		}
+	}
+	var out []*msg.PlannedStop
+	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
+		goes, known := decided[a.ID]
+		if g := reconcile.Find(job, a.TaskGroup); !known && g != nil && !a.Terminal() && a.JobVersion != job.Version {
+			spared := g.Stateful != nil && (a.Index() < g.Stateful.Partition || a.Index() >= g.Count)
+			goes = !spared && (rolls[g.Name] || reconcile.Changed(a.Job, job, g.Name))
+		}
+		if goes {
+			out = append(out, &msg.PlannedStop{
+				ID: a.ID, TaskGroup: a.TaskGroup, Name: a.Name, NodeID: a.NodeID, NodeName: nodeName(snap, a.NodeID), Description: reconcile.DescUpdating,
+			})
+		}
+	}
+	slices.SortFunc(out, func(a, b *msg.PlannedStop) int {
+		return cmp.Or(cmp.Compare(a.TaskGroup, b.TaskGroup), model.AllocIndex(a.Name)-model.AllocIndex(b.Name), cmp.Compare(a.NodeName, b.NodeName))
+	})
+	return out
 }
 
 func nodeName(snap *state.Snapshot, id string) string {

@@ -38,6 +38,11 @@ func Generate() (Material, error) {
 	return Material{ClusterID: ident.New(), KeyID: ident.New(), Public: public, Private: private}, nil
 }
 
+// Key is the material's signing key, as the active one.
+func (m Material) Key(now time.Time) *model.SigningKey {
+	return &model.SigningKey{KeyID: m.KeyID, Algorithm: "EdDSA", Public: m.Public, Private: m.Private, State: "active", CreateTime: now.UnixNano()}
+}
+
 // Keys is the component.
 type Keys struct{ material Material }
 
@@ -67,8 +72,5 @@ func (k *Keys) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Ti
 	for range snap.SigningKeys() {
 		return cmds, time.Time{}
 	}
-	return append(cmds, proposal.Of(&fsm.SigningKey{Key: &model.SigningKey{
-		KeyID: k.material.KeyID, Algorithm: "EdDSA", Public: k.material.Public, Private: k.material.Private,
-		State: "active", CreateTime: now.UnixNano(),
-	}})), time.Time{}
+	return append(cmds, proposal.Of(&fsm.SigningKey{Key: k.material.Key(now)})), time.Time{}
 }

@@ -190,7 +190,10 @@ func (d *Desk) peer(r *msg.RaftPeerRequest) (string, error) {
 			return s.ID, nil
 		}
 	}
-	return "", model.Errorf(model.CodeNotFound, "id or address %q was not found in the raft configuration", r.ID+r.Address)
+	if r.ID == "" {
+		return "", model.Errorf(model.CodeNotFound, "address %q was not found in the Raft configuration", r.Address)
+	}
+	return "", model.Errorf(model.CodeNotFound, "id %q was not found in the Raft configuration", r.ID)
 }
 
 func (d *Desk) written() *msg.WriteMeta { return &msg.WriteMeta{Index: d.cfg.Store.Snapshot().Index()} }

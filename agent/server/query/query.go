@@ -34,6 +34,7 @@ func New(cfg Config) *Queries { return &Queries{cfg: cfg} }
 func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.JobGet, q.jobGet)
 	rpc.Handle(srv, msg.JobList, q.jobList)
+	rpc.Handle(srv, msg.JobStatuses, q.jobStatuses)
 	rpc.Handle(srv, msg.JobVersions, q.jobVersions)
 	rpc.Handle(srv, msg.JobSummary, q.jobSummary)
 	rpc.Handle(srv, msg.JobSubmission, q.jobSubmission)

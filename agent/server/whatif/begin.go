@@ -172,10 +172,11 @@ func (s *stage) write(ctx context.Context) error {
 		if job == nil {
 			return model.Errorf(model.CodeInvalid, "missing job to run")
 		}
-		out, err := msg.JobRegister.Call(ctx, s.Admit, &msg.JobRegisterRequest{WriteOptions: msg.WriteOptions{Namespace: job.Namespace}, Job: job})
+		out, err := msg.JobRegister.Call(ctx, s.Admit, &msg.JobRegisterRequest{WriteOptions: msg.WriteOptions{Namespace: job.Namespace}, Job: job, KeepScaled: true})
 		if err != nil {
 			return err
 		}
+		s.answer.Warnings = append(s.answer.Warnings, out.Notes...)
 		if out.Warnings != "" {
 			s.answer.Warnings = append(s.answer.Warnings, out.Warnings)
 		}

@@ -67,7 +67,7 @@ func (d *text) inner(depth int, kind string, fields []*jobdiff.Field, objects []
 func (d *text) body(depth int, fields []*jobdiff.Field, objects []*jobdiff.Object) {
 	for _, f := range fields {
 		switch {
-		case f.Type == jobdiff.None && !d.verbose:
+		case f.Type == jobdiff.None && !d.verbose && (depth == 1 || f.Name != "Name" && f.Name != "Label"): // a block keeps its name
 		case f.Type == jobdiff.Edited:
 			d.line(depth, f.Type, "%s: %q => %q%s", f.Name, f.Old, f.New, notes(f.Annotations))
 		case f.Type == jobdiff.Deleted:

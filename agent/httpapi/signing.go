@@ -1,0 +1,58 @@
+package httpapi
+
+import (
+	"net/http"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+func (s *Server) signingRoutes() []Route {
+	return []Route{
+		get("/v1/operator/keyring/keys", "List the cluster's signing keys, without their private halves.", s.signingKeys),
+		put("/v1/operator/keyring/rotate", "Make a new signing key the active one.", s.rotateSigningKey),
+		Route{Path: "/v1/operator/keyring/key/{id}", Doc: "Delete a signing key that is not active."}.with(http.MethodDelete, s.deleteSigningKey),
+	}
+}
+
+func (s *Server) signingKeys(q *request) (any, error) {
+	out, err := msg.SigningKeys.Call(q.r.Context(), q.servers(), q.status())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Keys), nil
+}
+
+func (s *Server) rotateSigningKey(q *request) (any, error) {
+	if q.param("publish_time") != "" || q.param("algo") != "" {
+		return nil, bad("publish_time and algo are not supported: a new key is an Ed25519 key and active at once")
+	}
+	out, err := msg.SigningKeyRotate.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions()})
+	if err != nil {
+		return nil, err
+	}
+	all, err := msg.SigningKeys.Call(q.r.Context(), q.servers(), &msg.StatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	for _, k := range all.Keys {
+		if k.CreateIndex == out.Index {
+			// Existing clients list the keys next and wait for an index above this key's, so it has none.
+			shown := *k
+			shown.CreateIndex, shown.ModifyIndex = 0, 0
+			return map[string]any{"Key": shown, "Index": out.Index}, nil
+		}
+	}
+	return nil, model.Errorf(model.CodeConflict, "the new key was deleted meanwhile")
+}
+
+func (s *Server) deleteSigningKey(q *request) (any, error) {
+	out, err := msg.SigningKeyDelete.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("id")})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return out, nil
+}

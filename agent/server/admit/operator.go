@@ -1,0 +1,45 @@
+package admit
+
+import (
+	"context"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/keys"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model"
+)
+
+// evalDelete removes evaluations. The broker must be paused, so that none is handed out meanwhile.
+func (d *Desk) evalDelete(ctx context.Context, r *msg.EvalDeleteRequest) (*msg.WriteMeta, error) {
+	snap := d.cfg.Store.Snapshot()
+	if !snap.SchedulerConfig().PauseEvalBroker {
+		return nil, model.Errorf(model.CodeConflict, "eval broker is enabled: pause it first, with steppe operator scheduler set-config -pause-eval-broker=true")
+	}
+	for _, id := range r.IDs {
+		if snap.Eval(id) == nil && !wasDone(snap, r.RequestID) {
+			return nil, model.Errorf(model.CodeNotFound, "eval not found: %q; nothing was deleted", id)
+		}
+		for a := range snap.AllocsByEval(id) {
+			if !a.Terminal() {
+				return nil, model.Errorf(model.CodeConflict, "evaluation %s placed allocation %s, which has not ended; nothing was deleted", id, a.ID)
+			}
+		}
+	}
+	out, err := d.propose(ctx, r.RequestID, &fsm.DeleteEvals{IDs: r.IDs})
+	return &msg.WriteMeta{Index: out.Index}, err
+}
+
+// signingKeyRotate makes a new key the active one. The older keys stay until they are deleted.
+func (d *Desk) signingKeyRotate(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
+	material, err := keys.Generate()
+	if err != nil {
+		return nil, err
+	}
+	out, err := d.propose(ctx, r.RequestID, &fsm.SigningKey{Key: material.Key(d.cfg.Now())})
+	return &msg.WriteMeta{Index: out.Index}, err
+}
+
+func (d *Desk) signingKeyDelete(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
+	out, err := d.propose(ctx, r.RequestID, &fsm.DeleteSigningKey{KeyID: r.Name})
+	return &msg.WriteMeta{Index: out.Index}, err
+}

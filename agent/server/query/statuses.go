@@ -1,0 +1,106 @@
+package query
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/deploy"
+	"github.com/steppe-project/steppe/model/launch"
+)
+
+func (q *Queries) jobStatuses(ctx context.Context, r *msg.JobStatusesRequest) (*msg.JobStatusesResponse, error) {
+	token := r.NextToken
+	if token != "" && !strings.Contains(token, ".") { // consoles make tokens of a job's ModifyIndex
+		token += "."
+	}
+	from, err := parseCreated(token)
+	if err != nil {
+		return nil, err
+	}
+	topics := slices.Concat(table(state.TableJobs), table(state.TableAllocs), table(state.TableDeployments))
+	return run(ctx, q, &r.QueryOptions, topics,
+		func(m *msg.JobStatusesResponse) *msg.QueryMeta { return &m.QueryMeta },
+		func(snap *state.Snapshot) (result[msg.JobStatusesResponse], error) {
+			jobs, next, err := page(slices.Values(statusRows(snap, r, from)), &r.QueryOptions, nil,
+				func(j *model.Job) string { return createdToken(j.ModifyIndex, statusKey(j).ID) })
+			resp := &msg.JobStatusesResponse{}
+			for _, j := range jobs {
+				resp.Jobs = append(resp.Jobs, jobStatus(snap, j))
+			}
+			index := max(snap.TableIndex(state.TableJobs), snap.TableIndex(state.TableAllocs), snap.TableIndex(state.TableDeployments))
+			return result[msg.JobStatusesResponse]{resp, index, next}, err
+		})
+}
+
+// statusKey has the job's name too, because one log entry changes many jobs.
+func statusKey(j *model.Job) state.Key {
+	return state.Key{Index: j.ModifyIndex, ID: j.Namespace + "." + j.ID}
+}
+
+// statusRows are the jobs of the request from a key on, the last changed first.
+func statusRows(snap *state.Snapshot, r *msg.JobStatusesRequest, from state.Key) []*model.Job {
+	var rows []*model.Job
+	for _, id := range r.Jobs {
+		if j := snap.Job(cmp.Or(id.Namespace, namespaceOf(&r.QueryOptions), model.DefaultNamespace), id.ID); j != nil {
+			rows = append(rows, j)
+		}
+	}
+	if len(r.Jobs) == 0 {
+		for j := range snap.Jobs(state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix}) {
+			if j.ParentID == "" || r.IncludeChildren {
+				rows = append(rows, j)
+			}
+		}
+	}
+	sign := -1
+	if r.Reverse {
+		sign = 1
+	}
+	order := func(a, b state.Key) int { return cmp.Or(sign*cmp.Compare(a.Index, b.Index), cmp.Compare(a.ID, b.ID)) }
+	rows = slices.DeleteFunc(rows, func(j *model.Job) bool { return r.NextToken != "" && order(statusKey(j), from) < 0 })
+	slices.SortFunc(rows, func(a, b *model.Job) int { return order(statusKey(a), statusKey(b)) })
+	return slices.Compact(rows)
+}
+
+func jobStatus(snap *state.Snapshot, j *model.Job) *msg.JobStatus {
+	s := &msg.JobStatus{
+		ID: j.ID, Namespace: j.Namespace, Name: j.Name, Type: j.Type, NodePool: j.NodePool, Datacenters: j.Datacenters,
+		Priority: j.Priority, Version: j.Version, SubmitTime: j.SubmitTime, ModifyIndex: j.ModifyIndex, ParentID: j.ParentID,
+		Stop: j.Stop, Status: j.Status, IsPack: j.Meta["pack.name"] != "",
+	}
+	for _, g := range j.TaskGroups {
+		s.GroupCountSum += g.Count
+	}
+	if launch.IsTemplate(j) {
+		s.ChildStatuses = []string{}
+		for child := range snap.JobsByParent(j.Namespace, j.ID) {
+			s.ChildStatuses = append(s.ChildStatuses, child.Status)
+		}
+	}
+	for a := range snap.AllocsByJob(j.Namespace, j.ID) {
+		if a.Job != nil && a.Job.CreateIndex != j.CreateIndex {
+			continue // of a purged job
+		}
+		row := msg.JobStatusAlloc{
+			ID: a.ID, Group: a.TaskGroup, ClientStatus: a.ClientStatus, NodeID: a.NodeID, JobVersion: a.JobVersion, FollowupEvalID: a.FollowupEvalID,
+		}
+		if d := a.DeploymentStatus; d != nil {
+			row.DeploymentStatus.Canary, row.DeploymentStatus.Healthy = d.Canary, d.Healthy
+		}
+		s.Allocs = append(s.Allocs, row)
+	}
+	for d := range snap.DeploymentsByJob(j.Namespace, j.ID) { // the newest comes last
+		waiting := deploy.Waiting(d)
+		s.LatestDeployment = &msg.JobStatusDeployment{
+			ID: d.ID, IsActive: deploy.Active(d), JobVersion: d.JobVersion, Status: d.Status, StatusDescription: d.StatusDescription,
+			RequiresPromotion: deploy.Active(d) && len(waiting) > 0,
+			AllAutoPromote:    len(waiting) > 0 && !slices.ContainsFunc(waiting, func(g string) bool { return !d.TaskGroups[g].AutoPromote }),
+		}
+	}
+	return s
+}
