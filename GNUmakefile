@@ -51,6 +51,7 @@ accept: setup ## what takes long: an upgrade from the released version, many con
 	STEPPE_PREVIOUS=$(RELEASED) $(GO) test ./internal/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
 	$(GO) test ./internal/faults -run '^TestLargeJobs$$' -count=1 -timeout 30m -v -large-jobs 2000
 	$(GO) test ./internal/e2e -run '^TestScriptsWithOwnAgents$$/^unit$$' -count=1 -timeout 30m -containers 50
+	./compat/suite.sh
 	$(GO) test ./internal/faults -run '^TestPackageUpgrade$$' -count=1 -v -timeout 30m -upgrades 20 -upgrade-pause 10s
 
 test-cgroup2: setup ## run the drivers' tests on cgroup v2, in User-Mode-Linux

@@ -141,3 +141,9 @@ func (c Cluster) ActivateFeature(ctx context.Context, level int) (int, error) {
 	}
 	return *out.Level, nil
 }
+
+// Prune is ForceLeave, and takes the member off the list of the agent that is asked.
+func (c Cluster) Prune(ctx context.Context, name string) error {
+	_, err := c.c.Put(ctx, "/v1/agent/force-leave", params("node", name, "strict", "true", "prune", "true"), nil, nil)
+	return err
+}

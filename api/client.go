@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -54,6 +55,8 @@ type Config struct {
 type TLSConfig struct {
 	CACert, ClientCert, ClientKey, ServerName string
 	SkipVerify                                bool
+	// CAPath is a directory of certificates, which counts without CACert.
+	CAPath string
 }
 
 // env reads STEPPE_name, or NOMAD_name.
@@ -65,7 +68,7 @@ func env(name string) string {
 }
 
 // FromEnv is the configuration of STEPPE_ADDR, _REGION, _NAMESPACE, _TOKEN,
-// _CACERT, _CLIENT_CERT, _CLIENT_KEY, _TLS_SERVER_NAME and _SKIP_VERIFY, each
+// _CACERT, _CAPATH, _CLIENT_CERT, _CLIENT_KEY, _TLS_SERVER_NAME and _SKIP_VERIFY, each
 // with NOMAD_ as fallback.
 func FromEnv() Config {
 	skip, _ := strconv.ParseBool(env("SKIP_VERIFY"))
@@ -73,7 +76,7 @@ func FromEnv() Config {
 		Address: env("ADDR"), Region: env("REGION"), Namespace: env("NAMESPACE"), Token: env("TOKEN"),
 		TLS: TLSConfig{
 			CACert: env("CACERT"), ClientCert: env("CLIENT_CERT"), ClientKey: env("CLIENT_KEY"),
-			ServerName: env("TLS_SERVER_NAME"), SkipVerify: skip,
+			ServerName: env("TLS_SERVER_NAME"), SkipVerify: skip, CAPath: env("CAPATH"),
 		},
 	}
 }
@@ -138,14 +141,14 @@ func (c *Client) Config() Config { return c.cfg }
 // Load reads the files.
 func (t TLSConfig) Load() (*tls.Config, error) {
 	out := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, InsecureSkipVerify: t.SkipVerify} //nolint:gosec // asked for by name
-	if t.CACert != "" {
-		pem, err := os.ReadFile(t.CACert)
+	if t.CACert != "" || t.CAPath != "" {
+		pem, err := t.authorities()
 		if err != nil {
 			return nil, model.Errorf(model.CodeInvalid, "CA certificate: %w", err)
 		}
 		out.RootCAs = x509.NewCertPool()
 		if !out.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, model.Errorf(model.CodeInvalid, "CA certificate %s holds no certificate in PEM form", t.CACert)
+			return nil, model.Errorf(model.CodeInvalid, "CA certificate %s holds no certificate in PEM form", cmp.Or(t.CACert, t.CAPath))
 		}
 	}
 	if t.ClientCert != "" {
@@ -172,6 +175,7 @@ type Query struct {
 	NextToken string
 	Reverse   bool
 	Params    map[string]string
+	Header    http.Header // wins over what the client sets
 }
 
 // Meta comes with every answer.
@@ -241,6 +245,9 @@ func (c *Client) send(ctx context.Context, method, path string, q *Query, body i
 	}
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
+	}
+	if q != nil {
+		maps.Copy(req.Header, q.Header)
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 )
 
@@ -49,4 +51,25 @@ func explainAnswer(text string) string {
 		return "the agent speaks HTTP with TLS: the address begins with https:// (-address, STEPPE_ADDR), and -ca-cert names its authority's certificate"
 	}
 	return text
+}
+
+// authorities reads CACert, or else the files in CAPath.
+func (t TLSConfig) authorities() ([]byte, error) {
+	if t.CACert != "" {
+		return os.ReadFile(t.CACert)
+	}
+	entries, err := os.ReadDir(t.CAPath)
+	var all []byte
+	for _, e := range entries {
+		path := filepath.Join(t.CAPath, e.Name())
+		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		pem, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		all = append(append(all, pem...), '\n')
+	}
+	return all, err
 }

@@ -31,6 +31,7 @@ type execCmd struct {
 	stdin, job   bool
 	tty          auto
 	task, escape string
+	group        string
 }
 
 // auto is an option that finds its own value unless it is given.
@@ -57,6 +58,7 @@ func (e *execCmd) Flags(fs *flag.FlagSet) {
 		return e.tty.Set(s)
 	})
 	fs.StringVar(&e.task, "task", "", "The `task`. It may be left out when there is only one.")
+	fs.StringVar(&e.group, "group", "", "Of a job, choose an allocation of this `group`.")
 	fs.BoolVar(&e.job, "job", false, "The first argument is a job, not an allocation.")
 	fs.StringVar(&e.escape, "e", "~", "The `character` that, at the beginning of a line and followed by a dot, leaves the command's terminal; none for none.")
 }
@@ -68,7 +70,7 @@ func (e *execCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if e.escape != "none" && len(e.escape) != 1 {
 		return model.Errorf(model.CodeInvalid, "-e takes one character, or none")
 	}
-	a, err := allocOf(ctx, o, args[0], e.job)
+	a, err := allocOf(ctx, o, args[0], e.group, e.job)
 	if err != nil {
 		return err
 	}

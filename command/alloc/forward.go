@@ -48,7 +48,7 @@ type door struct {
 }
 
 func (f *forward) Run(ctx context.Context, o *base.IO, args []string) error {
-	a, err := allocOf(ctx, o, args[0], f.job)
+	a, err := allocOf(ctx, o, args[0], "", f.job)
 	if err != nil {
 		return err
 	}

@@ -22,12 +22,14 @@ var FS = &base.Command{
 type fsCmd struct {
 	tail
 	stat, machine, job bool
+	group              string
 }
 
 func (f *fsCmd) Flags(fs *flag.FlagSet) {
 	f.tail.Flags(fs)
 	fs.BoolVar(&f.stat, "stat", false, "Describe the file instead of printing it.")
 	fs.BoolVar(&f.machine, "H", false, "Print sizes in bytes instead of in units.")
+	fs.StringVar(&f.group, "group", "", "Of a job, choose an allocation of this `group`.")
 	fs.BoolVar(&f.job, "job", false, "The first argument is a job, not an allocation.")
 }
 
@@ -35,7 +37,7 @@ func (f *fsCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	a, err := allocOf(ctx, o, args[0], f.job)
+	a, err := allocOf(ctx, o, args[0], f.group, f.job)
 	if err != nil {
 		return err
 	}

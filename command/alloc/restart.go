@@ -16,12 +16,13 @@ var Restart = &base.Command{
 }
 
 type restart struct {
-	all  bool
-	task string
+	all, verbose bool
+	task         string
 }
 
 func (r *restart) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.all, "all-tasks", false, "Also tasks that have ended.")
+	fs.BoolVar(&r.verbose, "verbose", false, "Print whole ids.")
 	fs.StringVar(&r.task, "task", "", "The `task`, like the second argument.")
 }
 
@@ -33,6 +34,6 @@ func (r *restart) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := o.Client.Allocations().Restart(ctx, a.ID, task, r.all); err != nil {
 		return err
 	}
-	o.Say("%s of allocation %s: restart begun", taskText(task), base.ShortID(a.ID, false))
+	o.Say("%s of allocation %s: restart begun", taskText(task), base.ShortID(a.ID, r.verbose))
 	return nil
 }

@@ -15,9 +15,13 @@ var Signal = &base.Command{
 	New:     func() base.Runner { return &signal{} },
 }
 
-type signal struct{ signal, task string }
+type signal struct {
+	signal, task string
+	verbose      bool
+}
 
 func (s *signal) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&s.verbose, "verbose", false, "Print whole ids.")
 	fs.StringVar(&s.signal, "s", "SIGKILL", "The signal's `name`.")
 	fs.StringVar(&s.task, "task", "", "The `task`, like the second argument.")
 }
@@ -30,6 +34,6 @@ func (s *signal) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := o.Client.Allocations().Signal(ctx, a.ID, task, s.signal); err != nil {
 		return err
 	}
-	o.Say("%s of allocation %s got %s", taskText(task), base.ShortID(a.ID, false), base.Clean(s.signal))
+	o.Say("%s of allocation %s got %s", taskText(task), base.ShortID(a.ID, s.verbose), base.Clean(s.signal))
 	return nil
 }

@@ -21,8 +21,8 @@ import (
 
 // Status is "alloc status".
 var Status = &base.Command{
-	Name: "alloc status", Synopsis: "Show an allocation", Args: "ALLOC", MinArgs: 1, MaxArgs: 1,
-	Long:    "Shows where an allocation runs, what it was granted and what happened to its tasks. With -verbose it also shows how the best nodes scored when its group was placed. ALLOC is an id or the beginning of one.",
+	Name: "alloc status", Synopsis: "Show an allocation", Args: "[ALLOC]", MaxArgs: 1,
+	Long:    "Shows where an allocation runs, what it was granted and what happened to its tasks. With -verbose it also shows how the best nodes scored when its group was placed. ALLOC is an id or the beginning of one; without it, -json and -t print the list of all.",
 	Example: "steppe alloc status 8f3a\nsteppe alloc status -stats 8f3a",
 	New:     func() base.Runner { return &status{} },
 }
@@ -39,11 +39,14 @@ func (s *status) Flags(fs *flag.FlagSet) {
 }
 
 func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
+	if len(args) == 0 {
+		return s.list(ctx, o)
+	}
 	a, err := o.Alloc(ctx, args[0])
 	if err != nil {
 		return err
 	}
-	if done, err := o.Data(s.DataOptions, a); done {
+	if done, err := o.Data(s.DataOptions, a.Public()); done {
 		return err
 	}
 	standing := base.AllocStanding(base.Stub(a))
@@ -171,4 +174,15 @@ func usage(used *api.AllocUsage, task string) string {
 		return ""
 	}
 	return fmt.Sprintf("; uses %.0f MHz, %s", r.CpuStats.TotalTicks, base.Bytes(int64(max(r.MemoryStats.RSS, r.MemoryStats.Usage))))
+}
+
+func (s *status) list(ctx context.Context, o *base.IO) error {
+	if !s.JSON && s.Template == "" {
+		return model.Errorf(model.CodeInvalid, "Too few arguments: alloc status takes ALLOC. With -json or -t it lists all")
+	}
+	all, _, err := o.Client.Allocations().List(ctx, nil)
+	if err == nil {
+		_, err = o.Data(s.DataOptions, all)
+	}
+	return err
 }

@@ -107,8 +107,11 @@ func allocOrJob(ctx context.Context, o *base.IO, name string, isJob bool) (*mode
 
 // allocOf is the named allocation, or one of the named job: of those that run the newest,
 // else the newest.
-func allocOf(ctx context.Context, o *base.IO, name string, isJob bool) (*model.Allocation, error) {
+func allocOf(ctx context.Context, o *base.IO, name, group string, isJob bool) (*model.Allocation, error) {
 	a, job, err := allocOrJob(ctx, o, name, isJob)
+	if a != nil && group != "" && a.TaskGroup != group {
+		return nil, model.Errorf(model.CodeInvalid, "allocation %s is of group %q, not %q", base.ShortID(a.ID, false), a.TaskGroup, group)
+	}
 	if a != nil || err != nil {
 		return a, err
 	}
@@ -118,6 +121,10 @@ func allocOf(ctx context.Context, o *base.IO, name string, isJob bool) (*model.A
 	}
 	if len(all) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "job %q has no allocations", job.ID)
+	}
+	all = slices.DeleteFunc(all, func(a *model.AllocListStub) bool { return group != "" && a.TaskGroup != group })
+	if len(all) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "job %q has no allocations of group %q", job.ID, group)
 	}
 	best := slices.MaxFunc(all, func(a, b *model.AllocListStub) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.CreateIndex, b.CreateIndex), strings.Compare(b.Name, a.Name))

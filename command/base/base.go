@@ -14,7 +14,7 @@
 //     code is ExitError unless it is an Exit.
 //   - Text that came from elsewhere is cleaned of control characters, except
 //     what a task wrote (logs, files) and JSON.
-//   - Escape sequences are written to terminals only.
+//   - Escape sequences are written to terminals only, but for -force-color.
 package base
 
 import (
@@ -89,6 +89,7 @@ func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 	fs := flag.NewFlagSet(c.Name, flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	c.flags(fs, o, r)
+	checkForeign := c.foreignFlags(fs)
 	rest, err := parseAnywhere(fs, args, c.Verbatim)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
@@ -102,6 +103,9 @@ func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 		return c.usage(o, fmt.Sprintf("Too many arguments: %s takes %s, not %q.", c.Name, orNothing(c.Args), rest))
 	}
 	o.terminal()
+	if err := checkForeign(o); err != nil {
+		return c.report(o, err)
+	}
 	if !c.Offline {
 		if o.Client, err = api.New(o.client); err != nil {
 			return c.report(o, err)

@@ -6,10 +6,13 @@ import (
 	"sort"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/api"
 )
 
 func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 	fs.BoolVar(&o.noColor, "no-color", false, "Print without colour. So does NO_COLOR in the environment.")
+	fs.BoolVar(&o.forceColor, "force-color", false, "Print with colour also where the output is no terminal.")
 	if !c.Offline {
 		cl := &o.client
 		fs.StringVar(&cl.Address, "address", cl.Address, "`url` of an agent: http(s)://host:port or unix:///path. Default STEPPE_ADDR, else NOMAD_ADDR, else http://127.0.0.1:4646.")
@@ -18,6 +21,7 @@ func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 		fs.BoolVar(&cl.Stale, "stale", false, "Any server may answer what is only read, also without a leader: it may be a little behind.")
 		fs.StringVar(&cl.Token, "token", cl.Token, "`secret` of the caller. Default STEPPE_TOKEN.")
 		fs.StringVar(&cl.TLS.CACert, "ca-cert", cl.TLS.CACert, "`file` with the CA's certificate. Default STEPPE_CACERT.")
+		fs.StringVar(&cl.TLS.CAPath, "ca-path", cl.TLS.CAPath, "`directory` with certificates of CAs; -ca-cert wins over it. Default STEPPE_CAPATH.")
 		fs.StringVar(&cl.TLS.ClientCert, "client-cert", cl.TLS.ClientCert, "`file` with the caller's certificate. Default STEPPE_CLIENT_CERT.")
 		fs.StringVar(&cl.TLS.ClientKey, "client-key", cl.TLS.ClientKey, "`file` with the key of -client-cert. Default STEPPE_CLIENT_KEY.")
 		fs.StringVar(&cl.TLS.ServerName, "tls-server-name", cl.TLS.ServerName, "`name` that the agent's certificate must carry. Default STEPPE_TLS_SERVER_NAME.")
@@ -29,7 +33,7 @@ func (c *Command) flags(fs *flag.FlagSet, o *IO, r Runner) {
 // shared are the options that every help lists apart from the command's own.
 var shared = map[string]bool{
 	"address": true, "region": true, "namespace": true, "stale": true, "token": true, "ca-cert": true, "client-cert": true,
-	"client-key": true, "tls-server-name": true, "tls-skip-verify": true, "no-color": true,
+	"client-key": true, "tls-server-name": true, "tls-skip-verify": true, "no-color": true, "force-color": true, "ca-path": true,
 }
 
 // DataOptions are embedded in commands that print data.
@@ -44,6 +48,31 @@ func (d *DataOptions) DataFlags(fs *flag.FlagSet) {
 	fs.BoolVar(&d.JSON, "json", false, "Print as JSON.")
 	fs.StringVar(&d.Template, "t", "", "Print through a Go `template`.")
 	fs.BoolVar(&d.Verbose, "verbose", false, "Print whole ids and what is left out otherwise.")
+}
+
+// ListOptions are embedded in commands that list.
+type ListOptions struct {
+	filter, token string
+	perPage       int
+}
+
+// ListFlags registers -filter, -per-page and -page-token.
+func (l *ListOptions) ListFlags(fs *flag.FlagSet) {
+	fs.StringVar(&l.filter, "filter", "", "List only those that an `expression` selects.")
+	fs.IntVar(&l.perPage, "per-page", 0, "List at most this `number`; the next page's token is said. Default: all.")
+	fs.StringVar(&l.token, "page-token", "", "Begin the list at this `token`, which the page before said.")
+}
+
+// Query asks for the page.
+func (l *ListOptions) Query() *api.Query {
+	return &api.Query{Filter: l.filter, PerPage: l.perPage, NextToken: l.token, Params: map[string]string{}}
+}
+
+// More names the next page, if there is one.
+func (o *IO) More(meta api.Meta) {
+	if meta.NextToken != "" {
+		o.Say("\nThere are more: -page-token %s", Clean(meta.NextToken))
+	}
 }
 
 // parseAnywhere takes options before, between and after the arguments, as people

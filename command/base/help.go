@@ -21,6 +21,9 @@ func (c *Command) Help() string {
 	}
 	fmt.Fprintf(&b, "\nExample:\n\n%s\n", indent("  ", "  "+strings.ReplaceAll(c.Example, "\n", "\n  ")))
 	writeFlags(&b, "Options:", own)
+	if text := c.foreignHelp(); text != "" {
+		fmt.Fprintf(&b, "\n%s\n", indent("  ", text))
+	}
 	writeFlags(&b, "Options of all commands:", common)
 	return b.String()
 }
@@ -94,6 +97,9 @@ func (c *Command) Markdown() string {
 	for _, f := range own {
 		form, usage := flagText(f)
 		fmt.Fprintf(&b, "| `%s` | %s |\n", form, cell(usage))
+	}
+	if text := c.foreignHelp(); text != "" {
+		fmt.Fprintf(&b, "\n%s\n", text)
 	}
 	return b.String()
 }

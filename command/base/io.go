@@ -24,7 +24,7 @@ type IO struct {
 	// Live tells that talk goes to a terminal that can be redrawn.
 	Live bool
 
-	noColor             bool
+	noColor, forceColor bool
 	outColor, talkColor bool
 	client              api.Config
 }
@@ -39,8 +39,11 @@ const (
 
 func (o *IO) terminal() {
 	o.Live = isTerminal(o.Err)
-	color := !o.noColor && os.Getenv("NO_COLOR") == ""
+	color := !o.noColor && os.Getenv("NO_COLOR")+os.Getenv("NOMAD_CLI_NO_COLOR") == ""
 	o.talkColor, o.outColor = color && o.Live, color && isTerminal(o.Out)
+	if o.forceColor && !o.noColor {
+		o.talkColor, o.outColor = true, true
+	}
 }
 
 func isTerminal(w io.Writer) bool {

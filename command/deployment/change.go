@@ -14,7 +14,7 @@ var Fail = &base.Command{
 	Name: "deployment fail", Synopsis: "Fail a deployment", Args: "DEPLOYMENT", MinArgs: 1, MaxArgs: 1,
 	Long:    "Nothing more is updated. Canaries are stopped, and a job with auto_revert goes back to its newest stable version.",
 	Example: "steppe deployment fail 3f1c",
-	New:     func() base.Runner { return &change{byID, failed} },
+	New:     func() base.Runner { return &change{find: byID, do: failed} },
 }
 
 // Pause is "deployment pause".
@@ -22,7 +22,7 @@ var Pause = &base.Command{
 	Name: "deployment pause", Synopsis: "Pause a deployment", Args: "DEPLOYMENT", MinArgs: 1, MaxArgs: 1,
 	Long:    "Nothing more is updated until it is resumed, and no deadline runs. What is lost meanwhile is replaced by instances of its own version.",
 	Example: "steppe deployment pause 3f1c",
-	New:     func() base.Runner { return &change{byID, paused} },
+	New:     func() base.Runner { return &change{find: byID, do: paused} },
 }
 
 // Resume is "deployment resume".
@@ -30,7 +30,7 @@ var Resume = &base.Command{
 	Name: "deployment resume", Synopsis: "Have a paused deployment go on", Args: "DEPLOYMENT", MinArgs: 1, MaxArgs: 1,
 	Long:    "It goes on where it was, with its progress deadlines anew.",
 	Example: "steppe deployment resume 3f1c",
-	New:     func() base.Runner { return &change{byID, resumed} },
+	New:     func() base.Runner { return &change{find: byID, do: resumed} },
 }
 
 // Unblock is "deployment unblock".
@@ -39,9 +39,9 @@ var Unblock = &base.Command{
 	Long:    "In Nomad, a deployment in one of several regions waits for the others, and this has it go on. Steppe deploys in each region by itself, so there is nothing to unblock.",
 	Example: "steppe deployment unblock 3f1c",
 	New: func() base.Runner {
-		return &change{byID, func(ctx context.Context, o *base.IO, d *model.Deployment) error {
+		return &change{find: byID, do: func(ctx context.Context, o *base.IO, d *model.Deployment) (string, *api.DeploymentUpdate, error) {
 			out, err := o.Client.Deployments().Unblock(ctx, d.ID, in(d))
-			return said(o, d, "goes on", out, err)
+			return "goes on", out, err
 		}}
 	},
 }
@@ -55,50 +55,51 @@ func byID(ctx context.Context, o *base.IO, id string) (*model.Deployment, error)
 
 // change is a write of the deployment that is named.
 type change struct {
-	find finder
-	do   func(ctx context.Context, o *base.IO, d *model.Deployment) error
+	find    finder
+	verbose bool
+	// do returns the words for what the deployment is now.
+	do func(ctx context.Context, o *base.IO, d *model.Deployment) (string, *api.DeploymentUpdate, error)
 }
 
-func (c *change) Flags(*flag.FlagSet) {}
+func (c *change) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&c.verbose, "verbose", false, "Print whole ids.")
+}
 
 func (c *change) Run(ctx context.Context, o *base.IO, args []string) error {
 	d, err := c.find(ctx, o, args[0])
 	if err != nil {
 		return err
 	}
-	return c.do(ctx, o, d)
-}
-
-// failed fails a deployment, and says what becomes of the job.
-func failed(ctx context.Context, o *base.IO, d *model.Deployment) error {
-	out, err := o.Client.Deployments().Fail(ctx, d.ID, in(d))
-	return said(o, d, "has failed", out, err)
-}
-
-// paused pauses a deployment, and says so.
-func paused(ctx context.Context, o *base.IO, d *model.Deployment) error {
-	out, err := o.Client.Deployments().Pause(ctx, d.ID, true, in(d))
-	return said(o, d, "is paused", out, err)
-}
-
-// resumed has a paused deployment go on, and says so.
-func resumed(ctx context.Context, o *base.IO, d *model.Deployment) error {
-	out, err := o.Client.Deployments().Pause(ctx, d.ID, false, in(d))
-	return said(o, d, "goes on", out, err)
-}
-
-func in(d *model.Deployment) *api.Query { return &api.Query{Namespace: d.Namespace} }
-
-func said(o *base.IO, d *model.Deployment, words string, out *api.DeploymentUpdate, err error) error {
+	words, out, err := c.do(ctx, o, d)
 	if err != nil {
 		return err
 	}
-	o.Say("Deployment %s of job %q %s", base.ShortID(d.ID, false), base.Clean(d.JobID), words)
+	o.Say("Deployment %s of job %q %s", base.ShortID(d.ID, c.verbose), base.Clean(d.JobID), words)
 	if v := out.RevertedJobVersion; v != nil {
 		o.Say("The job goes back to version %d", *v)
 	}
 	return nil
 }
+
+// failed fails a deployment.
+func failed(ctx context.Context, o *base.IO, d *model.Deployment) (string, *api.DeploymentUpdate, error) {
+	out, err := o.Client.Deployments().Fail(ctx, d.ID, in(d))
+	return "has failed", out, err
+}
+
+// paused pauses a deployment.
+func paused(ctx context.Context, o *base.IO, d *model.Deployment) (string, *api.DeploymentUpdate, error) {
+	out, err := o.Client.Deployments().Pause(ctx, d.ID, true, in(d))
+	return "is paused", out, err
+}
+
+// resumed has a paused deployment go on.
+func resumed(ctx context.Context, o *base.IO, d *model.Deployment) (string, *api.DeploymentUpdate, error) {
+	out, err := o.Client.Deployments().Pause(ctx, d.ID, false, in(d))
+	return "goes on", out, err
+}
+
+func in(d *model.Deployment) *api.Query { return &api.Query{Namespace: d.Namespace} }
 
 // Promote is "deployment promote".
 var Promote = &base.Command{
@@ -109,11 +110,13 @@ var Promote = &base.Command{
 }
 
 type promote struct {
-	find   finder
-	groups base.Strings
+	find    finder
+	groups  base.Strings
+	verbose bool
 }
 
 func (p *promote) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&p.verbose, "verbose", false, "Print whole ids.")
 	fs.Var(&p.groups, "group", "Only this group's canaries, a `name`; may be given many times. Default: all.")
 }
 
@@ -125,6 +128,6 @@ func (p *promote) Run(ctx context.Context, o *base.IO, args []string) error {
 	if _, err := o.Client.Deployments().Promote(ctx, d.ID, p.groups, in(d)); err != nil {
 		return err
 	}
-	o.Say("Deployment %s of job %q is promoted", base.ShortID(d.ID, false), base.Clean(d.JobID))
+	o.Say("Deployment %s of job %q is promoted", base.ShortID(d.ID, p.verbose), base.Clean(d.JobID))
 	return nil
 }

@@ -34,7 +34,7 @@ var JobFail = &base.Command{
 	Name: "job fail", Synopsis: "Fail a job's deployment", Args: "JOB", MinArgs: 1, MaxArgs: 1,
 	Long:    "The job's newest deployment ends: nothing more is updated, canaries are stopped, and a job with auto_revert goes back to its newest stable version.",
 	Example: "steppe job fail web",
-	New:     func() base.Runner { return &change{newest, failed} },
+	New:     func() base.Runner { return &change{find: newest, do: failed} },
 }
 
 // JobPause is "job pause".
@@ -42,7 +42,7 @@ var JobPause = &base.Command{
 	Name: "job pause", Synopsis: "Pause a job's deployment", Args: "JOB", MinArgs: 1, MaxArgs: 1,
 	Long:    "Nothing more is updated until it is resumed, and no deadline runs. What runs goes on; what is lost meanwhile is replaced by instances of its own version.",
 	Example: "steppe job pause web",
-	New:     func() base.Runner { return &change{newest, paused} },
+	New:     func() base.Runner { return &change{find: newest, do: paused} },
 }
 
 // JobResume is "job resume".
@@ -50,5 +50,5 @@ var JobResume = &base.Command{
 	Name: "job resume", Synopsis: "Have a job's paused deployment go on", Args: "JOB", MinArgs: 1, MaxArgs: 1,
 	Long:    "It goes on where it was, with its progress deadlines anew.",
 	Example: "steppe job resume web",
-	New:     func() base.Runner { return &change{newest, resumed} },
+	New:     func() base.Runner { return &change{find: newest, do: resumed} },
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 )
 
@@ -18,19 +17,18 @@ var List = &base.Command{
 
 type list struct {
 	base.DataOptions
-	filter, token string
-	perPage       int
+	base.ListOptions
 }
 
 func (l *list) Flags(fs *flag.FlagSet) {
 	l.DataFlags(fs)
-	fs.StringVar(&l.filter, "filter", "", "Only those that an `expression` selects.")
-	fs.IntVar(&l.perPage, "per-page", 0, "At most this `number`; the next page's token is said. Default: all.")
-	fs.StringVar(&l.token, "page-token", "", "Begin at this `token`, which the page before said.")
+	l.ListFlags(fs)
 }
 
 func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
-	all, meta, err := o.Client.Deployments().List(ctx, &api.Query{Filter: l.filter, PerPage: l.perPage, Reverse: true, NextToken: l.token})
+	q := l.Query()
+	q.Reverse = true
+	all, meta, err := o.Client.Deployments().List(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -44,8 +42,6 @@ func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
 	default:
 		Table(o, all, l.Verbose)
 	}
-	if meta.NextToken != "" {
-		o.Say("\nThere are more: -page-token %s", meta.NextToken)
-	}
+	o.More(meta)
 	return nil
 }

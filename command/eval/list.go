@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 )
 
@@ -20,21 +19,19 @@ var List = &base.Command{
 
 type list struct {
 	base.DataOptions
-	job, status, filter, token string
-	perPage                    int
+	job, status string
+	base.ListOptions
 }
 
 func (l *list) Flags(fs *flag.FlagSet) {
 	l.DataFlags(fs)
 	fs.StringVar(&l.job, "job", "", "Only those of this `job`.")
 	fs.StringVar(&l.status, "status", "", "Only those with this `status`: blocked, pending, complete, failed, canceled.")
-	fs.StringVar(&l.filter, "filter", "", "Only those that an `expression` selects.")
-	fs.IntVar(&l.perPage, "per-page", 0, "At most this `number`; the next page's token is said. Default: all.")
-	fs.StringVar(&l.token, "page-token", "", "Begin at this `token`, which the page before said.")
+	l.ListFlags(fs)
 }
 
 func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
-	q := &api.Query{Filter: l.filter, PerPage: l.perPage, NextToken: l.token, Params: map[string]string{}}
+	q := l.Query()
 	if l.job != "" {
 		q.Params["job"] = l.job
 	}
@@ -61,8 +58,6 @@ func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
 		}
 		o.Table([]string{"ID", "Priority", "Triggered By", "Job ID", "Namespace", "Node ID", "Status", "Placement Failures"}, rows)
 	}
-	if meta.NextToken != "" {
-		o.Say("\nThere are more: -page-token %s", meta.NextToken)
-	}
+	o.More(meta)
 	return nil
 }

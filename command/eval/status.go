@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/job"
 	"github.com/steppe-project/steppe/command/why"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Status is "eval status".
@@ -19,15 +21,39 @@ var Status = &base.Command{
 	New:     func() base.Runner { return &status{} },
 }
 
-type status struct{ base.DataOptions }
+type status struct {
+	base.DataOptions
+	monitor bool
+}
 
-func (s *status) Flags(fs *flag.FlagSet) { s.DataFlags(fs) }
+func (s *status) Flags(fs *flag.FlagSet) {
+	s.DataFlags(fs)
+	fs.BoolVar(&s.monitor, "monitor", false, "Wait until it is decided. The exit code is 2 if not everything could be placed, 1 if it failed.")
+}
 
 func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	e, err := o.Eval(ctx, args[0])
+	for err == nil && s.monitor && e.Status == model.EvalPending {
+		e, err = base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*model.Evaluation, error) {
+			next, _, err := o.Client.Evaluations().Get(ctx, e.ID, &api.Query{Index: e.ModifyIndex})
+			return next, err
+		})
+	}
 	if err != nil {
 		return err
 	}
+	switch err := s.show(ctx, o, e); {
+	case err != nil || !s.monitor:
+		return err
+	case e.Status == model.EvalFailed:
+		return &base.Exit{Code: base.ExitError}
+	case len(e.FailedTGAllocs) > 0 || e.Status == model.EvalBlocked:
+		return &base.Exit{Code: base.ExitPlacement}
+	}
+	return nil
+}
+
+func (s *status) show(ctx context.Context, o *base.IO, e *model.Evaluation) error {
 	if done, err := o.Data(s.DataOptions, e); done {
 		return err
 	}

@@ -3,9 +3,11 @@ package job
 import (
 	"context"
 	"flag"
+	"io"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Inspect is "job inspect".
@@ -17,17 +19,23 @@ var Inspect = &base.Command{
 }
 
 type inspect struct {
-	template string
-	version  int
+	template        string
+	version         int
+	json, hcl, vars bool
 }
 
 func (i *inspect) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&i.template, "t", "", "Print through a Go `template`.")
-	fs.Bool("json", false, "Print as JSON: it does so anyway.")
+	fs.BoolVar(&i.hcl, "hcl", false, "Print the file that the job was registered from.")
+	fs.BoolVar(&i.vars, "with-vars", false, "With -hcl, print the variables that it was given to standard error.")
+	fs.BoolVar(&i.json, "json", false, "Print as JSON: it does so anyway.")
 	fs.IntVar(&i.version, "version", -1, "Print this version, a `number`. Default: the newest.")
 }
 
 func (i *inspect) Run(ctx context.Context, o *base.IO, args []string) error {
+	if i.hcl && (i.json || i.template != "") || i.vars && !i.hcl {
+		return model.Errorf(model.CodeInvalid, "-hcl excludes -json and -t, and -with-vars needs -hcl")
+	}
 	job, err := o.Job(ctx, args[0])
 	if err != nil {
 		return err
@@ -41,9 +49,35 @@ func (i *inspect) Run(ctx context.Context, o *base.IO, args []string) error {
 			return err
 		}
 	}
+	if i.hcl {
+		return i.source(ctx, o, job)
+	}
 	if i.template != "" {
 		_, err := o.Data(base.DataOptions{Template: i.template}, job)
 		return err
 	}
 	return o.PrintJSON(map[string]any{"Job": job})
+}
+
+// source prints the file of a job's version.
+func (i *inspect) source(ctx context.Context, o *base.IO, job *model.Job) error {
+	version := job.Version
+	if job.Stop && version > 0 { // a stop makes a version without a file
+		version--
+	}
+	s, _, err := o.Client.Jobs().Submission(ctx, job.ID, version, &api.Query{Namespace: job.Namespace})
+	if model.CodeOf(err) == model.CodeNotFound {
+		return model.Errorf(model.CodeNotFound, "version %d of job %q was registered without its file: try an older -version, or leave -hcl out", job.Version, job.ID)
+	}
+	if err != nil {
+		return err
+	}
+	if i.vars {
+		note(o.Say, s.Variables)
+		for _, name := range base.Keys(s.VariableFlags) {
+			o.Say("%s = %q", base.Clean(name), s.VariableFlags[name])
+		}
+	}
+	_, err = io.WriteString(o.Out, s.Source)
+	return err
 }

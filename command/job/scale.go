@@ -96,7 +96,7 @@ func (k *keepOptions) request() (*api.Register, error) {
 	return &api.Register{PreserveCounts: k.counts, PreserveResources: k.resources, KeepScaled: !k.reset}, nil
 }
 
-// note prints what the servers say of scaled counts.
+// note prints a text of the servers line by line.
 func note(line func(string, ...any), text string) {
 	for l := range strings.Lines(text) {
 		line("%s", base.Clean(strings.TrimSpace(l)))

@@ -30,11 +30,13 @@ var Status = &base.Command{
 
 type status struct {
 	base.DataOptions
+	base.ListOptions
 	allAllocs, evals, short bool
 }
 
 func (s *status) Flags(fs *flag.FlagSet) {
 	s.DataFlags(fs)
+	s.ListFlags(fs)
 	fs.BoolVar(&s.allAllocs, "all-allocs", false, "Also allocations of an earlier, purged job with the same id.")
 	fs.BoolVar(&s.evals, "evals", false, "Show evaluations.")
 	fs.BoolVar(&s.short, "short", false, "Show the job only.")
@@ -73,10 +75,11 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 }
 
 func (s *status) list(ctx context.Context, o *base.IO) error {
-	jobs, _, err := o.Client.Jobs().List(ctx, nil)
+	jobs, meta, err := o.Client.Jobs().List(ctx, s.Query())
 	if err != nil {
 		return err
 	}
+	defer o.More(meta)
 	if done, err := o.Data(s.DataOptions, jobs); done {
 		return err
 	}

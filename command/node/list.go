@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
@@ -12,12 +13,21 @@ import (
 )
 
 func (s *status) list(ctx context.Context, o *base.IO) error {
-	nodes, _, err := o.Client.Nodes().List(ctx, &api.Query{Filter: s.filter})
+	q := s.Query()
+	q.Params["os"] = strconv.FormatBool(s.os)
+	nodes, meta, err := o.Client.Nodes().List(ctx, q)
 	if err != nil {
 		return err
 	}
+	defer o.More(meta)
 	if done, err := o.Data(s.DataOptions, nodes); done {
 		return err
+	}
+	if s.quiet {
+		for _, n := range nodes {
+			o.Print("%s", n.ID)
+		}
+		return nil
 	}
 	if len(nodes) == 0 {
 		o.Print("No nodes")
@@ -30,6 +40,9 @@ func (s *status) list(ctx context.Context, o *base.IO) error {
 	}
 	slices.SortStableFunc(nodes, func(a, b *model.NodeListStub) int { return strings.Compare(a.Name, b.Name) })
 	header := []string{"ID", "Node Pool", "DC", "Name", "Class", "Address", "Version", "Drain", "Eligibility", "Status"}
+	if s.os {
+		header = append(header, "OS")
+	}
 	var counts map[string]int
 	if s.allocs {
 		header = append(header, "Running Allocs")
@@ -42,6 +55,9 @@ func (s *status) list(ctx context.Context, o *base.IO) error {
 		row := []string{
 			base.ShortID(n.ID, s.Verbose), n.NodePool, n.Datacenter, n.Name, base.Dash(n.NodeClass), base.Dash(n.Address), base.Dash(n.SteppeVersion),
 			base.YesNo(n.Drain), n.SchedulingEligibility, n.Status,
+		}
+		if s.os {
+			row = append(row, base.Dash(n.Attributes["os.name"]))
 		}
 		if s.allocs {
 			row = append(row, fmt.Sprint(counts[n.ID]))

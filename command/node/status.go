@@ -25,14 +25,17 @@ var Status = &base.Command{
 type status struct {
 	base.DataOptions
 	self, allocs, stats, short bool
-	filter                     string
+	quiet, os                  bool
+	base.ListOptions
 }
 
 func (s *status) Flags(fs *flag.FlagSet) {
 	s.DataFlags(fs)
 	fs.BoolVar(&s.self, "self", false, "Show the node of the agent that is asked.")
 	fs.BoolVar(&s.allocs, "allocs", false, "In the list, count the running allocations of each node.")
-	fs.StringVar(&s.filter, "filter", "", "In the list, only those that an `expression` selects.")
+	s.ListFlags(fs)
+	fs.BoolVar(&s.quiet, "quiet", false, "Print only the whole ids of the nodes.")
+	fs.BoolVar(&s.os, "os", false, "In the list, show each node's operating system.")
 	fs.BoolVar(&s.stats, "stats", false, "Show what is in use of the machine.")
 	fs.BoolVar(&s.short, "short", false, "Show the node without its allocations.")
 }
@@ -50,8 +53,12 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	if done, err := o.Data(s.DataOptions, n); done {
+	if done, err := o.Data(s.DataOptions, n.Public()); done {
 		return err
+	}
+	if s.quiet {
+		o.Print("%s", n.ID)
+		return nil
 	}
 	return s.show(ctx, o, n)
 }

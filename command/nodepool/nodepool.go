@@ -2,10 +2,10 @@
 package nodepool
 
 import (
+	"cmp"
 	"context"
 	"flag"
 
-	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/tenantspec"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
@@ -110,19 +110,20 @@ var List = &base.Command{
 
 type list struct {
 	base.DataOptions
-	filter string
+	base.ListOptions
 }
 
 func (l *list) Flags(fs *flag.FlagSet) {
 	l.DataFlags(fs)
-	fs.StringVar(&l.filter, "filter", "", "Only those that an `expression` selects.")
+	l.ListFlags(fs)
 }
 
 func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
-	all, _, err := o.Client.NodePools().List(ctx, &api.Query{Filter: l.filter})
+	all, meta, err := o.Client.NodePools().List(ctx, l.Query())
 	if err != nil {
 		return err
 	}
+	defer o.More(meta)
 	if done, err := o.Data(l.DataOptions, all); done {
 		return err
 	}
@@ -183,22 +184,23 @@ var Nodes = &base.Command{
 
 type nodes struct {
 	base.DataOptions
-	filter string
+	base.ListOptions
 }
 
 func (n *nodes) Flags(fs *flag.FlagSet) {
 	n.DataFlags(fs)
-	fs.StringVar(&n.filter, "filter", "", "Only those that an `expression` selects.")
+	n.ListFlags(fs)
 }
 
 func (n *nodes) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := exists(ctx, o, args[0]); err != nil {
 		return err
 	}
-	all, _, err := o.Client.NodePools().Nodes(ctx, args[0], &api.Query{Filter: n.filter})
+	all, meta, err := o.Client.NodePools().Nodes(ctx, args[0], n.Query())
 	if err != nil {
 		return err
 	}
+	defer o.More(meta)
 	if done, err := o.Data(n.DataOptions, all); done {
 		return err
 	}
@@ -229,26 +231,25 @@ var Jobs = &base.Command{
 
 type jobs struct {
 	base.DataOptions
-	filter string
+	base.ListOptions
 }
 
 func (j *jobs) Flags(fs *flag.FlagSet) {
 	j.DataFlags(fs)
-	fs.StringVar(&j.filter, "filter", "", "Only those that an `expression` selects.")
+	j.ListFlags(fs)
 }
 
 func (j *jobs) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := exists(ctx, o, args[0]); err != nil {
 		return err
 	}
-	q := &api.Query{Filter: j.filter, Namespace: o.Client.Config().Namespace}
-	if q.Namespace == "" {
-		q.Namespace = model.AllNamespaces
-	}
-	all, _, err := o.Client.NodePools().Jobs(ctx, args[0], q)
+	q := j.Query()
+	q.Namespace = cmp.Or(o.Client.Config().Namespace, model.AllNamespaces)
+	all, meta, err := o.Client.NodePools().Jobs(ctx, args[0], q)
 	if err != nil {
 		return err
 	}
+	defer o.More(meta)
 	if done, err := o.Data(j.DataOptions, all); done {
 		return err
 	}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"flag"
 	"io"
+	"net/http"
 	"os"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
 )
 
 // API is "operator api".
@@ -22,11 +24,13 @@ var API = &base.Command{
 type apiCmd struct {
 	method, body, filter string
 	verbose              bool
+	headers              base.Strings
 }
 
 func (a *apiCmd) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&a.method, "X", "", "The `method`. Default: GET, or PUT with a body.")
 	fs.StringVar(&a.body, "d", "", "The `body`; - is standard input, @name a file.")
+	fs.Var(&a.headers, "H", "A `header` Name: value; may be given many times.")
 	fs.StringVar(&a.filter, "filter", "", "Only what an `expression` selects.")
 	fs.BoolVar(&a.verbose, "verbose", false, "Print the answer's headers to standard error.")
 }
@@ -57,7 +61,15 @@ func (a *apiCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 			method = "PUT"
 		}
 	}
-	resp, err := o.Client.Do(ctx, method, path, &api.Query{Filter: a.filter}, body)
+	header := http.Header{}
+	for _, h := range a.headers {
+		name, value, ok := strings.Cut(h, ":")
+		if !ok {
+			return model.Errorf(model.CodeInvalid, "-H takes a header in the form Name: value")
+		}
+		header.Add(strings.TrimSpace(name), strings.TrimSpace(value))
+	}
+	resp, err := o.Client.Do(ctx, method, path, &api.Query{Filter: a.filter, Header: header}, body)
 	if err != nil {
 		return err
 	}

@@ -14,12 +14,18 @@ var ForceLeave = &base.Command{
 	Example: "steppe server force-leave s3.global", New: func() base.Runner { return &forceLeave{} },
 }
 
-type forceLeave struct{}
+type forceLeave struct{ prune bool }
 
-func (*forceLeave) Flags(*flag.FlagSet) {}
+func (f *forceLeave) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&f.prune, "prune", false, "Also take it off the member list of the agent that is asked.")
+}
 
-func (*forceLeave) Run(ctx context.Context, o *base.IO, args []string) error {
-	if err := o.Client.Cluster().ForceLeave(ctx, args[0]); err != nil {
+func (f *forceLeave) Run(ctx context.Context, o *base.IO, args []string) error {
+	leave := o.Client.Cluster().ForceLeave
+	if f.prune {
+		leave = o.Client.Cluster().Prune
+	}
+	if err := leave(ctx, args[0]); err != nil {
 		return err
 	}
 	o.Say("%s counts as left", base.Clean(args[0]))

@@ -29,6 +29,7 @@ type members struct {
 
 func (m *members) Flags(fs *flag.FlagSet) {
 	m.DataFlags(fs)
+	fs.BoolVar(&m.Verbose, "detailed", false, "The same as -verbose.")
 	fs.BoolVar(&m.all, "all", false, "List clients too.")
 }
 
@@ -71,6 +72,12 @@ func (m *members) Run(ctx context.Context, o *base.IO, _ []string) error {
 		})
 	}
 	o.Table([]string{"Name", "Address", "Port", "Status", "Leader", "Role", "Build", "Datacenter", "Region"}, out)
+	if m.Verbose {
+		for _, r := range rows {
+			o.Title("Tags of " + r.Name)
+			o.Table(nil, base.Pairs(r.Tags))
+		}
+	}
 	return nil
 }
 

@@ -108,6 +108,11 @@ func routes() string {
 	b.WriteString(generated + "# The HTTP API\n\n" +
 		"Shapes, headers and status codes are those of the Nomad API. Every agent answers every route; `?region=`, `?namespace=`, `?stale`, " +
 		"`?index=` and `?wait=` (blocking), `?prefix=`, `?filter=`, `?per_page=` and `?next_token=` apply where they make sense.\n\n" +
+		"- **Errors** are plain text. The header `X-Steppe-Error-Code` names the kind: `invalid`, `not_found`, `conflict`, `denied`, `unavailable`, `not_leader` or `internal`.\n" +
+		"- **Web pages** of another origin cannot write (403). To trust one origin, name it as `Access-Control-Allow-Origin` in `http_api_response_headers`.\n" +
+		"- **A slash in a job's id** may be plain or `%2F`. It must be `%2F` where the id ends like a route, as `team/summary` does.\n" +
+		"- **Stopping an unknown job**, or forcing an unknown or living member to leave, succeeds; with `?strict=true` it is an error.\n" +
+		"- **`NodeLimitForFeasibilityChecks`** of the scheduler configuration is kept and has no effect: every node is rated.\n\n" +
 		"| route | methods | what it does |\n|---|---|---|\n")
 	table := httpapi.New(httpapi.Config{}).Routes()
 	slices.SortStableFunc(table, func(a, b httpapi.Route) int { return strings.Compare(a.Path, b.Path) })

@@ -1,6 +1,8 @@
 package admit
 
 import (
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -64,5 +66,63 @@ func TestScaleKeepsOperatorsWord(t *testing.T) {
 				t.Errorf("%v, want %q", err, c.want)
 			}
 		})
+	}
+}
+
+// Each step is a verb and a number; "=" expects a count.
+func TestScaledCountStays(t *testing.T) {
+	for _, story := range []string{
+		"run 2 scale 5 run 2 = 5 run 2 = 5 run 3 = 3 run 2 = 2",
+		"run 2 scale 0 stop 0 run 2 = 0",
+		"run 2 " + strings.Repeat("scale 3 scale 4 ", fsm.MaxScalingEvents) + "run 2 = 4",
+		"run 2 scale 5 run 5 run 2 = 2",
+		"run 2 scale 5 register 2 = 2 run 2 = 2",
+		"run 2 scale 5 register 5 run 2 = 5",
+		"run 2 scale 5 inspected 2 = 2",
+		"run 2 scale 5 inspected 5 run 2 = 5",
+		"run 2 scale 5 preserve 3 = 5 run 2 = 5",
+		"run 2 scale 9 max 4 = 4 run 2 = 4",
+		"run 2 scale 5 scale 7 revert 1 = 5 run 2 = 5",
+		"run 3 run 2 scale 5 revert 0 = 3 run 2 = 2",
+		"run 2 scale 5 stop 1 run 2 = 2",
+		"old 0 run 2 scale 5 run 2 = 2",
+	} {
+		s := newStage()
+		if !strings.HasPrefix(story, "old") {
+			s.Must(&fsm.FeatureLevel{Level: feature.Newest})
+		}
+		for step := range slices.Chunk(strings.Fields(story), 2) {
+			n, _ := strconv.Atoi(step[1])
+			if step[0] != "=" {
+				s.countStep(t, step[0], n)
+			} else if got := s.Store.Snapshot().Job(model.DefaultNamespace, "web").TaskGroups[0].Count; got != n {
+				t.Errorf("%s: count %d, want %d", story, got, n)
+			}
+		}
+	}
+}
+
+func (s *stage) countStep(t *testing.T, verb string, n int) {
+	job := web()
+	job.TaskGroups[0].Count = n
+	var err error
+	switch verb {
+	case "scale":
+		_, err = msg.JobScale.Call(t.Context(), s.call, &msg.JobScaleRequest{JobID: "web", Group: "g", Count: new(int64(n))})
+	case "revert":
+		_, err = msg.JobRevert.Call(t.Context(), s.call, &msg.JobRevertRequest{JobID: "web", Version: uint64(n)})
+	case "stop":
+		_, err = msg.JobDeregister.Call(t.Context(), s.call, &msg.JobDeregisterRequest{JobID: "web", Purge: n == 1})
+	case "max":
+		job.TaskGroups[0].Count, job.TaskGroups[0].Scaling = 2, &model.ScalingPolicy{Enabled: true, Max: int64(n)}
+		s.register(t, &msg.JobRegisterRequest{Job: job, KeepScaled: true})
+	case "inspected":
+		job.JobModifyIndex = s.Store.Snapshot().Job(model.DefaultNamespace, "web").JobModifyIndex
+		fallthrough
+	case "run", "register", "preserve":
+		s.register(t, &msg.JobRegisterRequest{Job: job, KeepScaled: verb != "register", PreserveCounts: verb == "preserve"})
+	}
+	if err != nil {
+		t.Fatal(verb, err)
 	}
 }
