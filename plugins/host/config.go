@@ -170,9 +170,10 @@ func (d *Decoder) source(config map[string]any) ([]byte, error) {
 	if err := decoder.Decode(&body); err != nil {
 		return nil, problem("", "not a configuration: %v", err)
 	}
-	if problems := checkTemplates("", plainPercents(body)); len(problems) > 0 {
+	if problems := checkTemplates("", mapTexts(body, plainPercents)); len(problems) > 0 {
 		return nil, &ConfigError{problems}
 	}
+	mapTexts(body, oneLine)
 	shapeBody(d.spec, body)
 	return json.Marshal(body)
 }

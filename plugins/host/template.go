@@ -97,22 +97,38 @@ func checkTemplates(path string, v any) []Problem {
 	return out
 }
 
-// plainPercents escapes every %{ in the strings of v, in place: on the node only ${...}
-// means anything. %%{ stays the escape that registered jobs use it as.
-func plainPercents(v any) any {
+// mapTexts changes the strings of v in place.
+func mapTexts(v any, change func(string) string) any {
 	switch v := v.(type) {
 	case string:
-		return strings.ReplaceAll(strings.ReplaceAll(v, "%%{", "%{"), "%{", "%%{")
+		return change(v)
 	case []any:
 		for i := range v {
-			v[i] = plainPercents(v[i])
+			v[i] = mapTexts(v[i], change)
 		}
 	case map[string]any:
 		for key := range v {
-			v[key] = plainPercents(v[key])
+			v[key] = mapTexts(v[key], change)
 		}
 	}
 	return v
+}
+
+// plainPercents escapes every %{: on the node only ${...} means anything. %%{ stays the
+// escape that registered jobs use it as.
+func plainPercents(text string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(text, "%%{", "%{"), "%{", "%%{")
+}
+
+var quoting = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\r", `\r`, "$", `\u0024`, "%", `\u0025`)
+
+// oneLine writes a plain text of many lines as one quoted string. HCL takes quadratic time
+// to join the lines of a template.
+func oneLine(text string) string {
+	if strings.Count(text, "\n") < 1000 || strings.Contains(text, "${") || strings.Contains(text, "%{") {
+		return text
+	}
+	return `${"` + quoting.Replace(text) + `"}`
 }
 
 // escapeAdvice says how a ${...} reaches the task. A job file takes away one $ and the node another.
