@@ -64,6 +64,11 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 	asJSON := p.file.json
 	p.file.json = false // the file's form is recognised
 	l, err := p.file.load(o, args[0])
+	if err != nil && asJSON && args[0] != "-" { // API JSON with keys in lower case is not recognised
+		if forced, failed := (&fileOptions{json: true}).load(o, args[0]); failed == nil && forced.job.ID != "" {
+			l, err = forced, nil
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -94,13 +94,14 @@ func jobStatus(snap *state.Snapshot, j *model.Job) *msg.JobStatus {
 		}
 		s.Allocs = append(s.Allocs, row)
 	}
-	for d := range snap.DeploymentsByJob(j.Namespace, j.ID) { // the newest comes last
+	for d := range snap.DeploymentsByJob(j.Namespace, j.ID) {
 		waiting := deploy.Waiting(d)
 		s.LatestDeployment = &msg.JobStatusDeployment{
 			ID: d.ID, IsActive: deploy.Active(d), JobVersion: d.JobVersion, Status: d.Status, StatusDescription: d.StatusDescription,
 			RequiresPromotion: deploy.Active(d) && len(waiting) > 0,
 			AllAutoPromote:    len(waiting) > 0 && !slices.ContainsFunc(waiting, func(g string) bool { return !d.TaskGroups[g].AutoPromote }),
 		}
+		break // the newest comes first
 	}
 	return s
 }
