@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -101,6 +102,8 @@ func (s *Server) serve(r *Route) http.HandlerFunc {
 		case err == errDone:
 		case err == errBroken:
 			panic(http.ErrAbortHandler) // the connection ends in the middle of the answer
+		case err != nil && context.Cause(q.r.Context()) == errEnds:
+			q.writeError(errEnds)
 		case err != nil:
 			q.writeError(err)
 		default:

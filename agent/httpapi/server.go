@@ -133,8 +133,8 @@ func (s *Server) headers(next http.Handler) http.Handler {
 // Run serves l until ctx ends. What is being written then gets ShutdownGrace: whoever is told
 // that it failed would write it again. Readers, who may wait for minutes, are ended.
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
-	base, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
+	base, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
 	table := conns.New(s.cfg.MaxConnsPerIP, s.cfg.Logger)
 	srv := &http.Server{
 		Handler: table.Refuse(readUntil(ctx, s.handler)), ConnContext: table.Context, ReadHeaderTimeout: ReadHeaderTimeout, IdleTimeout: IdleTimeout,
@@ -156,7 +156,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	case <-ctx.Done():
 	}
 	if shutdown(srv, ShutdownGrace) != nil {
-		cancel()
+		cancel(errEnds)
 		if shutdown(srv, lastAnswers) != nil {
 			_ = srv.Close() // readers of streams that do not go are cut
 		}
@@ -167,6 +167,9 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	}
 	return nil
 }
+
+// errEnds answers a write that the agent's end has cut off.
+var errEnds = model.Errorf(model.CodeUnavailable, "the agent that was asked ends; the outcome is unknown: the change may yet be applied")
 
 // shutdown waits for open requests, for so long at most.
 func shutdown(srv *http.Server, patience time.Duration) error {
