@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -27,6 +28,13 @@ const (
 // meanwhile would have to wait for all of it.
 const unsynced = 4 << 20
 
+// A snapshot leaves a spareShare of the free space to the log, maxSpare at most. One that
+// does not fit must not fail the purges that would make it smaller.
+const (
+	spareShare = 8
+	maxSpare   = 32 << 20
+)
+
 // durableSnapshots has the names of a snapshot's files on disk before the
 // snapshot gets its own: else a loss of power could leave an empty one, and the
 // log has been compacted by then.
@@ -44,7 +52,8 @@ type durableSnapshots struct {
 type snapshotSink struct {
 	raft.SnapshotSink
 	of    durableSnapshots
-	dirty int // bytes since the last sync
+	dirty int   // bytes since the last sync
+	spare int64 // bytes that it leaves free
 }
 
 // Close implements raft.SnapshotSink.
@@ -69,6 +78,10 @@ func (s *snapshotSink) Cancel() error {
 
 // Write implements raft.SnapshotSink.
 func (s *snapshotSink) Write(p []byte) (int, error) {
+	if s.of.room.Free()-int64(len(p)) < s.spare {
+		s.of.room.Full()
+		return 0, fmt.Errorf("the snapshot does not fit into %s: %w", s.of.dir, syscall.ENOSPC)
+	}
 	n, err := s.SnapshotSink.Write(p)
 	if s.dirty += n; err == nil && s.dirty >= unsynced {
 		s.dirty, err = 0, durable.Sync(filepath.Join(s.of.dir, s.ID()+tmpSuffix, stateFile))
@@ -91,7 +104,7 @@ func (s durableSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	if err := durable.SyncDir(filepath.Join(s.dir, sink.ID()+tmpSuffix)); err != nil {
 		return nil, errors.Join(fmt.Errorf("create a snapshot: %w", err), sink.Cancel())
 	}
-	return &snapshotSink{SnapshotSink: sink, of: s}, nil
+	return &snapshotSink{SnapshotSink: sink, of: s, spare: min(s.room.Free()/spareShare, maxSpare)}, nil
 }
 
 // openSnapshots opens or creates the snapshots below dir, and removes what a crash

@@ -256,6 +256,14 @@ func (s *Space) Full() bool {
 // Status tells how the disk stands.
 func (s *Space) Status() Status { return *s.status.Load() }
 
+// Free is what the file system has free now; the last known figure when that cannot be read.
+func (s *Space) Free() int64 {
+	if _, free, err := s.measure(); err == nil {
+		return free
+	}
+	return s.Status().FreeBytes
+}
+
 // Total is the size of the file system.
 func (s *Space) Total() int64 { return s.total }
 
