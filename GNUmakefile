@@ -60,8 +60,8 @@ test-cgroup2: setup ## run the drivers' tests on cgroup v2, in User-Mode-Linux
 race: setup ## run all tests with the race detector
 	$(GO) test -race -timeout 40m ./...
 
-bench: build ## run the benchmarks (see bench/README.md)
-	@./bench/run.sh
+bench: build ## measure, and write the table of bench/README.md (PARTS="agent raft": only these)
+	@./bench/run.sh $(PARTS)
 
 sim: setup ## simulate SEEDS clusters (default 1000), the first of them FROM; a failing seed is printed with its replay
 	GOGC=400 $(GO) test ./sim -count=1 -timeout 24h -v -run 'TestSeeds$$|TestControlPlane$$' -sim.seeds=$(SEEDS) -sim.from=$(FROM)

@@ -131,11 +131,13 @@ func (m *measurer) containers(ctx context.Context) error {
 	row(fmt.Sprintf("container, submit → running, p50 of %d", len(took)), median(took), containerP50MS, "ms")
 	// podman's own limits are above what a confined root can give, and crun knows no hybrid control groups.
 	if took, err = m.podman(ctx, podmanRounds, func() []string {
-		return []string{"--runtime=runc", "run", "-d", "--pull=never", "--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024", m.images.sleep}
+		return []string{"--runtime=runc", "run", "-d", "--pull=never", "--label=steppe-bench=1", "--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024", m.images.sleep}
 	}); err != nil {
 		return err
 	}
-	fmt.Printf("| podman run -d, p50 of %d | %.4g ms | | |\n", len(took), median(took))
+	if len(took) > 0 {
+		fmt.Printf("| podman run -d, p50 of %d | %.4g ms | | |\n", len(took), median(took))
+	}
 	job := m.sleeper(container, m.size.tasks)
 	d, err := m.submit(ctx, job)
 	if err != nil {
@@ -164,10 +166,17 @@ func (m *measurer) pulls(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if len(took) == 0 {
+			continue
+		}
 		theirs = append(theirs, took...)
 		if err := run1(ctx, "podman", "rmi", "-f", m.images.large); err != nil {
 			return err
 		}
+	}
+	if len(theirs) == 0 {
+		fmt.Printf("| pull and unpack 100 MB, p50 of %d | %.4g ms | | |\n", len(ours), median(ours))
+		return nil
 	}
 	row(fmt.Sprintf("pull and unpack 100 MB, p50 of %d (target: podman pull)", len(ours)), median(ours), median(theirs), "ms")
 	return nil
@@ -182,13 +191,14 @@ func (m *measurer) steppe(ctx context.Context, args ...string) error {
 func (m *measurer) podman(ctx context.Context, rounds int, args func() []string) ([]time.Duration, error) {
 	if _, err := exec.LookPath("podman"); err != nil {
 		fmt.Println("| podman | not installed | | |")
-		return []time.Duration{0}, nil
+		return nil, nil
 	}
 	if slices.Contains(args(), "run") {
 		if err := run1(ctx, "podman", "pull", "-q", "--tls-verify=false", m.images.sleep); err != nil {
 			return nil, err
 		}
-		defer func() { _ = run1(ctx, "podman", "rm", "-fa", "-t", "0") }() // told by the next run if it is left
+		// The filter spares the machine's other containers.
+		defer func() { _ = run1(ctx, "podman", "rm", "-f", "-t", "0", "--filter=label=steppe-bench") }()
 	}
 	var took []time.Duration
 	for range rounds {

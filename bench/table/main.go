@@ -1,0 +1,96 @@
+// Command table runs benchmarks and writes their figures into bench/README.md.
+// bench/run.sh starts it. A part that fails keeps its rows and fails the run.
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+type runner struct {
+	file, commit, machine string
+	quick                 bool
+	out                   io.Writer
+}
+
+func main() {
+	r := runner{file: "bench/README.md", out: os.Stdout}
+	flag.BoolVar(&r.quick, "quick", false, "measure less, and write nothing")
+	flag.StringVar(&r.commit, "commit", "unknown", "the commit that is measured")
+	flag.StringVar(&r.machine, "machine", "unknown", "the machine that measures")
+	flag.Parse()
+	if err := r.run(parts, flag.Args()); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+}
+
+// run measures the named parts. No name means all parts.
+func (r runner) run(all []part, names []string) error {
+	var known []string
+	for _, p := range all {
+		known = append(known, p.name)
+	}
+	for _, name := range names {
+		if !slices.Contains(known, name) {
+			return fmt.Errorf("no part %q: the parts are %s", name, strings.Join(known, " "))
+		}
+	}
+	var errs []error
+	for _, p := range all {
+		if len(names) > 0 && !slices.Contains(names, p.name) {
+			continue
+		}
+		if err := r.measure(p); err != nil {
+			errs = append(errs, fmt.Errorf("part %s: %w", p.name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// sizes matches {full,quick} in a command.
+var sizes = regexp.MustCompile(`\{([^{},]*),([^{},]*)\}`)
+
+func (r runner) measure(p part) error {
+	size := "$1"
+	if r.quick {
+		size = "$2"
+	}
+	if r.quick && p.fullOnly {
+		fmt.Fprintf(r.out, "part %s has no quick form and is left out\n", p.name)
+		return nil
+	}
+	if p.root && os.Geteuid() != 0 {
+		return errors.New("it needs root")
+	}
+	var output strings.Builder
+	for _, command := range p.commands {
+		command = sizes.ReplaceAllString(command, size)
+		fmt.Fprintln(r.out, "$", command)
+		cmd := exec.Command("sh", "-c", command)
+		cmd.Stdout, cmd.Stderr = io.MultiWriter(r.out, &output), os.Stderr
+		if err := cmd.Run(); err != nil {
+			return fmt.Errorf("%s: %w", command, err)
+		}
+	}
+	rows, err := p.render(output.String(), r.commit, r.machine)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(r.out, "\n%s\n", rows)
+	if r.quick {
+		return nil
+	}
+	page, err := os.ReadFile(r.file)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(r.file, []byte(p.replace(string(page), rows)), 0o644)
+}

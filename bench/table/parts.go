@@ -1,0 +1,143 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+)
+
+const (
+	// The program is static because it also runs inside the measured image.
+	buildAgentbench = "CGO_ENABLED=0 go build -o bin/agentbench ./bench/agentbench"
+	// Containers get a bridge, so the agent runs in a network namespace of its own.
+	agentbench = `unshare --net sh -c 'ip link set lo up && exec "$@"' sh bin/agentbench {,-quick} -only `
+)
+
+func goBench(pkg, pattern, benchtime string) string {
+	return fmt.Sprintf("go test ./%s -vet=off -timeout 2h -run '^$' -bench '^Benchmark%s' -benchtime %s", pkg, pattern, benchtime)
+}
+
+// metric finds a figure of a Go benchmark. Log lines may stand between its name and its figures.
+func metric(name, unit string) string {
+	return `^Benchmark` + regexp.QuoteMeta(name) + `\b(?s:.*?)\s# ` + unit + `(?:\s|$)`
+}
+
+// cell finds a figure in the tables of agentbench and fleet, by the start of its name.
+func cell(name, unit string) string { return `^\| ` + name + `[^|]*\| # ` + unit + ` \|` }
+
+var parts = []part{
+	{name: "agent", root: true, commands: []string{
+		buildAgentbench,
+		agentbench + "memory,latency,tasks",
+	}, rows: []row{
+		{name: "idle dev agent, memory", unit: " MB", most: 60, find: cell(`idle PSS`, "MB")},
+		{name: "idle dev agent, share of a core", unit: " %", most: 1, find: cell(`idle CPU`, "%")},
+		{name: "each further raw_exec task", unit: " MB", most: 1.5, find: cell(`raw_exec, PSS`, "MB")},
+		{name: "each further exec task", unit: " MB", most: 1.5, find: cell(`exec, PSS`, "MB")},
+		{name: "raw_exec, submit → running, p50", unit: " ms", most: 40, find: cell(`raw_exec, submit → running, p50`, "ms")},
+		{name: "raw_exec, submit → running, p99", unit: " ms", most: 120, find: cell(`raw_exec, submit → running, p99`, "ms")},
+		{name: "exec, submit → running, p50", unit: " ms", most: 80, find: cell(`exec, submit → running, p50`, "ms")},
+		{name: "100 raw_exec tasks running", unit: " s", most: 2.5, find: cell(`raw_exec, 100 tasks`, "ms"), scale: 1e-3},
+		{name: "100 exec tasks running", unit: " s", most: 2.5, find: cell(`exec, 100 tasks`, "ms"), scale: 1e-3},
+	}},
+	{name: "containers", root: true, commands: []string{
+		buildAgentbench,
+		agentbench + "containers",
+	}, rows: []row{
+		{name: "submit → running, p50", unit: " ms", most: 90, find: cell(`container, submit`, "ms")},
+		{name: "100 containers running", unit: " s", most: 4, find: cell(`100 containers`, "ms"), scale: 1e-3},
+		{name: "each further container", unit: " MB", most: 2, find: cell(`\w+, PSS`, "MB")},
+		{name: "100 MB pulled and unpacked", unit: " s", most: 2.4, find: cell(`pull and unpack`, "ms"), scale: 1e-3},
+	}},
+	{name: "scheduler", commands: []string{
+		"GOMAXPROCS=1 " + goBench("sched", "Process1000$", "{3s,1x}"),
+		"GOMAXPROCS=1 " + goBench("sched/place", "Spread$/^datacenters$", "{3s,1x}"),
+	}, rows: []row{
+		{name: "placements, 1,000 on 10,000 nodes", unit: "/s", least: 50_000, find: metric("Process1000", "placements/s")},
+		{name: "node choices with affinity and spread", unit: "/s", least: 100_000, find: metric("Spread/datacenters", "placements/s")},
+	}},
+	{name: "state", commands: []string{
+		"GOMAXPROCS=1 " + goBench("fsm", "ApplyPlan$", "{3x,1x}"),
+		goBench("fsm", "Million$", "1x {,-short}"),
+	}, rows: []row{
+		{name: "placements applied on one core", unit: "/s", least: 100_000, find: metric("ApplyPlan", "placements/s")},
+		{name: "a million allocations, heap of each", unit: " B", most: 1500, find: metric("Million", "heapB/alloc")},
+		{name: "their snapshot written", unit: " s", most: 12, find: metric("Million", "write-s")},
+		{name: "their snapshot restored", unit: " s", most: 12, find: metric("Million", "restore-s")},
+	}},
+	{name: "server", commands: []string{
+		goBench("agent/server", "Placements$", "1x"),
+	}, rows: []row{
+		{name: "placements, one job of 50,000", unit: "/s", least: 25_000, find: metric("Placements/one", "placements/s")},
+		{name: "500 jobs of 100", unit: "/s", least: 15_000, find: metric("Placements/many", "placements/s")},
+		{name: "50 jobs of 200, affinity and spread", unit: "/s", least: 8_000, find: metric("Placements/choosy", "placements/s")},
+		{name: "CPU a placement, 10,000 nodes against 1,000", unit: "×", most: 1.5,
+			find: metric("Placements/large/nodes=10000", "cpu-µs/placement"), per: metric("Placements/large/nodes=1000", "cpu-µs/placement")},
+	}},
+	{name: "million", fullOnly: true, commands: []string{
+		goBench("agent/server", "MillionPlacements$", "1x"),
+		goBench("agent/server", "Decision$", "3000x"),
+	}, rows: []row{
+		{name: "a million placements", unit: " s", most: 90, find: metric("MillionPlacements", "s/million")},
+		{name: "peak memory, nodes included", unit: " GB", most: 6, find: metric("MillionPlacements", "GB")},
+		{name: "one more job beside 100,000 allocations, p99", unit: " ms", most: 10, find: metric("Decision/each=10", "p99-ms")},
+		{name: "one more job beside a million, p99", unit: " ms", most: 10, find: metric("Decision/each=100", "p99-ms")},
+	}},
+	{name: "whatif", commands: []string{
+		goBench("agent/server/whatif", "WhatIf$/(=1000|datacenter|drain|50000)", "{3x,1x}"),
+	}, rows: []row{
+		{name: "a tenth of the nodes lost", unit: " s", most: 5, find: metric("WhatIf/lose=1000", "ns/op"), scale: 1e-9},
+		{name: "a third of the nodes lost", unit: " s", most: 5, find: metric("WhatIf/lose=datacenter", "ns/op"), scale: 1e-9},
+		{name: "a rack drained", unit: " s", most: 5, find: metric("WhatIf/drain=rack", "ns/op"), scale: 1e-9},
+		{name: "50,000 more instances", unit: " s", most: 5, find: metric("WhatIf/scale=+50000", "ns/op"), scale: 1e-9},
+	}},
+	{name: "raft", commands: []string{
+		"go run ./bench/raftbench -for {10s,2s}",
+		"go run ./bench/raftbench -for {10s,2s} -servers 3",
+		"go run ./bench/raftbench -for {10s,2s} -writers 1",
+		"go run ./bench/raftbench -for {30s,2s} -servers 3 -allocs {1000000,20000}",
+	}, rows: []row{
+		{name: "writes, one server", unit: "/s", least: 15_000, find: `^servers 1, writers 64: #/s`},
+		{name: "writes, three servers", unit: "/s", least: 8_000, find: `^servers 3, writers 64: #/s.* ms; raw`},
+		{name: "one writer, p50", unit: " ms", find: `writers 1: [^,]*, p50 # ms`},
+		{name: "the same against a raw append and fsync", unit: "×", most: 2, find: `writers 1: [^,]*, p50 # ms`, per: `writers 1: .* # ms before`},
+		{name: "longest gap, three servers, snapshot of a million", unit: " ms", most: 250, find: `gap # ms \(snapshot`},
+	}},
+	{name: "failover", root: true, commands: []string{
+		goBench("internal/chaos", "Failover$/kill", "{50x,3x}"),
+		goBench("internal/chaos", "Failover$/(freeze|term|handover)", "{20x,2x}"),
+	}, rows: []row{
+		{name: "leader killed, median", unit: " ms", most: 1200, find: metric("Failover/kill", "ms/median")},
+		{name: "leader killed, worst", unit: " ms", most: 3000, find: metric("Failover/kill", "ms/worst")},
+		{name: "leader frozen, median", unit: " ms", most: 1200, find: metric("Failover/freeze", "ms/median")},
+		{name: "leader frozen, worst", unit: " ms", most: 3000, find: metric("Failover/freeze", "ms/worst")},
+		{name: "leader ended by SIGTERM, worst", unit: " ms", most: 300, find: metric("Failover/term", "ms/worst")},
+		{name: "leadership handed over, worst", unit: " ms", most: 300, find: metric("Failover/handover", "ms/worst")},
+	}},
+	{name: "loss", root: true, commands: []string{
+		goBench("internal/faults", "Loss$", "{10x,2x}"),
+	}, rows: []row{
+		{name: "machine cut off → its tasks run elsewhere, median", unit: " ms", most: 3000, find: metric("Loss", "ms/median")},
+		{name: "the same, worst", unit: " ms", most: 5000, find: metric("Loss", "ms/worst")},
+	}},
+	{name: "kills", root: true, commands: []string{
+		goBench("internal/faults", "Kills$", "{100x,5x}"),
+	}, rows: []row{
+		{name: "50 tasks managed again, median", unit: " ms", find: metric("Kills", "ms/median")},
+		{name: "the same, worst", unit: " ms", find: metric("Kills", "ms/worst")},
+	}},
+	{name: "fleet", commands: []string{
+		"go run ./bench/fleet -idle -nodes {10000,1000} -rounds {2,1} -steady {60s,20s}",
+	}, rows: []row{
+		{name: "10,000 nodes register at once", unit: " s", find: cell(`\d+ nodes register`, "s")},
+		{name: "three servers at rest, cores", most: 1, find: cell(`steady state`, "cores")},
+		{name: "three servers at rest, memory", unit: " MB", most: 2048, find: cell(`steady state`, "MB")},
+		{name: "leader killed → all leases renewed", unit: " s", most: 15, find: cell(`.*renewed their leases`, "s")},
+		{name: "slowest write after the election", unit: " s", most: 1, find: cell(`.*slowest write`, "s")},
+	}},
+	{name: "gossip", commands: []string{
+		"go test ./agent/gossip -count=1 -v -timeout 2h -run '^TestDetection(OfTenThousand)?$' -members {1000,60}",
+	}, rows: []row{
+		{name: "failure detected among 1,000, worst", unit: " s", most: 5, find: `cut off: known .* at worst #s`},
+		{name: "among 10,000 (modelled), worst", unit: " s", most: 8, find: ` 10000 members: known .* at worst #s`},
+	}},
+}

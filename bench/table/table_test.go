@@ -1,0 +1,104 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
+}
+
+func TestSampleOutput(t *testing.T) {
+	want := map[string]string{
+		"agent":      "61 MB; 0.4 %; 0.3 MB; -0.1 MB; 11 ms; 22 ms; 33 ms; 0.7 s; 12 s",
+		"containers": "80 ms; 4 s; 0.5 MB; 0.6 s",
+		"scheduler":  "300,000/s; 2,000,000/s",
+		"state":      "90,000/s; 650 B; 3 s; 8 s",
+		"server":     "50,000/s; 20,000/s; 30,000/s; 1.4×",
+		"million":    "50 s; 3 GB; 7 ms; 9 ms",
+		"whatif":     "3 s; 4 s; 2 s; 6 s",
+		"raft":       "20,000/s; 9,000/s; 0.5 ms; 2.5×; 60 ms",
+		"failover":   "800 ms; 1,500 ms; 1,100 ms; 1,600 ms; 90 ms; 50 ms",
+		"loss":       "2,500 ms; 3,000 ms",
+		"kills":      "300 ms; 900 ms",
+		"fleet":      "30 s; 0.3; 1,300 MB; 16 s; 0.6 s",
+		"gossip":     "4 s; 6.5 s",
+	}
+	output := read(t, "testdata/output.txt")
+	for _, p := range parts {
+		var got []string
+		for _, r := range p.rows {
+			v, err := r.value(output)
+			if err != nil {
+				t.Errorf("%s, %s: %v", p.name, r.name, err)
+			}
+			got = append(got, r.format(v))
+		}
+		if got := strings.Join(got, "; "); got != want[p.name] {
+			t.Errorf("%s: got %s, want %s", p.name, got, want[p.name])
+		}
+	}
+}
+
+func TestPageHasEveryRow(t *testing.T) {
+	page := read(t, "../README.md")
+	for _, p := range parts {
+		pattern := `^.*\n`
+		for _, r := range p.rows {
+			target, _ := r.judge(0)
+			pattern += regexp.QuoteMeta("| "+r.name+" |") + `[^|]+` + regexp.QuoteMeta("| "+target+" |") + `.*\n`
+		}
+		if !regexp.MustCompile(pattern + "$").MatchString(p.section().FindString(page)) {
+			t.Errorf("bench/README.md has other rows or targets: run make bench PARTS=%s", p.name)
+		}
+	}
+}
+
+func TestRun(t *testing.T) {
+	const (
+		oldA  = "| **a** (old) | | | | |\n| time | 1 | | | c0 |\n"
+		oldB  = "| **fails** (old) | | | | |\n| time | 2 | | | c0 |\n"
+		fresh = " (m) | | | | |\n| time | 7 | ≤ 7 | met | c1 |\n| rate | 7 | ≥ 8 | **missed** | c1 |\n"
+	)
+	rows := []row{{name: "time", find: "got #", most: 7}, {name: "rate", find: "got #", least: 8}}
+	all := []part{
+		{name: "fails", commands: []string{"echo got 7; exit 1"}, rows: rows},
+		{name: "silent", commands: []string{"echo PASS"}, rows: rows},
+		{name: "a", commands: []string{"echo got {7,3}"}, rows: rows},
+		{name: "new", commands: []string{"echo got 7"}, rows: rows},
+	}
+	for _, c := range []struct {
+		names         string
+		quick, failed bool
+		want          string
+	}{
+		{names: "a", want: "| **a**" + fresh + oldB},
+		{names: "a", quick: true, want: oldA + oldB},
+		{names: "a typo", failed: true, want: oldA + oldB},
+		{names: "fails", failed: true, want: oldA + oldB},
+		{names: "", failed: true, want: "| **a**" + fresh + oldB + "| **new**" + fresh},
+	} {
+		r := runner{file: filepath.Join(t.TempDir(), "page"), commit: "c1", machine: "m", quick: c.quick, out: io.Discard}
+		if err := os.WriteFile(r.file, []byte(oldA+oldB), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		err := r.run(all, strings.Fields(c.names))
+		if (err != nil) != c.failed || errors.Is(err, errNoFigure) != (c.names == "") {
+			t.Errorf("parts %q: error %v", c.names, err)
+		}
+		if got := read(t, r.file); got != c.want {
+			t.Errorf("parts %q: got\n%swant\n%s", c.names, got, c.want)
+		}
+	}
+}
