@@ -76,7 +76,8 @@ func (a *Allocation) ClientTerminal() bool {
 	return false
 }
 
-// Terminal: it holds no resources any more or is about to give them back.
+// Terminal: it holds no resources any more or is about to give them back. The scheduler
+// reuses them at once. The node starts a replacement only after the allocation has ended.
 func (a *Allocation) Terminal() bool { return a.ServerTerminal() || a.ClientTerminal() }
 
 // NewReport tells whether a report of the allocation's node is newer than those taken

@@ -9,6 +9,9 @@
 // The msgpack form (codec_gen.go, generated) serves the raft log, snapshots and
 // RPC: maps keyed by field name, so that fields can be added and unknown ones
 // are skipped.
+//
+// The generated codec is three to five times as fast as CBOR by reflection (BenchmarkCodec
+// in fsm). Its methods are why the package imports the msgp runtime.
 package model
 
 //go:generate go tool msgp -file . -o codec_gen.go -tests=false -io=false

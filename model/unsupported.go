@@ -92,7 +92,7 @@ var refusals = []refusal{
 	{field: "Task.VolumeMounts Task.CSIPluginConfig Task.Identities Task.Schedule", hint: usePlain},
 	{field: "Task.ScalingPolicies", hint: "a scaling block of the group scales its count; a task has the cpu and memory that its resources say"},
 	{field: "Task.Identity", accepted: unchangedIdentity, hint: usePlain},
-	{field: "Task.Actions", hint: "alloc exec comes in a later version too"},
+	{field: "Task.Actions", hint: "steppe exec runs a command in a running task"},
 
 	{field: "Resources.MemoryMaxMB", accepted: notNegative, hint: "write a limit in MB"},
 	{field: "Resources.DiskMB", hint: "ephemeral_disk of the group sets the disk"},

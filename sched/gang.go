@@ -106,6 +106,7 @@ func (p *process) disband(g *reconcile.Group, why string) {
 // clocks are the evaluations that wait for a gang to be partial for too long: those made
 // since its newest instance was placed. What placed that made it whole; one that found it
 // whole without that has been completed.
+// The state has no other record of when a gang became partial.
 func (p *process) clocks(group string) []*model.Evaluation {
 	placed := uint64(0)
 	for _, a := range p.allocs {

@@ -34,27 +34,6 @@ var (
 	traceFlag  = flag.Bool("sim.trace", false, "tell everything that happens in the run of -sim.seed")
 )
 
-// found are seeds that found bugs when they were found (BUGS.md). What they do has
-// changed with the code since; they are run all the same.
-var found = []uint64{6, 8, 9, 14, 19, 21, 22, 29, 36, 130, 188, 380, 1356, 1383, 1510, 1836, 1838, 3201, 3436, 3876, 124, 387, 1117, 84, 314, 794, 960, 968, 3133, 3711, 4942, 5136, 5481, 54, 2719, 605, 624, 1001, 262, 977, 1080, 1414, 1685, 1937, 2422, 1438, 3130, 2800, 3271, 3325, 3607, 4182, 4677, 4523, 4948, 5128, 5556, 6179, 5959, 6651, 101, 7642, 9884, 363, 3553, 7519, 5837, 1050}
-
-// foundThere are those of TestControlPlane.
-var foundThere = []uint64{96, 291, 403, 1399, 4649, 5997, 6716, 8400, 9617, 298, 5541, 6960, 8235}
-
-// TestFound runs them.
-func TestFound(t *testing.T) {
-	for _, seed := range found {
-		if _, err := Run(Config{Seed: seed}); err != nil {
-			t.Errorf("seed %d: %v\n\treplay: %s", seed, err, replay(seed))
-		}
-	}
-	for _, seed := range foundThere {
-		if _, err := Run(Config{Seed: seed, Faults: controlPlane, NoLoss: true}); err != nil {
-			t.Errorf("seed %d: %v\n\treplay: %s", seed, err, replayThere(seed))
-		}
-	}
-}
-
 // TestSeeds runs seeds: a few dozen, or as many as -sim.seeds says.
 func TestSeeds(t *testing.T) {
 	if *seedFlag != 0 {

@@ -23,7 +23,8 @@ const (
 	maxQueueBytes    = 64 << 20
 	maxQueueCommands = 64 << 10
 	// maxEntriesInFlight is how many entries are given to raft at a time: one being written here
-	// and one on its way at the followers. More would only make entries smaller.
+	// and one on its way at the followers. More only make entries smaller: three and four
+	// measured no faster.
 	maxEntriesInFlight = 2
 	// worthwhile is how much must wait for an entry that goes out beside another. Less of it gains
 	// more by sharing the next entry, and so its fsync and its messages, than by being earlier.

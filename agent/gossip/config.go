@@ -40,39 +40,21 @@ const (
 	rejoinAtOnce = 3
 )
 
-// Timing is gossip's clockwork. The zero value means the defaults. With n members a
-// machine that is cut off is known to have failed after
+// Timing holds gossip's intervals. The zero value means the defaults. Among n members
+// a failure is known after about
 //
-//	Probe              until somebody probes it: each does so with one of n members
-//	                   per Probe, which comes to an exponential with that mean
-//	+ Probe            until that probe, direct, through others and by TCP, has failed
-//	+ Suspicion * max(1, log10 n) * Probe    in which it may object
-//	+ Gossip * log4 n  until all have heard
+//	2*Probe + Suspicion*max(1, log10 n)*Probe + Gossip*log4 n
 //
-//	n        probed  failed  may object  heard   median    1 in 100 over
-//	30       0.28    0.4     1.2         0.25    2.1 s     3.7 s
-//	100      0.28    0.4     1.6         0.35    2.6 s     4.2 s
-//	1,000    0.28    0.4     2.4         0.5     3.6 s     5.1 s
-//	10,000   0.28    0.4     3.2         0.7     4.6 s     6.1 s
-//
-// (probed: the median; 1 in 100 waits 1.8 s). It is one of two witnesses: a node
-// whose lease was not renewed for three times its time is given up without gossip
-// (agent/server/liveness). A Suspicion of 2 asks for no second opinion and leaves a
-// small cluster's member about a second to object: the lease makes up for what a busy
-// machine misses. A living member that lost a datagram is saved by three
-// indirect probes and one by TCP, which losses only delay. At 10,000 an agent sends
-// and answers some four datagrams a second and exchanges states of about 2 MB every
-// three minutes (memberlist stretches PushPull by log2(n/32)).
-//
-// TestDetection and TestDetectionOfTenThousand try it; see bench/README.md.
+// The terms are the wait for a failed probe, the time to object, and the spread of the
+// news. website/docs/node-loss.md has the resulting times.
 //
 // The defaults of a WAN pool, in brackets, bear round trips of a second and lines
 // that lose packets; requests between regions try the next server all the same, so
 // nobody waits for gossip.
 type Timing struct {
 	// Probe is how often a member is probed, ProbeTimeout how long a direct
-	// answer may take before others are asked to probe, too. Defaults 500 ms and
-	// 250 ms [2 s, 1 s].
+	// answer may take before others are asked to probe, too. Defaults 400 ms and
+	// 200 ms [2 s, 1 s].
 	Probe        time.Duration
 	ProbeTimeout time.Duration
 	// Suspicion times log10(members) times Probe is how long a suspect has to

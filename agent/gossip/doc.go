@@ -4,7 +4,8 @@
 //
 // Contract and invariants:
 //
-//   - An agent is one member, known by its id. Its Meta is at most MaxMetaBytes
+//   - An agent is one member, known by its id. Raft and the state use the same id
+//     for the server and the node. Its Meta is at most MaxMetaBytes
 //     encoded, versioned, and unknown later fields are skipped.
 //   - The address of any one agent suffices to join.
 //   - Members returns the whole known picture; a Subscription first delivers a

@@ -215,7 +215,8 @@ func (p *Pool) NotifyJoin(n *memberlist.Node) {
 	p.table.set(EventJoin, m)
 }
 
-// NotifyLeave implements memberlist.EventDelegate.
+// NotifyLeave implements memberlist.EventDelegate. Memberlist does not tell a leave
+// from a failure here, so the member's own announcement decides.
 func (p *Pool) NotifyLeave(n *memberlist.Node) {
 	p.members.Add(-1)
 	p.table.change(n.Name, func(m *Member) EventType {

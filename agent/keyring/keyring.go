@@ -65,6 +65,9 @@ type Store interface {
 }
 
 // Ring is the keys of one agent. Safe for concurrent use.
+//
+// Each agent keeps its own ring. The ring is not replicated, because the key encrypts
+// replication.
 type Ring struct {
 	store  Store
 	notice string

@@ -53,6 +53,9 @@ type Exit struct {
 func (e *Exit) Error() string { return e.Text }
 
 // Command is one verb.
+//
+// Commands use the standard flag package and no framework. Existing scripts write long
+// options with one dash, and options may stand anywhere.
 type Command struct {
 	Name     string // "job run"
 	Synopsis string // one line, without a full stop

@@ -8,7 +8,7 @@ racy='/(agent|plugins|fsm)(/|$)'
 all=$(go list ./...) || exit 1
 race=$(grep -E "$racy" <<<"$all")
 plain=$(grep -vE "$racy" <<<"$all")
-# Its fleets in virtual time are not built with the race detector.
+# Its fleets in virtual time are not built with the race detector (golang/go#78156).
 virtual=./agent/gossip
 # A thousand simulated clusters run by themselves: beside them others measure time.
 seeds='^TestSeeds$'

@@ -73,6 +73,9 @@ func Asked(a *model.Allocation) bool {
 // Gain is by how much the score of another node must be better for an instance to move
 // there: it doubles with every move that brought it where it is, as far as the state
 // remembers them. c has its defaults.
+//
+// The doubling makes rebalancing end. Scores of different jobs have no common sum that
+// every move raises.
 func Gain(c model.RebalanceConfig, a *model.Allocation, alloc func(id string) *model.Allocation) float64 {
 	gain := c.MinGain
 	for range maxMoves {

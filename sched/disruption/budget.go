@@ -137,6 +137,9 @@ type groupKey struct{ namespace, job, group string }
 
 // Ledger holds the budgets of all groups while something is decided, with what the decision
 // takes of them. Groups without a budget cost a look at their job.
+//
+// Budgets are checked when a plan is made and verified. A check when a drain asks would be
+// too early: another instance may be lost in between.
 type Ledger struct {
 	state   State
 	now     time.Time

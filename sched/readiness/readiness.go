@@ -10,7 +10,8 @@
 // Contract and invariants:
 //
 //   - A group of which an instance lives does not wait to start: what fails or is lost is
-//     replaced, and more are added, whatever has become of its dependencies since.
+//     replaced, and more are added, whatever has become of its dependencies since. A short
+//     outage of a dependency must not keep a service from recovering.
 //   - Nothing is ever stopped because of a dependency.
 //   - It is a pure function of the state and a time. Where time alone makes a dependency
 //     met, Wait.At says when; everything else shows as a change of a job that is depended

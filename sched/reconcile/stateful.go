@@ -16,6 +16,10 @@ import (
 //	free ordinals ───────► placed, the lowest first, when all below are healthy
 //	one that is to leave, or of an older version ──► stopped, when it has another place
 //	                                                 and all others do well; then free
+//
+// Other groups stop and replace an instance in one plan. Here the stop is a plan of its
+// own, because an ordinal must never run twice. The placement follows when the node or its
+// lease confirms the end. Apply refuses a second holder.
 type ordinals struct {
 	*roll
 	out     *Group

@@ -45,6 +45,9 @@ func (s Step) Empty() bool { return len(s.Promote)+len(s.Demote) == 0 && s.Leade
 // Decide is the next step towards the voters that there should be. It is a function
 // of its arguments and keeps nothing: doing what it says and asking again comes to
 // an end.
+//
+// A new leader therefore needs no history. The members themselves record it: demoted old
+// servers stay, and so does one server of a lost zone.
 func Decide(set Settings, servers []Server) Step { return newPlan(set, servers).step() }
 
 // quorum is how many of so many voters decide, tolerance how many may fail.

@@ -67,6 +67,8 @@ type Options struct {
 }
 
 // Store is an open log. It implements raft.LogStore and raft.StableStore.
+//
+// An append costs one fsync. A commit of bbolt costs two.
 type Store struct {
 	dir   string
 	opts  Options

@@ -1,6 +1,8 @@
 // Package lane has many small calls share one stream, instead of a stream for
 // each: requests go up, answers come down, many in a message. The stream is the
 // caller of this package's; so is what a request means.
+//
+// A gRPC stream for each call would be half of a write's cost on a server.
 package lane
 
 import (

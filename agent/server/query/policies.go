@@ -16,7 +16,8 @@ import (
 
 // Scaling policies are the scaling blocks of the jobs that are not stopped. There is no table
 // of them: ids follow from what a policy is for, and when it was changed from the versions of
-// its job. Once the oldest of those is dropped, the next one stands for it.
+// its job. Once the oldest of those is dropped, the next one stands for it. A change of
+// the count alone does not change a policy, so a scaler is not woken by its own scaling.
 
 func (q *Queries) scalingList(ctx context.Context, r *msg.ScalingListRequest) (*msg.ScalingListResponse, error) {
 	return run(ctx, q, &r.QueryOptions, table(state.TableJobVersions),
