@@ -15,7 +15,7 @@ const nobody = 65534
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	s, first := single(t)
-	other := s.Agent("other", bothRoles)
+	other := s.Agent("other", bothRoles+"ports {\n wan = 4649\n}\n") // a port that nobody asked for stops no agent
 	says := func(what string, words ...string) {
 		t.Helper()
 		out := other.Fails()
