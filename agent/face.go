@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus/space"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/httpapi"
-	"github.com/steppe-project/steppe/agent/httpapi/memberjson"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/internal/version"
@@ -46,10 +45,10 @@ func (f *face) Self() map[string]any {
 	if a.cl != nil {
 		stats["client"] = map[string]string{"node_id": a.cl.NodeID()}
 	}
-	var self memberjson.Member
+	var self httpapi.Member
 	for _, m := range a.members() {
 		if m.ID == a.id {
-			self = memberjson.Of(operator.Member(m))
+			self = httpapi.MemberOf(operator.Member(m))
 		}
 	}
 	return map[string]any{"config": conf, "member": self, "stats": stats}

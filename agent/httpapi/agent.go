@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/httpapi/memberjson"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
@@ -79,8 +78,8 @@ const membersPatience = 2 * time.Second
 func (s *Server) members(q *request) (any, error) {
 	reply := struct {
 		ServerName, ServerRegion, ServerDC string
-		Members                            []memberjson.Member
-	}{ServerRegion: s.cfg.Region, Members: []memberjson.Member{}}
+		Members                            []Member
+	}{ServerRegion: s.cfg.Region, Members: []Member{}}
 	var list []*msg.Member
 	ctx, cancel := context.WithTimeout(q.r.Context(), membersPatience)
 	defer cancel()
@@ -99,7 +98,7 @@ func (s *Server) members(q *request) (any, error) {
 		list = append(list, slices.DeleteFunc(out.Members, func(m *msg.Member) bool { return m.Region() == s.cfg.Region })...)
 	}
 	for _, m := range list {
-		reply.Members = append(reply.Members, memberjson.Of(m))
+		reply.Members = append(reply.Members, MemberOf(m))
 	}
 	return reply, nil
 }

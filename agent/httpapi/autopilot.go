@@ -3,7 +3,6 @@ package httpapi
 import (
 	"net/http"
 
-	"github.com/steppe-project/steppe/agent/httpapi/pilotjson"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
@@ -13,7 +12,7 @@ func (s *Server) autopilotConfig(q *request) (any, error) {
 		return nil, err
 	}
 	q.meta(out.QueryMeta)
-	return pilotjson.Of(out.Config), nil
+	return autopilotConfigOf(out.Config), nil
 }
 
 func (s *Server) setAutopilotConfig(q *request) (any, error) {
@@ -25,7 +24,7 @@ func (s *Server) setAutopilotConfig(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	change := pilotjson.Change{Body: body, CAS: cas, Index: index, Read: q.status(), Write: q.writeOptions()}
+	change := changeAutopilot{Body: body, CAS: cas, Index: index, Read: q.status(), Write: q.writeOptions()}
 	out, err := change.Make(q.r.Context(), q.servers())
 	if err != nil {
 		return nil, err
@@ -44,5 +43,5 @@ func (s *Server) autopilotHealth(q *request) (any, error) {
 		q.w.Header().Set("Content-Type", "application/json")
 		q.w.WriteHeader(http.StatusTooManyRequests)
 	}
-	return pilotjson.Health(out), nil
+	return autopilotHealth(out), nil
 }

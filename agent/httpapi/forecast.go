@@ -3,7 +3,6 @@ package httpapi
 import (
 	"net/http"
 
-	"github.com/steppe-project/steppe/agent/httpapi/whatifjson"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
@@ -45,7 +44,7 @@ func (s *Server) whatIf(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	question, warnings, err := whatifjson.Decode(raw)
+	question, warnings, err := decodeWhatIf(raw)
 	if err != nil {
 		return nil, &statusError{http.StatusBadRequest, err.Error()}
 	}

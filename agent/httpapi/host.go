@@ -3,13 +3,11 @@ package httpapi
 import (
 	"net/http"
 	"net/http/pprof"
-
-	"github.com/steppe-project/steppe/agent/httpapi/machine"
 )
 
 // host describes the machine.
 func (s *Server) host(*request) (any, error) {
-	facts, err := machine.Facts()
+	facts, err := machineFacts()
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/steppe-project/steppe/agent/httpapi/memberjson"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
@@ -28,7 +27,7 @@ import (
 type fakeAgent struct{}
 
 func (fakeAgent) Self() map[string]any {
-	return map[string]any{"member": memberjson.Member{Name: "n1"}}
+	return map[string]any{"member": Member{Name: "n1"}}
 }
 func (fakeAgent) Members() []*msg.Member {
 	return []*msg.Member{{Name: "n1", Tags: map[string]string{"region": "global"}}}

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/steppe-project/steppe/agent/httpapi/jobjson"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/internal/jobcheck"
@@ -142,9 +141,9 @@ func (s *Server) registerJob(q *request) (any, error) {
 	if out.Warnings != "" {
 		warnings = append(warnings, out.Warnings)
 	}
-	return jobjson.Registered{
+	return registeredReply{
 		EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, JobModifyIndex: out.JobModifyIndex,
-		Index: out.Index, Warnings: jobjson.WarningText(warnings), Note: strings.Join(out.Notes, "\n"),
+		Index: out.Index, Warnings: warningText(warnings), Note: strings.Join(out.Notes, "\n"),
 	}, nil
 }
 
@@ -177,7 +176,7 @@ func (s *Server) planJob(q *request) (any, error) {
 	if out.Warnings != "" {
 		warnings = append(warnings, out.Warnings)
 	}
-	return jobjson.Of(out, jobjson.WarningText(warnings)), q.dropContext(out.Diff)
+	return jobReplyOf(out, warningText(warnings)), q.dropContext(out.Diff)
 }
 
 // dropContext leaves out of differences what did not change, unless ?context asks for it.
@@ -221,7 +220,7 @@ func (s *Server) parseJob(q *request) (any, error) {
 		return nil, bad("%s", err.Error())
 	}
 	if !body.Canonicalize {
-		return jobjson.AsWritten(file)
+		return jobAsWritten(file)
 	}
 	file.Job.Canonicalize()
 	return file.Job, nil
@@ -247,7 +246,7 @@ func (s *Server) validateJob(q *request) (any, error) {
 	for _, c := range drivers.Cautions {
 		warnings = append(warnings, c.String())
 	}
-	return jobjson.ValidationOf(append(rules.Problems(job), drivers.Problems...), warnings), nil
+	return validationOf(append(rules.Problems(job), drivers.Problems...), warnings), nil
 }
 
 func (q *request) jobQuery() *msg.JobQuery {
@@ -286,7 +285,7 @@ func (s *Server) deregisterJob(q *request) (any, error) {
 	})
 	if model.CodeOf(err) == model.CodeNotFound && !q.strict() {
 		q.index(0)
-		return jobjson.Registered{Warnings: "job not found: nothing was stopped"}, nil
+		return registeredReply{Warnings: "job not found: nothing was stopped"}, nil
 	}
 	return q.registered(out, err)
 }
@@ -297,7 +296,7 @@ func (q *request) registered(out *msg.JobRegisterResponse, err error) (any, erro
 		return nil, err
 	}
 	q.index(out.Index)
-	return jobjson.Registered{
+	return registeredReply{
 		EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, JobModifyIndex: out.JobModifyIndex,
 		Index: out.Index, Warnings: out.Warnings,
 	}, nil
@@ -320,9 +319,9 @@ func (s *Server) jobVersions(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	versions := jobjson.VersionsOf(out.Versions, diffs && base == nil)
+	versions := versionsOf(out.Versions, diffs && base == nil)
 	if base != nil {
-		versions = jobjson.VersionsAgainst(base, out.Versions)
+		versions = versionsAgainst(base, out.Versions)
 	}
 	return versions, q.dropContext(versions.Diffs...)
 }

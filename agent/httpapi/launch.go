@@ -3,7 +3,6 @@ package httpapi
 import (
 	"github.com/google/uuid"
 
-	"github.com/steppe-project/steppe/agent/httpapi/jobjson"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
@@ -36,7 +35,7 @@ func (s *Server) dispatchJob(q *request) (any, error) {
 		return nil, err
 	}
 	q.index(out.Index)
-	return jobjson.Dispatched{
+	return dispatchedReply{
 		DispatchedJobID: out.JobID, EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex,
 		JobCreateIndex: out.JobCreateIndex, Index: out.Index,
 	}, nil
@@ -49,5 +48,5 @@ func (s *Server) forceJob(q *request) (any, error) {
 		return nil, err
 	}
 	q.index(out.Index)
-	return jobjson.Forced{EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, LaunchedJobID: out.JobID, Index: out.Index}, nil
+	return forcedReply{EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, LaunchedJobID: out.JobID, Index: out.Index}, nil
 }

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/prometheus/common/expfmt"
-
-	"github.com/steppe-project/steppe/agent/httpapi/metricsjson"
 )
 
 func (s *Server) metrics(q *request) (any, error) {
@@ -26,5 +24,5 @@ func (s *Server) metrics(q *request) (any, error) {
 	} else if f != "" {
 		return nil, bad("unknown metrics format %q: leave it out for JSON, or say prometheus", f)
 	}
-	return metricsjson.Of(families, time.Now()), nil
+	return metricsJSON(families, time.Now()), nil
 }

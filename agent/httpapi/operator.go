@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/httpapi/archive"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
@@ -193,7 +192,7 @@ func (s *Server) saveSnapshot(q *request) (any, error) {
 		return nil, err
 	}
 	sum := sha256.New()
-	size, err := archive.Receive(io.MultiWriter(spool, sum), st.Recv)
+	size, err := receiveArchive(io.MultiWriter(spool, sum), st.Recv)
 	if err != nil {
 		return nil, err
 	}
@@ -220,7 +219,7 @@ func (s *Server) upload(q *request, to rpc.StreamMethod[msg.Chunk, msg.WriteMeta
 		return nil, err
 	}
 	defer st.Close()
-	if err := archive.Send(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes)); err != nil {
+	if err := sendArchive(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes)); err != nil {
 		return nil, bad("the snapshot ended early, nothing was restored: %v", err)
 	}
 	_ = st.CloseSend()

@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/steppe-project/steppe/agent/httpapi/memberjson"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
@@ -140,7 +139,7 @@ func TestRoutesOfTheAgentItself(t *testing.T) {
 	}
 	for query, want := range map[string]string{"": "n1 w1.west", "?region=west": "g1.global w1.west"} {
 		_, body := do(t, "GET", h.URL+"/v1/agent/members"+query, "")
-		var reply struct{ Members []memberjson.Member }
+		var reply struct{ Members []Member }
 		if err := json.Unmarshal([]byte(body), &reply); err != nil {
 			t.Fatal(err, body)
 		}

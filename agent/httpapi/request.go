@@ -13,7 +13,6 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/steppe-project/steppe/agent/httpapi/fault"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/textfile"
@@ -165,7 +164,7 @@ func (q *request) body(v any, optional bool) error {
 		return bad("Request body is empty")
 	}
 	if err := json.Unmarshal(raw, v); err != nil {
-		return bad("%s", fault.JSON(raw, err))
+		return bad("%s", jsonFault(raw, err))
 	}
 	return nil
 }

@@ -24,7 +24,6 @@ import (
 	"github.com/klauspost/compress/gzhttp"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/steppe-project/steppe/agent/httpapi/conns"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
@@ -135,7 +134,7 @@ func (s *Server) headers(next http.Handler) http.Handler {
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	base, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
-	table := conns.New(s.cfg.MaxConnsPerIP, s.cfg.Logger)
+	table := newConnTable(s.cfg.MaxConnsPerIP, s.cfg.Logger)
 	srv := &http.Server{
 		Handler: table.Refuse(readUntil(ctx, s.handler)), ConnContext: table.Context, ReadHeaderTimeout: ReadHeaderTimeout, IdleTimeout: IdleTimeout,
 		MaxHeaderBytes: MaxHeaderBytes, ConnState: table.Observe, TLSConfig: s.cfg.TLS,

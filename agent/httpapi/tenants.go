@@ -1,11 +1,9 @@
 package httpapi
 
-import "github.com/steppe-project/steppe/agent/httpapi/tenants"
-
 // tenantRoutes are those of namespaces, node pools and quotas.
 func (s *Server) tenantRoutes() []Route {
 	var out []Route
-	for _, r := range tenants.Routes() {
+	for _, r := range tenancyRoutes() {
 		route := Route{Path: r.Path, Doc: r.Doc}
 		for method, h := range r.Methods {
 			route = route.with(method, tenant(h))
@@ -15,9 +13,9 @@ func (s *Server) tenantRoutes() []Route {
 	return out
 }
 
-func tenant(h tenants.Handler) Handler {
+func tenant(h tenancyHandler) Handler {
 	return func(q *request) (any, error) {
-		return h(&tenants.Call{
+		return h(&tenancyCall{
 			Ctx: q.r.Context(), Servers: q.servers(), Query: q.query, Write: q.writeOptions(), Name: q.r.PathValue("name"),
 			Body: func() ([]byte, error) { return q.rawBody(MaxBodyBytes) }, Meta: q.meta, Index: q.index,
 		})

@@ -100,7 +100,7 @@ var rules = []rule{
 	{pkgs: "agent/loop", only: []string{"model", "fsm"}, why: "the runner knows components by their interface"},
 	{pkgs: "agent/server/...", only: []string{"model", "fsm", "sched", "agent/rpc", "agent/loop", "agent/server", "agent/consensus", "agent/gossip", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "agent/client/...", only: []string{"model", "plugins", "drivers", "agent/rpc", "agent/client", "internal"}, why: "siblings on floor 4 never import one another"},
-	{pkgs: "agent/httpapi/...", only: []string{"model", "agent/rpc", "api", "agent/httpapi", "website/console", "internal"}, why: "siblings on floor 4 never import one another"},
+	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "api", "website/console", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "command/...", only: []string{"model", "api", "command", "internal", "agent", "agent/config"}, why: "the CLI talks to the HTTP API only"},
 }
 

@@ -1,9 +1,10 @@
-// Package memberjson is the JSON of members of gossip, in the shape that clients of serf read.
+// This file is the JSON of members of gossip, in the shape that clients of serf read.
 //
 // Example:
 //
-//	reply.Members = append(reply.Members, memberjson.Of(m))
-package memberjson
+//	reply.Members = append(reply.Members, MemberOf(m))
+
+package httpapi
 
 import "github.com/steppe-project/steppe/agent/rpc/msg"
 
@@ -18,8 +19,8 @@ type Member struct {
 	DelegateMin, DelegateMax, DelegateCur uint8
 }
 
-// Of is a member in the shape of the API.
-func Of(m *msg.Member) Member {
+// MemberOf is a member in the shape of the API.
+func MemberOf(m *msg.Member) Member {
 	return Member{
 		Name: m.Name, Addr: m.Addr, Port: m.Port, Tags: m.Tags, Status: m.Status,
 		ProtocolMin: 1, ProtocolMax: 5, ProtocolCur: 2, DelegateMin: 2, DelegateMax: 5, DelegateCur: 4,

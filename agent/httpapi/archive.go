@@ -1,12 +1,13 @@
-// Package archive moves a saved state between a request's body and the messages that servers
+// This file moves a saved state between a request's body and the messages that servers
 // speak.
 //
 // Invariant: an archive whose last message is not Done is cut, and not used.
 //
 // Example:
 //
-//	err := archive.Send(stream, body)
-package archive
+//	err := sendArchive(stream, body)
+
+package httpapi
 
 import (
 	"errors"
@@ -16,16 +17,16 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// chunkBytes is how much one message carries.
-const chunkBytes = 256 << 10
+// archiveChunkBytes is how much one message carries.
+const archiveChunkBytes = 256 << 10
 
-// Sender is a stream to a server.
-type Sender interface{ Send(*msg.Chunk) error }
+// archiveSender is a stream to a server.
+type archiveSender interface{ Send(*msg.Chunk) error }
 
-// Send sends all of r. The error is r's; why a server hears no more, its answer tells.
-func Send(to Sender, r io.Reader) error {
+// sendArchive sends all of r. The error is r's; why a server hears no more, its answer tells.
+func sendArchive(to archiveSender, r io.Reader) error {
 	for {
-		buf := make([]byte, chunkBytes) // a sent one may be shared with the receiver
+		buf := make([]byte, archiveChunkBytes) // a sent one may be shared with the receiver
 		n, err := io.ReadFull(r, buf)
 		end := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if err != nil && !end {
@@ -37,8 +38,8 @@ func Send(to Sender, r io.Reader) error {
 	}
 }
 
-// Receive writes what recv brings, and returns its size.
-func Receive(w io.Writer, recv func() (*msg.Chunk, error)) (size int64, err error) {
+// receiveArchive writes what recv brings, and returns its size.
+func receiveArchive(w io.Writer, recv func() (*msg.Chunk, error)) (size int64, err error) {
 	for {
 		c, err := recv()
 		switch {

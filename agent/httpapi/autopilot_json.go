@@ -1,8 +1,9 @@
-// Package pilotjson is autopilot's settings and health in the form of the public API.
+// This file is autopilot's settings and health in the form of the public API.
 //
 // Contract: what the API has under a name keeps it; what is Steppe's own is left out
 // when it says nothing.
-package pilotjson
+
+package httpapi
 
 import (
 	"bytes"
@@ -10,14 +11,13 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/httpapi/fault"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
-// Config are the settings: durations as text.
-type Config struct {
+// autopilotConfig are the settings: durations as text.
+type autopilotConfig struct {
 	CleanupDeadServers      bool
 	LastContactThreshold    string
 	MaxTrailingLogs         uint64
@@ -30,9 +30,9 @@ type Config struct {
 	ModifyIndex             uint64
 }
 
-// Of are the settings in the form of the API.
-func Of(c *model.AutopilotConfiguration) Config {
-	return Config{
+// autopilotConfigOf are the settings in the form of the API.
+func autopilotConfigOf(c *model.AutopilotConfiguration) autopilotConfig {
+	return autopilotConfig{
 		CleanupDeadServers: c.CleanupDeadServers, LastContactThreshold: c.LastContactThreshold.String(),
 		MaxTrailingLogs: c.MaxTrailingLogs, MinQuorum: c.MinQuorum, ServerStabilizationTime: c.ServerStabilizationTime.String(),
 		EnableRedundancyZones: c.EnableRedundancyZones, DisableUpgradeMigration: c.DisableUpgradeMigration,
@@ -40,8 +40,8 @@ func Of(c *model.AutopilotConfiguration) Config {
 	}
 }
 
-// Change is a request to change settings.
-type Change struct {
+// changeAutopilot is a request to change settings.
+type changeAutopilot struct {
 	Body  []byte // the settings to change, in the form of the API
 	CAS   bool   // only if the settings' index is still Index
 	Index uint64
@@ -51,12 +51,12 @@ type Change struct {
 
 // Make changes what the body names. Without CAS it goes by the index of what it merges that
 // with, so that no other change is undone; it fails with conflict if there was one meanwhile.
-func (c *Change) Make(ctx context.Context, servers rpc.Caller) (*msg.CASResponse, error) {
+func (c *changeAutopilot) Make(ctx context.Context, servers rpc.Caller) (*msg.CASResponse, error) {
 	now, err := msg.AutopilotGet.Call(ctx, servers, c.Read)
 	if err != nil {
 		return nil, err
 	}
-	next, err := merge(now.Config, c.Body)
+	next, err := mergeAutopilot(now.Config, c.Body)
 	if err != nil {
 		return nil, err
 	}
@@ -70,17 +70,17 @@ func (c *Change) Make(ctx context.Context, servers rpc.Caller) (*msg.CASResponse
 	return out, err
 }
 
-// merge is now with what a body in the form of the API names; the rest stays, also the index.
+// mergeAutopilot is now with what a body in the form of the API names; the rest stays, also the index.
 // Names that are no settings are refused.
-func merge(now *model.AutopilotConfiguration, body []byte) (*model.AutopilotConfiguration, error) {
+func mergeAutopilot(now *model.AutopilotConfiguration, body []byte) (*model.AutopilotConfiguration, error) {
 	if len(bytes.TrimSpace(body)) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "Request body is empty")
 	}
-	b := Of(now)
+	b := autopilotConfigOf(now)
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&b); err != nil {
-		return nil, model.Errorf(model.CodeInvalid, "%s", fault.JSON(body, err))
+		return nil, model.Errorf(model.CodeInvalid, "%s", jsonFault(body, err))
 	}
 	next := &model.AutopilotConfiguration{
 		CleanupDeadServers: b.CleanupDeadServers, MaxTrailingLogs: b.MaxTrailingLogs, MinQuorum: b.MinQuorum,
@@ -103,7 +103,7 @@ func merge(now *model.AutopilotConfiguration, body []byte) (*model.AutopilotConf
 	return next, nil
 }
 
-func orEmpty(list []string) []string {
+func autopilotOrEmpty(list []string) []string {
 	if list == nil {
 		return []string{}
 	}
@@ -141,12 +141,12 @@ type upgradeHealth struct {
 	RedundancyZones                                     map[string]zoneVersions
 }
 
-func versionsOf(v *msg.UpgradeVersions) zoneVersions {
-	return zoneVersions{orEmpty(v.TargetVoters), orEmpty(v.TargetNonVoters), orEmpty(v.OtherVoters), orEmpty(v.OtherNonVoters)}
+func zoneVersionsOf(v *msg.UpgradeVersions) zoneVersions {
+	return zoneVersions{autopilotOrEmpty(v.TargetVoters), autopilotOrEmpty(v.TargetNonVoters), autopilotOrEmpty(v.OtherVoters), autopilotOrEmpty(v.OtherNonVoters)}
 }
 
-// Reply is the health of the servers.
-type Reply struct {
+// autopilotReply is the health of the servers.
+type autopilotReply struct {
 	Healthy                    bool
 	FailureTolerance           int
 	Servers                    []serverHealth
@@ -158,9 +158,9 @@ type Reply struct {
 	OptimisticFailureTolerance int                   `json:",omitempty"`
 }
 
-// Health is what autopilot sees in the form of the API.
-func Health(out *msg.ServersHealthResponse) Reply {
-	r := Reply{
+// autopilotHealth is what autopilot sees in the form of the API.
+func autopilotHealth(out *msg.ServersHealthResponse) autopilotReply {
+	r := autopilotReply{
 		Healthy: out.Healthy, FailureTolerance: out.FailureTolerance, Servers: []serverHealth{}, Voters: []string{},
 		OptimisticFailureTolerance: out.Optimistic,
 	}
@@ -183,16 +183,16 @@ func Health(out *msg.ServersHealthResponse) Reply {
 		if r.RedundancyZones == nil {
 			r.RedundancyZones = make(map[string]zoneHealth, len(out.Zones))
 		}
-		r.RedundancyZones[name] = zoneHealth{orEmpty(z.Servers), orEmpty(z.Voters), z.FailureTolerance}
+		r.RedundancyZones[name] = zoneHealth{autopilotOrEmpty(z.Servers), autopilotOrEmpty(z.Voters), z.FailureTolerance}
 	}
 	if u := out.Upgrade; u != nil {
 		r.Upgrade = &upgradeHealth{
-			Status: u.Status, TargetVersion: u.TargetVersion, zoneVersions: versionsOf(&u.All),
-			TargetVersionReadReplicas: orEmpty(u.TargetReplicas), OtherVersionReadReplicas: orEmpty(u.OtherReplicas),
+			Status: u.Status, TargetVersion: u.TargetVersion, zoneVersions: zoneVersionsOf(&u.All),
+			TargetVersionReadReplicas: autopilotOrEmpty(u.TargetReplicas), OtherVersionReadReplicas: autopilotOrEmpty(u.OtherReplicas),
 			RedundancyZones: make(map[string]zoneVersions, len(u.Zones)),
 		}
 		for name, v := range u.Zones {
-			r.Upgrade.RedundancyZones[name] = versionsOf(v)
+			r.Upgrade.RedundancyZones[name] = zoneVersionsOf(v)
 		}
 	}
 	return r

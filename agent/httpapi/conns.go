@@ -1,4 +1,4 @@
-// Package conns bounds the connections of an HTTP server by address.
+// This file bounds the connections of an HTTP server by address.
 //
 // Contract: an address has at most so many; a new one costs its longest idle one
 // its place. When all are at work the new one is refused: a few are told so in
@@ -6,9 +6,10 @@
 //
 // Example:
 //
-//	table := conns.New(100, log)
+//	table := newConnTable(100, log)
 //	srv := &http.Server{ConnState: table.Observe, ConnContext: table.Context, Handler: table.Refuse(handler)}
-package conns
+
+package httpapi
 
 import (
 	"container/list"
@@ -22,37 +23,37 @@ import (
 	"github.com/steppe-project/steppe/internal/seldom"
 )
 
-// spare connections of an address, beyond its bound, are there to be refused in words.
-const spare = 8
+// spareFiles connections of an address, beyond its bound, are there to be refused in words.
+const spareFiles = 8
 
-// Table bounds connections by address. Instead of refusing a new one it
+// connTable bounds connections by address. Instead of refusing a new one it
 // closes the address's longest idle one, so that a pile of idle connections
 // locks nobody out; only when all are at work is the new one refused.
-type Table struct {
+type connTable struct {
 	max  int
 	log  *slog.Logger
 	said seldom.Lines
 	mu   sync.Mutex
 	byIP map[string]*list.List // of *tracked; idle ones, longest idle first
-	all  map[net.Conn]*tracked
+	all  map[net.Conn]*trackedConn
 	n    map[string]int
 }
 
-type tracked struct {
+type trackedConn struct {
 	conn net.Conn
 	ip   string
 	idle *list.Element
 	over bool // there was no place for it: it is told so, and closed
 }
 
-// New makes a table for at most max connections of an address; 0 or less for any
+// newConnTable makes a table for at most max connections of an address; 0 or less for any
 // number.
-func New(max int, log *slog.Logger) *Table {
-	return &Table{max: max, log: log, byIP: map[string]*list.List{}, all: map[net.Conn]*tracked{}, n: map[string]int{}}
+func newConnTable(max int, log *slog.Logger) *connTable {
+	return &connTable{max: max, log: log, byIP: map[string]*list.List{}, all: map[net.Conn]*trackedConn{}, n: map[string]int{}}
 }
 
 // Observe is http.Server's ConnState hook.
-func (t *Table) Observe(c net.Conn, state http.ConnState) {
+func (t *connTable) Observe(c net.Conn, state http.ConnState) {
 	if t.max <= 0 {
 		return
 	}
@@ -64,12 +65,12 @@ func (t *Table) Observe(c net.Conn, state http.ConnState) {
 type connKey struct{}
 
 // Context is http.Server's ConnContext hook: requests know their connection.
-func (t *Table) Context(ctx context.Context, c net.Conn) context.Context {
+func (t *connTable) Context(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
 // Refuse answers the requests of connections that there was no place for.
-func (t *Table) Refuse(next http.Handler) http.Handler {
+func (t *connTable) Refuse(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, _ := r.Context().Value(connKey{}).(net.Conn)
 		if !t.isOver(c) {
@@ -82,14 +83,14 @@ func (t *Table) Refuse(next http.Handler) http.Handler {
 	})
 }
 
-func (t *Table) isOver(c net.Conn) bool {
+func (t *connTable) isOver(c net.Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k := t.all[c]
 	return k != nil && k.over
 }
 
-func (t *Table) change(c net.Conn, state http.ConnState) (victim net.Conn) {
+func (t *connTable) change(c net.Conn, state http.ConnState) (victim net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch state {
@@ -110,7 +111,7 @@ func (t *Table) change(c net.Conn, state http.ConnState) (victim net.Conn) {
 	return nil
 }
 
-func (t *Table) add(c net.Conn) (victim net.Conn) {
+func (t *connTable) add(c net.Conn) (victim net.Conn) {
 	ip, _, err := net.SplitHostPort(c.RemoteAddr().String())
 	if err != nil {
 		ip = c.RemoteAddr().String()
@@ -123,13 +124,13 @@ func (t *Table) add(c net.Conn) (victim net.Conn) {
 		if oldest == nil {
 			return t.refuse(c, ip)
 		}
-		victim = oldest.Value.(*tracked).conn
+		victim = oldest.Value.(*trackedConn).conn
 		t.drop(victim)
 		if t.byIP[ip] == nil {
 			t.byIP[ip] = list.New()
 		}
 	}
-	k := &tracked{conn: c, ip: ip}
+	k := &trackedConn{conn: c, ip: ip}
 	k.idle = t.byIP[ip].PushBack(k) // has asked nothing yet: as good as idle
 	t.all[c] = k
 	t.n[ip]++
@@ -137,18 +138,18 @@ func (t *Table) add(c net.Conn) (victim net.Conn) {
 }
 
 // refuse keeps a connection for long enough to tell it why, if there are not many such.
-func (t *Table) refuse(c net.Conn, ip string) (victim net.Conn) {
+func (t *connTable) refuse(c net.Conn, ip string) (victim net.Conn) {
 	t.said.Log(t.log, slog.LevelWarn, ip, "a connection was refused: its address has as many as it may, all at work",
 		"address", ip, "limits.http_max_conns_per_client", t.max)
-	if t.n[ip] >= t.max+spare {
+	if t.n[ip] >= t.max+spareFiles {
 		return c
 	}
-	t.all[c] = &tracked{conn: c, ip: ip, over: true}
+	t.all[c] = &trackedConn{conn: c, ip: ip, over: true}
 	t.n[ip]++
 	return nil
 }
 
-func (t *Table) drop(c net.Conn) {
+func (t *connTable) drop(c net.Conn) {
 	k := t.all[c]
 	if k == nil {
 		return

@@ -1,4 +1,4 @@
-package conns
+package httpapi
 
 import (
 	"bytes"
@@ -13,7 +13,7 @@ import (
 // Who has used up his connections is told so, and so is the operator.
 func TestRefusalIsTold(t *testing.T) {
 	var log bytes.Buffer
-	table := New(2, slog.New(slog.NewTextHandler(&log, nil)))
+	table := newConnTable(2, slog.New(slog.NewTextHandler(&log, nil)))
 	working, end := make(chan bool), make(chan bool)
 	srv := httptest.NewUnstartedServer(table.Refuse(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		working <- true
@@ -34,7 +34,7 @@ func TestRefusalIsTold(t *testing.T) {
 		go get()
 		<-working
 	}
-	for range spare + 2 { // the refused ones are closed: there is room to tell the next
+	for range spareFiles + 2 { // the refused ones are closed: there is room to tell the next
 		resp, err := http.Get(srv.URL)
 		if err != nil {
 			t.Fatal(err)

@@ -1,11 +1,12 @@
-// Package metricsjson writes Prometheus' figures in the shape and with the names of the
+// This file writes Prometheus' figures in the shape and with the names of the
 // JSON that Nomad's clients read.
 //
 // Example:
 //
 //	families, err := gatherer.Gather()
-//	out := metricsjson.Of(families, time.Now())
-package metricsjson
+//	out := metricsJSON(families, time.Now())
+
+package httpapi
 
 import (
 	"strings"
@@ -14,8 +15,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Of is the shape that clients of go-metrics read.
-func Of(families []*dto.MetricFamily, now time.Time) any {
+// metricsJSON is the shape that clients of go-metrics read.
+func metricsJSON(families []*dto.MetricFamily, now time.Time) any {
 	type gauge struct {
 		Name   string
 		Value  float64

@@ -1,21 +1,21 @@
-// Package whatifjson reads what-if questions as clients send them.
+// This file reads what-if questions as clients send them.
 //
 // Contract: a field that is not known is an error that names it; jobs are read as all
 // jobs are, with warnings.
-package whatifjson
+
+package httpapi
 
 import (
 	"bytes"
 	"encoding/json"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/httpapi/fault"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 )
 
-// Decode reads a question.
-func Decode(raw []byte) (*insight.Question, []string, error) {
+// decodeWhatIf reads a question.
+func decodeWhatIf(raw []byte) (*insight.Question, []string, error) {
 	var in struct {
 		Add     []*insight.Addition
 		Jobs    []json.RawMessage
@@ -31,7 +31,7 @@ func Decode(raw []byte) (*insight.Question, []string, error) {
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&in); err != nil {
-		return nil, nil, model.Errorf(model.CodeInvalid, "%s", fault.JSON(raw, err))
+		return nil, nil, model.Errorf(model.CodeInvalid, "%s", jsonFault(raw, err))
 	}
 	q := &insight.Question{Add: in.Add, Scale: in.Scale, Stop: in.Stop, Drain: in.Drain, Lose: in.Lose, Horizon: in.Horizon}
 	var warnings []string

@@ -1,8 +1,9 @@
-// Package jobjson is what clients expect of writes and plans of jobs, in the form of the
+// This file is what clients expect of writes and plans of jobs, in the form of the
 // public API.
 //
 // Contract: what the API has under a name keeps it; Placements, Stops, Replaced and Note are ours.
-package jobjson
+
+package httpapi
 
 import (
 	"cmp"
@@ -17,8 +18,8 @@ import (
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
-// Reply is a plan in the form of the API.
-type Reply struct {
+// jobReply is a plan in the form of the API.
+type jobReply struct {
 	Annotations        *model.PlanAnnotations
 	FailedTGAllocs     map[string]*model.AllocationMetric
 	JobModifyIndex     uint64
@@ -35,9 +36,9 @@ type Reply struct {
 	KnownLeader        bool
 }
 
-// Of is a plan with the warnings of both sides.
-func Of(out *msg.JobPlanResponse, warnings string) Reply {
-	return Reply{
+// jobReplyOf is a plan with the warnings of both sides.
+func jobReplyOf(out *msg.JobPlanResponse, warnings string) jobReply {
+	return jobReply{
 		Annotations: cmp.Or(out.Annotations, &model.PlanAnnotations{}), FailedTGAllocs: out.FailedTGAllocs, JobModifyIndex: out.JobModifyIndex, CreatedEvals: out.CreatedEvals,
 		Diff: out.Diff, NextPeriodicLaunch: out.NextPeriodicLaunch, Warnings: warnings,
 		Replaced: append([]*msg.PlannedStop{}, out.Replaced...), Note: strings.Join(out.Notes, "\n"),
@@ -45,8 +46,8 @@ func Of(out *msg.JobPlanResponse, warnings string) Reply {
 	}
 }
 
-// Registered answers a write that created an evaluation.
-type Registered struct {
+// registeredReply answers a write that created an evaluation.
+type registeredReply struct {
 	EvalID          string
 	EvalCreateIndex uint64
 	JobModifyIndex  uint64
@@ -58,33 +59,33 @@ type Registered struct {
 	NextToken       string
 }
 
-// Versions are the versions of a job, newest first, and with diffs how each differs
+// versionsReply are the versions of a job, newest first, and with diffs how each differs
 // from the one before it.
-type Versions struct {
+type versionsReply struct {
 	Versions []*model.Job
 	Diffs    []*jobdiff.Job
 }
 
-// VersionsOf are versions with their differences, if these are wanted.
-func VersionsOf(list []*model.Job, diffs bool) Versions {
-	out := Versions{Versions: list}
+// versionsOf are versions with their differences, if these are wanted.
+func versionsOf(list []*model.Job, diffs bool) versionsReply {
+	out := versionsReply{Versions: list}
 	for i := 0; diffs && i+1 < len(list); i++ {
 		out.Diffs = append(out.Diffs, jobdiff.Of(list[i+1], list[i], true))
 	}
 	return out
 }
 
-// VersionsAgainst are versions, each with how it differs from base.
-func VersionsAgainst(base *model.Job, list []*model.Job) Versions {
-	out := Versions{Versions: list}
+// versionsAgainst are versions, each with how it differs from base.
+func versionsAgainst(base *model.Job, list []*model.Job) versionsReply {
+	out := versionsReply{Versions: list}
 	for _, v := range list {
 		out.Diffs = append(out.Diffs, jobdiff.Of(base, v, true))
 	}
 	return out
 }
 
-// Dispatched answers the launch of a parameterized job, Forced that of a periodic one.
-type Dispatched struct {
+// dispatchedReply answers the launch of a parameterized job, Forced that of a periodic one.
+type dispatchedReply struct {
 	DispatchedJobID string
 	EvalID          string
 	EvalCreateIndex uint64
@@ -92,25 +93,25 @@ type Dispatched struct {
 	Index           uint64
 }
 
-// Forced is Dispatched of a periodic job.
-type Forced struct {
+// forcedReply is Dispatched of a periodic job.
+type forcedReply struct {
 	EvalID          string
 	EvalCreateIndex uint64
 	LaunchedJobID   string
 	Index           uint64
 }
 
-// Validation is what is wrong with a job.
-type Validation struct {
+// validationReply is what is wrong with a job.
+type validationReply struct {
 	DriverConfigValidated bool
 	ValidationErrors      []string
 	Error                 string
 	Warnings              string
 }
 
-// ValidationOf puts problems into the form of the API.
-func ValidationOf(problems []model.Problem, warnings []string) Validation {
-	out := Validation{DriverConfigValidated: true, Warnings: WarningText(warnings)}
+// validationOf puts problems into the form of the API.
+func validationOf(problems []model.Problem, warnings []string) validationReply {
+	out := validationReply{DriverConfigValidated: true, Warnings: warningText(warnings)}
 	for _, p := range problems {
 		out.ValidationErrors = append(out.ValidationErrors, p.String())
 	}
@@ -120,8 +121,8 @@ func ValidationOf(problems []model.Problem, warnings []string) Validation {
 	return out
 }
 
-// WarningText is the one text of several warnings.
-func WarningText(warnings []string) string {
+// warningText is the one text of several warnings.
+func warningText(warnings []string) string {
 	if len(warnings) == 0 {
 		return ""
 	}
@@ -131,9 +132,9 @@ func WarningText(warnings []string) string {
 	return fmt.Sprintf("%d warning(s):\n\n* %s", len(warnings), strings.Join(warnings, "\n* "))
 }
 
-// AsWritten is a parsed job with null for the job's attributes that its file leaves out.
+// jobAsWritten is a parsed job with null for the job's attributes that its file leaves out.
 // Clients look for null before they put in their own region or namespace.
-func AsWritten(file *jobspec.File) (map[string]json.RawMessage, error) {
+func jobAsWritten(file *jobspec.File) (map[string]json.RawMessage, error) {
 	text, err := json.Marshal(file.Job)
 	if err != nil {
 		return nil, err

@@ -1,21 +1,21 @@
-// Package scalers answers what scalers ask: which groups they are to scale, and how.
+// This file answers what scalers ask: which groups they are to scale, and how.
 //
 // Contract: as of package rollout, whose calls it takes.
 //
 // Example:
 //
-//	out, err := scalers.List(call)
-package scalers
+//	out, err := listScalingPolicies(call)
+
+package httpapi
 
 import (
-	"github.com/steppe-project/steppe/agent/httpapi/rollout"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/scaling"
 )
 
-// List lists scaling policies.
-func List(c *rollout.Call) (any, error) {
+// listScalingPolicies lists scaling policies.
+func listScalingPolicies(c *deploymentCall) (any, error) {
 	out, err := msg.ScalingList.Call(c.Context, c.Servers, &msg.ScalingListRequest{QueryOptions: c.Query, JobID: c.Param("job"), Type: c.Param("type")})
 	if err != nil {
 		return nil, err
@@ -28,8 +28,8 @@ func List(c *rollout.Call) (any, error) {
 	return stubs, nil
 }
 
-// Get reads a scaling policy.
-func Get(c *rollout.Call) (any, error) {
+// getScalingPolicy reads a scaling policy.
+func getScalingPolicy(c *deploymentCall) (any, error) {
 	out, err := msg.ScalingGet.Call(c.Context, c.Servers, &msg.IDQuery{QueryOptions: c.Query, ID: c.Path("id")})
 	if err != nil {
 		return nil, err

@@ -1,11 +1,12 @@
-// Package machine describes the machine that an agent runs on, as /v1/agent/host tells it.
+// This file describes the machine that an agent runs on, as /v1/agent/host tells it.
 //
 // Invariant: environment variables are left out, since they hold secrets.
 //
 // Example:
 //
-//	facts, err := machine.Facts()
-package machine
+//	facts, err := machineFacts()
+
+package httpapi
 
 import (
 	"runtime"
@@ -15,8 +16,8 @@ import (
 	"github.com/shirou/gopsutil/v4/mem"
 )
 
-// Facts are the machine's system, sizes and disk.
-func Facts() (map[string]any, error) {
+// machineFacts are the machine's system, sizes and disk.
+func machineFacts() (map[string]any, error) {
 	info, err := host.Info()
 	if err != nil {
 		return nil, err

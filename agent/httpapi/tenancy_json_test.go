@@ -1,4 +1,4 @@
-package tenants
+package httpapi
 
 import (
 	"strings"
@@ -33,7 +33,7 @@ func TestDecode(t *testing.T) {
 
 // One thing is found by its name, whatever the request says of lists.
 func TestOnly(t *testing.T) {
-	c := &Call{Name: "n", Query: msg.QueryOptions{Region: "r", Stale: true, MinIndex: 5, PerPage: 1, NextToken: "x", Filter: "y", Reverse: true}}
+	c := &tenancyCall{Name: "n", Query: msg.QueryOptions{Region: "r", Stale: true, MinIndex: 5, PerPage: 1, NextToken: "x", Filter: "y", Reverse: true}}
 	if got, want := c.only().QueryOptions, (msg.QueryOptions{Region: "r", Stale: true, MinIndex: 5, Prefix: "n"}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}

@@ -1,11 +1,12 @@
-// Package fault says what is wrong with the body of a request, and where.
+// This file says what is wrong with the body of a request, and where.
 //
 // Contract: the words are those of the decoder, with the line.
 //
 // Example:
 //
-//	if err := json.Unmarshal(raw, &v); err != nil { return fault.JSON(raw, err) }
-package fault
+//	if err := json.Unmarshal(raw, &v); err != nil { return jsonFault(raw, err) }
+
+package httpapi
 
 import (
 	"bytes"
@@ -14,8 +15,8 @@ import (
 	"fmt"
 )
 
-// JSON adds the line to a JSON error.
-func JSON(raw []byte, err error) string {
+// jsonFault adds the line to a JSON error.
+func jsonFault(raw []byte, err error) string {
 	var syntax *json.SyntaxError
 	var typ *json.UnmarshalTypeError
 	at := int64(-1)

@@ -1,4 +1,4 @@
-package metricsjson
+package httpapi
 
 import "testing"
 

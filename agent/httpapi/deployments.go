@@ -1,4 +1,4 @@
-// Package rollout answers requests about deployments, and about the versions of jobs
+// This file answers requests about deployments, and about the versions of jobs
 // that one goes back to.
 //
 // Contract: a Call is one request, with what it takes to answer it; the JSON is that of
@@ -6,20 +6,20 @@
 //
 // Example:
 //
-//	out, err := rollout.Promote(call)
-package rollout
+//	out, err := promoteDeployment(call)
+
+package httpapi
 
 import (
 	"context"
 
-	"github.com/steppe-project/steppe/agent/httpapi/jobjson"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
-// Call is one request.
-type Call struct {
+// deploymentCall is one request.
+type deploymentCall struct {
 	Context context.Context
 	Servers rpc.Caller
 	Query   msg.QueryOptions
@@ -38,8 +38,8 @@ func invalid(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, format, args...)
 }
 
-// List lists deployments.
-func List(c *Call) (any, error) {
+// listDeployments lists deployments.
+func listDeployments(c *deploymentCall) (any, error) {
 	out, err := msg.DeploymentList.Call(c.Context, c.Servers, &msg.DeploymentListRequest{QueryOptions: c.Query})
 	if err != nil {
 		return nil, err
@@ -48,14 +48,14 @@ func List(c *Call) (any, error) {
 	return append([]*model.Deployment{}, out.Deployments...), nil
 }
 
-// OfJob lists a job's deployments, newest first.
-func OfJob(c *Call) (any, error) {
+// jobDeployments lists a job's deployments, newest first.
+func jobDeployments(c *deploymentCall) (any, error) {
 	list, err := c.ofJob()
 	return append([]*model.Deployment{}, list...), err
 }
 
-// Newest reads a job's newest deployment; null for none.
-func Newest(c *Call) (any, error) {
+// newestDeployment reads a job's newest deployment; null for none.
+func newestDeployment(c *deploymentCall) (any, error) {
 	list, err := c.ofJob()
 	if err != nil || len(list) == 0 {
 		return nil, err
@@ -63,7 +63,7 @@ func Newest(c *Call) (any, error) {
 	return list[0], nil
 }
 
-func (c *Call) ofJob() ([]*model.Deployment, error) {
+func (c *deploymentCall) ofJob() ([]*model.Deployment, error) {
 	out, err := msg.JobDeployments.Call(c.Context, c.Servers, &msg.JobQuery{QueryOptions: c.Query, JobID: c.Path("id"), All: c.All})
 	if err != nil {
 		return nil, err
@@ -72,8 +72,8 @@ func (c *Call) ofJob() ([]*model.Deployment, error) {
 	return out.Deployments, nil
 }
 
-// Get reads a deployment.
-func Get(c *Call) (any, error) {
+// getDeployment reads a deployment.
+func getDeployment(c *deploymentCall) (any, error) {
 	out, err := msg.DeploymentGet.Call(c.Context, c.Servers, &msg.IDQuery{QueryOptions: c.Query, ID: c.Path("id")})
 	if err != nil {
 		return nil, err
@@ -85,8 +85,8 @@ func Get(c *Call) (any, error) {
 	return out.Deployment, nil
 }
 
-// Allocations lists a deployment's allocations.
-func Allocations(c *Call) (any, error) {
+// deploymentAllocs lists a deployment's allocations.
+func deploymentAllocs(c *deploymentCall) (any, error) {
 	out, err := msg.AllocList.Call(c.Context, c.Servers, &msg.AllocListRequest{QueryOptions: c.Query, DeploymentID: c.Path("id"), TaskStates: true})
 	if err != nil {
 		return nil, err
@@ -95,8 +95,8 @@ func Allocations(c *Call) (any, error) {
 	return append([]*model.AllocListStub{}, out.Allocs...), nil
 }
 
-// updated is the answer to a write of a deployment.
-type updated struct {
+// deploymentUpdated is the answer to a write of a deployment.
+type deploymentUpdated struct {
 	EvalID                string
 	EvalCreateIndex       uint64
 	DeploymentModifyIndex uint64
@@ -104,12 +104,12 @@ type updated struct {
 	Index                 uint64
 }
 
-func (c *Call) updated(out *msg.DeploymentWriteResponse, err error) (any, error) {
+func (c *deploymentCall) updated(out *msg.DeploymentWriteResponse, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
 	c.Index(out.Index)
-	reply := updated{EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, DeploymentModifyIndex: out.ModifyIndex, Index: out.Index}
+	reply := deploymentUpdated{EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, DeploymentModifyIndex: out.ModifyIndex, Index: out.Index}
 	if out.Reverted {
 		reply.RevertedJobVersion = &out.RevertedTo
 	}
@@ -117,7 +117,7 @@ func (c *Call) updated(out *msg.DeploymentWriteResponse, err error) (any, error)
 }
 
 // id is the deployment of the path; the body may repeat it.
-func (c *Call) id(again string) (string, error) {
+func (c *deploymentCall) id(again string) (string, error) {
 	id := c.Path("id")
 	if again != "" && again != id {
 		return "", invalid("Deployment ID does not match")
@@ -125,8 +125,8 @@ func (c *Call) id(again string) (string, error) {
 	return id, nil
 }
 
-// Fail fails a deployment.
-func Fail(c *Call) (any, error) {
+// failDeployment fails a deployment.
+func failDeployment(c *deploymentCall) (any, error) {
 	var body struct{ DeploymentID string }
 	if err := c.Body(&body, true); err != nil {
 		return nil, err
@@ -134,8 +134,8 @@ func Fail(c *Call) (any, error) {
 	return c.status(body.DeploymentID, model.DeploymentFailed)
 }
 
-// Pause pauses a deployment, or has it go on.
-func Pause(c *Call) (any, error) {
+// pauseDeployment pauses a deployment, or has it go on.
+func pauseDeployment(c *deploymentCall) (any, error) {
 	var body struct {
 		DeploymentID string
 		Pause        bool
@@ -149,7 +149,7 @@ func Pause(c *Call) (any, error) {
 	return c.status(body.DeploymentID, model.DeploymentRunning)
 }
 
-func (c *Call) status(again, status string) (any, error) {
+func (c *deploymentCall) status(again, status string) (any, error) {
 	id, err := c.id(again)
 	if err != nil {
 		return nil, err
@@ -159,8 +159,8 @@ func (c *Call) status(again, status string) (any, error) {
 	}))
 }
 
-// Promote promotes canaries.
-func Promote(c *Call) (any, error) {
+// promoteDeployment promotes canaries.
+func promoteDeployment(c *deploymentCall) (any, error) {
 	var body struct {
 		DeploymentID string
 		All          bool
@@ -178,8 +178,8 @@ func Promote(c *Call) (any, error) {
 	}))
 }
 
-// Health takes an operator's word on the health of allocations.
-func Health(c *Call) (any, error) {
+// setAllocHealth takes an operator's word on the health of allocations.
+func setAllocHealth(c *deploymentCall) (any, error) {
 	var body struct {
 		DeploymentID           string
 		HealthyAllocationIDs   []string
@@ -197,16 +197,16 @@ func Health(c *Call) (any, error) {
 	}))
 }
 
-// Unblock says that no deployment waits for those of other regions.
-func Unblock(c *Call) (any, error) {
-	if _, err := Get(c); err != nil {
+// unblockDeployment says that no deployment waits for those of other regions.
+func unblockDeployment(c *deploymentCall) (any, error) {
+	if _, err := getDeployment(c); err != nil {
 		return nil, err
 	}
 	return nil, invalid("deployment %s is not blocked: only one of several regions waits for the others, and Steppe deploys in each region by itself", c.Path("id"))
 }
 
-// Revert takes a job back to an older version.
-func Revert(c *Call) (any, error) {
+// revertJob takes a job back to an older version.
+func revertJob(c *deploymentCall) (any, error) {
 	var body struct {
 		JobID               string
 		JobVersion          uint64
@@ -229,13 +229,13 @@ func Revert(c *Call) (any, error) {
 		return nil, err
 	}
 	c.Index(out.Index)
-	return jobjson.Registered{
+	return registeredReply{
 		EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, JobModifyIndex: out.JobModifyIndex, Index: out.Index, Warnings: out.Warnings,
 	}, nil
 }
 
 // job is the job of the path; the body may repeat it.
-func (c *Call) job(again string) (string, error) {
+func (c *deploymentCall) job(again string) (string, error) {
 	id := c.Path("id")
 	if again != "" && again != id {
 		return "", invalid("Job ID does not match")
@@ -243,8 +243,8 @@ func (c *Call) job(again string) (string, error) {
 	return id, nil
 }
 
-// Stable marks a version of a job as one to go back to, or not.
-func Stable(c *Call) (any, error) {
+// setJobStable marks a version of a job as one to go back to, or not.
+func setJobStable(c *deploymentCall) (any, error) {
 	var body struct {
 		JobID      string
 		JobVersion uint64
@@ -265,8 +265,8 @@ func Stable(c *Call) (any, error) {
 	return struct{ JobModifyIndex, Index uint64 }{out.Index, out.Index}, nil
 }
 
-// Tag gives a version of a job a name.
-func Tag(c *Call) (any, error) {
+// tagVersion gives a version of a job a name.
+func tagVersion(c *deploymentCall) (any, error) {
 	var body struct {
 		Version     *uint64 // none: the present one
 		Description string
@@ -281,12 +281,12 @@ func Tag(c *Call) (any, error) {
 	return c.tagged(req)
 }
 
-// Untag takes the name of a version away.
-func Untag(c *Call) (any, error) {
+// untagVersion takes the name of a version away.
+func untagVersion(c *deploymentCall) (any, error) {
 	return c.tagged(&msg.JobTagRequest{WriteOptions: c.Write, JobID: c.Path("id"), Tag: c.Path("tag"), Remove: true})
 }
 
-func (c *Call) tagged(req *msg.JobTagRequest) (any, error) {
+func (c *deploymentCall) tagged(req *msg.JobTagRequest) (any, error) {
 	out, err := msg.JobTag.Call(c.Context, c.Servers, req)
 	if err != nil {
 		return nil, err
