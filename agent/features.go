@@ -5,7 +5,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/gossip"
-	"github.com/steppe-project/steppe/agent/server/initial"
+	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -49,9 +49,9 @@ func preemption(p *config.Preemption) model.PreemptionConfig {
 }
 
 // initialSettings are the settings that the configuration starts a cluster with.
-func initialSettings(c *config.Config) initial.Settings {
+func initialSettings(c *config.Config) control.DefaultSettings {
 	p, s := c.Autopilot, c.Server.DefaultScheduler
-	return initial.Settings{
+	return control.DefaultSettings{
 		Autopilot: &model.AutopilotConfiguration{
 			CleanupDeadServers: *p.CleanupDeadServers, LastContactThreshold: config.Duration(p.LastContactThreshold),
 			MaxTrailingLogs: uint64(p.MaxTrailingLogs), MinQuorum: uint(p.MinQuorum),

@@ -12,8 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
-	"github.com/steppe-project/steppe/agent/server/gc"
-	"github.com/steppe-project/steppe/agent/server/history"
+	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -157,12 +156,12 @@ func (a *Agent) serverConfig() server.Config {
 		ID: a.id, Addr: a.ends.rpc.advertise, Region: a.cfg.Region, Schedulers: schedulers,
 		LeaseTTL:    config.Duration(s.MinHeartbeatTTL) + config.Duration(s.HeartbeatGrace),
 		Understands: understood(), Initial: initialSettings(a.cfg),
-		GC: gc.Config{
+		GC: control.GCConfig{
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),
 			BatchEval: config.Duration(s.BatchEvalGCThreshold), Job: config.Duration(s.JobGCThreshold),
 			Node: config.Duration(s.NodeGCThreshold), Deployment: config.Duration(s.DeploymentGC),
 		},
-		History: history.Config{Interval: config.Duration(s.JobGCInterval), Limits: keep.Limits{
+		History: control.HistoryConfig{Interval: config.Duration(s.JobGCInterval), Limits: keep.Limits{
 			Versions: s.JobTrackedVersions, Age: config.Duration(s.JobVersionMaxAge), Bytes: int64(s.JobVersionMaxMB) << 20,
 		}},
 	}

@@ -6,18 +6,9 @@ import (
 
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/server/broker"
-	"github.com/steppe-project/steppe/agent/server/dependents"
-	"github.com/steppe-project/steppe/agent/server/deployments"
-	"github.com/steppe-project/steppe/agent/server/drain"
+	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/gc"
-	"github.com/steppe-project/steppe/agent/server/history"
-	"github.com/steppe-project/steppe/agent/server/keys"
-	"github.com/steppe-project/steppe/agent/server/nodeevals"
-	"github.com/steppe-project/steppe/agent/server/ordinals"
-	"github.com/steppe-project/steppe/agent/server/periodic"
 	"github.com/steppe-project/steppe/agent/server/planner"
-	"github.com/steppe-project/steppe/agent/server/rebalance"
 	"github.com/steppe-project/steppe/agent/server/worker"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -58,15 +49,15 @@ func newLead(s *server) *lead {
 	l.view = fleet.New(s.store)
 	l.plans = planner.New(planner.Config{View: l.view, Proposer: proposer{s}, Logger: quiet})
 	l.workers = worker.New(worker.Config{Count: 1, Evals: l.evals, View: l.view, Planner: l, Proposer: proposer{s}, Now: s.clock, Steady: s.time.Steady, Logger: quiet})
-	material := keys.Material{ClusterID: w.ID(), KeyID: w.ID(), Public: []byte("public"), Private: []byte("private")}
-	cfg := gc.Defaults()
+	material := control.KeyMaterial{ClusterID: w.ID(), KeyID: w.ID(), Public: []byte("public"), Private: []byte("private")}
+	cfg := control.DefaultGC()
 	cfg.Interval, cfg.Eval, cfg.BatchEval, cfg.Job, cfg.Node = time.Minute, 2*time.Minute, 3*time.Minute, 2*time.Minute, 4*time.Minute
 	moves := workload.Rebalancing(w.cfg.Seed)
-	for _, c := range []loop.Component{workload.Levels{Preempt: w.cfg.Seed%2 == 0, Rebalance: moves}, broker.NewQueue(l.evals), s.desk, nodeevals.New(), drain.New(), dependents.New(), deployments.New(), ordinals.New(), gc.New(cfg), history.New(history.Config{Interval: time.Minute, Limits: watch.Versions}), keys.New(material), periodic.New()} {
+	for _, c := range []loop.Component{workload.Levels{Preempt: w.cfg.Seed%2 == 0, Rebalance: moves}, broker.NewQueue(l.evals), s.desk, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals(), control.NewCollector(cfg), control.NewHistory(control.HistoryConfig{Interval: time.Minute, Limits: watch.Versions}), control.NewKeys(material), control.NewLauncher()} {
 		l.loops = append(l.loops, newLooper(l, c))
 	}
 	if moves != nil { // elsewhere it would only cost dice
-		l.loops = append(l.loops, newLooper(l, rebalance.New(nil)))
+		l.loops = append(l.loops, newLooper(l, control.NewRebalancer(nil)))
 	}
 	return l
 }

@@ -39,13 +39,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
+	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/events"
 	"github.com/steppe-project/steppe/agent/server/features"
-	"github.com/steppe-project/steppe/agent/server/forecast"
-	"github.com/steppe-project/steppe/agent/server/gc"
-	"github.com/steppe-project/steppe/agent/server/history"
 	"github.com/steppe-project/steppe/agent/server/ident"
-	"github.com/steppe-project/steppe/agent/server/initial"
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/query"
@@ -74,11 +71,11 @@ type Config struct {
 	// Understands is the newest feature level of this binary; 0 means feature.Newest.
 	Understands feature.Level
 	// Initial are the settings that a cluster starts with, when nobody has set any.
-	Initial initial.Settings
+	Initial control.DefaultSettings
 	// GC holds the ages for garbage collection; zero fields mean the defaults.
-	GC gc.Config
+	GC control.GCConfig
 	// History is within what versions of jobs are kept; zero fields mean the defaults.
-	History history.Config
+	History control.HistoryConfig
 }
 
 // Validate refuses what cannot work.
@@ -135,7 +132,7 @@ type Server struct {
 	lease     *liveness.Desk
 	autopilot *pilot.Autopilot
 	features  *features.Desk
-	worlds    *forecast.Source
+	worlds    *whatif.Source
 	metrics   *metrics
 }
 
@@ -160,7 +157,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	if deps.Now == nil {
 		deps.Now = deps.Host.Now
 	}
-	s := &Server{cfg: cfg, deps: deps, worlds: forecast.NewSource(deps.Store), metrics: newMetrics()}
+	s := &Server{cfg: cfg, deps: deps, worlds: whatif.NewSource(deps.Store), metrics: newMetrics()}
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})
@@ -180,8 +177,8 @@ func New(cfg Config, deps Deps) (*Server, error) {
 }
 
 // withDefaults fills in the ages that are not set.
-func withDefaults(c gc.Config) gc.Config {
-	d := gc.Defaults()
+func withDefaults(c control.GCConfig) control.GCConfig {
+	d := control.DefaultGC()
 	for _, f := range []struct{ to, from *time.Duration }{
 		{&c.Interval, &d.Interval}, {&c.Eval, &d.Eval}, {&c.BatchEval, &d.BatchEval}, {&c.Job, &d.Job},
 		{&c.Node, &d.Node}, {&c.Deployment, &d.Deployment},
@@ -197,7 +194,7 @@ func withDefaults(c gc.Config) gc.Config {
 func (s *Server) register() {
 	srv, d := s.deps.RPC, s.deps
 	admit.New(admit.Config{Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, Now: d.Now, Seen: s.lease.Seen}).Register(srv)
-	forecast.New(forecast.Config{Source: s.worlds, Proposer: d.Host, Now: d.Now, Register: s.registerIn, Contact: s.contact}).Register(srv)
+	whatif.NewForecast(whatif.ForecastConfig{Source: s.worlds, Proposer: d.Host, Now: d.Now, Register: s.registerIn, Contact: s.contact}).Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 	}).Register(srv)
@@ -209,26 +206,26 @@ func (s *Server) register() {
 		Reach: s.reach, Caller: srv.Caller(),
 	}).Register(srv)
 	s.features.Register(srv)
-	gc.NewDesk(d.Store, d.Host, d.Now).Register(srv)
+	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
 	s.hub.Register(srv)
 	s.lease.Register(srv)
 	coldstart.New(coldstart.Config{Store: d.Store, Heard: s.lease.Renewed, Now: d.Now}).Register(srv)
 }
 
 // registerIn is production's admission in a forecast's world.
-func (s *Server) registerIn(ctx context.Context, w *forecast.World, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
+func (s *Server) registerIn(ctx context.Context, w *whatif.World, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
 	return s.deskIn(w).JobRegister(ctx, r)
 }
 
 // admitIn are all of its handlers.
-func (s *Server) admitIn(w *forecast.World) rpc.Caller {
+func (s *Server) admitIn(w *whatif.World) rpc.Caller {
 	srv := rpc.NewServer(rpc.Config{Logger: s.deps.Logger})
 	s.deskIn(w).Register(srv)
 	return srv.Caller()
 }
 
 // deskIn makes ids without dice: a question has one answer on one state.
-func (s *Server) deskIn(w *forecast.World) *admit.Desk {
+func (s *Server) deskIn(w *whatif.World) *admit.Desk {
 	ids := 0
 	return admit.New(admit.Config{Store: w.Store, Proposer: w, Region: s.cfg.Region, Now: w.Now, NewID: func() string {
 		ids++

@@ -9,19 +9,9 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/server/broker"
-	"github.com/steppe-project/steppe/agent/server/dependents"
-	"github.com/steppe-project/steppe/agent/server/deployments"
-	"github.com/steppe-project/steppe/agent/server/drain"
+	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/gc"
-	"github.com/steppe-project/steppe/agent/server/history"
-	"github.com/steppe-project/steppe/agent/server/initial"
-	"github.com/steppe-project/steppe/agent/server/keys"
-	"github.com/steppe-project/steppe/agent/server/nodeevals"
-	"github.com/steppe-project/steppe/agent/server/ordinals"
-	"github.com/steppe-project/steppe/agent/server/periodic"
 	"github.com/steppe-project/steppe/agent/server/planner"
-	"github.com/steppe-project/steppe/agent/server/rebalance"
 	"github.com/steppe-project/steppe/agent/server/worker"
 	"github.com/steppe-project/steppe/model"
 )
@@ -66,7 +56,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 //	broker ──evals──► workers ──plans──► planner ──► log
 //	                     └──── view ───────┘
 func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) error {
-	material, err := keys.Generate()
+	material, err := control.GenerateKey()
 	if err != nil {
 		return err
 	}
@@ -90,7 +80,7 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) error {
 	g.Go(func() error { return plans.Run(ctx) })
 	g.Go(func() error { return workers.Run(ctx) })
 	g.Go(func() error {
-		return runner.Run(ctx, queue, s.lease, nodeevals.New(), drain.New(), dependents.New(), deployments.New(), ordinals.New(), rebalance.New(s.metrics.moved.Inc), periodic.New(), gc.New(s.cfg.GC), history.New(s.cfg.History), keys.New(material), initial.New(s.cfg.Initial))
+		return runner.Run(ctx, queue, s.lease, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals(), control.NewRebalancer(s.metrics.moved.Inc), control.NewLauncher(), control.NewCollector(s.cfg.GC), control.NewHistory(s.cfg.History), control.NewKeys(material), control.NewDefaults(s.cfg.Initial))
 	})
 	return nil
 }

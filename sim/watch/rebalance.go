@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/forecast"
+	"github.com/steppe-project/steppe/agent/server/whatif"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rebalance"
@@ -84,7 +84,7 @@ func Movable(store *state.Store, now time.Time) string {
 	if snap.SchedulerConfig().Rebalance == nil || search.Unrest(snap.Nodes(state.Range{}), snap.SchedulerConfig(), now) != "" {
 		return "" // a drain may wait for as long as what it is to move has no other place
 	}
-	for _, m := range forecast.Rebalance(context.Background(), fleet.NewBasis(snap, fleet.Of(snap)), now.Add(time.Minute)).Moves {
+	for _, m := range whatif.Rebalance(context.Background(), fleet.NewBasis(snap, fleet.Of(snap)), now.Add(time.Minute)).Moves {
 		return fmt.Sprintf("%s (%s) would move from %s to %s: %s", m.Name, m.AllocID, m.From.Name, m.To.Name, m.Reason)
 	}
 	return ""

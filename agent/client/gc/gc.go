@@ -8,7 +8,7 @@
 //
 // Example:
 //
-//	collector := gc.New(gc.Config{Interval: time.Minute, MaxAllocs: 50, ...}, set, log)
+//	collector := control.NewCollector(control.GCConfig{Interval: time.Minute, MaxAllocs: 50, ...}, set, log)
 //	go collector.Run(ctx)
 //	err := collector.Collect(ctx, "") // everything that may go
 package gc

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/keys"
+	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
@@ -31,7 +31,7 @@ func (d *Desk) evalDelete(ctx context.Context, r *msg.EvalDeleteRequest) (*msg.W
 
 // signingKeyRotate makes a new key the active one. The older keys stay until they are deleted.
 func (d *Desk) signingKeyRotate(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
-	material, err := keys.Generate()
+	material, err := control.GenerateKey()
 	if err != nil {
 		return nil, err
 	}

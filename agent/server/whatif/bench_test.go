@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/forecast"
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/agent/server/whatif"
 	"github.com/steppe-project/steppe/bench/proc"
@@ -28,18 +27,18 @@ import (
 type large struct {
 	*memlog.Log
 	call   rpc.Caller
-	source *forecast.Source
+	source *whatif.Source
 }
 
 func newLarge(b testing.TB, nodes, jobs, count int) *large {
 	l := &large{Log: memlog.New()}
 	l.Must(&fsm.FeatureLevel{Level: feature.Newest})
-	l.source = forecast.NewSource(l.Store)
+	l.source = whatif.NewSource(l.Store)
 	b.Cleanup(l.source.Close)
 	srv := rpc.NewServer(rpc.Config{Logger: quiet})
 	admit.New(admit.Config{Store: l.Store, Proposer: l.Log, Region: model.DefaultRegion, Now: l.Now}).Register(srv)
 	whatif.New(whatif.Config{Source: l.source, Proposer: l.Log, Now: l.Now, Admit: admitIn, Region: model.DefaultRegion}).Register(srv)
-	forecast.New(forecast.Config{Source: l.source, Proposer: l.Log, Now: l.Now, Register: func(ctx context.Context, w *forecast.World, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
+	whatif.NewForecast(whatif.ForecastConfig{Source: l.source, Proposer: l.Log, Now: l.Now, Register: func(ctx context.Context, w *whatif.World, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
 		return msg.JobRegister.Call(ctx, admitIn(w), r)
 	}}).Register(srv)
 	l.call = srv.Caller()
@@ -191,7 +190,7 @@ func BenchmarkRebalance(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
-			out := forecast.Rebalance(context.Background(), basis, l.Now().Add(time.Hour))
+			out := whatif.Rebalance(context.Background(), basis, l.Now().Add(time.Hour))
 			if moves = out.Total; out.Groups == 0 {
 				b.Fatal("nothing was looked at")
 			}

@@ -18,16 +18,11 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/broker"
-	"github.com/steppe-project/steppe/agent/server/dependents"
-	"github.com/steppe-project/steppe/agent/server/deployments"
-	"github.com/steppe-project/steppe/agent/server/drain"
+	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/forecast"
 	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/agent/server/memlog"
-	"github.com/steppe-project/steppe/agent/server/nodeevals"
-	"github.com/steppe-project/steppe/agent/server/ordinals"
 	"github.com/steppe-project/steppe/agent/server/planner"
 	"github.com/steppe-project/steppe/agent/server/whatif"
 	"github.com/steppe-project/steppe/agent/server/worker"
@@ -51,7 +46,7 @@ type cluster struct {
 	dice   *rand.Rand
 	pace   *rand.Rand // react's, how soon nodes do what they are told
 	call   rpc.Caller
-	source *forecast.Source
+	source *whatif.Source
 	cancel func()
 	wg     sync.WaitGroup
 
@@ -74,7 +69,7 @@ func start(t testing.TB, seed uint64, workers int) *cluster {
 	c := &cluster{Log: memlog.New(), t: t, dice: rand.New(rand.NewPCG(seed, 5)), pace: rand.New(rand.NewPCG(seed, 7)), lost: map[string]bool{}}
 	c.Now = time.Now
 	c.Must(&fsm.FeatureLevel{Level: feature.Newest})
-	c.source = forecast.NewSource(c.Store)
+	c.source = whatif.NewSource(c.Store)
 	desk := liveness.NewDesk(liveness.New(liveness.DefaultTTL, c), c.Store, c.Log, time.Now, quiet)
 	srv := rpc.NewServer(rpc.Config{Logger: quiet})
 	desk.Register(srv)
@@ -91,7 +86,7 @@ func start(t testing.TB, seed uint64, workers int) *cluster {
 	for _, run := range []func(context.Context) error{
 		view.Run, plans.Run, work.Run, c.renew, c.react,
 		func(ctx context.Context) error {
-			return runner.Run(ctx, broker.NewQueue(evals), desk, nodeevals.New(), drain.New(), dependents.New(), deployments.New(), ordinals.New())
+			return runner.Run(ctx, broker.NewQueue(evals), desk, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals())
 		},
 	} {
 		c.wg.Go(func() {
@@ -110,7 +105,7 @@ func (c *cluster) stop() {
 }
 
 // admitIn are production's writes on a world.
-func admitIn(w *forecast.World) rpc.Caller {
+func admitIn(w *whatif.World) rpc.Caller {
 	ids := 0
 	srv := rpc.NewServer(rpc.Config{Logger: quiet})
 	admit.New(admit.Config{Store: w.Store, Proposer: w, Region: model.DefaultRegion, Now: w.Now, NewID: func() string {

@@ -9,14 +9,9 @@ import (
 
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/server/broker"
-	"github.com/steppe-project/steppe/agent/server/dependents"
-	"github.com/steppe-project/steppe/agent/server/deployments"
-	"github.com/steppe-project/steppe/agent/server/drain"
+	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/forecast"
 	"github.com/steppe-project/steppe/agent/server/liveness"
-	"github.com/steppe-project/steppe/agent/server/nodeevals"
-	"github.com/steppe-project/steppe/agent/server/ordinals"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -37,7 +32,7 @@ const (
 // stage is a world in which things happen.
 type stage struct {
 	Params
-	w        *forecast.World
+	w        *World
 	question *insight.Question
 	began    time.Time
 	before   *fleet.Basis
@@ -100,7 +95,7 @@ func (c *watched) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time
 // open starts the components.
 func (s *stage) open() {
 	s.queue = broker.New()
-	list := []loop.Component{s.queue, nodeevals.New(), drain.New(), dependents.New(), deployments.New(), ordinals.New()}
+	list := []loop.Component{s.queue, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals()}
 	if len(s.dead) > 0 {
 		list = append(list, &watched{Liveness: liveness.New(s.LeaseTTL, lost(s.dead)), dead: s.dead})
 	}

@@ -32,7 +32,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/forecast"
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
@@ -62,11 +61,11 @@ const (
 
 // Config is what a Desk needs. Contact, and LeaseTTL, may be left out.
 type Config struct {
-	Source   *forecast.Source
-	Proposer forecast.Proposer
+	Source   *Source
+	Proposer Proposer
 	Now      func() time.Time
 	// Admit are production's handlers of writes, on a world.
-	Admit func(w *forecast.World) rpc.Caller
+	Admit func(w *World) rpc.Caller
 	// Region is this cluster's, LeaseTTL what leases last (0: the default).
 	Region   string
 	LeaseTTL time.Duration
@@ -144,7 +143,7 @@ type Params struct {
 }
 
 // Ask has what is asked about happen in a world, and tells what follows from it.
-func Ask(ctx context.Context, w *forecast.World, p Params, q *insight.Question) (*insight.Answer, error) {
+func Ask(ctx context.Context, w *World, p Params, q *insight.Question) (*insight.Answer, error) {
 	if err := check(q); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,132 @@
+// This file drops versions of jobs that nobody wants to go back to: a pure
+// component.
+//
+// Contract and invariants:
+//
+//   - A job is looked at when it gets a version, so that never more than the configured
+//     number is there for longer than an entry takes; all jobs are when leadership begins
+//     and once an interval, for those that have become too old.
+//   - What is always kept (see model/history) the state machine keeps, too, whatever is
+//     asked for here.
+//   - Before the feature level that brings this, the state machine itself keeps
+//     history.Usual versions, and nothing is done.
+//
+// Example:
+//
+//	c := NewHistory(HistoryConfig{Limits: limits})
+//	c.Observe(changes)
+//	cmds, wake := c.Step(now, snap)
+
+package control
+
+import (
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/server/ident"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/history"
+)
+
+// maxDrop bounds the versions that one command drops, so that applying it takes
+// milliseconds only.
+const maxDrop = 1024
+
+// HistoryConfig is what an operator sets.
+type HistoryConfig struct {
+	// Interval is between two looks at all jobs; default 5 m.
+	Interval time.Duration
+	// Limits of each job; Versions is history.Usual by default.
+	Limits history.Limits
+}
+
+// History is the component.
+type History struct {
+	cfg  HistoryConfig
+	next time.Time // of the next look at all jobs
+	jobs map[model.NamespacedID]bool
+}
+
+// NewHistory makes the component. Zero fields mean the defaults.
+func NewHistory(cfg HistoryConfig) *History {
+	if cfg.Interval <= 0 {
+		cfg.Interval = 5 * time.Minute
+	}
+	if cfg.Limits.Versions <= 0 {
+		cfg.Limits.Versions = history.Usual
+	}
+	return &History{cfg: cfg, jobs: make(map[model.NamespacedID]bool)}
+}
+
+// Name implements loop.Component.
+func (k *History) Name() string { return "history" }
+
+// Reads implements loop.Component.
+func (k *History) Reads() []state.Table { return []state.Table{state.TableJobVersions} }
+
+// Reset implements loop.Component.
+func (k *History) Reset(*state.Snapshot) {
+	clear(k.jobs)
+	k.next = time.Time{}
+}
+
+// Observe implements loop.Component.
+func (k *History) Observe(changes []state.Change) {
+	for i := range changes {
+		if v, _ := changes[i].After.(*model.Job); v != nil && changes[i].Before == nil && v.Version > 0 {
+			k.jobs[model.NamespacedID{Namespace: v.Namespace, ID: v.ID}] = true
+		}
+	}
+}
+
+// Step implements loop.Component.
+func (k *History) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
+	if snap.FeatureLevel() < feature.History {
+		return nil, now.Add(k.cfg.Interval)
+	}
+	if !now.Before(k.next) {
+		k.next = now.Add(k.cfg.Interval)
+		for j := range snap.Jobs(state.Range{}) {
+			k.jobs[model.NamespacedID{Namespace: j.Namespace, ID: j.ID}] = true
+		}
+	}
+	var cmds []fsm.Command
+	var drop []history.Ref
+	for _, id := range ident.Jobs(k.jobs) {
+		drop = append(drop, k.excess(snap, id, now)...)
+	}
+	clear(k.jobs)
+	for some := range slices.Chunk(drop, maxDrop) {
+		cmds = append(cmds, proposal.Of(&fsm.Collect{Versions: some}))
+	}
+	return cmds, k.next
+}
+
+// excess are the versions of a job that go.
+func (k *History) excess(snap *state.Snapshot, id model.NamespacedID, now time.Time) []history.Ref {
+	versions := slices.Collect(snap.JobVersions(id.Namespace, id.ID))
+	var out []history.Ref
+	for _, v := range history.Excess(versions, func(v *model.Job) int64 { return VersionSize(snap, v) }, now, k.cfg.Limits) {
+		out = append(out, history.Ref{Namespace: v.Namespace, JobID: v.ID, Version: v.Version})
+	}
+	return out
+}
+
+// VersionSize is what a version takes in a snapshot on disk, in bytes: encoded, with its text.
+func VersionSize(snap *state.Snapshot, v *model.Job) int64 {
+	size := int64(0)
+	if b, err := v.MarshalMsg(nil); err == nil {
+		size = int64(len(b))
+	}
+	if s := snap.Submission(v.Namespace, v.ID, v.Version); s != nil && s.Text != nil {
+		size += int64(len(s.Text.Source) + len(s.Text.Variables))
+		for name, value := range s.Text.VariableFlags {
+			size += int64(len(name) + len(value))
+		}
+	}
+	return size
+}

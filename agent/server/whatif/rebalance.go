@@ -1,0 +1,75 @@
+package whatif
+
+import (
+	"context"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/fleet"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/insight"
+	rules "github.com/steppe-project/steppe/model/rebalance"
+	"github.com/steppe-project/steppe/sched"
+	"github.com/steppe-project/steppe/sched/rebalance"
+)
+
+// rebalance tells what would move to better nodes, whether that is enabled or not.
+func (d *ForecastHandlers) rebalance(ctx context.Context, r *msg.RebalanceRequest) (*msg.RebalanceResponse, error) {
+	basis, meta, leave, err := d.enter(ctx, r.Stale)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	resp := &msg.RebalanceResponse{QueryMeta: meta, Rebalancing: Rebalance(ctx, basis, d.cfg.Now())}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// Rebalance is what would move on a state; less than that once ctx has ended. On 10,000 nodes a
+// thousand groups take seconds.
+func Rebalance(ctx context.Context, basis *fleet.Basis, now time.Time) *insight.Rebalancing {
+	config := basis.SchedulerConfig()
+	set := rules.Settings(config.Rebalance)
+	s := rebalance.NewSearch(basis, func(j *model.Job) sched.Env {
+		return basis.Env(&model.Evaluation{ID: rules.Trigger, Namespace: j.Namespace, JobID: j.ID}, now)
+	}, now)
+	moves, done := s.All(func(yield func(*model.Job) bool) {
+		for job := range basis.Jobs(state.Range{}) {
+			if ctx.Err() != nil || !yield(job) {
+				return
+			}
+		}
+	})
+	out := &insight.Rebalancing{
+		Index: basis.Index(), Enabled: set.Enabled, MaxMoves: set.MaxMoves, MinGain: set.MinGain, Groups: s.Groups,
+		Unrest: rebalance.Unrest(basis.Nodes(state.Range{}), config, now), Total: len(moves), More: !done,
+		Takes: time.Duration(max(0, len(moves)-1)/set.MaxMoves) * time.Minute,
+	}
+	for i := range moves[:min(len(moves), insight.MaxMovesTold)] {
+		out.Moves = append(out.Moves, told(basis, &moves[i]))
+	}
+	return out
+}
+
+func told(basis *fleet.Basis, m *rebalance.Move) *insight.Move {
+	a := m.Alloc
+	out := &insight.Move{
+		Namespace: a.Namespace, JobID: a.JobID, Group: a.TaskGroup, AllocID: a.ID, Name: a.Name,
+		From: named(basis, a.NodeID), To: named(basis, m.To), After: m.After.NormScore, Unfit: m.Before == nil, Gain: m.Gain(), Reason: m.Reason(),
+	}
+	if m.Before != nil {
+		out.Before = m.Before.NormScore
+	}
+	return out
+}
+
+func named(basis *fleet.Basis, id string) *insight.NodeRef {
+	ref := &insight.NodeRef{ID: id}
+	if n := basis.Node(id); n != nil {
+		ref.Name, ref.Datacenter, ref.Pool, ref.Class = n.Name, n.Datacenter, n.NodePool, n.NodeClass
+	}
+	return ref
+}
