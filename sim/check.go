@@ -11,10 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched"
-	"github.com/steppe-project/steppe/sim/author"
-	"github.com/steppe-project/steppe/sim/boots"
-	"github.com/steppe-project/steppe/sim/matrix"
-	"github.com/steppe-project/steppe/sim/operator"
 	"github.com/steppe-project/steppe/sim/watch"
 )
 
@@ -42,7 +38,7 @@ type checks struct {
 	excused   map[string]bool
 	loseplans float64
 	brake     watch.Brake
-	pulse     *boots.Pulse
+	pulse     *Pulse
 	waited    int // main tasks that began in the order of dependencies after a boot
 }
 
@@ -50,11 +46,11 @@ func (c *checks) begin(w *world) {
 	c.w = w
 	c.Watch = watch.New(markKey, func() time.Time { return w.Now }, w.Fail)
 	c.OnNode = c.node
-	c.OnChange = func(ch *state.Change) { w.report.Matrix.Add(matrix.Of(ch), w.harm.On()) }
+	c.OnChange = func(ch *state.Change) { w.report.Matrix.Add(featuresOf(ch), w.harm.On()) }
 	c.Stepped = func() bool { return w.stepped }
 	c.index = c.Snapshot().Index()
 	c.hashes, c.excused = watch.NewHashes(c.w.cfg.Seed), map[string]bool{}
-	c.pulse = boots.NewPulse()
+	c.pulse = NewPulse()
 }
 
 // follow applies what is committed and not yet seen.
@@ -169,7 +165,7 @@ func (c *checks) killed(r *runner, i int) {
 func (w *world) settleDown() {
 	w.Tracef("CALM")
 	w.calm = true
-	admin := operator.Operator{Engine: w.Engine, Write: w.writes("admin")}
+	admin := Operator{Engine: w.Engine, Write: w.writes("admin")}
 	left := len(w.nodes)
 	for _, n := range w.nodes {
 		admin.Open(n.id, func() { left-- })
@@ -181,7 +177,7 @@ func (w *world) settleDown() {
 	look = func() {
 		why := "users are still writing"
 		admin.Lead(w.truth(), func() {})
-		if left == 0 && !w.launches.Busy() && !w.tenants.Busy() && !slices.ContainsFunc(w.users, (*author.Author).Busy) {
+		if left == 0 && !w.launches.Busy() && !w.tenants.Busy() && !slices.ContainsFunc(w.users, (*author).Busy) {
 			why = w.unsettled()
 		}
 		if why == "" {

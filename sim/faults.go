@@ -3,11 +3,9 @@ package sim
 import (
 	"slices"
 	"time"
-
-	"github.com/steppe-project/steppe/sim/harm"
 )
 
-// fault is a kind of harm: see harm.Fault.
+// fault is a kind of harm: see Fault.
 type fault struct {
 	name     string
 	weight   int
@@ -144,11 +142,11 @@ func (w *world) pickServer() *server { return w.servers[w.Rand.IntN(len(w.server
 func (w *world) pickNode() *node     { return w.nodes[w.Rand.IntN(len(w.nodes))] }
 
 // kinds are the faults that may happen to a run.
-func (w *world) kinds() []harm.Fault {
-	var out []harm.Fault
+func (w *world) kinds() []Fault {
+	var out []Fault
 	for _, f := range faults {
 		if w.cfg.Faults == nil || slices.Contains(w.cfg.Faults, f.name) {
-			out = append(out, harm.Fault{Name: f.name, Weight: f.weight, Min: f.min, Max: f.max, Start: func() func() { return f.start(w) }})
+			out = append(out, Fault{Name: f.name, Weight: f.weight, Min: f.min, Max: f.max, Start: func() func() { return f.start(w) }})
 		}
 	}
 	return out

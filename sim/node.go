@@ -14,8 +14,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/lease"
-	"github.com/steppe-project/steppe/sim/boots"
-	"github.com/steppe-project/steppe/sim/disk"
 	"github.com/steppe-project/steppe/sim/engine"
 	"github.com/steppe-project/steppe/sim/watch"
 )
@@ -36,11 +34,11 @@ type node struct {
 	desc *model.Node // as it registers
 
 	procs map[string]*proc // by the driver's id; the driver's and shims' memory
-	disk  *disk.Disk
+	disk  *Disk
 	sick  float64 // chance that a start fails
 	slow  time.Duration
 
-	power boots.Machine
+	power Machine
 	gate  *coldstart.Gate
 
 	life         *engine.Life // of the agent
@@ -393,10 +391,10 @@ func (n *node) adoptStrays(r *runner) {
 		return
 	}
 	delete(n.strays, r.id)
-	records := map[string]*disk.Record{}
+	records := map[string]*diskRecord{}
 	for _, p := range found {
 		if p.kept {
-			records[p.task] = &disk.Record{ID: p.id, Handle: p.id, Status: task.Status{Phase: task.Running, Started: true, StartedAt: p.started}}
+			records[p.task] = &diskRecord{ID: p.id, Handle: p.id, Status: task.Status{Phase: task.Running, Started: true, StartedAt: p.started}}
 			continue
 		}
 		n.w.checks.excuse(p.alloc)
@@ -407,7 +405,7 @@ func (n *node) adoptStrays(r *runner) {
 		t, _ := r.core.Task(i)
 		known := r.assigned.Alloc.TaskStates[t.Name]
 		if records[t.Name] == nil && known != nil && known.State == model.TaskDead {
-			records[t.Name] = disk.Ended(known)
+			records[t.Name] = Ended(known)
 		}
 	}
 	r.restored = records
@@ -443,6 +441,6 @@ func (n *node) exit(p *proc, code int) {
 }
 
 // newDisk is an empty disk.
-func (n *node) newDisk() *disk.Disk {
-	return disk.New(func(f func()) { n.life.After(n.w.Between(0, 100*time.Millisecond), f) })
+func (n *node) newDisk() *Disk {
+	return NewDisk(func(f func()) { n.life.After(n.w.Between(0, 100*time.Millisecond), f) })
 }

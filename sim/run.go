@@ -5,19 +5,14 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/steppe-project/steppe/sim/author"
 	"github.com/steppe-project/steppe/sim/engine"
-	"github.com/steppe-project/steppe/sim/harm"
-	"github.com/steppe-project/steppe/sim/launches"
-	"github.com/steppe-project/steppe/sim/matrix"
-	"github.com/steppe-project/steppe/sim/tenants"
 	"github.com/steppe-project/steppe/sim/workload"
 )
 
 // Run runs one seed. The error says which promise was broken, and when.
 func Run(cfg Config) (Report, error) {
 	w := &world{Engine: engine.New(cfg.Seed, cfg.Trace), cfg: cfg}
-	w.harm, w.report.Matrix = harm.New(w.Engine, w.kinds()), matrix.Matrix{}
+	w.harm, w.report.Matrix = NewHarm(w.Engine, w.kinds()), Matrix{}
 	w.report.Faults = w.harm.Count
 	w.checks.begin(w)
 	w.build()
@@ -57,17 +52,17 @@ func (w *world) build() {
 	// b and z are for work that ends, s and y for work that stays.
 	for i, jobs := range [][]string{{"s1", "s2", "b1"}, {"s3", "y1", "z1", "b2"}} {
 		name := fmt.Sprintf("u%d", i+1)
-		u := author.New(w.Engine, author.Config{
+		u := newAuthor(w.Engine, authorConfig{
 			Name: name, Jobs: jobs, Write: w.writes(name), State: w.truth, Mark: markKey,
 			Node: func() string { return w.pickNode().id }, Over: func() bool { return w.calm },
 		})
 		w.users = append(w.users, u)
 		u.Begin()
 	}
-	w.launches = launches.New(w.Engine, launches.Config{
+	w.launches = NewLaunch(w.Engine, LaunchConfig{
 		Write: w.writes("launcher"), State: w.truth, Clock: w.leaderClock, Launched: w.checks.Launched, Mark: markKey,
 	})
-	w.tenants = tenants.New(w.Engine, w.writes("tenant"), markKey)
+	w.tenants = NewTenant(w.Engine, w.writes("tenant"), markKey)
 	w.After(0, w.ledger.beat)
 	w.After(0, w.listen)
 	w.harm.Until(w.Now.Add(w.Between(20*time.Second, 90*time.Second)), w.settleDown)

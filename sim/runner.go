@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
-	"github.com/steppe-project/steppe/sim/disk"
 	"github.com/steppe-project/steppe/sim/watch"
 	"github.com/steppe-project/steppe/sim/workload"
 )
@@ -22,7 +21,7 @@ type runner struct {
 	assigned *msg.AssignedAlloc
 	after    []*runner // must have ended before a task starts
 	tasks    []*instance
-	restored map[string]*disk.Record
+	restored map[string]*diskRecord
 	haveRun  bool // some earlier agent knew it
 	ended    bool
 	known    bool // the servers know its end
@@ -31,7 +30,7 @@ type runner struct {
 
 // instance is one task as the agent sees it.
 type instance struct {
-	rec    disk.Record
+	rec    diskRecord
 	proc   *proc
 	gone   bool // the driver has forgotten the last one
 	cancel bool // the start under way is given up
@@ -76,7 +75,7 @@ func (r *runner) launch() {
 }
 
 // restore takes up the tasks of an earlier run of the agent.
-func (r *runner) restore(records map[string]*disk.Record) {
+func (r *runner) restore(records map[string]*diskRecord) {
 	r.haveRun = true
 	for i, in := range r.tasks {
 		t, _ := r.core.Task(i)

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/sim/matrix"
 	"github.com/steppe-project/steppe/sim/watch"
 )
 
@@ -55,7 +54,7 @@ func TestSeeds(t *testing.T) {
 	seeds := make(chan uint64)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	total := Report{Faults: map[string]int{}, Counts: map[string]int{}, Matrix: matrix.Matrix{}}
+	total := Report{Faults: map[string]int{}, Counts: map[string]int{}, Matrix: Matrix{}}
 	failures := 0
 	began := time.Now()
 	for range runtime.GOMAXPROCS(0) {
@@ -180,19 +179,19 @@ func TestMatrix(t *testing.T) {
 			rows[strings.TrimSpace(cells[0])] = cells[1:]
 		}
 	}
-	for i, f := range matrix.Features {
+	for i, f := range Features {
 		if head := rows[""]; i >= len(head) || strings.TrimSpace(head[i]) != f[0] {
 			t.Fatalf("the columns are %q, not those of matrix.Features: run make matrix", head)
 		}
 	}
 	for _, fault := range FaultNames() {
-		if len(rows[fault]) != len(matrix.Features) {
+		if len(rows[fault]) != len(Features) {
 			t.Errorf("fault %q has %d cells: run make matrix", fault, len(rows[fault]))
 			continue
 		}
 		for i, cell := range rows[fault] {
 			if n, err := strconv.Atoi(strings.TrimSpace(cell)); err != nil || n == 0 {
-				t.Errorf("%s x %s: %q", matrix.Features[i][0], fault, cell)
+				t.Errorf("%s x %s: %q", Features[i][0], fault, cell)
 			}
 		}
 	}

@@ -4,12 +4,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/steppe-project/steppe/sim/author"
 	"github.com/steppe-project/steppe/sim/engine"
-	"github.com/steppe-project/steppe/sim/harm"
-	"github.com/steppe-project/steppe/sim/launches"
-	"github.com/steppe-project/steppe/sim/matrix"
-	"github.com/steppe-project/steppe/sim/tenants"
 )
 
 const (
@@ -39,7 +34,7 @@ type Report struct {
 	Downs, Held, Fenced                                      int    // nodes taken down, held by the brake, tasks stopped for want of a lease
 	Faults                                                   map[string]int
 	Counts                                                   map[string]int // of deployments by their end, and of what else was seen
-	Matrix                                                   matrix.Matrix  // of features and faults
+	Matrix                                                   Matrix         // of features and faults
 	Virtual                                                  time.Duration
 }
 
@@ -50,10 +45,10 @@ type world struct {
 	ledger   *ledger
 	servers  []*server
 	nodes    []*node
-	users    []*author.Author
-	launches *launches.User // of jobs that launch others
-	tenants  *tenants.User  // of namespaces and quotas
-	harm     *harm.Harm
+	users    []*author
+	launches *LaunchUser // of jobs that launch others
+	tenants  *TenantUser // of namespaces and quotas
+	harm     *Harm
 	calm     bool // faults are over
 	stepped  bool // a clock was set: the cluster's may have gone an hour ahead
 	checks   checks

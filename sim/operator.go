@@ -1,4 +1,4 @@
-// Package operator has an operator of a simulated cluster close nodes, open them and
+// This file has an operator of a simulated cluster close nodes, open them and
 // drain them, and steer deployments.
 //
 // Contract: each call is one thing, carried until somebody knows how it ended; then
@@ -6,9 +6,10 @@
 //
 // Example:
 //
-//	o := operator.Operator{Engine: engine, Write: write}
+//	o := Operator{Engine: engine, Write: write}
 //	o.Toggle(node, next)
-package operator
+
+package sim
 
 import (
 	"context"

@@ -1,11 +1,12 @@
-// Package harm hurts a run at random, one fault after the other, and mends all of it
+// This file hurts a run at random, one fault after the other, and mends all of it
 // when the time is over.
 //
 // Example:
 //
-//	h := harm.New(engine, kinds)
+//	h := NewHarm(engine, kinds)
 //	h.Until(end, settle)
-package harm
+
+package sim
 
 import (
 	"slices"
@@ -43,8 +44,8 @@ type Harm struct {
 	lately map[string]time.Time // when one of each kind was last begun or mended
 }
 
-// New makes one of these kinds.
-func New(e *engine.Engine, kinds []Fault) *Harm {
+// NewHarm makes one of these kinds.
+func NewHarm(e *engine.Engine, kinds []Fault) *Harm {
 	h := &Harm{e: e, kinds: kinds, Count: map[string]int{}, undone: map[uint64]func(){}, on: map[string]int{}, lately: map[string]time.Time{}}
 	for _, f := range kinds {
 		h.total += f.Weight

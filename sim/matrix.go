@@ -1,12 +1,13 @@
-// Package matrix counts what features of the orchestrator did while faults were on: each
+// This file counts what features of the orchestrator did while faults were on: each
 // cell says how often the simulator saw the two together.
 //
 // Example:
 //
-//	m := matrix.Matrix{}
-//	m.Add(matrix.Of(change), harm.On())
+//	m := Matrix{}
+//	m.Add(featuresOf(change), harm.On())
 //	text := m.Markdown(faults)
-package matrix
+
+package sim
 
 import (
 	"fmt"
@@ -53,8 +54,8 @@ var Features = [][2]string{
 	{"namespace, quota", "an instance is placed in a namespace other than the default"},
 }
 
-// Of are the features that a change is of.
-func Of(ch *state.Change) []string {
+// featuresOf are the features that a change is of.
+func featuresOf(ch *state.Change) []string {
 	switch after := ch.After.(type) {
 	case *model.Deployment:
 		return []string{"deployment"}
@@ -72,12 +73,12 @@ func Of(ch *state.Change) []string {
 		}
 	case *model.Allocation:
 		before, _ := ch.Before.(*model.Allocation)
-		return ofAlloc(before, after)
+		return featuresOfAlloc(before, after)
 	}
 	return nil
 }
 
-func ofAlloc(before, after *model.Allocation) []string {
+func featuresOfAlloc(before, after *model.Allocation) []string {
 	if after.Job == nil {
 		return nil
 	}

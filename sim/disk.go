@@ -1,4 +1,4 @@
-// Package disk is what a simulated node's agent keeps: assignments and records of
+// This file is what a simulated node's agent keeps: assignments and records of
 // tasks.
 //
 // Contract: some of it is written at once, some soon, in order; what waits is lost
@@ -6,9 +6,10 @@
 //
 // Example:
 //
-//	d := disk.New(later)
+//	d := NewDisk(later)
 //	d.PutTask(id, "web", record, true)
-package disk
+
+package sim
 
 import (
 	"time"
@@ -23,7 +24,7 @@ import (
 // lost when the agent is killed before.
 type Disk struct {
 	Allocs map[string]*msg.AssignedAlloc
-	Tasks  map[string]map[string]*Record
+	Tasks  map[string]map[string]*diskRecord
 	// Boot is in which start of the machine the agent ran, and what that held back; nil:
 	// not known.
 	Boot *db.BootRecord
@@ -33,24 +34,24 @@ type Disk struct {
 	later func(func())
 }
 
-// Record is what is kept of a task.
-type Record struct {
+// diskRecord is what is kept of a task.
+type diskRecord struct {
 	ID     string // of the start under way or done
 	Handle string // of the started process, "" = none
 	Status task.Status
 }
 
 // Ended is the record of a task of which the servers know that it has ended.
-func Ended(known *model.TaskState) *Record {
-	return &Record{Status: task.Status{
+func Ended(known *model.TaskState) *diskRecord {
+	return &diskRecord{Status: task.Status{
 		Phase: task.Dead, Failed: known.Failed, Started: !known.StartedAt.IsZero(), StartedAt: known.StartedAt, FinishedAt: known.FinishedAt,
 		Overran: known.Overran,
 	}}
 }
 
-// New makes an empty one. later schedules f soon, in the life of the agent.
-func New(later func(f func())) *Disk {
-	return &Disk{later: later, Allocs: map[string]*msg.AssignedAlloc{}, Tasks: map[string]map[string]*Record{}}
+// NewDisk makes an empty one. later schedules f soon, in the life of the agent.
+func NewDisk(later func(f func())) *Disk {
+	return &Disk{later: later, Allocs: map[string]*msg.AssignedAlloc{}, Tasks: map[string]map[string]*diskRecord{}}
 }
 
 // Crash loses what was not written.
@@ -69,12 +70,12 @@ func (d *Disk) PutAlloc(a *msg.AssignedAlloc) {
 	d.Flush()
 	d.Allocs[a.Alloc.ID] = a
 	if d.Tasks[a.Alloc.ID] == nil {
-		d.Tasks[a.Alloc.ID] = map[string]*Record{}
+		d.Tasks[a.Alloc.ID] = map[string]*diskRecord{}
 	}
 }
 
 // PutTask writes a task's record; now, or soon.
-func (d *Disk) PutTask(allocID, name string, r Record, now bool) {
+func (d *Disk) PutTask(allocID, name string, r diskRecord, now bool) {
 	write := func() {
 		if d.Tasks[allocID] != nil {
 			c := r

@@ -1,4 +1,4 @@
-// Package launches has a user of a simulated cluster register jobs that launch others,
+// This file has a user of a simulated cluster register jobs that launch others,
 // dispatch them, force them and stop them, while faults happen, and looks afterwards
 // whether schedules go on.
 //
@@ -9,9 +9,10 @@
 //
 // Example:
 //
-//	u := launches.New(engine, launches.Config{Write: write, State: truth, Clock: clock, Launched: launched})
+//	u := NewLaunch(engine, LaunchConfig{Write: write, State: truth, Clock: clock, Launched: launched})
 //	u.Begin()
-package launches
+
+package sim
 
 import (
 	"context"
@@ -41,8 +42,8 @@ const (
 // tokens are few, so that the same comes again.
 var tokens = []string{"", "", "t1", "t2", "t3"}
 
-// Config is what the user acts on.
-type Config struct {
+// LaunchConfig is what the user acts on.
+type LaunchConfig struct {
 	// Write carries a write to the leader, again and again with one request id, until
 	// somebody knows how it ended.
 	Write func(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error))
@@ -56,10 +57,10 @@ type Config struct {
 	Mark string
 }
 
-// User is the user.
-type User struct {
+// LaunchUser is the user.
+type LaunchUser struct {
 	*engine.Engine
-	cfg  Config
+	cfg  LaunchConfig
 	n    int
 	acts bool
 	over bool // the faults are
@@ -67,27 +68,29 @@ type User struct {
 	open bool // a write of which the end is not known
 }
 
-// New makes a user.
-func New(e *engine.Engine, cfg Config) *User { return &User{Engine: e, cfg: cfg} }
+// NewLaunch makes a user.
+func NewLaunch(e *engine.Engine, cfg LaunchConfig) *LaunchUser {
+	return &LaunchUser{Engine: e, cfg: cfg}
+}
 
 // Busy tells whether the user is not done.
-func (u *User) Busy() bool { return u.busy || u.open }
+func (u *LaunchUser) Busy() bool { return u.busy || u.open }
 
 // Begin has the user act until End.
-func (u *User) Begin() {
+func (u *LaunchUser) Begin() {
 	u.acts = true
 	u.After(u.Between(0, 3*time.Second), u.act)
 }
 
-var jobs = []string{"p1", "p2", "d1"}
+var launchJobs = []string{"p1", "p2", "d1"}
 
 // act does one thing and goes on when it has ended.
-func (u *User) act() {
+func (u *LaunchUser) act() {
 	if u.over {
 		return
 	}
 	next := func() { u.After(u.Between(500*time.Millisecond, 6*time.Second), u.act) }
-	id := jobs[u.Rand.IntN(len(jobs))]
+	id := launchJobs[u.Rand.IntN(len(launchJobs))]
 	row := u.cfg.State().Job(model.DefaultNamespace, id)
 	switch roll := u.Rand.IntN(100); {
 	case row == nil || roll < 20:
@@ -108,7 +111,7 @@ func (u *User) act() {
 	}
 }
 
-func (u *User) register(id string, next func()) {
+func (u *LaunchUser) register(id string, next func()) {
 	u.n++
 	job := workload.Job(u.Rand, id, map[string]string{u.cfg.Mark: fmt.Sprintf("launches-%d", u.n)})
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
@@ -119,7 +122,7 @@ func (u *User) register(id string, next func()) {
 	}, next)
 }
 
-func (u *User) deregister(id string, purge bool, next func()) {
+func (u *LaunchUser) deregister(id string, purge bool, next func()) {
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		r := &msg.JobDeregisterRequest{JobID: id, Purge: purge}
 		r.RequestID = rid
@@ -130,7 +133,7 @@ func (u *User) deregister(id string, purge bool, next func()) {
 
 // dispatch launches a child. With a token the request needs no id: sent again, it is to
 // be answered with the same child.
-func (u *User) dispatch(id string, next func()) {
+func (u *LaunchUser) dispatch(id string, next func()) {
 	token := tokens[u.Rand.IntN(len(tokens))]
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		r := &msg.JobDispatchRequest{JobID: id, Payload: []byte(token), Meta: map[string]string{"input": token}, Token: token}
@@ -144,7 +147,7 @@ func (u *User) dispatch(id string, next func()) {
 
 // write writes; what the servers refuse is no fault of theirs: a job may be stopped, or
 // the level of launches not be there yet.
-func (u *User) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, next func()) {
+func (u *LaunchUser) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, next func()) {
 	u.open = true
 	u.cfg.Write(handle, func(error) {
 		u.open = false
@@ -153,7 +156,7 @@ func (u *User) write(handle func(ctx context.Context, to rpc.Caller, rid string)
 }
 
 // End looks whether schedules go on when the faults are over, if the user has begun.
-func (u *User) End() {
+func (u *LaunchUser) End() {
 	u.over, u.busy = true, u.acts
 	if u.acts {
 		u.await(u.Now.Add(healWithin))
@@ -161,8 +164,8 @@ func (u *User) End() {
 }
 
 // periodic yields the jobs whose schedules are in force.
-func (u *User) periodic(yield func(*model.Job, *cron.Schedule)) {
-	for _, id := range jobs {
+func (u *LaunchUser) periodic(yield func(*model.Job, *cron.Schedule)) {
+	for _, id := range launchJobs {
 		job := u.cfg.State().Job(model.DefaultNamespace, id)
 		if job == nil || job.Periodic == nil || job.Stop || !job.Periodic.Enabled {
 			continue
@@ -177,7 +180,7 @@ func (u *User) periodic(yield func(*model.Job, *cron.Schedule)) {
 }
 
 // undecided names a slot that was due a while ago and nothing was decided about.
-func (u *User) undecided(now time.Time) (out string) {
+func (u *LaunchUser) undecided(now time.Time) (out string) {
 	u.periodic(func(job *model.Job, schedule *cron.Schedule) {
 		row := u.cfg.State().Launches(job.Namespace, job.ID)
 		if row == nil {
@@ -190,7 +193,7 @@ func (u *User) undecided(now time.Time) (out string) {
 }
 
 // await waits until nothing is undecided.
-func (u *User) await(until time.Time) {
+func (u *LaunchUser) await(until time.Time) {
 	now, led := u.cfg.Clock()
 	why := u.undecided(now)
 	switch {
@@ -210,7 +213,7 @@ func (u *User) await(until time.Time) {
 }
 
 // each looks at every slot since then, and stops the jobs.
-func (u *User) each(since time.Time) {
+func (u *LaunchUser) each(since time.Time) {
 	if now, led := u.cfg.Clock(); led {
 		u.periodic(func(job *model.Job, schedule *cron.Schedule) {
 			row := u.cfg.State().Launches(job.Namespace, job.ID)

@@ -1,4 +1,4 @@
-// Package author has a user of a simulated cluster write jobs, stop them, and meddle with
+// This file has a user of a simulated cluster write jobs, stop them, and meddle with
 // nodes and deployments, one after the other, while faults happen.
 //
 // Contract: it insists on each write until it knows the end of that; what it then knows to
@@ -6,9 +6,10 @@
 //
 // Example:
 //
-//	a := author.New(engine, author.Config{Name: "u1", Jobs: []string{"s1"}, Write: write, State: truth, ...})
+//	a := newAuthor(engine, authorConfig{Name: "u1", Jobs: []string{"s1"}, Write: write, State: truth, ...})
 //	a.Begin()
-package author
+
+package sim
 
 import (
 	"context"
@@ -21,12 +22,11 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sim/engine"
-	"github.com/steppe-project/steppe/sim/operator"
 	"github.com/steppe-project/steppe/sim/workload"
 )
 
-// Config is what an author acts on.
-type Config struct {
+// authorConfig is what an author acts on.
+type authorConfig struct {
 	Name string
 	Jobs []string // its own
 	// Write carries a write to the leader, again and again with one request id, until
@@ -42,31 +42,31 @@ type Config struct {
 	Mark string
 }
 
-// Author is the user.
-type Author struct {
+// author is the user.
+type author struct {
 	// Marks are those of acknowledged versions in order, by job.
 	Marks map[string][]string
 	// Stopped are the jobs that it has stopped.
 	Stopped map[string]bool
 
 	*engine.Engine
-	cfg  Config
+	cfg  authorConfig
 	n    int
 	busy bool
 }
 
-// New makes one.
-func New(e *engine.Engine, cfg Config) *Author {
-	return &Author{Engine: e, cfg: cfg, Marks: map[string][]string{}, Stopped: map[string]bool{}}
+// newAuthor makes one.
+func newAuthor(e *engine.Engine, cfg authorConfig) *author {
+	return &author{Engine: e, cfg: cfg, Marks: map[string][]string{}, Stopped: map[string]bool{}}
 }
 
 // Busy tells whether there is a write of which the end is not known.
-func (u *Author) Busy() bool { return u.busy }
+func (u *author) Busy() bool { return u.busy }
 
 // Begin has the author act until the faults are over.
-func (u *Author) Begin() { u.After(u.Between(0, time.Second), u.act) }
+func (u *author) Begin() { u.After(u.Between(0, time.Second), u.act) }
 
-func (u *Author) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error)) {
+func (u *author) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error)) {
 	u.busy = true
 	u.cfg.Write(handle, func(err error) {
 		u.busy = false
@@ -75,7 +75,7 @@ func (u *Author) write(handle func(ctx context.Context, to rpc.Caller, rid strin
 }
 
 // act does one thing and goes on when it has ended.
-func (u *Author) act() {
+func (u *author) act() {
 	if u.cfg.Over() {
 		return
 	}
@@ -85,7 +85,7 @@ func (u *Author) act() {
 	}
 	next := func() { u.After(u.Between(50*time.Millisecond, 4*time.Second), u.act) }
 	id := u.cfg.Jobs[u.Rand.IntN(len(u.cfg.Jobs))]
-	admin := operator.Operator{Engine: u.Engine, Write: u.write}
+	admin := Operator{Engine: u.Engine, Write: u.write}
 	switch roll := u.Rand.IntN(100); {
 	case roll < 62 || len(u.Marks[id]) == 0:
 		u.register(id, next)
@@ -107,7 +107,7 @@ func (u *Author) act() {
 }
 
 // register writes a version of a job that carries a mark of its own.
-func (u *Author) register(id string, next func()) {
+func (u *author) register(id string, next func()) {
 	u.n++
 	mark := fmt.Sprintf("%s-%d", u.cfg.Name, u.n)
 	job := workload.Job(u.Rand, id, map[string]string{u.cfg.Mark: mark})
@@ -127,7 +127,7 @@ func (u *Author) register(id string, next func()) {
 	})
 }
 
-func (u *Author) deregister(id string, purge bool, next func()) {
+func (u *author) deregister(id string, purge bool, next func()) {
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		r := &msg.JobDeregisterRequest{JobID: id, Purge: purge}
 		r.RequestID = rid
@@ -145,7 +145,7 @@ func (u *Author) deregister(id string, purge bool, next func()) {
 }
 
 // stopOne has one instance of a job started elsewhere.
-func (u *Author) stopOne(id string, next func()) {
+func (u *author) stopOne(id string, next func()) {
 	var pick string
 	for a := range u.cfg.State().AllocsByJob(model.DefaultNamespace, id) {
 		if !a.Terminal() && (pick == "" || u.Chance(0.3)) {

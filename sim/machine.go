@@ -1,11 +1,12 @@
-// Package boots remembers of simulated machines in which start of theirs an allocation ran,
+// This file remembers of simulated machines in which start of theirs an allocation ran,
 // and when anything of it did at all.
 //
 // Example:
 //
 //	m.On(now, kept)
 //	if m.Again("alloc") && !pulse.Since("database", m.At) { ... }
-package boots
+
+package sim
 
 import (
 	"strconv"

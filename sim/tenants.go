@@ -1,4 +1,4 @@
-// Package tenants has users of a simulated cluster share it: they register jobs in
+// This file has users of a simulated cluster share it: they register jobs in
 // namespaces, and change rules, quotas and node pools meanwhile.
 //
 // Contract: Begin while there are faults, End once when they are over; Busy until the end
@@ -7,9 +7,10 @@
 //
 // Example:
 //
-//	u := tenants.New(engine, write, "mark")
+//	u := NewTenant(engine, write, "mark")
 //	u.Begin()
-package tenants
+
+package sim
 
 import (
 	"context"
@@ -28,8 +29,8 @@ import (
 // somebody knows how it ended.
 type Write func(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error))
 
-// User is the user.
-type User struct {
+// TenantUser is the user.
+type TenantUser struct {
 	*engine.Engine
 	write   Write
 	mark    string
@@ -40,37 +41,37 @@ type User struct {
 	refused int
 }
 
-// New makes a user whose versions of jobs carry marks under a meta key.
-func New(e *engine.Engine, write Write, mark string) *User {
-	return &User{Engine: e, write: write, mark: mark}
+// NewTenant makes a user whose versions of jobs carry marks under a meta key.
+func NewTenant(e *engine.Engine, write Write, mark string) *TenantUser {
+	return &TenantUser{Engine: e, write: write, mark: mark}
 }
 
 // Begin has the user act until End.
-func (u *User) Begin() { u.After(u.Between(0, 2*time.Second), u.act) }
+func (u *TenantUser) Begin() { u.After(u.Between(0, 2*time.Second), u.act) }
 
 // End ends it.
-func (u *User) End() { u.over = true }
+func (u *TenantUser) End() { u.over = true }
 
 // Busy tells whether a write is on its way.
-func (u *User) Busy() bool { return u.open }
+func (u *TenantUser) Busy() bool { return u.open }
 
 // Refused is how many jobs a quota had no room for.
-func (u *User) Refused() int { return u.refused }
+func (u *TenantUser) Refused() int { return u.refused }
 
 var (
-	spaces = []string{"team", "lab", "lab", "shop"}
-	quotas = []string{"", "small", "small", "small", "large", "large"}
-	pools  = []string{"", "", "default", workload.SidePool, workload.SidePool, "all"}
-	jobs   = []string{"s7", "s8", "b7", "b8", parent}
+	spaces     = []string{"team", "lab", "lab", "shop"}
+	quotas     = []string{"", "small", "small", "small", "large", "large"}
+	pools      = []string{"", "", "default", workload.SidePool, workload.SidePool, "all"}
+	tenantJobs = []string{"s7", "s8", "b7", "b8", parent}
 )
 
 // parent is a job that is dispatched.
 const parent = "d7"
 
-func one[T any](u *User, of []T) T { return of[u.Rand.IntN(len(of))] }
+func one[T any](u *TenantUser, of []T) T { return of[u.Rand.IntN(len(of))] }
 
 // act does one thing and goes on when it has ended.
-func (u *User) act() {
+func (u *TenantUser) act() {
 	if u.over {
 		return
 	}
@@ -89,7 +90,7 @@ func (u *User) act() {
 			return err
 		})
 	case roll < 68:
-		id, ns, purge := one(u, jobs), one(u, spaces), u.Chance(0.5)
+		id, ns, purge := one(u, tenantJobs), one(u, spaces), u.Chance(0.5)
 		u.do(func(ctx context.Context, to rpc.Caller, o msg.WriteOptions) error {
 			o.Namespace = ns
 			_, err := msg.JobDeregister.Call(ctx, to, &msg.JobDeregisterRequest{WriteOptions: o, JobID: id, Purge: purge})
@@ -124,7 +125,7 @@ func (u *User) act() {
 var first = []struct{ quota, namespace string }{{quota: "small"}, {quota: "large"}, {"small", "team"}, {"small", "lab"}, {"large", "shop"}}
 
 // settle makes the next of what there is at first, as soon as the cluster has the level.
-func (u *User) settle() {
+func (u *TenantUser) settle() {
 	f := first[u.settled]
 	u.open = true
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
@@ -145,9 +146,9 @@ func (u *User) settle() {
 }
 
 // register writes a version of a job that carries a mark of its own.
-func (u *User) register() {
+func (u *TenantUser) register() {
 	u.n++
-	job := workload.Job(u.Rand, one(u, jobs), map[string]string{u.mark: fmt.Sprintf("tenant-%d", u.n)})
+	job := workload.Job(u.Rand, one(u, tenantJobs), map[string]string{u.mark: fmt.Sprintf("tenant-%d", u.n)})
 	job.Namespace, job.NodePool = one(u, spaces), one(u, pools)
 	u.open = true
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
@@ -163,7 +164,7 @@ func (u *User) register() {
 	})
 }
 
-func (u *User) namespace() *tenancy.Namespace {
+func (u *TenantUser) namespace() *tenancy.Namespace {
 	n := &tenancy.Namespace{Name: one(u, spaces), Quota: one(u, quotas)}
 	switch u.Rand.IntN(5) {
 	case 0:
@@ -179,14 +180,14 @@ func (u *User) namespace() *tenancy.Namespace {
 	return n
 }
 
-func (u *User) quota() *tenancy.Quota {
+func (u *TenantUser) quota() *tenancy.Quota {
 	return &tenancy.Quota{Name: quotas[1+u.Rand.IntN(len(quotas)-1)], Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{
 		MemoryMB: 500 * u.Rand.IntN(10), Count: u.Rand.IntN(10),
 	}}}}
 }
 
 // remove deletes a namespace, a quota or the pool, if that is possible.
-func (u *User) remove() {
+func (u *TenantUser) remove() {
 	method, name := msg.NamespaceDelete, one(u, spaces)
 	switch u.Rand.IntN(3) {
 	case 0:
@@ -201,14 +202,14 @@ func (u *User) remove() {
 }
 
 // do writes something whose refusal is as good.
-func (u *User) do(call func(ctx context.Context, to rpc.Caller, o msg.WriteOptions) error) {
+func (u *TenantUser) do(call func(ctx context.Context, to rpc.Caller, o msg.WriteOptions) error) {
 	u.open = true
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		return call(ctx, to, msg.WriteOptions{RequestID: rid})
 	}, func(error) { u.next() })
 }
 
-func (u *User) next() {
+func (u *TenantUser) next() {
 	u.open = false
 	u.After(u.Between(100*time.Millisecond, 2*time.Second), u.act)
 }
