@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/config"
-	"github.com/steppe-project/steppe/model/autopilot"
+	"github.com/steppe-project/steppe/model"
 )
 
 // TestAutopilotLimits: the configuration, which imports nothing, refuses the settings of
@@ -18,17 +18,17 @@ func TestAutopilotLimits(t *testing.T) {
 		cfg.Server.Enabled = true
 		set(cfg.Autopilot)
 		_, err := cfg.Validate()
-		refused, bad := err != nil && strings.Contains(err.Error(), "autopilot."), autopilot.Check(initialSettings(cfg).Autopilot) != nil
+		refused, bad := err != nil && strings.Contains(err.Error(), "autopilot."), initialSettings(cfg).Autopilot.Check() != nil
 		if tried[bad]++; refused != bad {
 			t.Errorf("%s: refused as configuration %v, by servers %v: %v", what, refused, bad, err)
 		}
 	}
 	try("the defaults", func(*config.Autopilot) {})
-	for _, d := range []string{"0s", "1ns", "9ms", autopilot.LeastContact.String(), autopilot.MostContact.String(), "25h", "99999h"} {
+	for _, d := range []string{"0s", "1ns", "9ms", model.MinLastContact.String(), model.MaxLastContact.String(), "25h", "99999h"} {
 		try("contact "+d, func(a *config.Autopilot) { a.LastContactThreshold = d })
 		try("stabilization "+d, func(a *config.Autopilot) { a.ServerStabilizationTime = d })
 	}
-	for _, n := range []int{-1, 0, 1, autopilot.MostQuorum, autopilot.MostQuorum + 1, autopilot.MostTrailingLogs, autopilot.MostTrailingLogs + 1} {
+	for _, n := range []int{-1, 0, 1, model.MaxMinQuorum, model.MaxMinQuorum + 1, model.MaxTrailingLogs, model.MaxTrailingLogs + 1} {
 		try(fmt.Sprint("trailing ", n), func(a *config.Autopilot) { a.MaxTrailingLogs = n })
 		try(fmt.Sprint("quorum ", n), func(a *config.Autopilot) { a.MinQuorum = n })
 	}

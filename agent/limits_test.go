@@ -4,14 +4,14 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/config"
-	"github.com/steppe-project/steppe/model/lease"
+	"github.com/steppe-project/steppe/model"
 )
 
 // TestDefaultLease: the configuration, which knows no rules, and the rules say one
 // length.
 func TestDefaultLease(t *testing.T) {
-	if got := config.Duration(config.Default().Server.MinHeartbeatTTL); got != lease.TTL {
-		t.Errorf("the configuration says %v, the rules %v", got, lease.TTL)
+	if got := config.Duration(config.Default().Server.MinHeartbeatTTL); got != model.LeaseTTL {
+		t.Errorf("the configuration says %v, the rules %v", got, model.LeaseTTL)
 	}
 }
 

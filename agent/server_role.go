@@ -18,7 +18,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	keep "github.com/steppe-project/steppe/model/history"
 )
 
 // serverRole is what an agent has more when it is a server.
@@ -161,7 +160,7 @@ func (a *Agent) serverConfig() server.Config {
 			BatchEval: config.Duration(s.BatchEvalGCThreshold), Job: config.Duration(s.JobGCThreshold),
 			Node: config.Duration(s.NodeGCThreshold), Deployment: config.Duration(s.DeploymentGC),
 		},
-		History: control.HistoryConfig{Interval: config.Duration(s.JobGCInterval), Limits: keep.Limits{
+		History: control.HistoryConfig{Interval: config.Duration(s.JobGCInterval), Limits: model.HistoryLimits{
 			Versions: s.JobTrackedVersions, Age: config.Duration(s.JobVersionMaxAge), Bytes: int64(s.JobVersionMaxMB) << 20,
 		}},
 	}

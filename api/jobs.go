@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 // Jobs are the calls on jobs.
@@ -55,7 +54,7 @@ type ScaleStatus struct {
 	JobStopped bool
 	TaskGroups map[string]struct {
 		Desired, Placed, Running, Healthy, Unhealthy int
-		Events                                       []*scaling.Event // newest first
+		Events                                       []*model.ScalingEvent // newest first
 	}
 }
 

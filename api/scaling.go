@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 // Scaling are the calls on scaling policies.
@@ -14,8 +13,8 @@ type Scaling struct{ c *Client }
 func (c *Client) Scaling() Scaling { return Scaling{c} }
 
 // Policies lists scaling policies; q.Params may name a job and a type.
-func (s Scaling) Policies(ctx context.Context, q *Query) ([]*scaling.Stub, Meta, error) {
-	var out []*scaling.Stub
+func (s Scaling) Policies(ctx context.Context, q *Query) ([]*model.ScalingPolicyStub, Meta, error) {
+	var out []*model.ScalingPolicyStub
 	m, err := s.c.Get(ctx, "/v1/scaling/policies", q, &out)
 	return out, m, err
 }

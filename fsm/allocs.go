@@ -2,11 +2,7 @@ package fsm
 
 import (
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/course"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/disconnect"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/rebalance"
 )
 
 // UpdateAllocs takes reports of nodes on their allocations, and creates the
@@ -35,14 +31,14 @@ func (c *UpdateAllocs) apply(x *tx) (result, error) {
 		}
 		now := x.Alloc(up.ID)
 		late := ordered && now != nil && !now.NewReport(up, x.Node(now.NodeID))
-		if now == nil || late || c.NodeID != "" && now.NodeID != c.NodeID || !course.Heard(now.ClientStatus, up.ClientStatus) {
+		if now == nil || late || c.NodeID != "" && now.NodeID != c.NodeID || !model.ClientStatusReportable(now.ClientStatus, up.ClientStatus) {
 			out.add(up.ID)
 			continue
 		}
 		next := *now
-		next.ClientStatus, next.ClientDescription = course.Name(up.ClientStatus), up.ClientDescription
+		next.ClientStatus, next.ClientDescription = model.InternClientStatus(up.ClientStatus), up.ClientDescription
 		next.TaskStates = up.TaskStates
-		disconnect.Heard(now, &next)
+		model.ClearUnknown(now, &next)
 		if ordered {
 			next.ReportOrder = max(now.ReportOrder, up.Order)
 		}
@@ -51,9 +47,9 @@ func (c *UpdateAllocs) apply(x *tx) (result, error) {
 		}
 		switch {
 		case deploys:
-			next.DeploymentStatus = deploy.Hear(now, next.ClientStatus, up.DeploymentStatus, x.now(), x.index)
+			next.DeploymentStatus = now.HealthAfterReport(next.ClientStatus, up.DeploymentStatus, x.now(), x.index)
 		case up.DeploymentStatus != nil:
-			next.DeploymentStatus = deploy.Merge(now.DeploymentStatus, up.DeploymentStatus, x.index)
+			next.DeploymentStatus = model.MergeHealth(now.DeploymentStatus, up.DeploymentStatus, x.index)
 		}
 		next.ModifyIndex, next.ModifyTime = x.index, x.time
 		x.Put(&next)
@@ -90,7 +86,7 @@ func (c *TransitionAllocs) apply(x *tx) (result, error) {
 			continue
 		}
 		next := *now
-		next.DesiredTransition = rebalance.Want(next.DesiredTransition, tr.Transition)
+		next.DesiredTransition = model.MergeTransition(next.DesiredTransition, tr.Transition)
 		x.touch(&next)
 		x.Put(&next)
 	}

@@ -4,8 +4,6 @@ package fsm
 
 import (
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/history"
-	"github.com/steppe-project/steppe/model/scaling"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/tinylib/msgp/msgp"
 )
@@ -639,7 +637,7 @@ func (z *Collect) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.Versions) >= int(zb0007) {
 				z.Versions = (z.Versions)[:zb0007]
 			} else {
-				z.Versions = make([]history.Ref, zb0007)
+				z.Versions = make([]model.VersionRef, zb0007)
 			}
 			for za0006 := range z.Versions {
 				bts, err = z.Versions[za0006].UnmarshalMsg(bts)
@@ -3640,7 +3638,7 @@ func (z *ScaleJob) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				z.Event = nil
 			} else {
 				if z.Event == nil {
-					z.Event = new(scaling.Event)
+					z.Event = new(model.ScalingEvent)
 				}
 				bts, err = z.Event.UnmarshalMsg(bts)
 				if err != nil {

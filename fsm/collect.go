@@ -5,7 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/history"
 )
 
 // Collect removes what has ended, as the garbage collector chose it some time
@@ -13,7 +12,7 @@ import (
 // that are not final, allocations whose node has not said that they ended, jobs
 // that are not dead or have live allocations or open evaluations, nodes that are
 // not down or have live allocations, versions of jobs that are always kept (see
-// history.Kept). Rows that are gone are fine. The order is
+// model.VersionPinned). Rows that are gone are fine. The order is
 // that of the fields. Value: *Collected.
 type Collect struct {
 	Evals       []string
@@ -21,7 +20,7 @@ type Collect struct {
 	Deployments []string
 	Jobs        []model.NamespacedID
 	Nodes       []string
-	Versions    []history.Ref
+	Versions    []model.VersionRef
 }
 
 // Collected counts what was removed and names what was kept.
@@ -78,12 +77,12 @@ func (c *Collect) needs() feature.Level {
 }
 
 // collectVersion removes a version of a job.
-func (x *tx) collectVersion(ref history.Ref, out *Collected) {
+func (x *tx) collectVersion(ref model.VersionRef, out *Collected) {
 	versions := slices.Collect(x.JobVersions(ref.Namespace, ref.JobID))
 	i := slices.IndexFunc(versions, func(v *model.Job) bool { return v.Version == ref.Version })
 	switch {
 	case i < 0:
-	case history.Kept(versions, i):
+	case model.VersionPinned(versions, i):
 		out.Kept = append(out.Kept, ref.JobID)
 	default:
 		x.dropVersion(versions[i])

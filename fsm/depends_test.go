@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -14,7 +13,7 @@ import (
 func dependent(id, on string) *model.Job {
 	j := testJob(id, 1)
 	if on != "" {
-		j.TaskGroups[0].DependsOn = []*depends.Dependency{{Name: "other", Job: on}}
+		j.TaskGroups[0].DependsOn = []*model.Dependency{{Name: "other", Job: on}}
 	}
 	return j
 }

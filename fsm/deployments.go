@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -53,16 +52,16 @@ func (c *DeploymentStatus) apply(x *tx) (result, error) {
 	if now.Status == c.Status {
 		return nil, model.Errorf(model.CodeInvalid, "deployment %s is %s already", c.ID, c.Status)
 	}
-	next := deploy.Copy(now)
+	next := now.Copy()
 	next.Status, next.StatusDescription = c.Status, c.Description
 	out, eval := &DeploymentResult{ModifyIndex: x.index}, c.Eval
 	switch c.Status {
 	case model.DeploymentPaused:
-		next.StatusDescription, eval = deploy.Describe(next), nil
+		next.StatusDescription, eval = next.Describe(), nil
 	case model.DeploymentRunning:
-		next.StatusDescription = deploy.Describe(next)
+		next.StatusDescription = next.Describe()
 		for _, s := range next.TaskGroups {
-			deploy.Progressed(s, x.now())
+			s.Progressed(x.now())
 		}
 	case model.DeploymentSuccessful:
 		x.settled(next)
@@ -90,7 +89,7 @@ func (x *tx) active(id string) (*model.Deployment, error) {
 	switch {
 	case d == nil:
 		return nil, model.Errorf(model.CodeNotFound, "deployment not found")
-	case !deploy.Active(d):
+	case !d.Active():
 		return nil, model.Errorf(model.CodeInvalid, "deployment %s has ended: it is %s", id, d.Status)
 	}
 	return d, nil
@@ -104,7 +103,7 @@ func (x *tx) putDeployment(d *model.Deployment) {
 // deployed is the deployment of a job's present version; nil for none.
 func (x *tx) deployed(job *model.Job) *model.Deployment {
 	for d := range x.DeploymentsByJob(job.Namespace, job.ID) {
-		if deploy.Of(d, job) {
+		if d.IsOf(job) {
 			return d
 		}
 	}
@@ -138,10 +137,10 @@ func (x *tx) settled(d *model.Deployment) {
 // for none. The deployment says which, or why none.
 func (x *tx) wayBack(d *model.Deployment, revertID string) *model.Job {
 	job := x.Job(d.Namespace, d.JobID)
-	if !deploy.Reverts(d) || revertID == "" || !deploy.Of(d, job) || job.Stop {
+	if !d.AutoReverts() || revertID == "" || !d.IsOf(job) || job.Stop {
 		return nil
 	}
-	stable := deploy.StableBefore(job, x.JobVersions(job.Namespace, job.ID))
+	stable := job.StableBefore(x.JobVersions(job.Namespace, job.ID))
 	if stable == nil {
 		d.StatusDescription += ": there is no stable version to go back to"
 		return nil
@@ -160,13 +159,13 @@ func (x *tx) wayBack(d *model.Deployment, revertID string) *model.Job {
 
 // supersede ends what is being deployed of a job that has a new version.
 func (x *tx) supersede(job *model.Job) {
-	description := deploy.DescNewer
+	description := model.DeploymentDescNewer
 	if job.Stop {
-		description = deploy.DescStopped
+		description = model.DeploymentDescStopped
 	}
 	for _, d := range slices.Collect(x.DeploymentsByJob(job.Namespace, job.ID)) {
-		if deploy.Active(d) {
-			next := deploy.Copy(d)
+		if d.Active() {
+			next := d.Copy()
 			next.Status, next.StatusDescription = model.DeploymentCancelled, description
 			x.putDeployment(next)
 		}
@@ -192,25 +191,25 @@ func (c *PromoteDeployment) apply(x *tx) (result, error) {
 	}
 	groups := c.Groups
 	if len(groups) == 0 {
-		groups = deploy.Waiting(now)
+		groups = now.UnpromotedGroups()
 	}
 	if len(groups) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "deployment %s has no canaries to promote", c.ID)
 	}
-	next := deploy.Copy(now)
+	next := now.Copy()
 	for _, name := range groups {
 		s := next.TaskGroups[name]
-		if s == nil || !deploy.Waits(s) {
+		if s == nil || !s.NeedsPromotion() {
 			return nil, model.Errorf(model.CodeInvalid, "group %q of deployment %s has no canaries to promote", name, c.ID)
 		}
-		if n := deploy.HealthyCanaries(s, x.Alloc); n < s.DesiredCanaries {
+		if n := s.HealthyCanaries(x.Alloc); n < s.DesiredCanaries {
 			return nil, model.Errorf(model.CodeInvalid, "group %q of deployment %s cannot be promoted: %d of %d canaries are healthy", name, c.ID, n, s.DesiredCanaries)
 		}
 		s.Promoted = true
-		deploy.Progressed(s, x.now())
+		s.Progressed(x.now())
 		x.promote(s)
 	}
-	next.StatusDescription, next.HealthIndex = deploy.Describe(next), x.index
+	next.StatusDescription, next.HealthIndex = next.Describe(), x.index
 	x.putDeployment(next)
 	if x.FeatureLevel() >= feature.Promotions {
 		x.again(next)
@@ -233,7 +232,7 @@ func (x *tx) again(d *model.Deployment) {
 func (x *tx) promote(s *model.DeploymentState) {
 	for _, id := range s.PlacedCanaries {
 		a := x.Alloc(id)
-		if a == nil || !deploy.Canary(a) {
+		if a == nil || !a.IsCanary() {
 			continue
 		}
 		next, status := *a, *a.DeploymentStatus
@@ -275,7 +274,7 @@ func (c *AllocHealth) apply(x *tx) (result, error) {
 			return nil, model.Errorf(model.CodeInvalid, "allocation %s has ended", id)
 		}
 		next := *a
-		next.DeploymentStatus = deploy.Verdict(a, i < len(c.Healthy), x.now(), x.index)
+		next.DeploymentStatus = a.WithHealth(i < len(c.Healthy), x.now(), x.index)
 		next.ModifyIndex, next.ModifyTime = x.index, x.time
 		x.Put(&next)
 		tally.count(a, &next)
@@ -300,21 +299,21 @@ func (t *tally) row(id string) *model.Deployment {
 		}
 	}
 	d := t.Deployment(id)
-	if !deploy.Active(d) {
+	if !d.Active() {
 		return nil
 	}
-	d = deploy.Copy(d)
+	d = d.Copy()
 	t.rows = append(t.rows, d)
 	return d
 }
 
 // count counts a change of an allocation; before is nil for one that is placed.
 func (t *tally) count(before, after *model.Allocation) {
-	if !deploy.Counts(before, after) {
+	if !model.CountsInDeployment(before, after) {
 		return
 	}
 	if d := t.row(after.DeploymentID); d != nil {
-		deploy.Count(d, before, after, t.now(), t.index)
+		d.Count(before, after, t.now(), t.index)
 	}
 }
 

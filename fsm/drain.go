@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/drain"
 )
 
 // NodeDrain begins a drain of a node (Spec set), calls it off, or says that it is
@@ -64,7 +63,7 @@ func (c *NodeDrain) apply(x *tx) (result, error) {
 func (x *tx) stay(node string) {
 	var wanted []*model.Allocation
 	for a := range x.AllocsByNode(node) {
-		if drain.Moving(a) && !a.Terminal() {
+		if a.Migrating() && !a.Terminal() {
 			wanted = append(wanted, a)
 		}
 	}
@@ -81,7 +80,7 @@ func (c *NodeDrain) begin(n *model.Node, at time.Time) {
 	if c.Spec.Deadline != 0 {
 		strategy.ForceDeadline = at.Add(max(0, c.Spec.Deadline))
 	}
-	last := &model.DrainMetadata{StartedAt: at, UpdatedAt: at, Status: drain.Draining, Meta: c.Meta}
+	last := &model.DrainMetadata{StartedAt: at, UpdatedAt: at, Status: model.DrainStatusDraining, Meta: c.Meta}
 	if n.DrainStrategy != nil {
 		strategy.StartedAt = n.DrainStrategy.StartedAt
 		last.StartedAt = strategy.StartedAt
@@ -96,9 +95,9 @@ func (c *NodeDrain) end(n *model.Node, at time.Time) (event string) {
 	if n.LastDrain != nil {
 		last = *n.LastDrain
 	}
-	last.UpdatedAt, last.Status, event = at, drain.Canceled, eventDrainCanceled
+	last.UpdatedAt, last.Status, event = at, model.DrainStatusCanceled, eventDrainCanceled
 	if c.Complete {
-		last.Status, event = drain.Complete, eventDrainEnds
+		last.Status, event = model.DrainStatusComplete, eventDrainEnds
 	} else if c.MarkEligible {
 		n.SchedulingEligibility = model.NodeEligible
 	}

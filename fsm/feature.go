@@ -5,7 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/level"
 )
 
 // levels says with which feature level a kind of command came. Those that are not
@@ -31,14 +30,14 @@ var levels = map[Kind]feature.Level{
 type needing interface{ needs() feature.Level }
 
 // needs is what came with the settings that are set.
-func (c *AutopilotConfig) needs() feature.Level { return level.OfAutopilot(c.Config) }
-func (c *SchedulerConfig) needs() feature.Level { return level.OfScheduler(c.Config) }
+func (c *AutopilotConfig) needs() feature.Level { return c.Config.FeatureLevel() }
+func (c *SchedulerConfig) needs() feature.Level { return c.Config.FeatureLevel() }
 
 // needs is Rebalancing for what may move, and need not.
 func (c *TransitionAllocs) needs() feature.Level {
 	need := feature.Base
 	for i := range c.Transitions {
-		need = max(need, level.OfTransition(&c.Transitions[i].Transition))
+		need = max(need, (&c.Transitions[i].Transition).FeatureLevel())
 	}
 	return need
 }
@@ -46,13 +45,13 @@ func (c *TransitionAllocs) needs() feature.Level {
 // needs is what came with what the job asks for.
 func (c *RegisterJob) needs() feature.Level {
 	if c.KeepScaled {
-		return max(level.Of(c.Job), feature.Counts)
+		return max(c.Job.FeatureLevel(), feature.Counts)
 	}
-	return level.Of(c.Job)
+	return c.Job.FeatureLevel()
 }
 
 // needs is what the plan needs.
-func (c *ApplyPlan) needs() feature.Level { return level.OfPlan(c.Plan) }
+func (c *ApplyPlan) needs() feature.Level { return c.Plan.FeatureLevel() }
 
 // Needs is the feature level that a command needs: who proposes asks first.
 func Needs(b Body) feature.Level {

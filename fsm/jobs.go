@@ -8,9 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/history"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 // RegisterJob creates a job or a new version of it, with the evaluation that
@@ -20,7 +17,7 @@ import (
 //
 // Fails with not_found when the namespace does not exist, invalid when the node
 // pool does not, the namespace does not admit the job or it would become one of another
-// kind (see launch.CheckUpdate), and with conflict when its quota has no room, or when
+// kind (see model.CheckJobUpdate), and with conflict when its quota has no room, or when
 // EnforceIndex is set and the job's JobModifyIndex is not
 // JobModifyIndex (0: the job must not exist).
 type RegisterJob struct {
@@ -29,7 +26,7 @@ type RegisterJob struct {
 	JobModifyIndex uint64
 	Eval           *model.Evaluation // nil: none
 	Submission     *model.JobSubmission
-	// KeepScaled lets scaled counts stay, see scaling.Settle. Apply decides that, so that no
+	// KeepScaled lets scaled counts stay, see model.SettleCounts. Apply decides that, so that no
 	// scaling action is lost in between.
 	KeepScaled bool `msg:",omitempty"`
 }
@@ -57,14 +54,14 @@ func (c *RegisterJob) apply(x *tx) (result, error) {
 	}
 	now := x.Job(c.Job.Namespace, c.Job.ID)
 	if c.EnforceIndex {
-		if err := launch.CheckIndex(now, c.JobModifyIndex); err != nil {
+		if err := now.CheckModifyIndex(c.JobModifyIndex); err != nil {
 			return nil, err
 		}
 	}
-	job, origins := scaling.Settle(c.Job, now, x.origins(now), c.KeepScaled)
+	job, origins := model.SettleCounts(c.Job, now, x.origins(now), c.KeepScaled)
 	if now != nil {
 		if x.FeatureLevel() >= feature.Launches {
-			if err := launch.CheckUpdate(now, job); err != nil {
+			if err := model.CheckJobUpdate(now, job); err != nil {
 				return nil, err
 			}
 		}
@@ -127,11 +124,11 @@ func (x *tx) firstVersion(namespace, id string) uint64 {
 // dropOldVersions keeps no more versions of a job than there may ever be; which of them
 // go before, the leader says. A version that is dropped lives on in its allocations.
 func (x *tx) dropOldVersions(job *model.Job) {
-	limits := history.Limits{Versions: history.Usual}
+	limits := model.HistoryLimits{Versions: model.DefaultKeptVersions}
 	if x.FeatureLevel() >= feature.History {
-		limits.Versions = history.Most
+		limits.Versions = model.MaxKeptVersions
 	}
-	for _, v := range history.Excess(slices.Collect(x.JobVersions(job.Namespace, job.ID)), nil, time.Time{}, limits) {
+	for _, v := range model.ExcessVersions(slices.Collect(x.JobVersions(job.Namespace, job.ID)), nil, time.Time{}, limits) {
 		x.dropVersion(v)
 	}
 }
@@ -148,7 +145,7 @@ func (x *tx) dropVersion(v *model.Job) {
 // launches others has nothing to be evaluated.
 func (x *tx) jobResult(job *model.Job, eval *model.Evaluation) (result, error) {
 	out := &JobResult{JobModifyIndex: job.JobModifyIndex, Version: job.Version}
-	if eval == nil || launch.IsTemplate(job) {
+	if eval == nil || job.IsTemplate() {
 		return out, nil
 	}
 	eval.JobModifyIndex = job.JobModifyIndex

@@ -5,7 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // DispatchJob launches a parameterized job: a child with payload and meta, and the
@@ -51,13 +50,13 @@ func (c *DispatchJob) apply(x *tx) (result, error) {
 			return &Launched{JobID: child.ID, JobCreateIndex: child.CreateIndex, Existed: true}, nil
 		}
 	}
-	if err := launch.Check(parent, c.Payload, c.Meta); err != nil {
+	if err := parent.CheckDispatch(c.Payload, c.Meta); err != nil {
 		return nil, err
 	}
 	if x.Job(c.Namespace, c.ID) != nil {
 		return nil, model.Errorf(model.CodeConflict, "job %q exists: dispatch again", c.ID)
 	}
-	child := launch.Dispatched(parent, c.ID, c.Payload, c.Meta)
+	child := parent.DispatchedChild(c.ID, c.Payload, c.Meta)
 	child.DispatchIdempotencyToken = c.Token
 	if c.Priority != 0 {
 		child.Priority = c.Priority
@@ -102,7 +101,7 @@ func (c *LaunchJob) apply(x *tx) (result, error) {
 		if existing != nil {
 			return nil, model.Errorf(model.CodeConflict, "job %q was launched in this second already", c.ParentID)
 		}
-		return x.launch(launch.Periodic(parent, c.ID), c.Eval)
+		return x.launch(parent.PeriodicChild(c.ID), c.Eval)
 	}
 	skip, err := x.decide(parent, c, existing == nil)
 	switch {
@@ -113,7 +112,7 @@ func (c *LaunchJob) apply(x *tx) (result, error) {
 	case skip:
 		return &Launched{JobID: c.ID, Skipped: true}, nil
 	}
-	return x.launch(launch.Periodic(parent, c.ID), c.Eval)
+	return x.launch(parent.PeriodicChild(c.ID), c.Eval)
 }
 
 // decide notes that a slot of the schedule is decided on, and how: fresh when there is
@@ -135,7 +134,7 @@ func (x *tx) decide(parent *model.Job, c *LaunchJob, fresh bool) (skip bool, err
 	if parent.Periodic.ProhibitOverlap && children.Pending+children.Running > 0 {
 		why = "a child is alive, and overlap is prohibited"
 	} else if fresh {
-		if err := x.admit(launch.Periodic(parent, c.ID), nil); err != nil {
+		if err := x.admit(parent.PeriodicChild(c.ID), nil); err != nil {
 			why = err.Error()
 		}
 	}
@@ -197,7 +196,7 @@ func (x *tx) schedule(next, now *model.Job) {
 		}
 		return
 	}
-	if row != nil && now != nil && launch.SameSlots(now, next) {
+	if row != nil && now != nil && model.SameSchedule(now, next) {
 		return
 	}
 	x.Put(&state.Launches{

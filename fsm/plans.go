@@ -2,12 +2,7 @@ package fsm
 
 import (
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/course"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/disconnect"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/grant"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // Why a placement of a plan was refused.
@@ -52,7 +47,7 @@ func (c *ApplyPlan) apply(x *tx) (result, error) {
 	if c.Plan == nil || c.Plan.EvalID == "" {
 		return nil, model.Errorf(model.CodeInvalid, "a plan needs an evaluation")
 	}
-	if err := grant.Late(c.Plan, x.Eval(c.Plan.EvalID), x.FeatureLevel() >= feature.Again); err != nil {
+	if err := c.Plan.Late(x.Eval(c.Plan.EvalID), x.FeatureLevel() >= feature.Again); err != nil {
 		return nil, err
 	}
 	p := &planApply{tx: x, plan: c.Plan, tally: &tally{tx: x}, out: &model.PlanResult{Index: x.index}}
@@ -61,7 +56,7 @@ func (c *ApplyPlan) apply(x *tx) (result, error) {
 		p.versions = append(p.versions, x.Job(c.Plan.Namespace, c.Plan.JobID))
 	}
 	p.putDeployment()
-	p.refused = grant.Refused(p.plan, p.fault, p.FeatureLevel() >= feature.Yields)
+	p.refused = p.plan.Refused(p.fault, p.FeatureLevel() >= feature.Yields)
 	for _, g := range c.Plan.Groups {
 		if g == nil {
 			return nil, model.Errorf(model.CodeInvalid, "plan of evaluation %s has an empty group", c.Plan.EvalID)
@@ -108,14 +103,14 @@ func (p *planApply) putDeployment() {
 		return
 	}
 	if now := p.Deployment(d.ID); now != nil {
-		if deploy.Active(now) {
+		if now.Active() {
 			p.deploy = now.ID
-			deploy.Resize(now, d, p.job, p.tally.row)
+			model.ResizeDeployment(now, d, p.job, p.tally.row)
 		}
 		return
 	}
 	now := p.Job(p.job.Namespace, p.job.ID)
-	if now == nil || now.Stop || !deploy.Of(d, now) || p.deployed(now) != nil {
+	if now == nil || now.Stop || !d.IsOf(now) || p.deployed(now) != nil {
 		return
 	}
 	d.CreateIndex, d.ModifyIndex, d.ModifyTime = p.index, p.index, p.time
@@ -129,7 +124,7 @@ func (p *planApply) putDeployment() {
 // group places and updates the instances of one group. Allocations share what
 // they have in common: the job, the grant, the metrics, and the names.
 func (p *planApply) group(g *model.PlanGroup) error {
-	if tg := stateful.Group(p.job, g.TaskGroup); tg != nil {
+	if tg := p.job.Group(g.TaskGroup); tg != nil {
 		g.TaskGroup = tg.Name // the job's own string, to share its memory
 	}
 	for _, pl := range g.Placements {
@@ -157,7 +152,7 @@ func (p *planApply) refuse(node, reason string) {
 func (p *planApply) fault(g *model.PlanGroup, pl *model.Placement) string {
 	node := p.Node(pl.NodeID)
 	switch {
-	case p.job == nil || grant.Version(p.plan, p.job, g, pl, p.Alloc) == nil:
+	case p.job == nil || p.plan.JobVersionFor(p.job, g, pl, p.Alloc) == nil:
 		return refusedJobGone
 	case pl.Canary && p.joins(g) == "":
 		return refusedNoDeployment
@@ -165,7 +160,7 @@ func (p *planApply) fault(g *model.PlanGroup, pl *model.Placement) string {
 		return refusedNodeGone
 	case p.Alloc(pl.ID) != nil:
 		return ""
-	case disconnect.Back(p.plan, p.Alloc(pl.PreviousAllocation), p.Node):
+	case p.plan.OriginalIsBack(p.Alloc(pl.PreviousAllocation), p.Node):
 		return refusedReturned
 	}
 	for _, id := range pl.Preempts {
@@ -174,7 +169,7 @@ func (p *planApply) fault(g *model.PlanGroup, pl *model.Placement) string {
 		}
 	}
 	put(&p.nodes, pl.ID, node)
-	return stateful.Holder(p.versions, g.TaskGroup, pl.Index, p.AllocsByJob(p.job.Namespace, p.job.ID), p.plan.Stops)
+	return model.OrdinalHolder(p.versions, g.TaskGroup, pl.Index, p.AllocsByJob(p.job.Namespace, p.job.ID), p.plan.Stops)
 }
 
 func put[V any](m *map[string]V, key string, v V) {
@@ -197,7 +192,7 @@ func (p *planApply) place(g *model.PlanGroup, pl *model.Placement) {
 		return
 	}
 	delete(p.nodes, pl.ID)
-	job := grant.Version(p.plan, p.job, g, pl, p.Alloc)
+	job := p.plan.JobVersionFor(p.job, g, pl, p.Alloc)
 	a := &model.Allocation{
 		ID: pl.ID, Namespace: job.Namespace, EvalID: p.plan.EvalID,
 		Name: model.AllocName(job.ID, g.TaskGroup, pl.Index), NodeID: node.ID, NodeName: node.Name,
@@ -238,10 +233,10 @@ func (p *planApply) update(g *model.PlanGroup, up *model.InPlaceUpdate) error {
 	case up.Resources != nil:
 		next.AllocatedResources = up.Resources
 	case g.Resources != nil:
-		next.AllocatedResources = grant.KeepPorts(g.Resources, now.AllocatedResources)
+		next.AllocatedResources = model.KeepPorts(g.Resources, now.AllocatedResources)
 	}
 	if id := p.joins(g); id != "" && now.DeploymentID != id {
-		// What its node says of it from now on is of this deployment; see deploy.Hear.
+		// What its node says of it from now on is of this deployment; see HealthAfterReport.
 		next.DeploymentID, next.DeploymentStatus = id, &model.AllocDeploymentStatus{ModifyIndex: p.index}
 	}
 	p.touch(&next)
@@ -280,7 +275,7 @@ func (p *planApply) stop(s *model.PlanStop) {
 	default:
 		next.DesiredStatus, next.DesiredDescription, next.PreemptedByAllocation = model.DesiredEvict, s.Description, s.PreemptedBy
 	}
-	if s.ClientStatus != "" && course.Forward(now.ClientStatus, s.ClientStatus) && disconnect.Stands(s, now, p.Node(now.NodeID)) {
+	if s.ClientStatus != "" && model.ClientStatusCanAdvance(now.ClientStatus, s.ClientStatus) && s.Stands(now, p.Node(now.NodeID)) {
 		next.ClientStatus, next.ClientDescription, next.UnknownSince = s.ClientStatus, s.Description, s.Since
 	}
 	if s.FollowupEvalID != "" {

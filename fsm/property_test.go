@@ -12,11 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/history"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/scaling"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -99,7 +95,7 @@ func (d draw) launch(ns, job string) fsm.Body {
 		}
 	}
 	slot := int64(1_700_000_000 + d.count(60))
-	return &fsm.LaunchJob{Namespace: ns, ParentID: job, ID: launch.PeriodicID(job, slot), Slot: slot, Schedule: uint64(d.count(30)), Eval: eval}
+	return &fsm.LaunchJob{Namespace: ns, ParentID: job, ID: model.PeriodicID(job, slot), Slot: slot, Schedule: uint64(d.count(30)), Eval: eval}
 }
 
 func (d draw) plan() *model.Plan {
@@ -203,7 +199,7 @@ func (d draw) body() fsm.Body {
 	case 9:
 		return &fsm.ScaleJob{
 			Namespace: ns, ID: job, Group: d.group(), Count: count, EventOnly: d.yes(), Eval: d.eval(ns, job),
-			Event: &scaling.Event{Message: "m", Error: d.yes(), Meta: scaling.RawJSON(`{"b":1,"a":2}`)},
+			Event: &model.ScalingEvent{Message: "m", Error: d.yes(), Meta: model.RawJSON(`{"b":1,"a":2}`)},
 		}
 	case 10:
 		return &fsm.JobStability{Namespace: ns, ID: job, Version: uint64(count), Stable: d.yes()}
@@ -438,11 +434,11 @@ func replay(t *rapid.T, sub *state.Subscription, rows map[row]any) {
 func checkDeployments(t *rapid.T, s *state.Snapshot) {
 	active := map[string]string{}
 	for d := range s.Deployments(state.Range{}) {
-		if !deploy.Active(d) {
+		if !d.Active() {
 			continue
 		}
 		job := s.Job(d.Namespace, d.JobID)
-		if key := state.JobKey(d.Namespace, d.JobID); active[key] != "" || !deploy.Of(d, job) || job.Stop {
+		if key := state.JobKey(d.Namespace, d.JobID); active[key] != "" || !d.IsOf(job) || job.Stop {
 			t.Fatalf("deployments %s and %s of job %s (%+v) go on", active[key], d.ID, key, job)
 		} else {
 			active[key] = d.ID
@@ -453,7 +449,7 @@ func checkDeployments(t *rapid.T, s *state.Snapshot) {
 				continue
 			}
 			live[a.TaskGroup]++
-			if deploy.Healthy(a) {
+			if a.Healthy() {
 				healthy[a.TaskGroup]++
 			}
 		}
@@ -580,7 +576,7 @@ func checkJob(t *rapid.T, s *state.Snapshot, j *model.Job, allocs []*model.Alloc
 	}
 	want := []string{j.Status} // pending and dead without a trace keep what was
 	switch {
-	case launch.IsTemplate(j) && !j.Stop, live:
+	case j.IsTemplate() && !j.Stop, live:
 		want = []string{model.JobStatusRunning}
 	case open:
 		want = []string{model.JobStatusPending}
@@ -602,7 +598,7 @@ func checkVersions(t *rapid.T, s *state.Snapshot, j *model.Job) {
 	if len(versions) == 0 || versions[0].Version != j.Version || versions[0].JobModifyIndex != j.JobModifyIndex {
 		t.Fatalf("the newest version of %s is not the current one", j.ID)
 	}
-	if len(versions) > history.Most+1 { // and the newest stable one
+	if len(versions) > model.MaxKeptVersions+1 { // and the newest stable one
 		t.Fatalf("%d versions of %s", len(versions), j.ID)
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 // MaxScalingEvents is how many scaling actions are kept of a group: what a
@@ -31,7 +29,7 @@ type ScaleJob struct {
 	EnforceIndex   bool
 	JobModifyIndex uint64
 	Eval           *model.Evaluation // nil: none
-	Event          *scaling.Event
+	Event          *model.ScalingEvent
 }
 
 // Kind is KindScaleJob.
@@ -43,7 +41,7 @@ func (c *ScaleJob) apply(x *tx) (result, error) {
 		return nil, model.Errorf(model.CodeNotFound, "job %q not found", c.ID)
 	}
 	if c.EnforceIndex {
-		if err := launch.CheckIndex(now, c.JobModifyIndex); err != nil {
+		if err := now.CheckModifyIndex(c.JobModifyIndex); err != nil {
 			return nil, err
 		}
 	}
@@ -55,7 +53,7 @@ func (c *ScaleJob) apply(x *tx) (result, error) {
 	if c.EventOnly {
 		eval = nil
 	} else {
-		if err := scaling.CheckCount(now.TaskGroups[at], c.Count); err != nil {
+		if err := now.TaskGroups[at].CheckCount(c.Count); err != nil {
 			return nil, err
 		}
 		var err error
@@ -108,7 +106,7 @@ func (x *tx) putScalingEvent(c *ScaleJob, job *model.Job, previous int64, eval *
 		event.EvalID = &id
 	}
 	next := &state.ScalingEvents{
-		Namespace: job.Namespace, JobID: job.ID, Groups: make(map[string][]*scaling.Event), ModifyIndex: x.index,
+		Namespace: job.Namespace, JobID: job.ID, Groups: make(map[string][]*model.ScalingEvent), ModifyIndex: x.index,
 	}
 	if last := x.ScalingEvents(job.Namespace, job.ID); last != nil {
 		next.Origins = last.Origins
@@ -118,14 +116,14 @@ func (x *tx) putScalingEvent(c *ScaleJob, job *model.Job, previous int64, eval *
 			}
 		}
 	}
-	events := append([]*scaling.Event{&event}, next.Groups[c.Group]...)
+	events := append([]*model.ScalingEvent{&event}, next.Groups[c.Group]...)
 	next.Groups[c.Group] = events[:min(len(events), MaxScalingEvents)]
 	x.Put(next)
 }
 
 // origins is a copy of the origins of a job's scaled groups; nil has none.
-func (x *tx) origins(job *model.Job) map[string]scaling.Origin {
-	out := map[string]scaling.Origin{}
+func (x *tx) origins(job *model.Job) map[string]model.CountOrigin {
+	out := map[string]model.CountOrigin{}
 	if job != nil {
 		if row := x.ScalingEvents(job.Namespace, job.ID); row != nil {
 			maps.Copy(out, row.Origins)
@@ -135,7 +133,7 @@ func (x *tx) origins(job *model.Job) map[string]scaling.Origin {
 }
 
 // putOrigins writes them, if they have changed.
-func (x *tx) putOrigins(job *model.Job, origins map[string]scaling.Origin) {
+func (x *tx) putOrigins(job *model.Job, origins map[string]model.CountOrigin) {
 	row := x.ScalingEvents(job.Namespace, job.ID)
 	if row == nil || maps.Equal(row.Origins, origins) {
 		return
@@ -152,7 +150,7 @@ func (x *tx) putOrigins(job *model.Job, origins map[string]scaling.Origin) {
 func (x *tx) noteOrigin(job *model.Job, before *model.TaskGroup) {
 	origins := x.origins(job)
 	if _, known := origins[before.Name]; !known && x.FeatureLevel() >= feature.Counts {
-		origins[before.Name] = scaling.Origin{Count: before.Count, Version: job.Version}
+		origins[before.Name] = model.CountOrigin{Count: before.Count, Version: job.Version}
 		x.putOrigins(job, origins)
 	}
 }
@@ -160,6 +158,6 @@ func (x *tx) noteOrigin(job *model.Job, before *model.TaskGroup) {
 // revertOrigins forgets the scaling that a revert to a version undoes.
 func (x *tx) revertOrigins(to *model.Job) {
 	origins := x.origins(to)
-	maps.DeleteFunc(origins, func(_ string, o scaling.Origin) bool { return to.Version < o.Version })
+	maps.DeleteFunc(origins, func(_ string, o model.CountOrigin) bool { return to.Version < o.Version })
 	x.putOrigins(to, origins)
 }

@@ -15,8 +15,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/scaling"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -317,7 +315,7 @@ func (l line) launch(ns string) fsm.Body {
 	if l.name == "launch" {
 		slot := int64(l.number("slot", 0))
 		return &fsm.LaunchJob{
-			Namespace: ns, ParentID: l.subject, ID: l.get("child", launch.PeriodicID(l.subject, slot)),
+			Namespace: ns, ParentID: l.subject, ID: l.get("child", model.PeriodicID(l.subject, slot)),
 			Schedule: uint64(l.number("schedule", 0)), Slot: slot, Eval: l.eval(ns, ""),
 		}
 	}
@@ -555,7 +553,7 @@ func (l line) scale(ns string) fsm.Body {
 	c := &fsm.ScaleJob{Namespace: ns, ID: l.subject, Group: l.get("group", "web"), Count: l.number("count", 0), Eval: l.eval(ns, l.subject)}
 	c.EventOnly = l.get("count", "") == ""
 	if m := l.get("message", ""); m != "" {
-		c.Event = &scaling.Event{Message: m, Error: l.get("error", "") != "", Meta: scaling.RawJSON(l.get("meta", ""))}
+		c.Event = &model.ScalingEvent{Message: m, Error: l.get("error", "") != "", Meta: model.RawJSON(l.get("meta", ""))}
 	}
 	return c
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/usage"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -175,7 +174,7 @@ func (x *tx) admit(next, now *model.Job) error {
 	if err := ns.Admits(next); err != nil {
 		return err
 	}
-	if err := precedence.Check(next, x.Job); err != nil {
+	if err := next.CheckDependencyCycle(x.Job); err != nil {
 		return err
 	}
 	return x.afford(next, now)

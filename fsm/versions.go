@@ -5,9 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 func number(n uint64) string { return strconv.FormatUint(n, 10) }
@@ -40,10 +37,10 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 		return nil, model.Errorf(model.CodeConflict, "job %q is at version %d, not %d", c.ID, now.Version, c.IfVersion)
 	}
 	to := x.JobVersion(c.Namespace, c.ID, c.Version)
-	if err := deploy.CheckRevert(now, to, c.Version); err != nil {
+	if err := model.CheckRevert(now, to, c.Version); err != nil {
 		return nil, err
 	}
-	if err := launch.CheckUpdate(now, to); err != nil {
+	if err := model.CheckJobUpdate(now, to); err != nil {
 		return nil, err
 	}
 	same, err := message.SameSpec(now, to)
@@ -67,8 +64,8 @@ func (x *tx) goBack(now, to *model.Job, deployment string) *model.Job {
 	x.putJob(&next, now)
 	x.copySubmission(&next, to)
 	x.revertOrigins(to)
-	d := deploy.New(deployment, &next, x.now(), func(*model.TaskGroup) bool { return false })
-	if d = stateful.Narrow(d, &next, x.AllocsByJob(next.Namespace, next.ID)); d != nil && x.FeatureLevel() >= deploy.LevelOf(&next) {
+	d := model.NewDeployment(deployment, &next, x.now(), func(*model.TaskGroup) bool { return false })
+	if d = d.WithoutPartitioned(&next, x.AllocsByJob(next.Namespace, next.ID)); d != nil && x.FeatureLevel() >= (&next).DeploymentLevel() {
 		d.CreateIndex = x.index
 		x.putDeployment(d)
 	}
@@ -109,7 +106,7 @@ func (c *TagVersion) apply(x *tx) (result, error) {
 	if job == nil {
 		return nil, model.Errorf(model.CodeNotFound, "job not found")
 	}
-	tags := deploy.TagsOf(x.JobVersions(c.Namespace, c.ID), c.Name, c.Version)
+	tags := model.LookupTag(x.JobVersions(c.Namespace, c.ID), c.Name, c.Version)
 	if c.Remove {
 		if tags.Named == nil {
 			return nil, model.Errorf(model.CodeNotFound, "job %q has no version with the tag %q", c.ID, c.Name)

@@ -3,8 +3,6 @@
 package model
 
 import (
-	"github.com/steppe-project/steppe/model/budget"
-	"github.com/steppe-project/steppe/model/depends"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -3478,6 +3476,67 @@ func (z *AutopilotConfiguration) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z Budget) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "MaxUnavailable"
+	o = append(o, 0x82, 0xae, 0x4d, 0x61, 0x78, 0x55, 0x6e, 0x61, 0x76, 0x61, 0x69, 0x6c, 0x61, 0x62, 0x6c, 0x65)
+	o = msgp.AppendString(o, z.MaxUnavailable)
+	// string "MinAvailable"
+	o = append(o, 0xac, 0x4d, 0x69, 0x6e, 0x41, 0x76, 0x61, 0x69, 0x6c, 0x61, 0x62, 0x6c, 0x65)
+	o = msgp.AppendString(o, z.MinAvailable)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Budget) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "MaxUnavailable":
+			z.MaxUnavailable, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MaxUnavailable")
+				return
+			}
+		case "MinAvailable":
+			z.MinAvailable, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MinAvailable")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Budget) Msgsize() (s int) {
+	s = 1 + 15 + msgp.StringPrefixSize + len(z.MaxUnavailable) + 13 + msgp.StringPrefixSize + len(z.MinAvailable)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *CNIConfig) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
@@ -4049,6 +4108,67 @@ func (z Consul) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z CountOrigin) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Count"
+	o = append(o, 0x82, 0xa5, 0x43, 0x6f, 0x75, 0x6e, 0x74)
+	o = msgp.AppendInt(o, z.Count)
+	// string "Version"
+	o = append(o, 0xa7, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendUint64(o, z.Version)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CountOrigin) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Count":
+			z.Count, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Count")
+				return
+			}
+		case "Version":
+			z.Version, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Version")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z CountOrigin) Msgsize() (s int) {
+	s = 1 + 6 + msgp.IntSize + 8 + msgp.Uint64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *DNSConfig) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 3
@@ -4174,6 +4294,94 @@ func (z *DNSConfig) Msgsize() (s int) {
 	for za0003 := range z.Options {
 		s += msgp.StringPrefixSize + len(z.Options[za0003])
 	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Dependency) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 5
+	// string "Name"
+	o = append(o, 0x85, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "Job"
+	o = append(o, 0xa3, 0x4a, 0x6f, 0x62)
+	o = msgp.AppendString(o, z.Job)
+	// string "Namespace"
+	o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o = msgp.AppendString(o, z.Namespace)
+	// string "Group"
+	o = append(o, 0xa5, 0x47, 0x72, 0x6f, 0x75, 0x70)
+	o = msgp.AppendString(o, z.Group)
+	// string "Condition"
+	o = append(o, 0xa9, 0x43, 0x6f, 0x6e, 0x64, 0x69, 0x74, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendString(o, z.Condition)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Dependency) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Job":
+			z.Job, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Job")
+				return
+			}
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "Group":
+			z.Group, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Group")
+				return
+			}
+		case "Condition":
+			z.Condition, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Condition")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Dependency) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 4 + msgp.StringPrefixSize + len(z.Job) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 6 + msgp.StringPrefixSize + len(z.Group) + 10 + msgp.StringPrefixSize + len(z.Condition)
 	return
 }
 
@@ -7175,11 +7383,13 @@ func (z *Job) MarshalMsg(b []byte) (o []byte, err error) {
 			if z.DisruptionBudget == nil {
 				o = msgp.AppendNil(o)
 			} else {
-				o, err = z.DisruptionBudget.MarshalMsg(o)
-				if err != nil {
-					err = msgp.WrapError(err, "DisruptionBudget")
-					return
-				}
+				// map header, size 2
+				// string "MaxUnavailable"
+				o = append(o, 0x82, 0xae, 0x4d, 0x61, 0x78, 0x55, 0x6e, 0x61, 0x76, 0x61, 0x69, 0x6c, 0x61, 0x62, 0x6c, 0x65)
+				o = msgp.AppendString(o, z.DisruptionBudget.MaxUnavailable)
+				// string "MinAvailable"
+				o = append(o, 0xac, 0x4d, 0x69, 0x6e, 0x41, 0x76, 0x61, 0x69, 0x6c, 0x61, 0x62, 0x6c, 0x65)
+				o = msgp.AppendString(o, z.DisruptionBudget.MinAvailable)
 			}
 		}
 		// string "Stop"
@@ -7729,7 +7939,7 @@ func (z *Job) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.DependsOn) >= int(zb0012) {
 				z.DependsOn = (z.DependsOn)[:zb0012]
 			} else {
-				z.DependsOn = make([]*depends.Dependency, zb0012)
+				z.DependsOn = make([]*Dependency, zb0012)
 			}
 			for za0009 := range z.DependsOn {
 				if msgp.IsNil(bts) {
@@ -7740,7 +7950,7 @@ func (z *Job) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					z.DependsOn[za0009] = nil
 				} else {
 					if z.DependsOn[za0009] == nil {
-						z.DependsOn[za0009] = new(depends.Dependency)
+						z.DependsOn[za0009] = new(Dependency)
 					}
 					bts, err = z.DependsOn[za0009].UnmarshalMsg(bts)
 					if err != nil {
@@ -7758,12 +7968,41 @@ func (z *Job) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				z.DisruptionBudget = nil
 			} else {
 				if z.DisruptionBudget == nil {
-					z.DisruptionBudget = new(budget.Budget)
+					z.DisruptionBudget = new(Budget)
 				}
-				bts, err = z.DisruptionBudget.UnmarshalMsg(bts)
+				var zb0013 uint32
+				zb0013, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "DisruptionBudget")
 					return
+				}
+				for zb0013 > 0 {
+					zb0013--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "DisruptionBudget")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "MaxUnavailable":
+						z.DisruptionBudget.MaxUnavailable, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "DisruptionBudget", "MaxUnavailable")
+							return
+						}
+					case "MinAvailable":
+						z.DisruptionBudget.MinAvailable, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "DisruptionBudget", "MinAvailable")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "DisruptionBudget")
+							return
+						}
+					}
 				}
 			}
 		case "Stop":
@@ -7873,14 +8112,14 @@ func (z *Job) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.VersionTag == nil {
 					z.VersionTag = new(JobVersionTag)
 				}
-				var zb0013 uint32
-				zb0013, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0014 uint32
+				zb0014, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "VersionTag")
 					return
 				}
-				for zb0013 > 0 {
-					zb0013--
+				for zb0014 > 0 {
+					zb0014--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "VersionTag")
@@ -8032,7 +8271,7 @@ func (z *Job) Msgsize() (s int) {
 	if z.DisruptionBudget == nil {
 		s += msgp.NilSize
 	} else {
-		s += z.DisruptionBudget.Msgsize()
+		s += 1 + 15 + msgp.StringPrefixSize + len(z.DisruptionBudget.MaxUnavailable) + 13 + msgp.StringPrefixSize + len(z.DisruptionBudget.MinAvailable)
 	}
 	s += 5 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.ParentID) + 11 + msgp.BoolSize + 25 + msgp.StringPrefixSize + len(z.DispatchIdempotencyToken) + 8 + msgp.BytesPrefixSize + len(z.Payload) + 16 + msgp.StringPrefixSize + len(z.ConsulNamespace) + 15 + msgp.StringPrefixSize + len(z.VaultNamespace) + 13 + msgp.StringPrefixSize + len(z.NomadTokenID) + 7 + msgp.StringPrefixSize + len(z.Status) + 18 + msgp.StringPrefixSize + len(z.StatusDescription) + 7 + msgp.BoolSize + 8 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 15 + msgp.Uint64Size + 11
 	if z.VersionTag == nil {
@@ -15268,6 +15507,34 @@ func (z Problem) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z RawJSON) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	o = msgp.AppendBytes(o, []byte(z))
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *RawJSON) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	{
+		var zb0001 []byte
+		zb0001, bts, err = msgp.ReadBytesBytes(bts, []byte((*z)))
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		(*z) = RawJSON(zb0001)
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z RawJSON) Msgsize() (s int) {
+	s = msgp.BytesPrefixSize + len([]byte(z))
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z RebalanceConfig) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 3
@@ -16200,6 +16467,167 @@ func (z *RestartPolicy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *RestartPolicy) Msgsize() (s int) {
 	s = 1 + 9 + msgp.DurationSize + 9 + msgp.IntSize + 6 + msgp.DurationSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 16 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ScalingEvent) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 8
+	// string "Count"
+	o = append(o, 0x88, 0xa5, 0x43, 0x6f, 0x75, 0x6e, 0x74)
+	if z.Count == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o = msgp.AppendInt64(o, *z.Count)
+	}
+	// string "PreviousCount"
+	o = append(o, 0xad, 0x50, 0x72, 0x65, 0x76, 0x69, 0x6f, 0x75, 0x73, 0x43, 0x6f, 0x75, 0x6e, 0x74)
+	o = msgp.AppendInt64(o, z.PreviousCount)
+	// string "Error"
+	o = append(o, 0xa5, 0x45, 0x72, 0x72, 0x6f, 0x72)
+	o = msgp.AppendBool(o, z.Error)
+	// string "Message"
+	o = append(o, 0xa7, 0x4d, 0x65, 0x73, 0x73, 0x61, 0x67, 0x65)
+	o = msgp.AppendString(o, z.Message)
+	// string "Meta"
+	o = append(o, 0xa4, 0x4d, 0x65, 0x74, 0x61)
+	o = msgp.AppendBytes(o, []byte(z.Meta))
+	// string "EvalID"
+	o = append(o, 0xa6, 0x45, 0x76, 0x61, 0x6c, 0x49, 0x44)
+	if z.EvalID == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o = msgp.AppendString(o, *z.EvalID)
+	}
+	// string "Time"
+	o = append(o, 0xa4, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendUint64(o, z.Time)
+	// string "CreateIndex"
+	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.CreateIndex)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ScalingEvent) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Count":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Count = nil
+			} else {
+				if z.Count == nil {
+					z.Count = new(int64)
+				}
+				*z.Count, bts, err = msgp.ReadInt64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Count")
+					return
+				}
+			}
+		case "PreviousCount":
+			z.PreviousCount, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PreviousCount")
+				return
+			}
+		case "Error":
+			z.Error, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Error")
+				return
+			}
+		case "Message":
+			z.Message, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Message")
+				return
+			}
+		case "Meta":
+			{
+				var zb0002 []byte
+				zb0002, bts, err = msgp.ReadBytesBytes(bts, []byte(z.Meta))
+				if err != nil {
+					err = msgp.WrapError(err, "Meta")
+					return
+				}
+				z.Meta = RawJSON(zb0002)
+			}
+		case "EvalID":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.EvalID = nil
+			} else {
+				if z.EvalID == nil {
+					z.EvalID = new(string)
+				}
+				*z.EvalID, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "EvalID")
+					return
+				}
+			}
+		case "Time":
+			z.Time, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Time")
+				return
+			}
+		case "CreateIndex":
+			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateIndex")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ScalingEvent) Msgsize() (s int) {
+	s = 1 + 6
+	if z.Count == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.Int64Size
+	}
+	s += 14 + msgp.Int64Size + 6 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Message) + 5 + msgp.BytesPrefixSize + len([]byte(z.Meta)) + 7
+	if z.EvalID == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.StringPrefixSize + len(*z.EvalID)
+	}
+	s += 5 + msgp.Uint64Size + 12 + msgp.Uint64Size
 	return
 }
 
@@ -20465,11 +20893,13 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 			if z.DisruptionBudget == nil {
 				o = msgp.AppendNil(o)
 			} else {
-				o, err = z.DisruptionBudget.MarshalMsg(o)
-				if err != nil {
-					err = msgp.WrapError(err, "DisruptionBudget")
-					return
-				}
+				// map header, size 2
+				// string "MaxUnavailable"
+				o = append(o, 0x82, 0xae, 0x4d, 0x61, 0x78, 0x55, 0x6e, 0x61, 0x76, 0x61, 0x69, 0x6c, 0x61, 0x62, 0x6c, 0x65)
+				o = msgp.AppendString(o, z.DisruptionBudget.MaxUnavailable)
+				// string "MinAvailable"
+				o = append(o, 0xac, 0x4d, 0x69, 0x6e, 0x41, 0x76, 0x61, 0x69, 0x6c, 0x61, 0x62, 0x6c, 0x65)
+				o = msgp.AppendString(o, z.DisruptionBudget.MinAvailable)
 			}
 		}
 	}
@@ -21080,7 +21510,7 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.DependsOn) >= int(zb0014) {
 				z.DependsOn = (z.DependsOn)[:zb0014]
 			} else {
-				z.DependsOn = make([]*depends.Dependency, zb0014)
+				z.DependsOn = make([]*Dependency, zb0014)
 			}
 			for za0011 := range z.DependsOn {
 				if msgp.IsNil(bts) {
@@ -21091,7 +21521,7 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					z.DependsOn[za0011] = nil
 				} else {
 					if z.DependsOn[za0011] == nil {
-						z.DependsOn[za0011] = new(depends.Dependency)
+						z.DependsOn[za0011] = new(Dependency)
 					}
 					bts, err = z.DependsOn[za0011].UnmarshalMsg(bts)
 					if err != nil {
@@ -21149,12 +21579,41 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				z.DisruptionBudget = nil
 			} else {
 				if z.DisruptionBudget == nil {
-					z.DisruptionBudget = new(budget.Budget)
+					z.DisruptionBudget = new(Budget)
 				}
-				bts, err = z.DisruptionBudget.UnmarshalMsg(bts)
+				var zb0016 uint32
+				zb0016, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "DisruptionBudget")
 					return
+				}
+				for zb0016 > 0 {
+					zb0016--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "DisruptionBudget")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "MaxUnavailable":
+						z.DisruptionBudget.MaxUnavailable, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "DisruptionBudget", "MaxUnavailable")
+							return
+						}
+					case "MinAvailable":
+						z.DisruptionBudget.MinAvailable, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "DisruptionBudget", "MinAvailable")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "DisruptionBudget")
+							return
+						}
+					}
 				}
 			}
 		default:
@@ -21310,7 +21769,7 @@ func (z *TaskGroup) Msgsize() (s int) {
 	if z.DisruptionBudget == nil {
 		s += msgp.NilSize
 	} else {
-		s += z.DisruptionBudget.Msgsize()
+		s += 1 + 15 + msgp.StringPrefixSize + len(z.DisruptionBudget.MaxUnavailable) + 13 + msgp.StringPrefixSize + len(z.DisruptionBudget.MinAvailable)
 	}
 	return
 }
@@ -22398,6 +22857,76 @@ func (z *Vault) Msgsize() (s int) {
 		s += msgp.StringPrefixSize + len(z.Policies[za0001])
 	}
 	s += 5 + msgp.StringPrefixSize + len(z.Role) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 8 + msgp.StringPrefixSize + len(z.Cluster) + 4 + msgp.BoolSize + 12 + msgp.BoolSize + 11 + msgp.StringPrefixSize + len(z.ChangeMode) + 13 + msgp.StringPrefixSize + len(z.ChangeSignal) + 21 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z VersionRef) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "Namespace"
+	o = append(o, 0x83, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o = msgp.AppendString(o, z.Namespace)
+	// string "JobID"
+	o = append(o, 0xa5, 0x4a, 0x6f, 0x62, 0x49, 0x44)
+	o = msgp.AppendString(o, z.JobID)
+	// string "Version"
+	o = append(o, 0xa7, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendUint64(o, z.Version)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *VersionRef) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "JobID":
+			z.JobID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "JobID")
+				return
+			}
+		case "Version":
+			z.Version, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Version")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z VersionRef) Msgsize() (s int) {
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 6 + msgp.StringPrefixSize + len(z.JobID) + 8 + msgp.Uint64Size
 	return
 }
 

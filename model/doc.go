@@ -15,3 +15,6 @@
 package model
 
 //go:generate go tool msgp -file . -o codec_gen.go -tests=false -io=false
+
+//msgp:ignore AttrProblem DisconnectProblem DisconnectPolicy HistoryLimits ScalingPolicyStub TagLookup GroupKey
+//msgp:ignore HeldLease ClockJump SteadyClock

@@ -2,9 +2,6 @@ package model
 
 import (
 	"time"
-
-	"github.com/steppe-project/steppe/model/budget"
-	"github.com/steppe-project/steppe/model/depends"
 )
 
 // Job types.
@@ -54,8 +51,8 @@ type Job struct {
 	Migrate          *MigrateStrategy
 	Meta             map[string]string
 	UI               *JobUIConfig
-	DependsOn        []*depends.Dependency `msg:",omitempty" json:",omitempty"` // holds for all groups
-	DisruptionBudget *budget.Budget        `msg:",omitempty" json:",omitempty"`
+	DependsOn        []*Dependency `msg:",omitempty" json:",omitempty"` // holds for all groups
+	DisruptionBudget *Budget       `msg:",omitempty" json:",omitempty"`
 
 	Stop                     bool
 	ParentID                 string
@@ -121,9 +118,9 @@ type TaskGroup struct {
 	Scaling                   *ScalingPolicy
 	Consul                    *Consul
 	PreventRescheduleOnLost   bool
-	DependsOn                 []*depends.Dependency `msg:",omitempty" json:",omitempty"`
-	Gang                      *GangConfig           `msg:",omitempty" json:",omitempty"`
-	DisruptionBudget          *budget.Budget        `msg:",omitempty" json:",omitempty"`
+	DependsOn                 []*Dependency `msg:",omitempty" json:",omitempty"`
+	Gang                      *GangConfig   `msg:",omitempty" json:",omitempty"`
+	DisruptionBudget          *Budget       `msg:",omitempty" json:",omitempty"`
 }
 
 // Constraint filters nodes. Operators: = == is, != not, >, >=, <, <=, regexp,

@@ -1,7 +1,5 @@
 package model
 
-import "github.com/steppe-project/steppe/model/relation"
-
 // constraints checks those of a block; what is "" where instances may be compared.
 func (v *validator) constraints(p Path, what string, constraints []*Constraint) {
 	for i, c := range constraints {
@@ -10,8 +8,8 @@ func (v *validator) constraints(p Path, what string, constraints []*Constraint) 
 }
 
 func (v *validator) comparison(p Path, what, left, operator, right string) {
-	fault, hint := relation.Fault(left, operator, right)
-	if what != "" && relation.OfPeers(operator) {
+	fault, hint := ConstraintFault(left, operator, right)
+	if what != "" && IsDistinctOperator(operator) {
 		fault, hint = operator+" cannot be "+what, "write it as a constraint of the group or the job"
 	}
 	if fault != "" {

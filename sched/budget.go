@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -56,7 +55,7 @@ func (p *process) end(s *reconcile.Stop) {
 // spares tells whether a stop is one that a budget may hold: of an ordinal there is never a
 // second instance.
 func (p *process) spares(s *reconcile.Stop) bool {
-	return reconcile.Chosen(s.Description) && !stateful.Is(s.Alloc) && p.budgets.Of(s.Alloc.Namespace, s.Alloc.JobID, s.Alloc.TaskGroup) != nil
+	return reconcile.Chosen(s.Description) && !s.Alloc.IsStateful() && p.budgets.Of(s.Alloc.Namespace, s.Alloc.JobID, s.Alloc.TaskGroup) != nil
 }
 
 // keep notes that instances of a group do not leave because of its own budget.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -22,7 +21,7 @@ func (p *process) carries(out *reconcile.Output) {
 		return
 	}
 	adds := p.size(out) || out.Begins
-	if out.Begins && deploy.Nowhere(p.deployment) {
+	if out.Begins && p.deployment.HasNoNodes() {
 		p.deployment, p.eval.DeploymentID = nil, "" // it begins with the first instance
 		return
 	}
@@ -30,7 +29,7 @@ func (p *process) carries(out *reconcile.Output) {
 		adds = adds || !g.OfPrevious
 	}
 	if adds {
-		p.plan.Deployment = deploy.Copy(p.deployment)
+		p.plan.Deployment = p.deployment.Copy()
 	}
 }
 
@@ -52,10 +51,10 @@ func (p *process) size(out *reconcile.Output) bool {
 			}
 		}
 	}
-	next, news := deploy.Copy(p.deployment), false
+	next, news := p.deployment.Copy(), false
 	for _, g := range p.job.TaskGroups {
 		if s := next.TaskGroups[g.Name]; s != nil {
-			news = deploy.Size(s, nodes[g.Name], deploy.Strategy(p.job, g).Canary) || news
+			news = s.SetSize(nodes[g.Name], p.job.DeploymentStrategy(g).Canary) || news
 		}
 	}
 	p.deployment = next

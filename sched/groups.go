@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rebalance"
 	"github.com/steppe-project/steppe/sched/explain"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -115,11 +114,11 @@ func (p *process) better(s *place.Selector, a *model.Allocation) *place.Choice {
 	if p.env.Config == nil {
 		return nil
 	}
-	set := rebalance.Settings(p.env.Config.Rebalance)
+	set := p.env.Config.Rebalance.WithDefaults()
 	if !set.Enabled {
 		return nil // it was asked to before that was turned off
 	}
-	choice, _, _ := s.Better(a.NodeID, rebalance.Gain(set, a, p.state.Alloc))
+	choice, _, _ := s.Better(a.NodeID, model.RebalanceGain(set, a, p.state.Alloc))
 	return choice
 }
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -53,7 +52,7 @@ func (w *world) check(t failer) {
 		if a.Job.Type == model.JobTypeSystem || a.Job.Type == model.JobTypeSysbatch {
 			name += " on " + a.NodeID
 		}
-		if deploy.Canary(a) {
+		if a.IsCanary() {
 			name += " canary"
 		}
 		if g := reconcile.Find(a.Job, a.TaskGroup); g != nil && g.DisruptionBudget != nil {

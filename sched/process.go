@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/readiness"
@@ -36,7 +35,7 @@ func Process(state State, eval *model.Evaluation, env Env) Result {
 		done.Status, done.StatusDescription = model.EvalFailed, "no scheduler for jobs of type "+p.job.Type
 		return Result{Plan: p.plan}
 	}
-	if launch.IsChild(p.job) && !p.job.Stop && launch.Over(p.job, p.allocs, state.EvalsByJob(eval.Namespace, eval.JobID)) {
+	if p.job.IsChild() && !p.job.Stop && p.job.ChildIsOver(p.allocs, state.EvalsByJob(eval.Namespace, eval.JobID)) {
 		done.StatusDescription = "this launch is over, and nothing of it runs again: launch job " + p.job.ParentID + " anew"
 		p.plan.JobVersion = p.job.Version
 		p.annotate(&reconcile.Output{})

@@ -11,7 +11,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/disconnect"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place/rank"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -389,11 +388,11 @@ func (s *story) checkUnknown(plan *model.Plan) {
 		n, j := s.w.nodes[a.NodeID], s.w.jobs[plan.JobID]
 		switch {
 		case st.ClientStatus == model.ClientUnknown:
-			if n == nil || n.Status != model.NodeStatusDown || a.ServerTerminal() || !disconnect.Of(reconcile.Find(j, a.TaskGroup)).Keeps() {
+			if n == nil || n.Status != model.NodeStatusDown || a.ServerTerminal() || !reconcile.Find(j, a.TaskGroup).DisconnectPolicy().Keeps() {
 				s.t.Fatalf("%s is unknown", a.Name)
 			}
 		case st.ClientStatus == model.ClientLost && !a.ServerTerminal() && j != nil && !j.Stop && n != nil:
-			p := disconnect.Of(reconcile.Find(j, a.TaskGroup))
+			p := reconcile.Find(j, a.TaskGroup).DisconnectPolicy()
 			down := s.w.now.Sub(time.Unix(n.StatusUpdatedAt, 0))
 			perNode := j.Type == model.JobTypeSystem || j.Type == model.JobTypeSysbatch
 			wanted := a.Index() < j.TaskGroups[0].Count && (!perNode || j.TaskGroups[0].Count > 0)
@@ -409,7 +408,7 @@ func (s *story) checkUnknown(plan *model.Plan) {
 // it without an end.
 func (s *story) stays(a *model.Allocation) {
 	n, j := s.w.nodes[a.NodeID], s.w.jobs[a.JobID]
-	if p := disconnect.Of(reconcile.Find(j, a.TaskGroup)); n == nil || n.Status != model.NodeStatusDown || !p.Keeps() || p.LostAfter > 0 {
+	if p := reconcile.Find(j, a.TaskGroup).DisconnectPolicy(); n == nil || n.Status != model.NodeStatusDown || !p.Keeps() || p.LostAfter > 0 {
 		s.t.Fatalf("%s is unknown in the end", a.Name)
 	}
 }
@@ -423,7 +422,7 @@ func (s *story) complete() {
 			switch {
 			case a.ClientStatus == model.ClientUnknown:
 				s.stays(a)
-				held[a.Index()] = held[a.Index()] || !disconnect.Of(j.TaskGroups[0]).Replace // the newest version's word
+				held[a.Index()] = held[a.Index()] || !j.TaskGroups[0].DisconnectPolicy().Replace // the newest version's word
 			case !a.Terminal():
 				live++
 				held[a.Index()] = true
@@ -461,7 +460,7 @@ func (s *story) canRoll(j *model.Job, a *model.Allocation) bool {
 		return false
 	}
 	for _, other := range s.w.AllocsByJob("", j.ID) {
-		if other.ClientStatus == model.ClientUnknown && !disconnect.Of(j.TaskGroups[0]).Replace {
+		if other.ClientStatus == model.ClientUnknown && !j.TaskGroups[0].DisconnectPolicy().Replace {
 			return false // it counts against max_parallel
 		}
 		if other.ClientTerminal() && !other.ServerTerminal() && other.NextAllocation == "" {

@@ -13,10 +13,6 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/budget"
-	"github.com/steppe-project/steppe/model/depends"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/disconnect"
 	"github.com/steppe-project/steppe/sched/place/device"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -250,7 +246,7 @@ func (s *scenario) eval(e *model.Evaluation) string {
 		}
 	}
 	if d := plan.Deployment; d != nil {
-		for _, g := range deploy.Groups(d) {
+		for _, g := range d.GroupNames() {
 			add("deploys %s: %d, %d canaries", g, d.TaskGroups[g].DesiredTotal, d.TaskGroups[g].DesiredCanaries)
 		}
 	}
@@ -453,7 +449,7 @@ func wait(args map[string]string, key string) time.Duration {
 func buildNode(id string, args map[string]string, i int) *model.Node {
 	n := &model.Node{
 		ID: id, Name: id, Datacenter: "dc1", NodePool: "default", Status: model.NodeStatusReady,
-		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"kernel.name": "linux", "driver.exec": "1", disconnect.Attr: "1"},
+		SchedulingEligibility: model.NodeEligible, Attributes: map[string]string{"kernel.name": "linux", "driver.exec": "1", model.AttrUnknown: "1"},
 		NodeResources: &model.NodeResources{
 			Cpu:    model.NodeCpuResources{CpuShares: 4000, TotalCpuCores: 4, ReservableCpuCores: []uint16{0, 1, 2, 3}},
 			Memory: model.NodeMemoryResources{MemoryMB: 4000}, Disk: model.NodeDiskResources{DiskMB: 100000},
@@ -567,7 +563,7 @@ func buildJob(id string, args map[string]string, input string) *model.Job {
 	if has(args, "lost_after") || has(args, "no_replace") || has(args, "reconcile") {
 		g.Disconnect = model.NewDisconnectStrategy()
 		g.Disconnect.LostAfter, g.Disconnect.Replace = wait(args, "lost_after"), !has(args, "no_replace")
-		g.Disconnect.Reconcile = cmp.Or(args["reconcile"], disconnect.BestScore)
+		g.Disconnect.Reconcile = cmp.Or(args["reconcile"], model.ReconcileBestScore)
 	}
 	if has(args, "stateful") {
 		g.Stateful = &model.StatefulConfig{Ordered: !has(args, "unordered"), Partition: number(args, "partition", 0)}
@@ -579,7 +575,7 @@ func buildJob(id string, args map[string]string, input string) *model.Job {
 		t.KillTimeout = 5 * time.Second
 	}
 	if has(args, "max_unavailable") || has(args, "min_available") {
-		g.DisruptionBudget = &budget.Budget{MaxUnavailable: args["max_unavailable"], MinAvailable: args["min_available"]}
+		g.DisruptionBudget = &model.Budget{MaxUnavailable: args["max_unavailable"], MinAvailable: args["min_available"]}
 	}
 	if has(args, "gang") {
 		g.Gang = &model.GangConfig{MaxPartial: wait(args, "gang")}
@@ -634,7 +630,7 @@ func addBlock(j *model.Job, f []string) {
 		task.Config = map[string]any{"command": strings.Join(f[3:], " ")}
 		j.TaskGroups = append(j.TaskGroups, &other)
 	case len(f) > 1 && f[1] == "after":
-		d := &depends.Dependency{Name: f[2], Condition: f[3]}
+		d := &model.Dependency{Name: f[2], Condition: f[3]}
 		if job, group, other := strings.Cut(f[2], "."); other {
 			d.Job, d.Group = job, group
 		}

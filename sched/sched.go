@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/place/rank"
 )
@@ -50,7 +49,7 @@ type State interface {
 // Env is what a decision needs besides state.
 type Env struct {
 	Now    time.Time
-	Steady lease.Steady // how even the clock went that Now is of
+	Steady model.SteadyClock // how even the clock went that Now is of
 	// Restored is when the state was replaced by that of a snapshot; zero for never. Nodes may
 	// still run what it does not know of.
 	Restored time.Time

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -65,7 +64,7 @@ func (p *process) tell(out *reconcile.Output) {
 	if more := len(waits) - maxWaits; more > 0 {
 		waits = append(slices.Clone(waits[:maxWaits]), fmt.Sprintf("%d more wait", more))
 	}
-	p.eval.StatusDescription = stateful.Prefix + strings.Join(waits, "; ")
+	p.eval.StatusDescription = model.OrdinalWaitPrefix + strings.Join(waits, "; ")
 }
 
 // waiting are the job's other evaluations that wait for a time to come.

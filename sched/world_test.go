@@ -9,9 +9,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/disconnect"
-	versions "github.com/steppe-project/steppe/model/grant"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/place/class"
@@ -133,9 +130,9 @@ func (w *world) setAlloc(a *model.Allocation) {
 	}
 	w.allocs[a.ID] = a
 	w.fleet.UpsertAlloc(before, a)
-	if d := w.deployed[a.JobID]; d != nil && d.ID == a.DeploymentID && deploy.Counts(before, a) {
-		next := deploy.Copy(d)
-		deploy.Count(next, before, a, w.now, w.index)
+	if d := w.deployed[a.JobID]; d != nil && d.ID == a.DeploymentID && model.CountsInDeployment(before, a) {
+		next := d.Copy()
+		next.Count(before, a, w.now, w.index)
 		w.deployed[a.JobID] = next
 	}
 }
@@ -179,16 +176,16 @@ func (w *world) apply(plan *model.Plan) {
 	w.tick()
 	job := w.jobs[plan.JobID]
 	delete(w.heard, plan.JobID)
-	if d := plan.Deployment; d != nil && !deploy.Of(w.deployed[plan.JobID], job) {
+	if d := plan.Deployment; d != nil && !w.deployed[plan.JobID].IsOf(job) {
 		w.deployed[plan.JobID] = d
 	} else if d != nil {
-		next := deploy.Copy(w.deployed[plan.JobID])
-		deploy.Resize(w.deployed[plan.JobID], d, job, func(string) *model.Deployment { return next })
+		next := w.deployed[plan.JobID].Copy()
+		model.ResizeDeployment(w.deployed[plan.JobID], d, job, func(string) *model.Deployment { return next })
 		w.deployed[plan.JobID] = next
 	}
 	for _, g := range plan.Groups {
 		for _, p := range g.Placements {
-			version := versions.Version(plan, job, g, p, func(id string) *model.Allocation { return w.allocs[id] })
+			version := plan.JobVersionFor(job, g, p, func(id string) *model.Allocation { return w.allocs[id] })
 			w.placed(plan, version, g, p)
 			w.joins(plan, g, p.ID, p.Canary)
 		}
@@ -256,13 +253,13 @@ func (w *world) joins(plan *model.Plan, g *model.PlanGroup, id string, canary bo
 // judge says how allocations do in their deployment.
 func (w *world) judge(id string, healthy bool) {
 	w.changeAlloc(id, func(a *model.Allocation) {
-		a.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: &healthy, Canary: deploy.Canary(a)}
+		a.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: &healthy, Canary: a.IsCanary()}
 	})
 }
 
 // steer has a job's deployment have a status, or be promoted.
 func (w *world) steer(job, to string) {
-	d := deploy.Copy(w.deployed[job])
+	d := w.deployed[job].Copy()
 	w.deployed[job] = d
 	if to != "promoted" {
 		d.Status = to
@@ -272,7 +269,7 @@ func (w *world) steer(job, to string) {
 		s.Promoted = true
 	}
 	for _, a := range w.AllocsByJob("", job) {
-		if deploy.Canary(a) && a.DeploymentID == d.ID {
+		if a.IsCanary() && a.DeploymentID == d.ID {
 			w.changeAlloc(a.ID, func(a *model.Allocation) {
 				a.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: a.DeploymentStatus.Healthy}
 			})
@@ -303,12 +300,12 @@ func (w *world) placed(plan *model.Plan, job *model.Job, g *model.PlanGroup, p *
 func (w *world) report(id, status string) {
 	w.changeAlloc(id, func(a *model.Allocation) {
 		was := *a
-		a.DeploymentStatus = deploy.Hear(a, status, nil, w.now, w.index)
+		a.DeploymentStatus = a.HealthAfterReport(status, nil, w.now, w.index)
 		if a.ClientStatus == model.ClientUnknown && status == model.ClientRunning {
 			w.heard[a.JobID] = true
 		}
 		a.ClientStatus = status
-		disconnect.Heard(&was, a)
+		model.ClearUnknown(&was, a)
 		states := map[string]*model.TaskState{}
 		for _, g := range a.Job.TaskGroups {
 			for _, t := range g.Tasks {

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 	"github.com/steppe-project/steppe/sim/engine"
 	"github.com/steppe-project/steppe/sim/watch"
 )
@@ -17,9 +16,9 @@ func (n *node) ticks() time.Time {
 // takeUpLease begins with what an earlier agent knew of the lease.
 func (n *node) takeUpLease() {
 	n.steady, n.leased = n.w.Now, !n.disk.Lease.IsZero()
-	n.held = lease.Since(n.ticks(), 0)
+	n.held = model.LeaseSince(n.ticks(), 0)
 	if n.leased {
-		n.held = lease.Since(n.disk.Lease, 0)
+		n.held = model.LeaseSince(n.disk.Lease, 0)
 	}
 }
 

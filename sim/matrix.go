@@ -16,12 +16,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deadline"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/drain"
-	"github.com/steppe-project/steppe/model/precedence"
-	"github.com/steppe-project/steppe/model/rebalance"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // Features are those that are counted, in their order, with what is counted of each.
@@ -82,7 +76,7 @@ func featuresOfAlloc(before, after *model.Allocation) []string {
 	if after.Job == nil {
 		return nil
 	}
-	g := stateful.Group(after.Job, after.TaskGroup)
+	g := after.Job.Group(after.TaskGroup)
 	out := []string{after.Job.Type}
 	note := func(is bool, feature string) {
 		if is {
@@ -91,14 +85,14 @@ func featuresOfAlloc(before, after *model.Allocation) []string {
 	}
 	placed := before == nil
 	note(after.Job.Type == model.JobTypeSystem && after.DeploymentID != "", "system deployment")
-	note(deploy.Canary(after), "canary")
+	note(after.IsCanary(), "canary")
 	note(placed && after.RescheduleTracker != nil, "reschedule")
 	note(after.ClientStatus == model.ClientLost && !placed && before.ClientStatus != model.ClientLost, "lost")
 	note(!placed && (after.ClientStatus == model.ClientUnknown) != (before.ClientStatus == model.ClientUnknown), "unknown")
-	note(!placed && !drain.Moving(before) && drain.Moving(after), "migrate")
-	note(rebalance.Asked(after), "rebalance")
-	note(precedence.Uses(after.Job), "depends_on")
-	note(deadline.Overran(after), "time limit")
+	note(!placed && !before.Migrating() && after.Migrating(), "migrate")
+	note(after.Rebalancing(), "rebalance")
+	note(after.Job.HasDependencies(), "depends_on")
+	note(after.Overran(), "time limit")
 	note(after.PreemptedByAllocation != "" && !placed && before.PreemptedByAllocation == "", "preemption")
 	note(placed && after.Job.NodePool != model.DefaultNodePool, "node pool")
 	note(placed && after.Namespace != model.DefaultNamespace, "namespace, quota")

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 	"github.com/steppe-project/steppe/sim/engine"
 	"github.com/steppe-project/steppe/sim/watch"
 )
@@ -42,7 +41,7 @@ type node struct {
 	gate  *coldstart.Gate
 
 	life         *engine.Life // of the agent
-	held         lease.Held
+	held         model.HeldLease
 	leased       bool      // a renewal was confirmed, and it is not forgotten
 	steady       time.Time // since when the agent runs without a break
 	drift        float64   // its clock is too fast by
@@ -212,7 +211,7 @@ func (n *node) probe(ss *session) {
 		if n.session != ss {
 			return
 		}
-		silent := n.w.Now.Sub(ss.confirmed) >= lease.Interval(leaseTTL, 0)+clisession.Silence
+		silent := n.w.Now.Sub(ss.confirmed) >= model.LeaseInterval(leaseTTL, 0)+clisession.Silence
 		if silent && len(n.w.servers) > 1 && (ss.srv.Over() || ss.srv.Paused() || !n.w.Linked(n.name, ss.s.name)) {
 			n.life.After(clisession.Strikes*clisession.ProbeTimeout, func() {
 				if n.session == ss {
@@ -249,12 +248,12 @@ func (n *node) welcomed(ss *session) {
 
 // keepLease renews, and gives up a server that does not confirm.
 func (n *node) keepLease(ss *session) {
-	n.life.After(lease.Interval(leaseTTL, 0), func() {
+	n.life.After(model.LeaseInterval(leaseTTL, 0), func() {
 		if n.session != ss {
 			return
 		}
 		n.renew(ss)
-		if n.w.Now.Sub(ss.confirmed) > leaseTTL+lease.Interval(leaseTTL, 0) {
+		if n.w.Now.Sub(ss.confirmed) > leaseTTL+model.LeaseInterval(leaseTTL, 0) {
 			n.w.Tracef("%s gives up %s", n.name, ss.s.name)
 			ss.hangUp()
 			return

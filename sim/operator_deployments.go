@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // Steer does one thing to what is being deployed: promotes it, pauses it, has it go on
@@ -16,7 +15,7 @@ func (o Operator) Steer(snap *state.Snapshot, job string, next func()) {
 	dice := o.Engine
 	var active *model.Deployment
 	for d := range snap.DeploymentsByJob(model.DefaultNamespace, job) {
-		if deploy.Active(d) {
+		if d.Active() {
 			active = d
 		}
 	}
@@ -47,7 +46,7 @@ func (o Operator) Lead(snap *state.Snapshot, done func()) {
 		case d.Status == model.DeploymentPaused:
 			left++
 			o.set(d.ID, model.DeploymentRunning, over)
-		case deploy.Active(d) && len(deploy.Waiting(d)) > 0:
+		case d.Active() && len(d.UnpromotedGroups()) > 0:
 			left++
 			o.promote(d.ID, over)
 		}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/fingerprint"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
 )
 
 // board holds the node's description as it is now.
@@ -69,7 +68,7 @@ func reservedCores(list string) ([]uint16, error) {
 	if list == "" {
 		return nil, nil
 	}
-	return cores.Parse(list)
+	return model.ParseCores(list)
 }
 
 func hostNetworks(list []*model.HostNetworkInfo) map[string]*model.HostNetworkInfo {

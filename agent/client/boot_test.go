@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
 )
 
 // losePower ends all tasks below a directory as a machine that stops does: nobody records
@@ -57,7 +56,7 @@ func losePower(t *testing.T, dir string) {
 func TestColdStart(t *testing.T) {
 	c, dir := newCluster(t), t.TempDir()
 	db, web := shell(1, model.JobTypeService, stays), shell(2, model.JobTypeService, stays)
-	web.Job.TaskGroups[0].DependsOn = []*depends.Dependency{{Name: "db", Job: "db"}}
+	web.Job.TaskGroups[0].DependsOn = []*model.Dependency{{Name: "db", Job: "db"}}
 	var asked int
 	rpc.Handle(c.srv, msg.NodeMayBegin, func(_ context.Context, r *msg.NodeMayBeginRequest) (*msg.NodeMayBeginResponse, error) {
 		c.mu.Lock()

@@ -30,7 +30,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/stats"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/grant"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -111,7 +110,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 
 // warnOfNothing tells of a node, or a network of it, that offers nothing to tasks.
 func (c *Client) warnOfNothing(have *model.NodeResources) {
-	if mhz, memory, disk := grant.Offer(c.board.current()); min(mhz, memory, disk) == 0 {
+	if mhz, memory, disk := c.board.current().Allocatable(); min(mhz, memory, disk) == 0 {
 		c.log.Warn("nothing can run here: client.reserved keeps all that the machine has of something",
 			"memory_mb", have.Memory.MemoryMB, "disk_mb", have.Disk.DiskMB, "cpu_mhz", have.Cpu.CpuShares, "cores", have.Cpu.TotalCpuCores)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/session"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
 )
 
 // Config says how a node agent works. Zero values mean the defaults of
@@ -142,7 +141,7 @@ func (c *Config) Validate() error {
 		bad("reserved resources must not be negative")
 	}
 	if c.Reserved.Cores != "" {
-		if _, err := cores.Parse(c.Reserved.Cores); err != nil {
+		if _, err := model.ParseCores(c.Reserved.Cores); err != nil {
 			bad("reserved cores: %w", err)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/alloc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/grant"
 )
 
 const (
@@ -98,7 +97,7 @@ func (s *scrape) allocations(runners []*alloc.Runner) {
 	for state, count := range states {
 		s.gauge("allocations_"+state, "Allocations on this node: "+state+".", float64(count))
 	}
-	cpus, mb, diskMB := grant.Offer(s.node)
+	cpus, mb, diskMB := s.node.Allocatable()
 	s.gauge("allocated_cpu", "MHz given to tasks.", float64(cpu))
 	s.gauge("allocated_memory", "MB of memory given to tasks.", float64(memory))
 	s.gauge("allocated_disk", "MB of disk given to tasks.", float64(disk))

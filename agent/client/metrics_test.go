@@ -7,7 +7,6 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/grant"
 )
 
 // gather returns the figures by name; each has one metric or more.
@@ -53,7 +52,7 @@ func TestFigures(t *testing.T) {
 		"nomad_client_allocations_blocked": 0, "nomad_client_allocations_migrating": 0, "nomad_client_allocations_start": 0,
 		"nomad_client_allocated_cpu": 100, "nomad_client_allocated_memory": 32, "nomad_client_allocated_disk": 0,
 		"nomad_client_unallocated_memory":      float64(c.node.NodeResources.Memory.MemoryMB - 42),
-		"nomad_client_unallocated_cpu":         float64(c.node.NodeResources.Cpu.CpuShares - grant.CoreMHz(c.node) - 100),
+		"nomad_client_unallocated_cpu":         float64(c.node.NodeResources.Cpu.CpuShares - c.node.CoreMHz() - 100),
 		"nomad_client_allocs_cpu_allocated":    100,
 		"nomad_client_allocs_memory_allocated": 32 << 20,
 	} {

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	nodelease "github.com/steppe-project/steppe/model/lease"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Clock is the time of the cluster as one server tells it. What is kept in the
@@ -34,7 +34,7 @@ type Clock struct {
 	mu     sync.Mutex
 	at     int64 // what was told last, unix ns
 	then   time.Duration
-	steady nodelease.Steady
+	steady model.SteadyClock
 	seen   time.Duration // when steady was brought up to date
 	ahead  int64         // of Elapsed, but for what steady knows and less than a leap
 	most   int64         // it was seen to be since the last jump
@@ -47,7 +47,7 @@ const (
 	slewing = 10
 	// leap is what the clock may gain unnoticed, less than a lease, maxJumps how
 	// many jumps are remembered.
-	leap     = nodelease.JumpAtLeast
+	leap     = model.MinClockJump
 	maxJumps = 64
 )
 
@@ -101,7 +101,7 @@ func (c *Clock) Applied(at int64, term uint64) {
 // log, which may be behind what the one before said, to make good for it later. Of what
 // that one said last nothing is in the log then, nor of jumps to there.
 func (c *Clock) another(at int64, elapsed time.Duration) {
-	c.steady.Jumps = slices.DeleteFunc(slices.Clone(c.steady.Jumps), func(j nodelease.Jump) bool {
+	c.steady.Jumps = slices.DeleteFunc(slices.Clone(c.steady.Jumps), func(j model.ClockJump) bool {
 		never := j.At.UnixNano() > at
 		if never {
 			c.ahead -= int64(j.By)
@@ -120,7 +120,7 @@ func (c *Clock) watch(at int64, elapsed time.Duration) {
 		c.steady.From, c.ahead, c.most = now, ahead, ahead
 	case by >= leap:
 		before := time.Unix(0, int64(elapsed)+c.most).UTC().Add(leap)
-		jumps := append(slices.Clone(c.steady.Jumps), nodelease.Jump{At: now, By: by, Before: before})
+		jumps := append(slices.Clone(c.steady.Jumps), model.ClockJump{At: now, By: by, Before: before})
 		if len(jumps) > maxJumps {
 			c.steady.From, jumps = jumps[0].At, jumps[1:]
 		}
@@ -129,7 +129,7 @@ func (c *Clock) watch(at int64, elapsed time.Duration) {
 }
 
 // Steady is what is known of how even this clock went.
-func (c *Clock) Steady() nodelease.Steady {
+func (c *Clock) Steady() model.SteadyClock {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.steady

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus/guard"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	nodelease "github.com/steppe-project/steppe/model/lease"
 )
 
 // Host runs Raft for one server.
@@ -234,7 +233,7 @@ func (h *Host) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome,
 func (h *Host) Now() time.Time { return h.clock.Now() }
 
 // Steady is what this server knows of how even the cluster's time went.
-func (h *Host) Steady() nodelease.Steady { return h.clock.Steady() }
+func (h *Host) Steady() model.SteadyClock { return h.clock.Steady() }
 
 // Restored is when a snapshot last replaced this server's state while it ran; 1970 for never.
 func (h *Host) Restored() time.Time { return time.Unix(0, h.adapter.resets.Load()) }

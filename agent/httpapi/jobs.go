@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/rules"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 func (s *Server) jobRoutes() []Route {
@@ -444,7 +443,7 @@ func (s *Server) scaleJob(q *request) (any, error) {
 		Count          *int64
 		Message        string
 		Error          bool
-		Meta           scaling.RawJSON
+		Meta           model.RawJSON
 		PolicyOverride bool
 		EnforceIndex   bool
 		JobModifyIndex uint64

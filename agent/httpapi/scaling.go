@@ -11,7 +11,6 @@ package httpapi
 import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 // listScalingPolicies lists scaling policies.
@@ -21,9 +20,9 @@ func listScalingPolicies(c *deploymentCall) (any, error) {
 		return nil, err
 	}
 	c.Meta(out.QueryMeta)
-	stubs := make([]*scaling.Stub, 0, len(out.Policies))
+	stubs := make([]*model.ScalingPolicyStub, 0, len(out.Policies))
 	for _, p := range out.Policies {
-		stubs = append(stubs, scaling.StubOf(p))
+		stubs = append(stubs, p.Stub())
 	}
 	return stubs, nil
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -25,7 +24,7 @@ func TestColdStart(t *testing.T) {
 		g := j.TaskGroups[0].Copy()
 		g.Name = name
 		if i > 0 {
-			g.DependsOn = []*depends.Dependency{{Name: []string{"db", "api"}[i-1], Condition: depends.Started}}
+			g.DependsOn = []*model.Dependency{{Name: []string{"db", "api"}[i-1], Condition: model.ConditionStarted}}
 		}
 		j.TaskGroups = append(j.TaskGroups, g)
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/relation"
 )
 
 // kind says what an argument or block holds.
@@ -172,15 +171,15 @@ func structOf(t reflect.Type) reflect.Type {
 // shorthands are arguments of constraint and affinity that set the operator
 // and the value at once: version = ">= 1.2".
 var shorthands = []string{
-	relation.Version, relation.Semver, relation.Regexp, relation.SetContains, relation.SetContainsAll, relation.SetContainsAny,
-	relation.DistinctHosts, relation.DistinctProperty, relation.IsSet, relation.IsNotSet,
+	model.OperatorVersion, model.OperatorSemver, model.OperatorRegexp, model.OperatorSetContains, model.OperatorSetContainsAll, model.OperatorSetContainsAny,
+	model.OperatorDistinctHosts, model.OperatorDistinctProperty, model.OperatorIsSet, model.OperatorIsNotSet,
 }
 
 // comparison adds the shorthands to a constraint or affinity block.
 func comparison(b *block) {
 	for _, s := range shorthands {
 		k := kindString
-		if s == relation.DistinctHosts {
+		if s == model.OperatorDistinctHosts {
 			k = kindBool
 		}
 		b.fields[s] = &field{json: "@" + s, kind: k}
@@ -194,9 +193,9 @@ func comparison(b *block) {
 			delete(tree, "@"+s)
 			tree["Operand"] = s
 			switch s {
-			case relation.DistinctHosts:
+			case model.OperatorDistinctHosts:
 				tree["RTarget"] = map[bool]string{true: "true", false: "false"}[v == true]
-			case relation.DistinctProperty, relation.IsSet, relation.IsNotSet:
+			case model.OperatorDistinctProperty, model.OperatorIsSet, model.OperatorIsNotSet:
 				tree["LTarget"] = v
 			default:
 				tree["RTarget"] = v

@@ -11,7 +11,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 const (
@@ -97,7 +96,7 @@ func (m *measurer) place(ctx context.Context) error {
 		if err == nil && time.Since(told) > progress {
 			told = time.Now()
 			fmt.Fprintf(os.Stderr, "%.0f s: %+v, %d nodes fresh\n%s\n", time.Since(start).Seconds(), sum.Summary["g"],
-				m.fleet.fresh(time.Now().Add(-lease.TTL)), m.fleet.ended.take())
+				m.fleet.fresh(time.Now().Add(-model.LeaseTTL)), m.fleet.ended.take())
 		}
 		if err == nil && sum.Summary["g"].Running != m.nodes {
 			err = fmt.Errorf("%+v", sum.Summary["g"])

@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // Logs is "alloc logs".
@@ -105,7 +104,7 @@ func (s *logSession) resolve(ctx context.Context, args []string) ([]*model.Alloc
 		return []*model.AllocListStub{s.only}, err
 	}
 	s.jobID, s.namespace = job.ID, job.Namespace
-	if launch.IsTemplate(job) {
+	if job.IsTemplate() {
 		return nil, model.Errorf(model.CodeNotFound, "job %q only launches others: name one of its children. See: steppe job status %s", job.ID, job.ID)
 	}
 	if s.task, err = taskArgument(args, s.task); err != nil {

@@ -15,8 +15,6 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/deployment"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/disconnect"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // Status is "alloc status".
@@ -61,7 +59,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		"Desired Description", base.Dash(a.DesiredDescription), "Created", base.Ago(a.CreateTime), "Modified", base.Ago(a.ModifyTime),
 	}
 	if a.UnknownSince != 0 {
-		fields = append(fields, "Unknown Since", base.Ago(a.UnknownSince), "Lost", disconnect.Until(stateful.Group(a.Job, a.TaskGroup), a.UnknownSince, time.Now()))
+		fields = append(fields, "Unknown Since", base.Ago(a.UnknownSince), "Lost", a.Job.Group(a.TaskGroup).LostInText(a.UnknownSince, time.Now()))
 	}
 	if a.PreviousAllocation != "" {
 		fields = append(fields, "Replaces", id(a.PreviousAllocation))

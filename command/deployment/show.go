@@ -8,7 +8,6 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // Table prints deployments as rows.
@@ -52,7 +51,7 @@ func rows(d *model.Deployment) [][]string {
 		header = append(header, "Promoted", "Canaries")
 	}
 	out := [][]string{append(header, "Desired", "Placed", "Healthy", "Unhealthy", "Progress Deadline")}
-	for _, name := range deploy.Groups(d) {
+	for _, name := range d.GroupNames() {
 		s := d.TaskGroups[name]
 		row := []string{name}
 		if reverts {
@@ -80,17 +79,17 @@ const barWidth = 10
 // Lines are what a terminal shows of a deployment: a bar for each group.
 func Lines(d *model.Deployment, now time.Time) []base.Line {
 	width := 0
-	for _, name := range deploy.Groups(d) {
+	for _, name := range d.GroupNames() {
 		width = max(width, len(base.Clean(name)))
 	}
 	var out []base.Line
-	for _, name := range deploy.Groups(d) {
+	for _, name := range d.GroupNames() {
 		s := d.TaskGroups[name]
 		l := base.Line{Text: fmt.Sprintf("%-*s  ", width, base.Clean(name)), Tail: progress(s, now), Color: base.Yellow}
 		switch {
 		case s.UnhealthyAllocs > 0:
 			l.Color = base.Red
-		case deploy.Done(s):
+		case s.Done():
 			l.Color = base.Green
 		}
 		out = append(out, l)
@@ -101,7 +100,7 @@ func Lines(d *model.Deployment, now time.Time) []base.Line {
 // progress is a group's bar and counts.
 func progress(s *model.DeploymentState, now time.Time) string {
 	want := max(s.DesiredTotal, 1)
-	if deploy.Waits(s) {
+	if s.NeedsPromotion() {
 		want = s.DesiredCanaries
 	}
 	full := min(barWidth, s.HealthyAllocs*barWidth/want)
@@ -117,13 +116,13 @@ func progress(s *model.DeploymentState, now time.Time) string {
 // Counts is a group's progress in words; now zero leaves out how long it may take.
 func Counts(s *model.DeploymentState, now time.Time) string {
 	text := fmt.Sprintf("%d of %d healthy, %d placed", s.HealthyAllocs, s.DesiredTotal, placed(s))
-	if deploy.Waits(s) {
+	if s.NeedsPromotion() {
 		text = fmt.Sprintf("%d canaries of %d, %d healthy", len(s.PlacedCanaries), s.DesiredCanaries, s.HealthyAllocs)
 	}
 	if s.UnhealthyAllocs > 0 {
 		text += fmt.Sprintf(", %d unhealthy", s.UnhealthyAllocs)
 	}
-	if left := s.RequireProgressBy.Sub(now); !now.IsZero() && !s.RequireProgressBy.IsZero() && !deploy.Done(s) && left > 0 {
+	if left := s.RequireProgressBy.Sub(now); !now.IsZero() && !s.RequireProgressBy.IsZero() && !s.Done() && left > 0 {
 		text += ", " + base.Age(left.Round(time.Second)) + " left"
 	}
 	return text

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // Status is "deployment status".
@@ -61,7 +60,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 
 // waits says what groups of a deployment wait for: others, or their disruption budgets.
 func waits(ctx context.Context, o *base.IO, d *model.Deployment) error {
-	if !deploy.Active(d) {
+	if !d.Active() {
 		return nil
 	}
 	evals, _, err := o.Client.Jobs().Evaluations(ctx, d.JobID, &api.Query{Namespace: d.Namespace})
@@ -112,14 +111,14 @@ func follow(ctx context.Context, o *base.IO, d *model.Deployment) error {
 		if screen != nil {
 			screen.Draw(Lines(d, time.Now()))
 		} else {
-			for _, name := range deploy.Groups(d) {
+			for _, name := range d.GroupNames() {
 				if l := base.Clean(name) + ": " + Counts(d.TaskGroups[name], time.Time{}); l != said {
 					said = l
 					o.Say("  %s", l)
 				}
 			}
 		}
-		if !deploy.Active(d) {
+		if !d.Active() {
 			return Conclude(o, d)
 		}
 		next, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*model.Deployment, error) {

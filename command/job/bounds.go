@@ -3,7 +3,6 @@ package job
 import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deadline"
 )
 
 // bounds shows the groups that run as a whole or not at all, or for a bounded time.
@@ -12,10 +11,10 @@ func bounds(o *base.IO, job *model.Job) {
 	for _, g := range job.TaskGroups {
 		row := []string{g.Name, "no", "-", "-", "-"}
 		if g.Gang != nil {
-			row[1], row[2] = "yes", deadline.Text(g.Gang.MaxPartial)
+			row[1], row[2] = "yes", model.FormatDuration(g.Gang.MaxPartial)
 		}
 		if g.MaxRunDuration > 0 {
-			row[3] = deadline.Text(g.MaxRunDuration)
+			row[3] = model.FormatDuration(g.MaxRunDuration)
 		}
 		if b := g.DisruptionBudget; b != nil && b.MinAvailable != "" {
 			row[4] = "at least " + b.MinAvailable + " available"

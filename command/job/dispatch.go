@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // Dispatch is "job dispatch".
@@ -89,9 +88,9 @@ func input(in io.Reader, name string) ([]byte, error) {
 		defer f.Close()
 		in = f
 	}
-	b, err := io.ReadAll(io.LimitReader(in, launch.MaxPayloadBytes+1))
-	if err == nil && len(b) > launch.MaxPayloadBytes {
-		err = model.Errorf(model.CodeInvalid, "%s is longer than %d bytes: hand over where it is instead, with -meta", name, launch.MaxPayloadBytes)
+	b, err := io.ReadAll(io.LimitReader(in, model.MaxPayloadBytes+1))
+	if err == nil && len(b) > model.MaxPayloadBytes {
+		err = model.Errorf(model.CodeInvalid, "%s is longer than %d bytes: hand over where it is instead, with -meta", name, model.MaxPayloadBytes)
 	}
 	return b, err
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/deployment"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 const (
@@ -122,7 +121,7 @@ func (d *display) deployment(p *progress) {
 	if p.deployment == nil || d.screen != nil {
 		return
 	}
-	for _, name := range deploy.Groups(p.deployment) {
+	for _, name := range p.deployment.GroupNames() {
 		text := deployment.Counts(p.deployment.TaskGroups[name], time.Time{})
 		if key := p.deployment.ID + "/" + name; d.seen[key] != text {
 			d.seen[key] = text

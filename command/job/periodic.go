@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // PeriodicForce is "job periodic force".
@@ -76,7 +75,7 @@ func (s *status) children(ctx context.Context, o *base.IO, job *model.Job) error
 
 // launches are the fields that say how a job launches others.
 func launches(job *model.Job) []string {
-	out := []string{"Periodic", base.YesNo(job.Periodic != nil), "Parameterized", base.YesNo(launch.IsParameterized(job))}
+	out := []string{"Periodic", base.YesNo(job.Periodic != nil), "Parameterized", base.YesNo(job.IsParameterized())}
 	if job.ParentID != "" {
 		out = append(out, "Parent", job.ParentID)
 	}

@@ -13,9 +13,7 @@ import (
 	"github.com/steppe-project/steppe/command/job/difftext"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/model/jobdiff"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // Exit codes of job plan, as scripts know them.
@@ -199,7 +197,7 @@ func rest(job *model.Job, out *api.JobPlan) string {
 // system jobs do: they are counted as updates.
 func replacing(job *model.Job, group string) bool {
 	return perNode(job) && slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool {
-		u := deploy.Strategy(job, g)
+		u := job.DeploymentStrategy(g)
 		return g.Name == group && u != nil && u.Canary > 0
 	})
 }
@@ -209,7 +207,7 @@ func (p *plan) dryRun(o *base.IO, job *model.Job, out *api.JobPlan) {
 	o.Print("%s", "Scheduler dry-run:")
 	var waits []string // of ordinals, for others of their group
 	for _, e := range out.CreatedEvals {
-		waits = append(waits, stateful.Waits(e)...)
+		waits = append(waits, e.OrdinalWaits()...)
 	}
 	for _, w := range waits {
 		o.Print("%s", o.Paint(base.Yellow, "- "+base.Clean(w)))

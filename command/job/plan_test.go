@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // Canaries of a system job take the places of instances: the rest waits for them all the same.
@@ -32,7 +31,7 @@ func TestRestOfASystemJob(t *testing.T) {
 // An ordinal that waits for another one is not placed, and the plan says for what it waits.
 func TestPlanOfOrdinalsThatWait(t *testing.T) {
 	var b bytes.Buffer
-	out := &api.JobPlan{CreatedEvals: []*model.Evaluation{{StatusDescription: stateful.Prefix + "db[1] waits for db[0]; db[2] waits for db[0]"}}}
+	out := &api.JobPlan{CreatedEvals: []*model.Evaluation{{StatusDescription: model.OrdinalWaitPrefix + "db[1] waits for db[0]; db[2] waits for db[0]"}}}
 	new(plan).dryRun(&base.IO{Out: &b}, &model.Job{}, out)
 	if got := b.String(); strings.Contains(got, "Everything can be placed") || !strings.Contains(got, "- db[2] waits for db[0]") {
 		t.Error(got)

@@ -8,10 +8,6 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/precedence"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // Bounds of patience: what goes on for ever is not waited for.
@@ -115,7 +111,7 @@ func (p *progress) deployed(out outcome) outcome {
 		return reached // it failed long ago, and all came about in the end
 	case d.Status == model.DeploymentFailed:
 		return undone
-	case !deploy.Active(d) || out == superseded || out == unplaced:
+	case !d.Active() || out == superseded || out == unplaced:
 		return out
 	case out == failing && !reverts(d):
 		return out
@@ -144,14 +140,14 @@ func (p *progress) ripe() bool {
 			healthy[i.TaskGroup]++
 		}
 	}
-	waits := deploy.Waiting(p.deployment)
+	waits := p.deployment.UnpromotedGroups()
 	for _, g := range waits {
 		if s := p.deployment.TaskGroups[g]; s.AutoPromote || healthy[g] < s.DesiredCanaries {
 			return false
 		}
 	}
 	for name, s := range p.deployment.TaskGroups {
-		if !slices.Contains(waits, name) && !deploy.Done(s) {
+		if !slices.Contains(waits, name) && !s.Done() {
 			return false
 		}
 	}
@@ -208,8 +204,8 @@ func inTurn(job *model.Job, missing map[string]*model.AllocationMetric) bool {
 		if m == nil {
 			continue
 		}
-		other := func(d *depends.Dependency) bool { return !precedence.Own(job, d) }
-		if len(m.Waits) == 0 || len(m.Remedies) > 0 || slices.ContainsFunc(precedence.Of(job, g), other) {
+		other := func(d *model.Dependency) bool { return !job.OwnsDependency(d) }
+		if len(m.Waits) == 0 || len(m.Remedies) > 0 || slices.ContainsFunc(job.DependenciesOf(g), other) {
 			return false
 		}
 	}
@@ -336,7 +332,7 @@ func classify(v *view, a *model.AllocListStub, tries int) instance {
 	i := instance{AllocListStub: a, state: a.ClientStatus}
 	isBatch := v.job != nil && batch(v.job)
 	if ended := a.ClientStatus == model.ClientFailed || a.ClientStatus == model.ClientComplete; ended && !isBatch && v.job != nil &&
-		a.JobVersion < v.job.Version && deploy.Active(v.deployment) {
+		a.JobVersion < v.job.Version && v.deployment.Active() {
 		// How the older version did is why there may be a new one.
 		i.kind, i.state = old, fmt.Sprintf("%s in version %d", a.ClientStatus, a.JobVersion)
 		return i
@@ -348,7 +344,7 @@ func classify(v *view, a *model.AllocListStub, tries int) instance {
 		switch {
 		case v.job != nil && !isBatch && a.JobVersion < v.job.Version:
 			i.kind, i.state = old, fmt.Sprintf("running version %d", a.JobVersion)
-			if c := stateful.Of(v.job, a.TaskGroup); c != nil && model.AllocIndex(a.Name) < c.Partition {
+			if c := v.job.Stateful(a.TaskGroup); c != nil && model.AllocIndex(a.Name) < c.Partition {
 				i.kind = spared
 			}
 		case st != nil && st.Restarts >= v.restarts[a.ID+"/"+task]+maxTries:

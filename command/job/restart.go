@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // Restart is "job restart".
@@ -97,7 +96,7 @@ func (r *restart) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := base.CheckNames(job, r.groups, r.tasks); err != nil {
 		return err
 	}
-	if launch.IsTemplate(job) {
+	if job.IsTemplate() {
 		return model.Errorf(model.CodeInvalid, "job %q only launches others: restart one of its children. See: steppe job status %s", job.ID, job.ID)
 	}
 	all, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace})

@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // Run is "job run".
@@ -74,7 +73,7 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	warn(o, out.Warnings)
 	note(o.Say, out.Note)
-	if launch.IsTemplate(l.job) {
+	if l.job.IsTemplate() {
 		registered(o, l.job)
 		return nil
 	}

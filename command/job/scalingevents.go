@@ -11,7 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/model/scaling"
+	"github.com/steppe-project/steppe/model"
 )
 
 // ScalingEvents is "job scaling-events".
@@ -41,7 +41,7 @@ func (s *scalingEvents) Run(ctx context.Context, o *base.IO, args []string) erro
 	if err != nil {
 		return err
 	}
-	events := make(map[string][]*scaling.Event, len(status.TaskGroups))
+	events := make(map[string][]*model.ScalingEvent, len(status.TaskGroups))
 	for name, g := range status.TaskGroups {
 		events[name] = g.Events
 	}
@@ -66,7 +66,7 @@ func (s *scalingEvents) Run(ctx context.Context, o *base.IO, args []string) erro
 	return nil
 }
 
-func (s *scalingEvents) row(group string, e *scaling.Event) []string {
+func (s *scalingEvents) row(group string, e *model.ScalingEvent) []string {
 	count, eval := "-", "-"
 	if e.Count != nil {
 		count = strconv.FormatInt(*e.Count, 10)
@@ -84,7 +84,7 @@ func (s *scalingEvents) row(group string, e *scaling.Event) []string {
 }
 
 // metaText is the meta data on one line.
-func metaText(meta scaling.RawJSON) string {
+func metaText(meta model.RawJSON) string {
 	var values map[string]json.RawMessage
 	if json.Unmarshal(meta, &values) != nil {
 		return ""

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // Start is "job start".
@@ -119,7 +118,7 @@ func startJob(ctx context.Context, o *base.IO, job *model.Job) (*api.Registered,
 		return nil, err
 	}
 	warn(o, out.Warnings)
-	if launch.IsTemplate(job) {
+	if job.IsTemplate() {
 		job.Stop = false
 		registered(o, job)
 		return nil, nil

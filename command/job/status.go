@@ -15,9 +15,6 @@ import (
 	"github.com/steppe-project/steppe/command/deployment"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/disconnect"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // Status is "job status".
@@ -68,7 +65,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if s.short {
 		return nil
 	}
-	if launch.IsTemplate(job) {
+	if job.IsTemplate() {
 		return s.children(ctx, o, job)
 	}
 	return s.details(ctx, o, job, allocs)
@@ -190,7 +187,7 @@ func (s *status) unknown(o *base.IO, job *model.Job, list []*model.AllocListStub
 		if a.UnknownSince != 0 {
 			rows = append(rows, []string{
 				base.ShortID(a.ID, s.Verbose), a.NodeName, a.TaskGroup, base.Ago(a.UnknownSince),
-				disconnect.Until(stateful.Group(job, a.TaskGroup), a.UnknownSince, time.Now()), base.Dash(base.ShortID(a.NextAllocation, s.Verbose)),
+				job.Group(a.TaskGroup).LostInText(a.UnknownSince, time.Now()), base.Dash(base.ShortID(a.NextAllocation, s.Verbose)),
 			})
 		}
 	}
@@ -210,11 +207,11 @@ func waits(o *base.IO, job *model.Job, evals []*model.Evaluation) {
 			newest = e
 		}
 	}
-	if newest == nil || !stateful.Any(job) || len(stateful.Waits(newest)) == 0 {
+	if newest == nil || !job.HasStatefulGroup() || len(newest.OrdinalWaits()) == 0 {
 		return
 	}
 	o.Title("Waiting")
-	for _, w := range stateful.Waits(newest) {
+	for _, w := range newest.OrdinalWaits() {
 		o.Print("%s", base.Clean(w))
 	}
 }

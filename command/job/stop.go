@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // Stop is "job stop".
@@ -52,7 +51,7 @@ func (s *stop) stop(ctx context.Context, o *base.IO, job *model.Job) (*api.Regis
 		return nil, err
 	}
 	warn(o, out.Warnings)
-	if launch.IsTemplate(job) {
+	if job.IsTemplate() {
 		o.Say("Job %q launches nothing any more. Its children go on; stop them one by one: steppe job status %s", base.Clean(job.ID), base.Clean(job.ID))
 		return nil, nil
 	}

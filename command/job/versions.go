@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // Revert is "job revert".
@@ -52,7 +51,7 @@ func (r *revert) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	if launch.IsTemplate(job) {
+	if job.IsTemplate() {
 		if job, err = o.Job(ctx, job.ID); err == nil {
 			registered(o, job)
 		}

@@ -11,8 +11,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	rules "github.com/steppe-project/steppe/model/drain"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 const (
@@ -214,7 +212,7 @@ func (w *drainWatch) interrupted(err error) error {
 }
 
 func (w *drainWatch) conclude(n *model.Node) error {
-	if n.LastDrain != nil && n.LastDrain.Status == rules.Complete {
+	if n.LastDrain != nil && n.LastDrain.Status == model.DrainStatusComplete {
 		what := "every task on it has ended"
 		if w.keeps {
 			what = "every task on it has ended but those of system jobs"
@@ -262,7 +260,7 @@ const (
 )
 
 func (w *drainWatch) state(a *model.Allocation) string {
-	g := stateful.Group(a.Job, a.TaskGroup)
+	g := a.Job.Group(a.TaskGroup)
 	budgeted := g != nil && g.DisruptionBudget != nil
 	system := a.Job != nil && (a.Job.Type == model.JobTypeSystem || a.Job.Type == model.JobTypeSysbatch)
 	switch {
@@ -272,9 +270,9 @@ func (w *drainWatch) state(a *model.Allocation) string {
 		return stops
 	case system && w.keeps:
 		return stays
-	case rules.Moving(a) && budgeted:
+	case a.Migrating() && budgeted:
 		return looks + spare
-	case rules.Moving(a):
+	case a.Migrating():
 		return looks
 	case system:
 		return "leaves when the others have"
@@ -309,7 +307,7 @@ func (w *drainWatch) reason(ctx context.Context, allocs []*model.Allocation) {
 	asked := 0
 	for _, a := range allocs {
 		key := "reason " + a.Namespace + "/" + a.JobID + "/" + a.TaskGroup
-		if a.Terminal() || !rules.Moving(a) || w.said[key] != "" {
+		if a.Terminal() || !a.Migrating() || w.said[key] != "" {
 			continue
 		}
 		if asked++; asked > mostLeft {

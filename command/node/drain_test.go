@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	rules "github.com/steppe-project/steppe/model/drain"
 )
 
 // stage answers a drain's followers with one look after the other; nil is a server that
@@ -47,7 +46,7 @@ func draining(spec model.DrainSpec) *model.Node {
 }
 
 func complete() *model.Node {
-	return &model.Node{ID: "n", LastDrain: &model.DrainMetadata{Status: rules.Complete}}
+	return &model.Node{ID: "n", LastDrain: &model.DrainMetadata{Status: model.DrainStatusComplete}}
 }
 
 // A server that has no leader for a moment ends no following.

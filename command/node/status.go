@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/grant"
 )
 
 // Status is "node status".
@@ -156,7 +155,7 @@ func (s *status) work(ctx context.Context, o *base.IO, n *model.Node) error {
 		})
 	}
 	if n.NodeResources != nil {
-		shares, mb, diskMB := grant.Offer(n)
+		shares, mb, diskMB := n.Allocatable()
 		o.Title("Allocated Resources")
 		o.Table([]string{"CPU", "Memory", "Disk"}, [][]string{{
 			fmt.Sprintf("%d/%d MHz", cpu, shares), fmt.Sprintf("%d/%d MB", memory, mb), fmt.Sprintf("%d/%d MB", disk, diskMB),

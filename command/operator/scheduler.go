@@ -9,8 +9,6 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
-	"github.com/steppe-project/steppe/model/rebalance"
 )
 
 // SchedulerGet is "operator scheduler get-config".
@@ -34,7 +32,7 @@ func (s *schedulerGet) Run(ctx context.Context, o *base.IO, _ []string) error {
 		return err
 	}
 	o.SayHold(ctx)
-	brake := lease.BrakeSettings(c.MassLoss)
+	brake := model.BrakeSettings(c.MassLoss)
 	o.Fields(
 		"Scheduler Algorithm", c.SchedulerAlgorithm, "Memory Oversubscription", base.YesNo(c.MemoryOversubscriptionEnabled),
 		"Preemption", preempting(c.PreemptionConfig),
@@ -49,7 +47,7 @@ func (s *schedulerGet) Run(ctx context.Context, o *base.IO, _ []string) error {
 
 // rebalancing says whether and how running services are moved.
 func rebalancing(c *model.RebalanceConfig) string {
-	set := rebalance.Settings(c)
+	set := c.WithDefaults()
 	if !set.Enabled {
 		return base.YesNo(false)
 	}

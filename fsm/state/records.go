@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 //go:generate go tool msgp -file records.go -o records_gen.go -tests=false -io=false -unexported
@@ -37,10 +36,10 @@ type Request struct {
 type ScalingEvents struct {
 	Namespace   string
 	JobID       string
-	Groups      map[string][]*scaling.Event
+	Groups      map[string][]*model.ScalingEvent
 	ModifyIndex uint64
 	// Origins are the groups whose count was set by scaling; feature level Counts.
-	Origins map[string]scaling.Origin `msg:",omitempty"`
+	Origins map[string]model.CountOrigin `msg:",omitempty"`
 }
 
 // Launches is how far a periodic job's schedule has been worked through.

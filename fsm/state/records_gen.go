@@ -4,7 +4,6 @@ package state
 
 import (
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/scaling"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -304,12 +303,12 @@ func (z *ScalingEvents) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 			if z.Groups == nil {
-				z.Groups = make(map[string][]*scaling.Event, zb0002)
+				z.Groups = make(map[string][]*model.ScalingEvent, zb0002)
 			} else if len(z.Groups) > 0 {
 				clear(z.Groups)
 			}
 			for zb0002 > 0 {
-				var za0002 []*scaling.Event
+				var za0002 []*model.ScalingEvent
 				zb0002--
 				var za0001 string
 				za0001, bts, err = msgp.ReadStringBytes(bts)
@@ -326,7 +325,7 @@ func (z *ScalingEvents) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if cap(za0002) >= int(zb0003) {
 					za0002 = (za0002)[:zb0003]
 				} else {
-					za0002 = make([]*scaling.Event, zb0003)
+					za0002 = make([]*model.ScalingEvent, zb0003)
 				}
 				for za0003 := range za0002 {
 					if msgp.IsNil(bts) {
@@ -337,7 +336,7 @@ func (z *ScalingEvents) UnmarshalMsg(bts []byte) (o []byte, err error) {
 						za0002[za0003] = nil
 					} else {
 						if za0002[za0003] == nil {
-							za0002[za0003] = new(scaling.Event)
+							za0002[za0003] = new(model.ScalingEvent)
 						}
 						bts, err = za0002[za0003].UnmarshalMsg(bts)
 						if err != nil {
@@ -362,12 +361,12 @@ func (z *ScalingEvents) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 			if z.Origins == nil {
-				z.Origins = make(map[string]scaling.Origin, zb0004)
+				z.Origins = make(map[string]model.CountOrigin, zb0004)
 			} else if len(z.Origins) > 0 {
 				clear(z.Origins)
 			}
 			for zb0004 > 0 {
-				var za0005 scaling.Origin
+				var za0005 model.CountOrigin
 				zb0004--
 				var za0004 string
 				za0004, bts, err = msgp.ReadStringBytes(bts)

@@ -4,7 +4,6 @@ import (
 	"maps"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -263,7 +262,7 @@ func summarize(job *model.Job, now *model.JobSummary, t *tally, queued map[strin
 // is done. A job that launches others and a system job run until stopped.
 func deriveStatus(job *model.Job, t *tally) string {
 	switch {
-	case launch.IsTemplate(job) && !job.Stop:
+	case job.IsTemplate() && !job.Stop:
 		return model.JobStatusRunning
 	case t.live > 0:
 		return model.JobStatusRunning

@@ -20,7 +20,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -155,7 +154,7 @@ func Check(x *state.Txn, quota *tenancy.Quota, next, now *model.Job) error {
 	if quota.Limit(next.Region) == nil || next.Stop {
 		return nil
 	}
-	if launch.IsTemplate(next) {
+	if next.IsTemplate() {
 		return quota.Check(tenancy.Ask{Job: tenancy.Child(next), Facts: &facts{s, false}})
 	}
 	alive := *next

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
 )
 
 // TestPowerFails: a server and two clients lose their power and boot again. What ran is
@@ -31,7 +30,7 @@ func TestPowerFails(t *testing.T) {
 		job.TaskGroups[0].Update = model.NewUpdateStrategy()
 		job.TaskGroups[0].Update.MinHealthyTime = time.Second
 		if i > 0 {
-			job.DependsOn = []*depends.Dependency{{Name: names[i-1], Job: names[i-1]}}
+			job.DependsOn = []*model.Dependency{{Name: names[i-1], Job: names[i-1]}}
 		}
 		server.Register(job)
 	}

@@ -5,9 +5,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/budget"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/level"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -19,15 +17,15 @@ func TestBudgets(t *testing.T) {
 		want       string // "" for nothing
 		warnings   int
 	}{
-		{"of the job", "service", func(j *model.Job) { j.DisruptionBudget = &budget.Budget{MaxUnavailable: "1"} }, "", 0},
+		{"of the job", "service", func(j *model.Job) { j.DisruptionBudget = &model.Budget{MaxUnavailable: "1"} }, "", 0},
 		{"of a group", "service", func(j *model.Job) {
-			j.DisruptionBudget = &budget.Budget{MaxUnavailable: "1"}
-			j.TaskGroups[0].DisruptionBudget = &budget.Budget{MinAvailable: "3"}
+			j.DisruptionBudget = &model.Budget{MaxUnavailable: "1"}
+			j.TaskGroups[0].DisruptionBudget = &model.Budget{MinAvailable: "3"}
 		}, "", 1},
-		{"told once", "service", func(j *model.Job) { j.DisruptionBudget = &budget.Budget{MaxUnavailable: "x"} }, `job.disruption_budget.max_unavailable: "x" is not an amount`, 0},
-		{"batch", "batch", func(j *model.Job) { j.DisruptionBudget = &budget.Budget{MaxUnavailable: "1"} }, `job.disruption_budget: a batch job has no disruption budget`, 0},
+		{"told once", "service", func(j *model.Job) { j.DisruptionBudget = &model.Budget{MaxUnavailable: "x"} }, `job.disruption_budget.max_unavailable: "x" is not an amount`, 0},
+		{"batch", "batch", func(j *model.Job) { j.DisruptionBudget = &model.Budget{MaxUnavailable: "1"} }, `job.disruption_budget: a batch job has no disruption budget`, 0},
 		{"gang", "service", func(j *model.Job) {
-			j.TaskGroups[1].Gang, j.TaskGroups[1].DisruptionBudget = &model.GangConfig{}, &budget.Budget{MaxUnavailable: "1"}
+			j.TaskGroups[1].Gang, j.TaskGroups[1].DisruptionBudget = &model.GangConfig{}, &model.Budget{MaxUnavailable: "1"}
 		}, `job.group["b"].disruption_budget: a gang leaves as a whole`, 0},
 	} {
 		j := model.NewJob(c.kind)
@@ -49,8 +47,8 @@ func TestBudgets(t *testing.T) {
 		if text := strings.Join(got, "\n"); len(got) > 1 || (c.want == "") != (text == "") || !strings.HasPrefix(text, c.want) {
 			t.Errorf("%s: got %q, want %q", c.name, text, c.want)
 		}
-		if n := len(rules.Warnings(j)); n != c.warnings || level.Of(j) != feature.Budgets {
-			t.Errorf("%s: %d warnings, want %d; level %d", c.name, n, c.warnings, level.Of(j))
+		if n := len(rules.Warnings(j)); n != c.warnings || j.FeatureLevel() != feature.Budgets {
+			t.Errorf("%s: %d warnings, want %d; level %d", c.name, n, c.warnings, j.FeatureLevel())
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/relation"
 )
 
 // maxDevices bounds what one request asks for: no machine has as many equal devices.
@@ -46,7 +45,7 @@ func (c *checker) device(p model.Path, d *model.RequestedDevice) {
 		}
 		at := p.Index("affinity", i)
 		c.aboutDevice(at, f.LTarget, f.Operand)
-		if fault, hint := relation.Fault(f.LTarget, f.Operand, f.RTarget); fault != "" {
+		if fault, hint := model.ConstraintFault(f.LTarget, f.Operand, f.RTarget); fault != "" {
 			c.add(at, fault, hint)
 		}
 		if f.Weight == 0 || f.Weight < -100 || f.Weight > 100 {
@@ -57,7 +56,7 @@ func (c *checker) device(p model.Path, d *model.RequestedDevice) {
 
 // aboutDevice refuses what is asked of a device and is not about devices.
 func (c *checker) aboutDevice(p model.Path, target, operator string) {
-	if relation.OfPeers(operator) {
+	if model.IsDistinctOperator(operator) {
 		c.add(p, operator+" cannot be asked of a device", "write it as a constraint of the group or the job")
 		return
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/level"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -50,7 +49,7 @@ func TestDevices(t *testing.T) {
 		if len(got) > 1 || (want == "") != (text == "") || !strings.HasPrefix(text, want) {
 			t.Errorf("%+v: got %q, want %q", c.device, text, want)
 		}
-		if l := level.Of(j); l != feature.Devices {
+		if l := j.FeatureLevel(); l != feature.Devices {
 			t.Errorf("it needs feature level %d", l)
 		}
 	}

@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deadline"
-	"github.com/steppe-project/steppe/model/gang"
 )
 
 // groups finds what groups ask for and cannot be had of their job.
@@ -16,10 +14,10 @@ func (c *checker) groups() {
 			continue
 		}
 		p := model.JobPath.Label("group", g.Name)
-		if message, hint := deadline.Problem(c.job, g); message != "" {
+		if message, hint := c.job.MaxRunProblem(g); message != "" {
 			c.add(p.Attr("max_run_duration"), message, hint)
 		}
-		for _, wrong := range gang.Problems(c.job, g) {
+		for _, wrong := range c.job.GangProblems(g) {
 			at := p.Attr("gang")
 			if wrong.Attr != "" {
 				at = at.Attr(wrong.Attr)

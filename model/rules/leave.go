@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/disconnect"
 )
 
 // leaves checks how instances of groups leave their nodes: drained, or cut off.
@@ -16,7 +15,7 @@ func (c *checker) leaves() {
 		}
 		p := model.JobPath.Label("group", g.Name)
 		c.migrate(p.Attr("migrate"), g.Migrate)
-		for _, wrong := range disconnect.Problems(g) {
+		for _, wrong := range g.DisconnectProblems() {
 			at := p.Attr("disconnect")
 			if wrong.Old {
 				at = p
@@ -24,7 +23,7 @@ func (c *checker) leaves() {
 			c.add(at.Attr(wrong.Attr), wrong.Message, wrong.Hint)
 		}
 		if d := g.Disconnect; d != nil {
-			c.oneOf(p.Attr("disconnect").Attr("reconcile"), d.Reconcile, disconnect.BestScore, disconnect.LongestRunning, disconnect.KeepOriginal, disconnect.KeepReplacement)
+			c.oneOf(p.Attr("disconnect").Attr("reconcile"), d.Reconcile, model.ReconcileBestScore, model.ReconcileLongestRunning, model.ReconcileKeepOriginal, model.ReconcileKeepReplacement)
 			c.notNegative(p.Attr("disconnect").Attr("stop_on_client_after"), d.StopOnClientAfter)
 			if d.StopOnClientAfter > 0 && g.StopAfterClientDisconnect > 0 {
 				c.add(p.Attr("stop_after_client_disconnect"), "disconnect has stop_on_client_after: only one of them may be written", "it is the old form of disconnect")

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
 )
 
 // memoryNodes checks what a group's tasks ask of the memory nodes of their cores.
@@ -16,10 +15,10 @@ func (c *checker) memoryNodes(p model.Path, g *model.TaskGroup) {
 		}
 		at, affinity := p.Label("task", t.Name).Attr("resources").Attr("numa"), t.Resources.NUMA.Affinity
 		switch {
-		case !slices.Contains(cores.Affinities(), affinity):
-			c.oneOf(at.Attr("affinity"), affinity, cores.Affinities()...)
-		case affinity != cores.None && t.Resources.Cores <= 0:
-			c.add(at, "the task reserves no cores that could be of one memory node", "cores = 4 in place of cpu; affinity is one of: "+strings.Join(cores.Affinities(), ", "))
+		case !slices.Contains(model.NUMAAffinities(), affinity):
+			c.oneOf(at.Attr("affinity"), affinity, model.NUMAAffinities()...)
+		case affinity != model.NUMANone && t.Resources.Cores <= 0:
+			c.add(at, "the task reserves no cores that could be of one memory node", "cores = 4 in place of cpu; affinity is one of: "+strings.Join(model.NUMAAffinities(), ", "))
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/level"
 	"github.com/steppe-project/steppe/model/rules"
 )
 
@@ -48,7 +47,7 @@ func TestMemoryNodes(t *testing.T) {
 		if len(got) > 1 || (want == "") != (text == "") || !strings.HasPrefix(text, want) {
 			t.Errorf("%+v: got %q, want %q", c.numa, text, want)
 		}
-		if l := level.Of(j); l != c.level {
+		if l := j.FeatureLevel(); l != c.level {
 			t.Errorf("%+v needs feature level %d", c.numa, l)
 		}
 	}

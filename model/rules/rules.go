@@ -17,8 +17,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/precedence"
 )
 
 // Problems finds what is wrong with a canonical job, or asks for what this version
@@ -38,7 +36,7 @@ func Problems(j *model.Job) []model.Problem {
 	c.groups()
 	c.budgets()
 	c.values()
-	return slices.Concat(model.Validate(j), c.problems, precedence.Problems(j), model.Unsupported(j))
+	return slices.Concat(model.Validate(j), c.problems, j.DependencyProblems(), model.Unsupported(j))
 }
 
 type checker struct {
@@ -67,7 +65,7 @@ func (c *checker) oneOf(p model.Path, value string, allowed ...string) {
 func (c *checker) periodic(p model.Path, conf *model.PeriodicConfig) {
 	c.template(p, "periodic")
 	c.oneOf(p.Attr("spec_type"), conf.SpecType, "cron")
-	c.oneOf(p.Attr("catch_up"), cmp.Or(conf.CatchUp, launch.CatchUpLast), launch.CatchUpLast, launch.CatchUpSkip)
+	c.oneOf(p.Attr("catch_up"), cmp.Or(conf.CatchUp, model.CatchUpLast), model.CatchUpLast, model.CatchUpSkip)
 	switch {
 	case conf.Spec == "" && len(conf.Specs) == 0:
 		c.add(p, "a periodic block needs a cron specification", `crons = ["*/15 * * * *"]`)
@@ -98,7 +96,7 @@ func (c *checker) parameterized(p model.Path, conf *model.ParameterizedJobConfig
 	if c.job.Periodic != nil {
 		c.add(p, "a job cannot be both periodic and parameterized", "")
 	}
-	c.oneOf(p.Attr("payload"), cmp.Or(conf.Payload, launch.PayloadOptional), launch.PayloadOptional, launch.PayloadRequired, launch.PayloadForbidden)
+	c.oneOf(p.Attr("payload"), cmp.Or(conf.Payload, model.PayloadOptional), model.PayloadOptional, model.PayloadRequired, model.PayloadForbidden)
 	seen := map[string]bool{}
 	for _, k := range slices.Concat(conf.MetaRequired, conf.MetaOptional) {
 		switch {
@@ -114,7 +112,7 @@ func (c *checker) parameterized(p model.Path, conf *model.ParameterizedJobConfig
 // payloads finds tasks that wait for a payload which no dispatch can bring.
 func (c *checker) payloads() {
 	conf := c.job.ParameterizedJob
-	if conf != nil && conf.Payload != launch.PayloadForbidden {
+	if conf != nil && conf.Payload != model.PayloadForbidden {
 		return
 	}
 	for _, g := range c.job.TaskGroups {

@@ -4,7 +4,6 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // updates finds what update blocks ask for and cannot be had of their job.
@@ -58,7 +57,7 @@ func (c *checker) needless(p model.Path, u *model.UpdateStrategy, why, hint stri
 		name string
 		set  bool
 	}{
-		{"canary", u.Canary > 0}, {"auto_revert", u.AutoRevert}, {"auto_promote", u.AutoPromote}, {"health_check", u.HealthCheck == deploy.Manual},
+		{"canary", u.Canary > 0}, {"auto_revert", u.AutoRevert}, {"auto_promote", u.AutoPromote}, {"health_check", u.HealthCheck == model.HealthCheckManual},
 	} {
 		if attr.set {
 			c.add(p.Attr(attr.name), attr.name+" "+why, hint)

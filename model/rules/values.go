@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/relation"
 )
 
 // withoutValue visits the constraints and affinities that name an attribute and no value.
@@ -42,7 +41,7 @@ func withoutValue(j *model.Job, visit func(p model.Path, attribute, operator str
 func (c *checker) values() {
 	withoutValue(c.job, func(p model.Path, attribute, operator string) {
 		switch operator {
-		case "=", "==", "is", "<", "<=", ">", ">=", relation.Regexp:
+		case "=", "==", "is", "<", "<=", ">", ">=", model.OperatorRegexp:
 			c.add(p, fmt.Sprintf("value is missing: the operator %q requires a value to compare %s with", operator, attribute),
 				`add value = "...", or write operator = "is_set" or "is_not_set"`)
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // Warnings are the texts of Cautions.
@@ -94,7 +93,7 @@ func (c *checker) stalls(p model.Path, g *model.TaskGroup) {
 	if g.DisruptionBudget.Keeps(g.Count) >= g.Count {
 		c.warn(p, "the disruption_budget of group %q keeps all instances, %d of %d: nothing gives way to other jobs, drains wait for their deadlines, and updates go on only with as many canaries as instances", g.Name, g.Count, g.Count)
 	}
-	if u, end := deploy.Strategy(c.job, g), ends(g); u != nil && end >= u.HealthyDeadline && u.HealthyDeadline > 0 {
+	if u, end := c.job.DeploymentStrategy(g), ends(g); u != nil && end >= u.HealthyDeadline && u.HealthyDeadline > 0 {
 		c.warn(p, "instances of group %q may take %s to end (shutdown_delay and kill_timeout), and healthy_deadline is %s: one that has to wait for its predecessor on the same node may be called unhealthy before it begins", g.Name, end, u.HealthyDeadline)
 	}
 	if s := g.Stateful; s != nil && s.Partition >= g.Count {

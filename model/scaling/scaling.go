@@ -1,47 +1,22 @@
-// Package scaling is what is kept of scaling actions, which counts a group may have, and
-// policies as lists show them. It is part of the model: pure data, whose JSON is the
-// public one.
+// Package scaling keeps the names that released programs import. New code uses package model.
 package scaling
 
-//go:generate go tool msgp -file scaling.go -o codec_gen.go -tests=false -io=false
+import "github.com/steppe-project/steppe/model"
 
-// Event is one scaling action on a group: a change of its count, or only
-// the word of a scaler that could not or need not act. Time in unix ns.
-type Event struct {
-	Count         *int64 // nil: the count was left as it is
-	PreviousCount int64
-	Error         bool
-	Message       string
-	Meta          RawJSON // an object, as it was sent; nil for none
-	EvalID        *string // nil: no evaluation
-	Time          uint64
-	CreateIndex   uint64
-}
+// Event is [model.ScalingEvent].
+type Event = model.ScalingEvent
 
-// Origin is what a group was before it was scaled.
-type Origin struct {
-	Count   int    // as it was registered
-	Version uint64 // the job's first version with a scaled count
-}
+// RawJSON is [model.RawJSON].
+type RawJSON = model.RawJSON
 
-// RawJSON is a JSON value that is kept byte for byte: numbers in the meta data
-// of scalers are times in nanoseconds, which a float64 would round.
-type RawJSON []byte
+// Stub is [model.ScalingPolicyStub].
+type Stub = model.ScalingPolicyStub
 
-// MarshalJSON returns the value, null for none.
-func (r RawJSON) MarshalJSON() ([]byte, error) {
-	if len(r) == 0 {
-		return []byte("null"), nil
-	}
-	return r, nil
-}
+// StubOf is [model.ScalingPolicy.Stub].
+func StubOf(p *model.ScalingPolicy) *Stub { return p.Stub() }
 
-// UnmarshalJSON keeps the value; null is none.
-func (r *RawJSON) UnmarshalJSON(b []byte) error {
-	if string(b) == "null" {
-		*r = nil
-		return nil
-	}
-	*r = append((*r)[:0], b...)
-	return nil
-}
+// CheckCount is [model.TaskGroup.CheckCount].
+func CheckCount(g *model.TaskGroup, count int) error { return g.CheckCount(count) }
+
+// Within is [model.TaskGroup.ClampCount].
+func Within(g *model.TaskGroup, count int) int { return g.ClampCount(count) }

@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // kinds of resources, as the fields of Resources.
@@ -130,7 +129,7 @@ func system(job *model.Job) bool {
 }
 
 func asksNothing(job *model.Job) bool {
-	return job.Stop || ends(job) && job.Status == model.JobStatusDead || launch.IsTemplate(job)
+	return job.Stop || ends(job) && job.Status == model.JobStatusDead || job.IsTemplate()
 }
 
 // part is a group of a job, by what its number of instances follows from.

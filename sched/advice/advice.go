@@ -28,10 +28,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deadline"
 	"github.com/steppe-project/steppe/model/insight"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/place/rank"
@@ -70,7 +67,7 @@ func Explain(s State, namespace, id string, env sched.Env) *insight.Explanation 
 	case job.Stop:
 		out.Notes = append(out.Notes, "the job is stopped: nothing of it is placed")
 		return out
-	case launch.IsTemplate(job):
+	case job.IsTemplate():
 		out.Notes = append(out.Notes, "the job only launches others: ask about one of its children")
 		return out
 	}
@@ -155,7 +152,7 @@ func (d *decision) notes() []string {
 			out = append(out, fmt.Sprintf("evaluation %s (%s) waits until %s", short(e.ID), e.TriggeredBy, e.WaitUntil.UTC().Format(time.RFC3339)))
 		case e.Status == model.EvalPending:
 			out = append(out, fmt.Sprintf("evaluation %s (%s) is due", short(e.ID), e.TriggeredBy))
-		case e.Status == model.EvalBlocked && readiness.Only(e) && !precedence.Uses(d.job):
+		case e.Status == model.EvalBlocked && readiness.Only(e) && !d.job.HasDependencies():
 			out = append(out, fmt.Sprintf("evaluation %s waits for the job's disruption budget, and goes on as soon as that can spare more", short(e.ID)))
 		case e.Status == model.EvalBlocked && readiness.Only(e):
 			out = append(out, fmt.Sprintf("evaluation %s waits for what the job depends on, and goes on as soon as that is ready", short(e.ID)))
@@ -195,7 +192,7 @@ func (d *decision) over(g *model.TaskGroup) []string {
 		case !d.system() && a.Index() >= g.Count: // the job does not ask for it any more
 		case d.job.Type == model.JobTypeBatch && d.outdated(a): // nor for the work of an older version
 		case a.TaskGroup != g.Name || a.ServerTerminal() || a.NextAllocation != "" || due[a.FollowupEvalID] || d.replaces(a):
-		case deadline.Overran(a):
+		case a.Overran():
 			overran++
 		case a.ClientStatus == model.ClientFailed:
 			failed++

@@ -9,7 +9,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
-	"github.com/steppe-project/steppe/model/relation"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -160,8 +159,8 @@ func (s *search) tailored(nodes int, room place.Amounts) *insight.Step {
 		}
 		for _, r := range rules(s.job, g) {
 			switch {
-			case seen[r.step.What] || r.c.Operand == relation.DistinctHosts:
-			case r.c.Operand == relation.DistinctProperty:
+			case seen[r.step.What] || r.c.Operand == model.OperatorDistinctHosts:
+			case r.c.Operand == model.OperatorDistinctProperty:
 				z.Apart = append(z.Apart, r.c.LTarget)
 			default:
 				z.Rules = append(z.Rules, r.step.What)
@@ -233,12 +232,12 @@ func supply(n *model.Node, job *model.Job, g *model.TaskGroup) {
 func meet(n *model.Node, c *model.Constraint) {
 	value := strings.TrimSpace(c.RTarget)
 	switch c.Operand {
-	case relation.IsSet:
+	case model.OperatorIsSet:
 		value = "1"
-	case relation.Version, relation.Semver:
+	case model.OperatorVersion, model.OperatorSemver:
 		value, _, _ = strings.Cut(value, ",")
 		value = strings.TrimLeft(value, "<>=!~ ")
-	case relation.DistinctHosts, relation.DistinctProperty, relation.IsNotSet, "!=", "not", "<", ">", relation.Regexp:
+	case model.OperatorDistinctHosts, model.OperatorDistinctProperty, model.OperatorIsNotSet, "!=", "not", "<", ">", model.OperatorRegexp:
 		return
 	}
 	give(n, c.LTarget, value)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
-	"github.com/steppe-project/steppe/model/relation"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -42,7 +41,7 @@ func (s *search) constraints() {
 			continue
 		}
 		s.add(costConstraint, r.step)
-		if r.c.Operand != relation.DistinctProperty {
+		if r.c.Operand != model.OperatorDistinctProperty {
 			continue
 		}
 		from := limitOf(r.c)

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
@@ -229,7 +228,7 @@ func (s *search) drivers() {
 // memoryNodes lets a task's cores be on several memory nodes.
 func (s *search) memoryNodes() {
 	for _, t := range s.group.Tasks {
-		if t.Resources == nil || t.Resources.NUMA == nil || t.Resources.NUMA.Affinity != cores.Require {
+		if t.Resources == nil || t.Resources.NUMA == nil || t.Resources.NUMA.Affinity != model.NUMARequire {
 			continue
 		}
 		if step := (&insight.Step{Do: insight.DoMemoryNode, Group: s.group.Name, Task: t.Name}); s.try(step) {

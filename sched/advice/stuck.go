@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -34,7 +33,7 @@ func Stuck(s State, job *model.Job, env sched.Env) map[string]*model.AllocationM
 
 // failedUpdate tells whether a deployment is of the job's version, and has failed.
 func failedUpdate(dep *model.Deployment, job *model.Job) bool {
-	return deploy.Of(dep, job) && dep.Status == model.DeploymentFailed
+	return dep.IsOf(job) && dep.Status == model.DeploymentFailed
 }
 
 // older is how many instances an update that has failed left in an older version.
@@ -60,7 +59,7 @@ func (d *decision) outdated(a *model.Allocation) bool {
 // placed beside those of older versions.
 func (d *decision) heldBack(g *model.TaskGroup, out *insight.Group) (n int, why string) {
 	dep := d.env.Deployment
-	if d.job.Type != model.JobTypeService || !deploy.Of(dep, d.job) || dep.TaskGroups[g.Name] == nil || len(out.Waits) > 0 {
+	if d.job.Type != model.JobTypeService || !dep.IsOf(d.job) || dep.TaskGroups[g.Name] == nil || len(out.Waits) > 0 {
 		return 0, ""
 	}
 	n = g.Count - out.Live - out.Waiting - out.Missing
@@ -75,7 +74,7 @@ func (d *decision) heldBack(g *model.TaskGroup, out *insight.Group) (n int, why 
 		return n, fmt.Sprintf("waits with %d, as the deployment of version %d has failed: change the job and run it again, or take it back with steppe job revert %s VERSION", n, dep.JobVersion, d.job.ID)
 	case dep.Status == model.DeploymentPaused:
 		return n, fmt.Sprintf("waits with %d, as the deployment is paused: steppe job resume %s", n, d.job.ID)
-	case deploy.Waits(dep.TaskGroups[g.Name]):
+	case dep.TaskGroups[g.Name].NeedsPromotion():
 		return n, fmt.Sprintf("waits with %d until the canaries are promoted: steppe job promote %s", n, d.job.ID)
 	}
 	return 0, ""

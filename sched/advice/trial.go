@@ -6,8 +6,6 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
-	"github.com/steppe-project/steppe/model/drain"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
@@ -54,7 +52,7 @@ func (t *trial) Node(id string) *model.Node {
 func (t *trial) AllocsByJob(namespace, id string) []*model.Allocation {
 	list := t.left(t.State.AllocsByJob(namespace, id))
 	for i, a := range list {
-		if drain.Moving(a) && !a.Terminal() && t.nodes[a.NodeID] != nil {
+		if a.Migrating() && !a.Terminal() && t.nodes[a.NodeID] != nil {
 			next, no := *a, false
 			next.DesiredTransition.Migrate = &no
 			list[i] = &next
@@ -193,7 +191,7 @@ func edit(job *model.Job, s *insight.Step) {
 			r.Devices = slices.Delete(slices.Clone(r.Devices), s.Position-1, s.Position)
 		}
 	case insight.DoMemoryNode:
-		taskOf(g, s.Task).Resources.NUMA = &model.NUMAResource{Affinity: cores.Prefer}
+		taskOf(g, s.Task).Resources.NUMA = &model.NUMAResource{Affinity: model.NUMAPrefer}
 	case insight.DoDatacenter:
 		job.Datacenters = append(slices.Clone(job.Datacenters), s.What)
 	case insight.DoPool:

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -96,7 +95,7 @@ func (b *Budget) News(index uint64, at time.Time) bool {
 func read(g *model.TaskGroup, allocs iter.Seq[*model.Allocation], up func(a *model.Allocation) bool, now time.Time) *Budget {
 	b := &Budget{Keep: g.DisruptionBudget.Keeps(g.Count), since: make(map[string]time.Time), named: make(map[string]int)}
 	for a := range allocs {
-		if a.TaskGroup != g.Name || a.Terminal() || deploy.Canary(a) {
+		if a.TaskGroup != g.Name || a.Terminal() || a.IsCanary() {
 			continue
 		}
 		b.allocs = append(b.allocs, a)
@@ -126,7 +125,7 @@ func wellAt(a *model.Allocation) (time.Time, bool) {
 		return at, true
 	}
 	since, runs := reconcile.StartedAt(a)
-	if u := deploy.Strategy(a.Job, g); runs && !deploy.Unhealthy(a) && u != nil {
+	if u := a.Job.DeploymentStrategy(g); runs && !a.Unhealthy() && u != nil {
 		return since.Add(u.HealthyDeadline), true
 	}
 	return time.Time{}, false

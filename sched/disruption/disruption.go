@@ -28,8 +28,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/drain"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -45,7 +43,7 @@ func Choose(g *model.TaskGroup, allocs iter.Seq[*model.Allocation], candidates [
 	for a := range allocs {
 		switch {
 		case a.TaskGroup != g.Name || a.Terminal():
-		case drain.Moving(a):
+		case a.Migrating():
 			away++
 		case c.healthy(a):
 			healthy++
@@ -59,7 +57,7 @@ func Choose(g *model.TaskGroup, allocs iter.Seq[*model.Allocation], candidates [
 	})
 	var budget *Budget
 	if g.DisruptionBudget != nil { // what was asked to leave is promised
-		budget = read(g, allocs, func(a *model.Allocation) bool { return !drain.Moving(a) }, now)
+		budget = read(g, allocs, func(a *model.Allocation) bool { return !a.Migrating() }, now)
 		c.lookAt(budget.Again)
 	}
 	for _, a := range candidates {
@@ -106,7 +104,7 @@ func (c *counter) healthy(a *model.Allocation) bool {
 
 // comes tells whether an instance that is not healthy runs, and is expected to be soon.
 func (c *counter) comes(a *model.Allocation) bool {
-	if _, runs := reconcile.StartedAt(a); !runs || deploy.Unhealthy(a) {
+	if _, runs := reconcile.StartedAt(a); !runs || a.Unhealthy() {
 		return false
 	}
 	at := reconcile.WellBy(a, c.policy.MinHealthyTime, c.policy.HealthyDeadline)

@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/budget"
 )
 
 var now = time.Unix(1_000_000, 0).UTC()
 
 // web is a group of five, of which migrate lets three be away.
-func web(b *budget.Budget) (*model.Job, *model.TaskGroup) {
+func web(b *model.Budget) (*model.Job, *model.TaskGroup) {
 	j := model.NewJob(model.JobTypeService)
 	j.ID, j.Name = "web", "web"
 	g := model.NewTaskGroup(j)
@@ -41,20 +40,20 @@ func TestChoose(t *testing.T) {
 	yes := true
 	for _, c := range []struct {
 		name   string
-		budget *budget.Budget
+		budget *model.Budget
 		ran    []time.Duration
 		asked  int // that were to leave before, from the first
 		leave  []string
 		again  time.Duration
 	}{
 		{"no budget", nil, []time.Duration{60, 60, 60, 60, 60}, 0, []string{"a0", "a1", "a2"}, 0},
-		{"one may go", &budget.Budget{MaxUnavailable: "1"}, []time.Duration{60, 60, 60, 60, 60}, 0, []string{"a0"}, 0},
-		{"shares are rounded up", &budget.Budget{MaxUnavailable: "21%"}, []time.Duration{60, 60, 60, 60, 60}, 0, []string{"a0", "a1"}, 0},
-		{"one was asked", &budget.Budget{MinAvailable: "4"}, []time.Duration{60, 60, 60, 60, 60}, 1, nil, 0},
-		{"one has just begun", &budget.Budget{MinAvailable: "4"}, []time.Duration{60, 60, 60, 60, 4}, 0, nil, 6},
+		{"one may go", &model.Budget{MaxUnavailable: "1"}, []time.Duration{60, 60, 60, 60, 60}, 0, []string{"a0"}, 0},
+		{"shares are rounded up", &model.Budget{MaxUnavailable: "21%"}, []time.Duration{60, 60, 60, 60, 60}, 0, []string{"a0", "a1"}, 0},
+		{"one was asked", &model.Budget{MinAvailable: "4"}, []time.Duration{60, 60, 60, 60, 60}, 1, nil, 0},
+		{"one has just begun", &model.Budget{MinAvailable: "4"}, []time.Duration{60, 60, 60, 60, 4}, 0, nil, 6},
 		{"all have just begun", nil, []time.Duration{3, 3, 3, 4, 4}, 0, nil, 6},
 		{"some have just begun", nil, []time.Duration{60, 60, 60, 4, 4}, 0, []string{"a0"}, 6},
-		{"nobody misses what does not run", &budget.Budget{MinAvailable: "4"}, []time.Duration{-1, 60, 60, 60, 60}, 0, []string{"a0"}, 0},
+		{"nobody misses what does not run", &model.Budget{MinAvailable: "4"}, []time.Duration{-1, 60, 60, 60, 60}, 0, []string{"a0"}, 0},
 	} {
 		j, g := web(c.budget)
 		var all []*model.Allocation
@@ -109,7 +108,7 @@ func (s *scene) Node(string) *model.Node {
 }
 
 func TestLedger(t *testing.T) {
-	j, _ := web(&budget.Budget{MinAvailable: "2"})
+	j, _ := web(&model.Budget{MinAvailable: "2"})
 	s := &scene{job: j}
 	for i, ran := range []time.Duration{time.Minute, time.Minute, time.Minute, time.Minute, 4 * time.Second} {
 		s.allocs = append(s.allocs, instance(j, i, ran))

@@ -4,7 +4,6 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/relation"
 	"github.com/steppe-project/steppe/sched/place/class"
 	"github.com/steppe-project/steppe/sched/place/numa"
 )
@@ -24,7 +23,7 @@ const (
 // Texts of the reasons that are not a constraint's own.
 const (
 	ReasonDrivers       = "missing drivers"
-	ReasonDistinctHosts = relation.DistinctHosts
+	ReasonDistinctHosts = model.OperatorDistinctHosts
 	reasonAbsent        = "node no longer exists"
 	missingNetwork      = "missing host network "
 	ReasonNetwork       = "missing networks of groups"

@@ -2,7 +2,6 @@ package place
 
 import (
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/relation"
 	"github.com/steppe-project/steppe/sched/place/match"
 )
 
@@ -47,9 +46,9 @@ func (r *predicate) escaped() bool { return r.left.escaped || r.right.escaped }
 func (r *predicate) met(n *model.Node, region string) bool {
 	left, hasLeft := r.left.resolve(n, region)
 	switch r.operator {
-	case relation.IsSet:
+	case model.OperatorIsSet:
 		return hasLeft
-	case relation.IsNotSet:
+	case model.OperatorIsNotSet:
 		return !hasLeft
 	}
 	right, hasRight := r.right.resolve(n, region)

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/grant"
 	"github.com/steppe-project/steppe/sched/place/class"
 	"github.com/steppe-project/steppe/sched/place/device"
 	"github.com/steppe-project/steppe/sched/place/held"
@@ -135,7 +134,7 @@ func (f *Fleet) UpsertNode(n *model.Node) {
 	if c.unready[i], c.limit[i] = "", n.NodeMaxAllocs; !n.Ready() {
 		c.unready[i] = unreadyText(n)
 	}
-	cpu, memory, disk := grant.Offer(n)
+	cpu, memory, disk := n.Allocatable()
 	c.freeCPU[i] += cpu - c.cpu[i]
 	c.freeMemory[i] += memory - c.memory[i]
 	c.freeDisk[i] += disk - c.disk[i]

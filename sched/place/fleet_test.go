@@ -7,7 +7,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/grant"
 	"github.com/steppe-project/steppe/sched/place/class"
 )
 
@@ -146,7 +145,7 @@ func TestReservedIsWithheld(t *testing.T) {
 		Networks: model.NodeReservedNetworkResources{ReservedHostPorts: "22, 8000-8002,nonsense,9-x"},
 	}
 	n.NodeResources.NodeNetworks[0].Addresses[0].ReservedPorts = "443"
-	cpu, mem, disk := grant.Offer(n)
+	cpu, mem, disk := n.Allocatable()
 	if cpu != 6000 || mem != 15000 || disk != 99999 {
 		t.Errorf("%d MHz, %d MB, %d MB", cpu, mem, disk)
 	}

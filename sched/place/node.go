@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/grant"
 	"github.com/steppe-project/steppe/sched/place/class"
 	"github.com/steppe-project/steppe/sched/place/device"
 	"github.com/steppe-project/steppe/sched/place/numa"
@@ -56,7 +55,7 @@ func newNodeInfo(n *model.Node) *nodeInfo {
 	if high := n.NodeResources.MaxDynamicPort; high > 0 && high <= MaxPort {
 		info.maxPort = high
 	}
-	info.cores, info.coreMHz, info.devices = freeCores(n), grant.CoreMHz(n), device.Groups(n)
+	info.cores, info.coreMHz, info.devices = freeCores(n), n.CoreMHz(), device.Groups(n)
 	info.apart = numa.Apart(n, info.cores)
 	info.readNetworks(n)
 	return info

@@ -5,14 +5,13 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
 )
 
 // twoNodes is a machine of eight cores: even ones on one memory node, odd ones on the other.
 func twoNodes() *model.Node {
 	n := testNode(0)
 	n.NodeResources.Cpu = model.NodeCpuResources{CpuShares: 16000, TotalCpuCores: 8, ReservableCpuCores: []uint16{0, 1, 2, 3, 4, 5, 6, 7}, CoreMHz: 2000}
-	for k, v := range cores.Attributes(map[uint32][]uint16{0: {0, 2, 4, 6}, 1: {1, 3, 5, 7}}) {
+	for k, v := range model.NUMAAttributes(map[uint32][]uint16{0: {0, 2, 4, 6}, 1: {1, 3, 5, 7}}) {
 		n.Attributes[k] = v
 	}
 	return n
@@ -22,7 +21,7 @@ func twoNodes() *model.Node {
 // more, and the scheduler passes such a machine by and says why.
 func TestMemoryNodesOfAGrant(t *testing.T) {
 	job := testJob(2)
-	job.TaskGroups[0].Tasks[0].Resources = &model.Resources{Cores: 4, MemoryMB: 10, NUMA: &model.NUMAResource{Affinity: cores.Require}}
+	job.TaskGroups[0].Tasks[0].Resources = &model.Resources{Cores: 4, MemoryMB: 10, NUMA: &model.NUMAResource{Affinity: model.NUMARequire}}
 	ask := NewAsk(job, job.TaskGroups[0])
 	f := NewFleet()
 	f.UpsertNode(twoNodes())

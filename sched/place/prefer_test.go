@@ -10,7 +10,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/relation"
 	"github.com/steppe-project/steppe/sched/place/class"
 )
 
@@ -60,14 +59,14 @@ func newStage(t *rapid.T, limits bool) *stage {
 	}
 	for range s.draw("affinities", 0, 2) {
 		left := rapid.SampledFrom([]string{"${node.datacenter}", "${node.unique.name}"}).Draw(t, "left")
-		g.Affinities = append(g.Affinities, affinity(left, relation.Regexp, fmt.Sprint(s.draw("right", 1, 3)), int8(rapid.SampledFrom([]int{-100, -30, 30, 100}).Draw(t, "liking"))))
+		g.Affinities = append(g.Affinities, affinity(left, model.OperatorRegexp, fmt.Sprint(s.draw("right", 1, 3)), int8(rapid.SampledFrom([]int{-100, -30, 30, 100}).Draw(t, "liking"))))
 	}
 	if limits {
 		switch s.draw("limit", 0, 4) {
 		case 0:
-			g.Constraints = []*model.Constraint{{Operand: relation.DistinctHosts}}
+			g.Constraints = []*model.Constraint{{Operand: model.OperatorDistinctHosts}}
 		case 1:
-			g.Constraints = []*model.Constraint{{LTarget: "${meta.rack}", Operand: relation.DistinctProperty, RTarget: fmt.Sprint(s.draw("each", 1, 3))}}
+			g.Constraints = []*model.Constraint{{LTarget: "${meta.rack}", Operand: model.OperatorDistinctProperty, RTarget: fmt.Sprint(s.draw("each", 1, 3))}}
 		}
 	}
 	return s

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/relation"
 )
 
 // What keeps an ask off a node, as Outcome.Kind says it.
@@ -64,7 +63,7 @@ func (k *Checker) kindOf(n *model.Node, is kind, reason string) string {
 		return OutOfDatacenter
 	case reason == ReasonDrivers:
 		return LacksDriver
-	case reason == ReasonDistinctHosts, strings.HasPrefix(reason, relation.DistinctProperty+": "):
+	case reason == ReasonDistinctHosts, strings.HasPrefix(reason, model.OperatorDistinctProperty+": "):
 		return Distinct
 	case reason == ReasonNetwork, strings.HasPrefix(reason, missingNetwork):
 		return LacksNetwork

@@ -4,9 +4,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -26,7 +23,7 @@ type Nodes interface {
 // knows what has become of the tasks.
 func Again(s Nodes, job *model.Job, group string, heard func(nodeID string) bool, now time.Time) []string {
 	g := reconcile.Find(job, group)
-	if g == nil || job.Stop || launch.IsTemplate(job) {
+	if g == nil || job.Stop || job.IsTemplate() {
 		return nil
 	}
 	r := &reader{state: s, job: job, now: now, again: func(a *model.Allocation) bool {
@@ -34,8 +31,8 @@ func Again(s Nodes, job *model.Job, group string, heard func(nodeID string) bool
 		return n != nil && n.Status == model.NodeStatusReady && heard(n.ID) && (n.ReportsFrom == 0 || a.ReportOrder > n.ReportsFrom)
 	}}
 	w := &Wait{}
-	for _, d := range precedence.Of(job, g) {
-		if d.Asks() != depends.Completed {
+	for _, d := range job.DependenciesOf(g) {
+		if d.Asks() != model.ConditionCompleted {
 			r.dependency(w, d)
 		}
 	}
@@ -52,7 +49,7 @@ func (r *reader) runsAgain(a *model.Allocation, job *model.Job, g *model.TaskGro
 	if !runs || !r.again(a) {
 		return false, time.Time{}
 	}
-	if condition == depends.Started {
+	if condition == model.ConditionStarted {
 		return true, time.Time{}
 	}
 	at := since.Add(u.MinHealthyTime)

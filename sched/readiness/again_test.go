@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
 )
 
 // room is a world with nodes, all of which have booted: what their agents said before
@@ -41,60 +40,60 @@ func TestAgain(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		kind  string
-		d     depends.Dependency
+		d     model.Dependency
 		edit  func(s *scene)
 		since time.Duration // since noon
 		want  string        // "" for nothing
 	}{
-		{"nothing has been heard", "service", depends.Dependency{}, func(*scene) {}, time.Hour, "waits until group g of job pg is healthy: 0 of 2"},
-		{"started again", "service", depends.Dependency{Condition: "started"}, run, 0, ""},
-		{"not for long", "service", depends.Dependency{}, run, 9 * time.Second, "0 of 2"},
-		{"for long", "service", depends.Dependency{}, run, 10 * time.Second, ""},
-		{"a deployment's word is of before", "service", depends.Dependency{}, func(s *scene) {
+		{"nothing has been heard", "service", model.Dependency{}, func(*scene) {}, time.Hour, "waits until group g of job pg is healthy: 0 of 2"},
+		{"started again", "service", model.Dependency{Condition: "started"}, run, 0, ""},
+		{"not for long", "service", model.Dependency{}, run, 9 * time.Second, "0 of 2"},
+		{"for long", "service", model.Dependency{}, run, 10 * time.Second, ""},
+		{"a deployment's word is of before", "service", model.Dependency{}, func(s *scene) {
 			run(s)
 			for _, a := range s.both {
 				a.DeploymentID, a.DeploymentStatus = "d", say(true)
 			}
 		}, 9 * time.Second, "0 of 2"},
-		{"one node is not back", "service", depends.Dependency{Condition: "started"}, func(s *scene) { says(s.both[0], model.TaskRunning) }, time.Hour, "1 of 2"},
-		{"one node is not heard of", "service", depends.Dependency{Condition: "started"}, func(s *scene) {
+		{"one node is not back", "service", model.Dependency{Condition: "started"}, func(s *scene) { says(s.both[0], model.TaskRunning) }, time.Hour, "1 of 2"},
+		{"one node is not heard of", "service", model.Dependency{Condition: "started"}, func(s *scene) {
 			run(s)
 			s.nodes["silent"] = &model.Node{ID: "silent", Status: model.NodeStatusReady}
 			s.both[1].NodeID = "silent"
 		}, time.Hour, "1 of 2"},
-		{"one node is down", "service", depends.Dependency{Condition: "started"}, func(s *scene) {
+		{"one node is down", "service", model.Dependency{Condition: "started"}, func(s *scene) {
 			run(s)
 			s.nodes["n1"].Status = model.NodeStatusDown
 		}, time.Hour, "1 of 2"},
-		{"one waits itself", "service", depends.Dependency{Condition: "started"}, func(s *scene) {
+		{"one waits itself", "service", model.Dependency{Condition: "started"}, func(s *scene) {
 			run(s)
 			says(s.both[1], model.TaskPending)
 		}, time.Hour, "1 of 2"},
-		{"one is lost, and not replaced yet", "service", depends.Dependency{Condition: "started"}, func(s *scene) {
+		{"one is lost, and not replaced yet", "service", model.Dependency{Condition: "started"}, func(s *scene) {
 			run(s)
 			s.both[1].ClientStatus = model.ClientLost
 		}, time.Hour, "1 of 2"},
-		{"an agent of an earlier version", "service", depends.Dependency{Condition: "started"}, func(s *scene) {
+		{"an agent of an earlier version", "service", model.Dependency{Condition: "started"}, func(s *scene) {
 			for _, n := range s.nodes {
 				n.ReportsFrom = 0
 			}
 		}, 0, ""},
-		{"the job is gone", "", depends.Dependency{}, nil, 0, ""},
-		{"the job is stopped", "service", depends.Dependency{}, func(s *scene) { s.pg.Stop = true }, 0, ""},
-		{"the group is gone", "service", depends.Dependency{Group: "x"}, func(*scene) {}, 0, ""},
-		{"completed, and collected", "batch", depends.Dependency{Condition: "completed"}, func(s *scene) { s.allocs["pg"] = nil }, 0, ""},
-		{"a batch job that ran", "batch", depends.Dependency{Condition: "started"}, func(*scene) {}, 0, "0 of 2"},
-		{"a batch job that runs again", "batch", depends.Dependency{Condition: "started"}, run, 0, ""},
-		{"a batch job of which one has ended", "batch", depends.Dependency{Condition: "started"}, func(s *scene) {
+		{"the job is gone", "", model.Dependency{}, nil, 0, ""},
+		{"the job is stopped", "service", model.Dependency{}, func(s *scene) { s.pg.Stop = true }, 0, ""},
+		{"the group is gone", "service", model.Dependency{Group: "x"}, func(*scene) {}, 0, ""},
+		{"completed, and collected", "batch", model.Dependency{Condition: "completed"}, func(s *scene) { s.allocs["pg"] = nil }, 0, ""},
+		{"a batch job that ran", "batch", model.Dependency{Condition: "started"}, func(*scene) {}, 0, "0 of 2"},
+		{"a batch job that runs again", "batch", model.Dependency{Condition: "started"}, run, 0, ""},
+		{"a batch job of which one has ended", "batch", model.Dependency{Condition: "started"}, func(s *scene) {
 			says(s.both[0], model.TaskRunning)
 			s.both[1].ClientStatus = model.ClientFailed
 		}, 0, ""},
-		{"a batch job that was collected", "batch", depends.Dependency{Condition: "started"}, func(s *scene) { s.allocs["pg"] = nil }, 0, ""},
-		{"on every node that is back", "system", depends.Dependency{Condition: "started"}, func(s *scene) {
+		{"a batch job that was collected", "batch", model.Dependency{Condition: "started"}, func(s *scene) { s.allocs["pg"] = nil }, 0, ""},
+		{"on every node that is back", "system", model.Dependency{Condition: "started"}, func(s *scene) {
 			says(s.both[0], model.TaskRunning)
 			s.both[1].ClientStatus = model.ClientLost
 		}, 0, ""},
-		{"on every node", "system", depends.Dependency{Condition: "started"}, func(s *scene) { says(s.both[0], model.TaskRunning) }, 0, "1 of 2"},
+		{"on every node", "system", model.Dependency{Condition: "started"}, func(s *scene) { says(s.both[0], model.TaskRunning) }, 0, "1 of 2"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := &scene{room: &room{newWorld(), map[string]*model.Node{}}}

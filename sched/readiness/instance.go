@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -16,13 +14,13 @@ func (r *reader) meets(a *model.Allocation, job *model.Job, g *model.TaskGroup, 
 	if r.again != nil {
 		return r.runsAgain(a, job, g, condition)
 	}
-	if deploy.Canary(a) && job.Type != model.JobTypeSystem || (present || a.ClientTerminal()) && outdated(a, job) {
+	if a.IsCanary() && job.Type != model.JobTypeSystem || (present || a.ClientTerminal()) && outdated(a, job) {
 		return false, time.Time{}
 	}
 	switch condition {
-	case depends.Started:
+	case model.ConditionStarted:
 		return a.ClientStatus == model.ClientRunning || finished(a, job), time.Time{}
-	case depends.Completed:
+	case model.ConditionCompleted:
 		return finished(a, job), time.Time{}
 	}
 	at, ok := HealthyAt(a, job, g)
@@ -62,13 +60,13 @@ func ends(job *model.Job) bool {
 func HealthyAt(a *model.Allocation, job *model.Job, g *model.TaskGroup) (time.Time, bool) {
 	since, runs, u := runsSince(a, job, g)
 	switch {
-	case !runs || deploy.Unhealthy(a):
+	case !runs || a.Unhealthy():
 		return time.Time{}, false
-	case deploy.Healthy(a):
+	case a.Healthy():
 		return time.Time{}, true
 	case a.DeploymentID == "":
 		return since.Add(u.MinHealthyTime), true
-	case u.HealthCheck == deploy.Manual:
+	case u.HealthCheck == model.HealthCheckManual:
 		return time.Time{}, false
 	}
 	return since.Add(max(u.MinHealthyTime, u.HealthyDeadline)), true

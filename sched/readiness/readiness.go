@@ -29,9 +29,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -54,7 +51,7 @@ type Wait struct {
 
 // Of are the groups of a job that wait, by name; nil for none.
 func Of(s State, job *model.Job, now time.Time) map[string]*Wait {
-	if !precedence.Uses(job) || job.Stop || launch.IsTemplate(job) {
+	if !job.HasDependencies() || job.Stop || job.IsTemplate() {
 		return nil
 	}
 	r := &reader{state: s, job: job, now: now}
@@ -124,7 +121,7 @@ func (r *reader) group(g *model.TaskGroup) *Wait {
 		r.updates(w, g)
 		return w
 	}
-	for _, d := range precedence.Of(r.job, g) {
+	for _, d := range r.job.DependenciesOf(g) {
 		r.dependency(w, d)
 	}
 	return w
@@ -132,7 +129,7 @@ func (r *reader) group(g *model.TaskGroup) *Wait {
 
 // updates tells for which groups of the same job the update of a group waits.
 func (r *reader) updates(w *Wait, g *model.TaskGroup) {
-	before := precedence.Before(r.job, g.Name)
+	before := r.job.GroupsBefore(g.Name)
 	if len(before) == 0 {
 		return
 	}
@@ -157,8 +154,8 @@ func (r *reader) updates(w *Wait, g *model.TaskGroup) {
 }
 
 // dependency adds what is missing of one.
-func (r *reader) dependency(w *Wait, d *depends.Dependency) {
-	id, own, name := precedence.Target(r.job, d), precedence.Own(r.job, d), precedence.Words(r.job, d)
+func (r *reader) dependency(w *Wait, d *model.Dependency) {
+	id, own, name := r.job.DependencyTarget(d), r.job.OwnsDependency(d), r.job.DependencyText(d)
 	target := r.job
 	if !own {
 		target = r.state.Job(id.Namespace, id.ID)
@@ -168,11 +165,11 @@ func (r *reader) dependency(w *Wait, d *depends.Dependency) {
 		why = "there is no such job yet"
 	} else if target.Stop {
 		why = "the job is stopped"
-	} else if launch.IsTemplate(target) {
+	} else if target.IsTemplate() {
 		why = "the job only launches others, and has no instances of its own"
-	} else if len(precedence.Groups(target, d)) == 0 {
+	} else if len(target.DependencyGroups(d)) == 0 {
 		why = "the job has no such group"
-	} else if message, hint := precedence.Unfit(target, d.Asks()); message != "" {
+	} else if message, hint := target.ConditionProblem(d.Asks()); message != "" {
 		why = message + ": write " + hint
 	}
 	until := "waits until " + name + " is " + d.Asks()
@@ -182,9 +179,9 @@ func (r *reader) dependency(w *Wait, d *depends.Dependency) {
 		}
 		return
 	}
-	for _, g := range precedence.Groups(target, d) {
+	for _, g := range target.DependencyGroups(d) {
 		c := r.count(target, g, d.Asks(), false)
-		if precedence.Group(d) == "" {
+		if d.GroupName() == "" {
 			c.tell(w, "waits until group "+g.Name+" of "+name+" is "+d.Asks())
 		} else {
 			c.tell(w, until)
@@ -264,12 +261,12 @@ func Since(s State, job *model.Job, g *model.TaskGroup, begun bool) time.Time {
 			}
 		}
 	}
-	if before := precedence.Before(job, g.Name); len(before) > 0 {
+	if before := job.GroupsBefore(g.Name); len(before) > 0 {
 		look(model.NamespacedID{Namespace: job.Namespace, ID: job.ID}, func(group string) bool { return before[group] != "" })
 	}
-	for _, d := range precedence.Of(job, g) {
-		if name := precedence.Group(d); !begun && !precedence.Own(job, d) {
-			look(precedence.Target(job, d), func(group string) bool { return name == "" || name == group })
+	for _, d := range job.DependenciesOf(g) {
+		if name := d.GroupName(); !begun && !job.OwnsDependency(d) {
+			look(job.DependencyTarget(d), func(group string) bool { return name == "" || name == group })
 		}
 	}
 	if newest == 0 {

@@ -9,7 +9,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -34,7 +33,7 @@ func say(healthy bool) *model.AllocDeploymentStatus {
 
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
-func job(id, kind string, count int, on *depends.Dependency) *model.Job {
+func job(id, kind string, count int, on *model.Dependency) *model.Job {
 	j := model.NewJob(kind)
 	j.ID, j.Name = id, id
 	g := model.NewTaskGroup(j)
@@ -43,7 +42,7 @@ func job(id, kind string, count int, on *depends.Dependency) *model.Job {
 	t.Name, t.Config = "t", map[string]any{"v": "1"}
 	g.Tasks = []*model.Task{t}
 	if on != nil {
-		g.DependsOn = []*depends.Dependency{on}
+		g.DependsOn = []*model.Dependency{on}
 	}
 	j.TaskGroups = []*model.TaskGroup{g}
 	return j
@@ -70,61 +69,61 @@ func TestWords(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		kind string // of the other job; "" for none
-		d    depends.Dependency
+		d    model.Dependency
 		edit func(w *world, other *model.Job)
 		now  time.Duration // since noon
 		want string        // "" for nothing
 	}{
-		{"no job", "", depends.Dependency{}, nil, 0, "waits until job pg is healthy: there is no such job yet"},
-		{"no instance", "service", depends.Dependency{}, nil, 0, "waits until group g of job pg is healthy: 0 of 2"},
-		{"no group", "service", depends.Dependency{Group: "x"}, nil, 0, "waits until group x of job pg is healthy: the job has no such group"},
-		{"stopped", "service", depends.Dependency{Group: "g"}, func(_ *world, o *model.Job) { o.Stop = true }, 0, "waits until group g of job pg is healthy: the job is stopped"},
-		{"a template", "batch", depends.Dependency{Condition: "completed"}, func(_ *world, o *model.Job) { o.Periodic = &model.PeriodicConfig{} }, 0, "only launches others"},
-		{"unfit", "batch", depends.Dependency{}, nil, 0, "nothing of a batch job is ever called healthy"},
-		{"one runs", "service", depends.Dependency{Condition: "started"}, func(w *world, o *model.Job) { w.add(alloc(o, 0, "running")) }, 0, "is started: 1 of 2"},
-		{"two run", "service", depends.Dependency{Condition: "started"}, func(w *world, o *model.Job) {
+		{"no job", "", model.Dependency{}, nil, 0, "waits until job pg is healthy: there is no such job yet"},
+		{"no instance", "service", model.Dependency{}, nil, 0, "waits until group g of job pg is healthy: 0 of 2"},
+		{"no group", "service", model.Dependency{Group: "x"}, nil, 0, "waits until group x of job pg is healthy: the job has no such group"},
+		{"stopped", "service", model.Dependency{Group: "g"}, func(_ *world, o *model.Job) { o.Stop = true }, 0, "waits until group g of job pg is healthy: the job is stopped"},
+		{"a template", "batch", model.Dependency{Condition: "completed"}, func(_ *world, o *model.Job) { o.Periodic = &model.PeriodicConfig{} }, 0, "only launches others"},
+		{"unfit", "batch", model.Dependency{}, nil, 0, "nothing of a batch job is ever called healthy"},
+		{"one runs", "service", model.Dependency{Condition: "started"}, func(w *world, o *model.Job) { w.add(alloc(o, 0, "running")) }, 0, "is started: 1 of 2"},
+		{"two run", "service", model.Dependency{Condition: "started"}, func(w *world, o *model.Job) {
 			w.add(alloc(o, 0, "running"))
 			w.add(alloc(o, 1, "running"))
 		}, 0, ""},
-		{"two of a name run", "service", depends.Dependency{Condition: "started"}, func(w *world, o *model.Job) {
+		{"two of a name run", "service", model.Dependency{Condition: "started"}, func(w *world, o *model.Job) {
 			w.add(alloc(o, 0, "running"))
 			w.add(alloc(o, 0, "running"))
 		}, 0, "is started: 1 of 2"},
-		{"too short", "service", depends.Dependency{}, both("running"), 9 * time.Second, "is healthy: 0 of 2"},
-		{"long enough", "service", depends.Dependency{}, both("running"), 10 * time.Second, ""},
-		{"said to be healthy", "service", depends.Dependency{}, func(w *world, o *model.Job) {
+		{"too short", "service", model.Dependency{}, both("running"), 9 * time.Second, "is healthy: 0 of 2"},
+		{"long enough", "service", model.Dependency{}, both("running"), 10 * time.Second, ""},
+		{"said to be healthy", "service", model.Dependency{}, func(w *world, o *model.Job) {
 			for _, a := range twice(w, o, "running") {
 				a.DeploymentID, a.DeploymentStatus = "d", say(true)
 			}
 		}, 0, ""},
-		{"said to be unhealthy", "service", depends.Dependency{}, func(w *world, o *model.Job) {
+		{"said to be unhealthy", "service", model.Dependency{}, func(w *world, o *model.Job) {
 			for _, a := range twice(w, o, "running") {
 				a.DeploymentID, a.DeploymentStatus = "d", say(false)
 			}
 		}, time.Hour, "0 of 2"},
-		{"not said yet", "service", depends.Dependency{}, func(w *world, o *model.Job) {
+		{"not said yet", "service", model.Dependency{}, func(w *world, o *model.Job) {
 			for _, a := range twice(w, o, "running") {
 				a.DeploymentID = "d"
 			}
 		}, time.Minute, "0 of 2"},
-		{"done", "batch", depends.Dependency{Condition: "completed"}, both("complete"), 0, ""},
-		{"done counts as started", "batch", depends.Dependency{Condition: "started"}, both("complete"), 0, ""},
-		{"failed", "batch", depends.Dependency{Condition: "completed"}, both("failed"), 0, "0 of 2"},
-		{"done by an older version", "batch", depends.Dependency{Condition: "completed"}, func(w *world, o *model.Job) {
+		{"done", "batch", model.Dependency{Condition: "completed"}, both("complete"), 0, ""},
+		{"done counts as started", "batch", model.Dependency{Condition: "started"}, both("complete"), 0, ""},
+		{"failed", "batch", model.Dependency{Condition: "completed"}, both("failed"), 0, "0 of 2"},
+		{"done by an older version", "batch", model.Dependency{Condition: "completed"}, func(w *world, o *model.Job) {
 			twice(w, o, "complete")
 			next := o.Copy()
 			next.Version++
 			next.TaskGroups[0].Tasks[0].Config["v"] = "2"
 			w.put(next)
 		}, 0, "0 of 2"},
-		{"of an earlier job", "batch", depends.Dependency{Condition: "completed"}, func(w *world, o *model.Job) {
+		{"of an earlier job", "batch", model.Dependency{Condition: "completed"}, func(w *world, o *model.Job) {
 			twice(w, o, "complete")
 			next := o.Copy()
 			next.CreateIndex = 9
 			w.put(next)
 		}, 0, "0 of 2"},
-		{"on every node", "system", depends.Dependency{Condition: "started"}, both("running"), 0, ""},
-		{"on one of two nodes", "system", depends.Dependency{Condition: "started"}, func(w *world, o *model.Job) {
+		{"on every node", "system", model.Dependency{Condition: "started"}, both("running"), 0, ""},
+		{"on one of two nodes", "system", model.Dependency{Condition: "started"}, func(w *world, o *model.Job) {
 			w.add(alloc(o, 0, "running"))
 			w.add(alloc(o, 1, "pending"))
 		}, 0, "1 of 2"},
@@ -169,9 +168,9 @@ func TestProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()
 		kind := rapid.SampledFrom([]string{"service", "batch"}).Draw(t, "kind")
-		condition := rapid.SampledFrom([]string{depends.Started, map[string]string{"service": depends.Healthy, "batch": depends.Completed}[kind]}).Draw(t, "condition")
+		condition := rapid.SampledFrom([]string{model.ConditionStarted, map[string]string{"service": model.ConditionHealthy, "batch": model.ConditionCompleted}[kind]}).Draw(t, "condition")
 		other := w.put(job("pg", kind, rapid.IntRange(0, 3).Draw(t, "count"), nil))
-		web := w.put(job("web", "service", 1, &depends.Dependency{Name: "pg", Job: "pg", Condition: condition}))
+		web := w.put(job("web", "service", 1, &model.Dependency{Name: "pg", Job: "pg", Condition: condition}))
 		statuses := []string{model.ClientPending, model.ClientRunning, model.ClientComplete, model.ClientFailed, model.ClientLost}
 		for i := range rapid.IntRange(0, 5).Draw(t, "instances") {
 			a := w.add(alloc(other, i%4, rapid.SampledFrom(statuses).Draw(t, "status")))
@@ -202,7 +201,7 @@ func TestProperties(t *testing.T) {
 		if got := w.wait("web", now)["g"]; (got == nil) != (wait == nil) {
 			t.Fatalf("it does not live any more: %v, before %v", got, wait)
 		}
-		status := map[bool]string{true: model.ClientComplete, false: model.ClientRunning}[condition == depends.Completed]
+		status := map[bool]string{true: model.ClientComplete, false: model.ClientRunning}[condition == model.ConditionCompleted]
 		w.allocs["pg"] = nil
 		for i := range other.TaskGroups[0].Count {
 			w.add(alloc(other, i, status))
@@ -226,7 +225,7 @@ func TestUpdates(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			w := newWorld()
-			old := job("j", "service", 1, &depends.Dependency{Name: "db", Condition: depends.Started})
+			old := job("j", "service", 1, &model.Dependency{Name: "db", Condition: model.ConditionStarted})
 			db := old.TaskGroups[0].Copy()
 			db.Name, db.DependsOn = "db", nil
 			old.TaskGroups = append(old.TaskGroups, db)
@@ -265,7 +264,7 @@ func TestUpdates(t *testing.T) {
 // not even placed yet.
 func TestClockBehind(t *testing.T) {
 	w := newWorld()
-	w.put(job("web", "service", 1, &depends.Dependency{Name: "pg", Job: "pg"}))
+	w.put(job("web", "service", 1, &model.Dependency{Name: "pg", Job: "pg"}))
 	a := w.add(alloc(w.put(job("pg", "service", 1, nil)), 0, model.ClientRunning))
 	a.CreateTime = noon.UnixNano()
 	a.TaskStates["t"].StartedAt = noon.Add(-time.Hour)

@@ -27,9 +27,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/drain"
-	"github.com/steppe-project/steppe/model/rebalance"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/place"
@@ -84,10 +81,10 @@ func (s *Search) Job(job *model.Job) []Move {
 		return nil
 	}
 	env := s.env(job)
-	if deploy.Active(env.Deployment) {
+	if env.Deployment.Active() {
 		return nil
 	}
-	eval := &model.Evaluation{ID: rebalance.Trigger, Namespace: job.Namespace, JobID: job.ID}
+	eval := &model.Evaluation{ID: model.TriggerRebalance, Namespace: job.Namespace, JobID: job.ID}
 	board := place.NewBoard(s.fleet.Fork(), sched.Settings(eval, env))
 	allocs := s.allocs(job)
 	for _, a := range allocs {
@@ -100,7 +97,7 @@ func (s *Search) Job(job *model.Job) []Move {
 	var out []Move
 	for _, g := range job.TaskGroups {
 		if movable(g) {
-			out = append(out, s.group(board, place.NewAsk(job, g), s.candidates(job, g, allocs), rebalance.Settings(config))...)
+			out = append(out, s.group(board, place.NewAsk(job, g), s.candidates(job, g, allocs), config.WithDefaults())...)
 		}
 	}
 	slices.SortStableFunc(out, func(a, b Move) int { return cmp.Compare(b.Gain(), a.Gain()) })
@@ -138,7 +135,7 @@ func (s *Search) candidates(job *model.Job, g *model.TaskGroup, allocs []*model.
 	}
 	var out []*model.Allocation
 	for _, a := range allocs {
-		if a.TaskGroup != g.Name || a.Terminal() || a.JobVersion != job.Version || drain.Moving(a) || deploy.Canary(a) || deploy.Unhealthy(a) {
+		if a.TaskGroup != g.Name || a.Terminal() || a.JobVersion != job.Version || a.Migrating() || a.IsCanary() || a.Unhealthy() {
 			continue
 		}
 		since, ok := reconcile.StartedAt(a)
@@ -167,7 +164,7 @@ func (s *Search) group(board *place.Board, ask *place.Ask, list []*model.Allocat
 	defer sel.Close()
 	for _, a := range list {
 		s.Instances++
-		gain := rebalance.Gain(set, a, s.state.Alloc) * float64(int(1)<<s.hops[a.ID])
+		gain := model.RebalanceGain(set, a, s.state.Alloc) * float64(int(1)<<s.hops[a.ID])
 		sel.Free(a)
 		choice, before, after := sel.Better(a.NodeID, gain)
 		if choice == nil {

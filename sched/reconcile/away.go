@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/disconnect"
-	"github.com/steppe-project/steppe/model/rebalance"
 )
 
 // away tells whether an allocation of a group is neither there nor given up: its node is
@@ -14,11 +12,11 @@ import (
 func (r *run) away(g *model.TaskGroup, a *model.Allocation) bool {
 	n := r.in.Node(a.NodeID)
 	switch {
-	case a.Terminal() || moving(a) && !rebalance.Asked(a) || n == nil:
+	case a.Terminal() || moving(a) && !a.Rebalancing() || n == nil:
 		return false
 	case n.Status != model.NodeStatusDown:
 		return a.ClientStatus == model.ClientUnknown
-	case !disconnect.Of(g).Keeps() || n.Attributes[disconnect.Attr] == "":
+	case !g.DisconnectPolicy().Keeps() || n.Attributes[model.AttrUnknown] == "":
 		return false
 	}
 	at := r.lostAt(g, n)
@@ -27,7 +25,7 @@ func (r *run) away(g *model.TaskGroup, a *model.Allocation) bool {
 
 // lostAt is when what a node that is down ran of a group is given up; zero for never.
 func (r *run) lostAt(g *model.TaskGroup, n *model.Node) time.Time {
-	after := disconnect.Of(g).LostAfter
+	after := g.DisconnectPolicy().LostAfter
 	if after <= 0 {
 		return time.Time{}
 	}
@@ -56,7 +54,7 @@ func (s *slot) leave(a *model.Allocation) { s.away, s.failed, s.gone = a, nil, n
 // place: its group wants that, or its node is back.
 func (r *run) waitsFor(g *model.TaskGroup, a *model.Allocation) bool {
 	n := r.in.Node(a.NodeID)
-	return !disconnect.Of(g).Replace || n != nil && n.Status != model.NodeStatusDown
+	return !g.DisconnectPolicy().Replace || n != nil && n.Status != model.NodeStatusDown
 }
 
 // absent decides on a name of which all that there is is away.
@@ -82,17 +80,17 @@ func (r *run) takesOver(g *model.TaskGroup, a, b *model.Allocation) bool {
 	if x, y := r.outdated(a), r.outdated(b); x != y {
 		return y
 	}
-	how := disconnect.Of(g).Reconcile
+	how := g.DisconnectPolicy().Reconcile
 	switch how {
-	case disconnect.KeepOriginal:
+	case model.ReconcileKeepOriginal:
 		return false
-	case disconnect.KeepReplacement:
+	case model.ReconcileKeepReplacement:
 		return true
 	}
 	if x, y := a.ClientStatus == model.ClientRunning, b.ClientStatus == model.ClientRunning; x != y {
 		return x
 	}
-	if how == disconnect.LongestRunning {
+	if how == model.ReconcileLongestRunning {
 		x, _ := StartedAt(a)
 		y, _ := StartedAt(b)
 		return !x.IsZero() && (y.IsZero() || x.Before(y))

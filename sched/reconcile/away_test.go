@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/disconnect"
 )
 
 // TestTakesOver: of an instance that is back, and its replacement, one goes on.
@@ -26,17 +25,17 @@ func TestTakesOver(t *testing.T) {
 		better                bool // the replacement's node
 		want                  bool
 	}{
-		"the original":                   {disconnect.KeepOriginal, alloc(job, runs, 1), alloc(job, runs, 2), true, false},
-		"the original, of an older job":  {disconnect.KeepOriginal, alloc(older, runs, 1), alloc(job, runs, 2), false, true},
-		"the replacement":                {disconnect.KeepReplacement, alloc(job, runs, 1), alloc(job, model.ClientPending, 0), false, true},
-		"the replacement, of an old job": {disconnect.KeepReplacement, alloc(job, runs, 1), alloc(older, runs, 2), true, false},
-		"the longer one is the original": {disconnect.LongestRunning, alloc(job, runs, 1), alloc(job, runs, 2), true, false},
-		"the longer one is the other":    {disconnect.LongestRunning, alloc(job, runs, 3), alloc(job, runs, 2), false, true},
-		"as long":                        {disconnect.LongestRunning, alloc(job, runs, 2), alloc(job, runs, 2), true, false},
-		"one that does not run":          {disconnect.LongestRunning, alloc(job, runs, 3), alloc(job, model.ClientPending, 0), true, false},
-		"the better node":                {disconnect.BestScore, alloc(job, runs, 1), alloc(job, runs, 2), true, true},
-		"as good":                        {disconnect.BestScore, alloc(job, runs, 1), alloc(job, runs, 2), false, false},
-		"a better node, and not running": {disconnect.BestScore, alloc(job, runs, 1), alloc(job, model.ClientPending, 0), true, false},
+		"the original":                   {model.ReconcileKeepOriginal, alloc(job, runs, 1), alloc(job, runs, 2), true, false},
+		"the original, of an older job":  {model.ReconcileKeepOriginal, alloc(older, runs, 1), alloc(job, runs, 2), false, true},
+		"the replacement":                {model.ReconcileKeepReplacement, alloc(job, runs, 1), alloc(job, model.ClientPending, 0), false, true},
+		"the replacement, of an old job": {model.ReconcileKeepReplacement, alloc(job, runs, 1), alloc(older, runs, 2), true, false},
+		"the longer one is the original": {model.ReconcileLongestRunning, alloc(job, runs, 1), alloc(job, runs, 2), true, false},
+		"the longer one is the other":    {model.ReconcileLongestRunning, alloc(job, runs, 3), alloc(job, runs, 2), false, true},
+		"as long":                        {model.ReconcileLongestRunning, alloc(job, runs, 2), alloc(job, runs, 2), true, false},
+		"one that does not run":          {model.ReconcileLongestRunning, alloc(job, runs, 3), alloc(job, model.ClientPending, 0), true, false},
+		"the better node":                {model.ReconcileBestScore, alloc(job, runs, 1), alloc(job, runs, 2), true, true},
+		"as good":                        {model.ReconcileBestScore, alloc(job, runs, 1), alloc(job, runs, 2), false, false},
+		"a better node, and not running": {model.ReconcileBestScore, alloc(job, runs, 1), alloc(job, model.ClientPending, 0), true, false},
 	} {
 		r := &run{in: Input{Job: job, Now: now, Rate: func(a, b *model.Allocation, _ *model.TaskGroup) (float64, float64) {
 			if c.better {

@@ -4,8 +4,6 @@ import (
 	"reflect"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // Changed tells whether instances of a group have to be replaced to take a new
@@ -43,14 +41,14 @@ func Changed(from, to *model.Job, group string) bool {
 // sooner tells whether the servers would take an instance for stopped by its node
 // before the node, knowing only from, has stopped it.
 func sooner(from, to *model.TaskGroup) bool {
-	if lease.StopAfter(to) == 0 {
+	if to.StopAfter() == 0 {
 		return false // they do not count on it
 	}
-	return lease.StopAfter(from) == 0 || lease.GoneAfter(from) > lease.GoneAfter(to)
+	return from.StopAfter() == 0 || from.GoneAfter() > to.GoneAfter()
 }
 
 // Find returns a job's group by name, or nil.
-func Find(j *model.Job, group string) *model.TaskGroup { return stateful.Group(j, group) }
+func Find(j *model.Job, group string) *model.TaskGroup { return j.Group(group) }
 
 // essence is a group without what may change in place, and without its tasks.
 func essence(g *model.TaskGroup) model.TaskGroup {

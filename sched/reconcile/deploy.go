@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // mode is what says when the update of a group goes on.
@@ -24,16 +22,16 @@ func (r *run) deploy(byGroup map[string][]*model.Allocation) {
 	if !r.in.Deploys {
 		return
 	}
-	if deploy.Of(r.in.Deployment, r.in.Job) {
+	if r.in.Deployment.IsOf(r.in.Job) {
 		r.deployment = r.in.Deployment
 	} else if r.begins(byGroup) {
-		r.deployment = deploy.New(r.in.NewID(), r.in.Job, r.in.Now, func(g *model.TaskGroup) bool {
+		r.deployment = model.NewDeployment(r.in.NewID(), r.in.Job, r.in.Now, func(g *model.TaskGroup) bool {
 			return slices.ContainsFunc(byGroup[g.Name], r.wantedBefore)
 		})
-		r.deployment = stateful.Narrow(r.deployment, r.in.Job, slices.Values(r.in.Allocs))
+		r.deployment = r.deployment.WithoutPartitioned(r.in.Job, slices.Values(r.in.Allocs))
 		r.out.Begins = r.deployment != nil
 	}
-	if deploy.Active(r.deployment) {
+	if r.deployment.Active() {
 		r.out.Deployment = r.deployment
 	}
 }
@@ -41,7 +39,7 @@ func (r *run) deploy(byGroup map[string][]*model.Allocation) {
 // begins tells whether there is something to deploy, and not all of it waits.
 func (r *run) begins(byGroup map[string][]*model.Allocation) bool {
 	if !slices.ContainsFunc(r.in.Job.TaskGroups, func(g *model.TaskGroup) bool {
-		return deploy.Strategy(r.in.Job, g) != nil && g.Count > 0 && r.in.Waits[g.Name] != ToStart
+		return r.in.Job.DeploymentStrategy(g) != nil && g.Count > 0 && r.in.Waits[g.Name] != ToStart
 	}) {
 		return false
 	}
@@ -51,7 +49,7 @@ func (r *run) begins(byGroup map[string][]*model.Allocation) bool {
 			switch {
 			case r.current(a):
 				current = true
-			case !a.Terminal() && !stateful.Spares(r.in.Job, a):
+			case !a.Terminal() && !r.in.Job.PartitionSpares(a):
 				other = true
 			}
 		}
@@ -62,19 +60,19 @@ func (r *run) begins(byGroup map[string][]*model.Allocation) bool {
 // wantedBefore tells whether an allocation is of an older version that has to be
 // replaced, and it, or what comes in its place, is wanted.
 func (r *run) wantedBefore(a *model.Allocation) bool {
-	return r.outdated(a) && !deploy.Canary(a) && a.NextAllocation == "" && (!a.ServerTerminal() || Awaited(a))
+	return r.outdated(a) && !a.IsCanary() && a.NextAllocation == "" && (!a.ServerTerminal() || Awaited(a))
 }
 
 // newRoll is the update of a group.
 func (r *run) newRoll(g *model.TaskGroup) *roll {
 	roll := &roll{run: r, group: g}
-	if r.deployment == nil || r.deployment.TaskGroups[g.Name] == nil || deploy.Strategy(r.in.Job, g) == nil {
+	if r.deployment == nil || r.deployment.TaskGroups[g.Name] == nil || r.in.Job.DeploymentStrategy(g) == nil {
 		return roll
 	}
 	switch r.deployment.Status {
 	case model.DeploymentRunning:
 		roll.mode = byHealth
-		if deploy.Waits(r.deployment.TaskGroups[g.Name]) {
+		if r.deployment.TaskGroups[g.Name].NeedsPromotion() {
 			roll.mode = held
 		}
 	case model.DeploymentPaused, model.DeploymentFailed:
@@ -93,7 +91,7 @@ func (r *run) deploymentID() string {
 
 // waits tells whether the group has canaries that are not promoted.
 func (r *roll) waits() bool {
-	return r.mode == held && deploy.Active(r.deployment) && deploy.Waits(r.deployment.TaskGroups[r.group.Name])
+	return r.mode == held && r.deployment.Active() && r.deployment.TaskGroups[r.group.Name].NeedsPromotion()
 }
 
 // beside is how many canaries there should be beside the group's instances.
@@ -134,13 +132,13 @@ func (r *roll) fails() bool {
 
 // joins tells whether an instance of the present version is not in its deployment yet.
 func (r *roll) joins(a *model.Allocation) bool {
-	return r.mode != byTime && deploy.Active(r.deployment) && a.DeploymentID != r.deployment.ID
+	return r.mode != byTime && r.deployment.Active() && a.DeploymentID != r.deployment.ID
 }
 
 // judge takes in what is said of an instance's health. Of a system job a healthy one is
 // part of a step for as long as the job's stagger.
 func (r *roll) judge(a *model.Allocation) {
-	if deploy.Healthy(a) && a.DeploymentID == r.deployment.ID {
+	if a.Healthy() && a.DeploymentID == r.deployment.ID {
 		started, runs := StartedAt(a)
 		if at := started.Add(r.stagger(r.update())); r.onNode && runs && at.After(r.in.Now) {
 			r.unhealthy++
@@ -149,7 +147,7 @@ func (r *roll) judge(a *model.Allocation) {
 		return
 	}
 	r.unhealthy++
-	if deploy.Unhealthy(a) || a.RescheduleTracker != nil && len(a.RescheduleTracker.Events) > 0 {
+	if a.Unhealthy() || a.RescheduleTracker != nil && len(a.RescheduleTracker.Events) > 0 {
 		r.paused = true
 	}
 }
@@ -161,7 +159,7 @@ func (r *roll) ranks() (count [3]int) {
 	rank := make(map[string]int, len(r.old))
 	for _, a := range r.old {
 		n := 2
-		if _, runs := StartedAt(a); !runs || deploy.Unhealthy(a) {
+		if _, runs := StartedAt(a); !runs || a.Unhealthy() {
 			n = 0
 		} else if brought(a) {
 			n = 1
@@ -183,7 +181,7 @@ func (r *roll) room(count [3]int, most int) int {
 
 // brought tells whether a deployment has brought an instance that nobody has called healthy:
 // what it took the place of is missing.
-func brought(a *model.Allocation) bool { return a.DeploymentID != "" && !deploy.Healthy(a) }
+func brought(a *model.Allocation) bool { return a.DeploymentID != "" && !a.Healthy() }
 
 // groupOf is the group of an allocation in its own version of the job.
 func groupOf(a *model.Allocation, now *model.TaskGroup) *model.TaskGroup {

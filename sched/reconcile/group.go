@@ -2,8 +2,6 @@ package reconcile
 
 import (
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/disconnect"
 )
 
 // slot is what exists of one name, of which at most one field is acted on:
@@ -25,7 +23,7 @@ func (r *run) group(g *model.TaskGroup, allocs []*model.Allocation) *Group {
 	slots, canaries := make([]slot, max(0, g.Count)), make([]slot, roll.beside())
 	for _, a := range allocs {
 		switch {
-		case !deploy.Canary(a) || !r.in.Deploys:
+		case !a.IsCanary() || !r.in.Deploys:
 			r.sort(out, slots, a)
 		case roll.waits() && a.DeploymentID == r.deployment.ID:
 			r.sort(out, canaries, a)
@@ -90,7 +88,7 @@ func (r *run) name(out *Group, roll *roll, i int, s *slot) {
 	if s.leaves != nil && s.live != nil {
 		r.end(s.leaves, DescMigrating)
 	}
-	if s.live != nil && s.done != nil && disconnect.Of(out.Group).Keeps() {
+	if s.live != nil && s.done != nil && out.Group.DisconnectPolicy().Keeps() {
 		r.stop(Stop{Alloc: s.live, Description: DescDone, Next: s.done.ID})
 		out.Counts.Stop++
 		s.live = nil
@@ -249,7 +247,7 @@ func Awaited(a *model.Allocation) bool {
 
 // occupy gives a name to a live allocation; of two, the better one has it.
 func (r *run) occupy(out *Group, s *slot, a *model.Allocation) {
-	if s.live != nil && disconnect.Of(out.Group).Keeps() {
+	if s.live != nil && out.Group.DisconnectPolicy().Keeps() {
 		r.choose(out, s, a, s.live)
 		return
 	}

@@ -8,11 +8,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/drain"
-	"github.com/steppe-project/steppe/model/launch"
-	"github.com/steppe-project/steppe/model/lease"
-	"github.com/steppe-project/steppe/model/rebalance"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // run is one reconciliation.
@@ -38,7 +33,7 @@ func Job(in Input) *Output {
 		r.stopAll()
 		return r.out
 	}
-	if launch.IsTemplate(in.Job) {
+	if in.Job.IsTemplate() {
 		return r.out
 	}
 	r.batch = in.Job.Type == model.JobTypeBatch || in.Job.Type == model.JobTypeSysbatch
@@ -112,7 +107,7 @@ func (r *run) end(a *model.Allocation, description string) {
 
 // spared tells whether an allocation is not given up yet though its node is lost: a
 // stateful one is when it has surely ended, and not before.
-func (r *run) spared(a *model.Allocation) bool { return stateful.Is(a) && r.unsure(a) }
+func (r *run) spared(a *model.Allocation) bool { return a.IsStateful() && r.unsure(a) }
 
 func (r *run) stop(s Stop) { r.out.Stops = append(r.out.Stops, s) }
 
@@ -144,9 +139,9 @@ func (r *run) goneAt(a *model.Allocation) time.Time {
 	after := time.Duration(0)
 	switch {
 	case n.Status == model.NodeStatusDown:
-		after = lease.GoneAfter(g)
+		after = g.GoneAfter()
 	case a.ClientStatus == model.ClientLost && a.ServerTerminal(): // the servers' word, not its node's
-		after = lease.EndAfter(g)
+		after = g.EndAfter()
 	}
 	if after == 0 {
 		return time.Time{}
@@ -186,20 +181,20 @@ func (r *run) outdated(a *model.Allocation) bool {
 func (r *run) patient(a *model.Allocation) bool {
 	n := r.in.Node(a.NodeID)
 	if n != nil && n.DrainStrategy != nil {
-		return !drain.Forced(n.DrainStrategy, r.in.Now)
+		return !n.DrainStrategy.Forced(r.in.Now)
 	}
-	return n != nil && rebalance.Asked(a)
+	return n != nil && a.Rebalancing()
 }
 
 // optional tells whether an allocation is to move only if there is a better node: a drain
 // wants more.
 func (r *run) optional(a *model.Allocation) bool {
 	n := r.in.Node(a.NodeID)
-	return rebalance.Asked(a) && n != nil && n.DrainStrategy == nil
+	return a.Rebalancing() && n != nil && n.DrainStrategy == nil
 }
 
 // moving tells whether an operator asked for a live allocation to be replaced.
 // ForceReschedule is about failed ones only.
 func moving(a *model.Allocation) bool {
-	return drain.Moving(a) || flag(a.DesiredTransition.Reschedule)
+	return a.Migrating() || flag(a.DesiredTransition.Reschedule)
 }

@@ -3,8 +3,6 @@ package reconcile
 import (
 	"slices"
 	"time"
-
-	"github.com/steppe-project/steppe/model/precedence"
 )
 
 // MaxStopStage bounds how long a group of a stopped job runs on for those that depend on
@@ -54,7 +52,7 @@ func (r *run) needed() map[string]time.Time {
 			job = a.Job // it is purged
 		}
 	}
-	if !precedence.Uses(job) {
+	if !job.HasDependencies() {
 		return nil
 	}
 	out := make(map[string]time.Time)
@@ -63,7 +61,7 @@ func (r *run) needed() map[string]time.Time {
 		if !at.After(r.in.Now) {
 			continue
 		}
-		for name := range precedence.Before(job, g.Name) {
+		for name := range job.GroupsBefore(g.Name) {
 			out[name] = later(out[name], at)
 		}
 	}

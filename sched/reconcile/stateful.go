@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // ordinals are the instances of a stateful group.
@@ -97,7 +95,7 @@ func (s *ordinals) sort(a *model.Allocation) {
 		}
 	case a.ServerTerminal():
 		o.ending = append(o.ending, a)
-	case deploy.Canary(a):
+	case a.IsCanary():
 		s.finish(o, a, DescNotPromoted)
 	case moving(a) && !s.patient(a):
 		s.finish(o, a, DescMigrating)
@@ -127,8 +125,8 @@ func (s *ordinals) judge(a *model.Allocation) (well, broken bool) {
 		u = model.NewUpdateStrategy()
 	}
 	since, runs := StartedAt(a)
-	if deploy.Active(s.deployment) && a.DeploymentID == s.deployment.ID {
-		return runs && deploy.Healthy(a), deploy.Unhealthy(a)
+	if s.deployment.Active() && a.DeploymentID == s.deployment.ID {
+		return runs && a.Healthy(), a.Unhealthy()
 	}
 	if at := since.Add(u.MinHealthyTime); runs {
 		if !at.After(s.in.Now) {
@@ -137,7 +135,7 @@ func (s *ordinals) judge(a *model.Allocation) (well, broken bool) {
 		s.again(at)
 	}
 	again := a.RescheduleTracker != nil && len(a.RescheduleTracker.Events) > 0
-	if deploy.Unhealthy(a) || again && s.outdated(a) {
+	if a.Unhealthy() || again && s.outdated(a) {
 		return false, true
 	}
 	late := WellBy(a, u.MinHealthyTime, u.HealthyDeadline)
@@ -166,7 +164,7 @@ func (s *ordinals) shrink() {
 			s.end(o.live, DescNotNeeded)
 			s.steps++
 			if s.ordered {
-				s.again(s.in.Now.Add(stateful.EndWithin(groupOf(o.live, s.group))))
+				s.again(s.in.Now.Add(groupOf(o.live, s.group).EndWithin()))
 				return
 			}
 		}
@@ -188,7 +186,7 @@ func (r *run) awaits(a *model.Allocation) bool {
 	if g == nil {
 		return false
 	}
-	at := stateful.Ends(a, g)
+	at := a.EndsBy(g)
 	if !at.After(r.in.Now) {
 		return false
 	}
@@ -243,7 +241,7 @@ func (s *ordinals) start(i int) {
 		s.wait(i, s.untilEnded(o.ending))
 		return
 	}
-	if at := s.in.Restored.Add(stateful.EndWithin(s.group)); at.After(s.in.Now) {
+	if at := s.in.Restored.Add(s.group.EndWithin()); at.After(s.in.Now) {
 		s.wait(i, "until nodes have stopped what the restored snapshot does not know of: until "+at.UTC().Format(time.RFC3339))
 		s.again(at)
 		return
@@ -475,7 +473,7 @@ func (r *run) stopOrdered(allocs []*model.Allocation, description string) {
 			case r.lost(a) != "" && !r.spared(a):
 			case !told:
 				wait = true
-				r.again(r.in.Now.Add(stateful.EndWithin(groupOf(a, &model.TaskGroup{Name: a.TaskGroup}))))
+				r.again(r.in.Now.Add(groupOf(a, &model.TaskGroup{Name: a.TaskGroup}).EndWithin()))
 			default:
 				wait = r.awaits(a) || wait
 			}
@@ -489,11 +487,11 @@ func (r *run) stopOrdered(allocs []*model.Allocation, description string) {
 // ordered tells whether what there is of a group is stopped one after the other: as its
 // job says, or any of the versions that run.
 func (r *run) ordered(group string, allocs []*model.Allocation) bool {
-	if c := stateful.Of(r.in.Job, group); c != nil {
+	if c := r.in.Job.Stateful(group); c != nil {
 		return c.Ordered
 	}
 	return slices.ContainsFunc(allocs, func(a *model.Allocation) bool {
-		c := stateful.Of(a.Job, group)
+		c := a.Job.Stateful(group)
 		return c != nil && c.Ordered && !a.ClientTerminal()
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // node is what exists of a system group on one node.
@@ -158,7 +157,7 @@ func (f *everywhere) aim(targets []string) {
 			if (n.live != nil || !n.held) && (f.like == nil || newer(a, f.like)) {
 				f.like = a
 			}
-		case deploy.Canary(a) && a.DeploymentID == f.deploymentID() && (n.live != nil || n.held):
+		case a.IsCanary() && a.DeploymentID == f.deploymentID() && (n.live != nil || n.held):
 			f.canaries--
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 // Why an allocation is stopped, as users read it.
@@ -45,7 +44,7 @@ type Input struct {
 	Allocs []*model.Allocation
 	Node   func(id string) *model.Node // nil for one that does not exist
 	Now    time.Time
-	Steady lease.Steady // how even the clock went that Now is of
+	Steady model.SteadyClock // how even the clock went that Now is of
 	// Restored is when a snapshot replaced the state: until what that does not know of has
 	// ended on its nodes, no ordinal is given an instance.
 	Restored time.Time

@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/drain"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -33,14 +31,14 @@ func (c *check) chosen(s *model.PlanStop, a *model.Allocation) bool {
 	case reconcile.Updates(s.Description):
 		return true
 	case reconcile.Chosen(s.Description):
-		return !stateful.Is(a)
+		return !a.IsStateful()
 	case s.Description != reconcile.DescMigrating:
 		return false
 	case s.NextAllocation != "":
 		return true
 	}
 	n := c.state.Node(a.NodeID)
-	return n != nil && n.DrainStrategy != nil && !drain.Forced(n.DrainStrategy, decidedAt(c.plan))
+	return n != nil && n.DrainStrategy != nil && !n.DrainStrategy.Forced(decidedAt(c.plan))
 }
 
 // holds tells whether a stop is not carried out because a budget cannot spare the instance

@@ -32,8 +32,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/grant"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/place"
@@ -294,7 +292,7 @@ func (c *check) version(g *model.PlanGroup) *model.Job {
 	if c.job == nil || !g.OfPrevious || len(g.Placements) == 0 {
 		return c.job
 	}
-	return grant.Version(c.plan, c.job, g, g.Placements[0], c.state.Alloc)
+	return c.plan.JobVersionFor(c.job, g, g.Placements[0], c.state.Alloc)
 }
 
 // addPeers tells the board of the job's other instances, where they matter.
@@ -327,9 +325,9 @@ func (c *check) place(board *place.Board, k *place.Checker, g *model.PlanGroup, 
 	if away && c.up(prev.NodeID) {
 		return reasonReturned
 	}
-	if stateful.Of(c.job, g.TaskGroup) != nil {
+	if c.job.Stateful(g.TaskGroup) != nil {
 		allocs := slices.Values(c.state.AllocsByJob(c.plan.Namespace, c.plan.JobID))
-		if why := stateful.Holder([]*model.Job{c.job}, g.TaskGroup, p.Index, allocs, c.stops); why != "" {
+		if why := model.OrdinalHolder([]*model.Job{c.job}, g.TaskGroup, p.Index, allocs, c.stops); why != "" {
 			return why
 		}
 	}

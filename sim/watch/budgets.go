@@ -6,9 +6,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/drain"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -60,13 +57,13 @@ func (c *Watch) chosen(s *model.PlanStop, a *model.Allocation) bool {
 		return false
 	}
 	n := c.spared.before.Node(a.NodeID)
-	return n != nil && n.DrainStrategy != nil && !drain.Forced(n.DrainStrategy, time.Unix(0, c.time))
+	return n != nil && n.DrainStrategy != nil && !n.DrainStrategy.Forced(time.Unix(0, c.time))
 }
 
 // available tells whether an instance runs, and did well at a time as far as anybody knows.
 func (c *Watch) available(a *model.Allocation, snap *state.Snapshot, at time.Time) bool {
 	g, n := reconcile.Find(a.Job, a.TaskGroup), snap.Node(a.NodeID)
-	if g == nil || n == nil || n.Status == model.NodeStatusDown || a.Terminal() || deploy.Canary(a) || deploy.Unhealthy(a) {
+	if g == nil || n == nil || n.Status == model.NodeStatusDown || a.Terminal() || a.IsCanary() || a.Unhealthy() {
 		return false
 	}
 	since, runs := reconcile.StartedAt(a)
@@ -78,7 +75,7 @@ func (c *Watch) available(a *model.Allocation, snap *state.Snapshot, at time.Tim
 	if a.DeploymentID != "" {
 		wait = u.HealthyDeadline
 	}
-	return runs && (deploy.Healthy(a) || !since.Add(wait).After(at))
+	return runs && (a.Healthy() || !since.Add(wait).After(at))
 }
 
 // keeps: what an entry chose to end has left every group with as many available instances as
@@ -89,7 +86,7 @@ func (c *Watch) keeps() {
 	for _, a := range c.spared.ended {
 		id := groupID{a.Namespace, a.JobID, a.TaskGroup}
 		job, seen := snap.Job(id.namespace, id.job), c.spared.seen[id]
-		g := stateful.Group(job, id.group)
+		g := job.Group(id.group)
 		if now := snap.Alloc(a.ID); g == nil || g.DisruptionBudget == nil || job.Stop || job.ModifyIndex > seen || now != nil && !now.ServerTerminal() {
 			continue
 		}

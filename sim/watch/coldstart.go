@@ -7,8 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
-	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -42,14 +40,14 @@ func missing(s *state.Snapshot, id string, runs func(string) bool) (waits bool, 
 	if g == nil {
 		return false, ""
 	}
-	for _, d := range precedence.Of(job, g) {
-		on := precedence.Target(job, d)
+	for _, d := range job.DependenciesOf(g) {
+		on := job.DependencyTarget(d)
 		target := s.Job(on.Namespace, on.ID)
-		if d.Asks() == depends.Completed || target == nil || target.Stop || target.Type != model.JobTypeService {
+		if d.Asks() == model.ConditionCompleted || target == nil || target.Stop || target.Type != model.JobTypeService {
 			continue
 		}
 		for _, tg := range target.TaskGroups {
-			if name := precedence.Group(d); name != "" && name != tg.Name {
+			if name := d.GroupName(); name != "" && name != tg.Name {
 				continue
 			}
 			waits = true
@@ -65,7 +63,7 @@ func missing(s *state.Snapshot, id string, runs func(string) bool) (waits bool, 
 // of the job its node knows whether to ask for what it waits, which the newest one says.
 func asks(a *model.Allocation) bool {
 	g := reconcile.Find(a.Job, a.TaskGroup)
-	return g != nil && slices.ContainsFunc(precedence.Of(a.Job, g), func(d *depends.Dependency) bool { return d.Asks() != depends.Completed })
+	return g != nil && slices.ContainsFunc(a.Job.DependenciesOf(g), func(d *model.Dependency) bool { return d.Asks() != model.ConditionCompleted })
 }
 
 // running is of how many names of a group an instance runs.

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deadline"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -15,7 +14,7 @@ const endTime = 5 * time.Second
 // outOfTime counts what was ended for want of time; nothing of the same version of its
 // job comes in its place, unless an operator wants it.
 func (c *Watch) outOfTime(before, after *model.Allocation) {
-	if deadline.Overran(after) && (before == nil || !deadline.Overran(before)) {
+	if after.Overran() && (before == nil || !before.Overran()) {
 		c.overran++
 		if after.ClientStatus != model.ClientFailed {
 			c.fail("%s had no time left, and is %s", after.Name, after.ClientStatus)
@@ -25,7 +24,7 @@ func (c *Watch) outOfTime(before, after *model.Allocation) {
 		return
 	}
 	prev := c.store.Snapshot().Alloc(after.PreviousAllocation)
-	if prev == nil || !deadline.Overran(prev) || prev.ServerTerminal() && prev.DesiredDescription != reconcile.DescRescheduled {
+	if prev == nil || !prev.Overran() || prev.ServerTerminal() && prev.DesiredDescription != reconcile.DescRescheduled {
 		return // stopped first by somebody who replaced it
 	}
 	if force := prev.DesiredTransition.ForceReschedule; prev.JobVersion == after.JobVersion && (force == nil || !*force) {

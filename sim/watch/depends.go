@@ -5,10 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/drain"
-	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -54,7 +50,7 @@ func (c *Watch) since(index uint64, ok func(*state.Snapshot) bool) bool {
 // begun looks at a new allocation of a group that depends on others.
 func (c *Watch) begun(a *model.Allocation) {
 	g := reconcile.Find(a.Job, a.TaskGroup)
-	if g == nil || !precedence.Uses(a.Job) {
+	if g == nil || !a.Job.HasDependencies() {
 		return
 	}
 	snap := c.store.Snapshot()
@@ -67,7 +63,7 @@ func (c *Watch) begun(a *model.Allocation) {
 		c.updated(a, prev, seen)
 		return
 	}
-	if len(precedence.Of(a.Job, g)) == 0 {
+	if len(a.Job.DependenciesOf(g)) == 0 {
 		return
 	}
 	if !c.since(seen, func(s *state.Snapshot) bool { return lives(s, a) || c.free(s, a) }) {
@@ -88,7 +84,7 @@ func (c *Watch) free(s *state.Snapshot, a *model.Allocation) bool {
 	if g == nil {
 		return true
 	}
-	for _, d := range precedence.Of(job, g) {
+	for _, d := range job.DependenciesOf(g) {
 		if !c.ready(s, job, d) {
 			return false
 		}
@@ -108,15 +104,15 @@ func lives(s *state.Snapshot, a *model.Allocation) bool {
 
 // ready tells whether a dependency is met, as users read of it; where time alone makes the
 // difference it is lenient.
-func (c *Watch) ready(s *state.Snapshot, job *model.Job, d *depends.Dependency) bool {
-	id := precedence.Target(job, d)
+func (c *Watch) ready(s *state.Snapshot, job *model.Job, d *model.Dependency) bool {
+	id := job.DependencyTarget(d)
 	target := s.Job(id.Namespace, id.ID)
 	if target == nil || target.Stop {
 		return false
 	}
 	groups := 0
 	for _, g := range target.TaskGroups {
-		if name := precedence.Group(d); name != "" && name != g.Name {
+		if name := d.GroupName(); name != "" && name != g.Name {
 			continue
 		}
 		groups++
@@ -133,7 +129,7 @@ func (c *Watch) there(s *state.Snapshot, job *model.Job, g *model.TaskGroup, con
 	names, all := map[string]bool{}, map[string]bool{}
 	everywhere := job.Type == model.JobTypeSystem || job.Type == model.JobTypeSysbatch
 	for a := range s.AllocsByJob(job.Namespace, job.ID) {
-		if a.TaskGroup != g.Name || a.ServerTerminal() || deploy.Canary(a) && !everywhere || a.Job.CreateIndex != job.CreateIndex {
+		if a.TaskGroup != g.Name || a.ServerTerminal() || a.IsCanary() && !everywhere || a.Job.CreateIndex != job.CreateIndex {
 			continue
 		}
 		if present && a.JobVersion != job.Version && reconcile.Changed(a.Job, job, g.Name) {
@@ -149,12 +145,12 @@ func (c *Watch) there(s *state.Snapshot, job *model.Job, g *model.TaskGroup, con
 		runs := a.ClientStatus == model.ClientRunning
 		done := a.ClientStatus == model.ClientComplete
 		switch condition {
-		case depends.Started:
+		case model.ConditionStarted:
 			names[name] = names[name] || runs || done
-		case depends.Completed:
+		case model.ConditionCompleted:
 			names[name] = names[name] || done
-		case depends.Healthy:
-			names[name] = names[name] || runs && !deploy.Unhealthy(a) && (deploy.Healthy(a) || a.DeploymentID == "" || c.old(a))
+		case model.ConditionHealthy:
+			names[name] = names[name] || runs && !a.Unhealthy() && (a.Healthy() || a.DeploymentID == "" || c.old(a))
 		}
 	}
 	ready := 0
@@ -180,7 +176,7 @@ func (c *Watch) updated(a, prev *model.Allocation, seen uint64) {
 	if !reconcile.Updates(prev.DesiredDescription) || prev.ClientTerminal() || prev.Job.CreateIndex != a.Job.CreateIndex || a.JobVersion == prev.JobVersion {
 		return
 	}
-	before := precedence.Before(a.Job, a.TaskGroup)
+	before := a.Job.GroupsBefore(a.TaskGroup)
 	for _, g := range a.Job.TaskGroups {
 		old := reconcile.Find(prev.Job, g.Name)
 		if before[g.Name] == "" || old == nil || !reconcile.Changed(prev.Job, a.Job, g.Name) {
@@ -197,12 +193,12 @@ func (c *Watch) updated(a, prev *model.Allocation, seen uint64) {
 // stopped looks at an instance that is stopped with its job: what depends on it has ended,
 // or has had its time.
 func (c *Watch) stopped(before, after *model.Allocation) {
-	if before == nil || before.ServerTerminal() || !after.ServerTerminal() || after.DesiredDescription != reconcile.DescStopped || before.ClientTerminal() || drain.Moving(before) {
+	if before == nil || before.ServerTerminal() || !after.ServerTerminal() || after.DesiredDescription != reconcile.DescStopped || before.ClientTerminal() || before.Migrating() {
 		return
 	}
 	snap := c.store.Snapshot()
 	job := snap.Job(after.Namespace, after.JobID)
-	if job == nil || !job.Stop || !precedence.Uses(job) {
+	if job == nil || !job.Stop || !job.HasDependencies() {
 		return
 	}
 	seen := snap.Index()
@@ -212,7 +208,7 @@ func (c *Watch) stopped(before, after *model.Allocation) {
 		}
 	}
 	for _, g := range job.TaskGroups {
-		if precedence.Before(job, g.Name)[after.TaskGroup] == "" {
+		if job.GroupsBefore(g.Name)[after.TaskGroup] == "" {
 			continue
 		}
 		c.After[2]++

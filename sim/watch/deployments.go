@@ -10,8 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -78,18 +76,18 @@ func (c *Watch) version(before, after *model.Job) {
 // deployment looks at a change of a deployment.
 func (c *Watch) deployment(before, after *model.Deployment) {
 	snap := c.store.Snapshot()
-	if before != nil && !deploy.Active(before) && (before.Status != after.Status || before.StatusDescription != after.StatusDescription) {
+	if before != nil && !before.Active() && (before.Status != after.Status || before.StatusDescription != after.StatusDescription) {
 		c.fail("deployment %s was %s, and is %s", after.ID, before.Status, after.Status)
 	}
-	if before != nil && deploy.Active(before) && !deploy.Active(after) {
+	if before != nil && before.Active() && !after.Active() {
 		c.ended[after.Status]++
 		if job := snap.Job(after.Namespace, after.JobID); job != nil && job.Type == model.JobTypeSystem {
 			c.ended[NodeByNode]++
 		}
 	}
-	if deploy.Active(after) {
+	if after.Active() {
 		for d := range snap.DeploymentsByJob(after.Namespace, after.JobID) {
-			if d.ID != after.ID && deploy.Active(d) {
+			if d.ID != after.ID && d.Active() {
 				c.fail("two deployments of job %s are under way: %s, %s", after.JobID, d.ID, after.ID)
 			}
 		}
@@ -97,13 +95,13 @@ func (c *Watch) deployment(before, after *model.Deployment) {
 			c.counts(snap, after)
 		}
 	}
-	for _, name := range deploy.Groups(after) {
+	for _, name := range after.GroupNames() {
 		s := after.TaskGroups[name]
 		if before != nil && before.TaskGroups[name] != nil && s.Promoted && !before.TaskGroups[name].Promoted {
 			c.promoted++
 			n := 0
 			for _, id := range s.PlacedCanaries {
-				if a := snap.Alloc(id); a != nil && a.DesiredStatus == model.DesiredRun && deploy.Healthy(a) {
+				if a := snap.Alloc(id); a != nil && a.DesiredStatus == model.DesiredRun && a.Healthy() {
 					n++
 				}
 			}
@@ -126,10 +124,10 @@ func (c *Watch) counts(snap *state.Snapshot, d *model.Deployment) {
 			continue
 		}
 		live[a.TaskGroup]++
-		if deploy.Healthy(a) {
+		if a.Healthy() {
 			healthy[a.TaskGroup]++
 		}
-		if deploy.Canary(a) {
+		if a.IsCanary() {
 			if canaries[a.TaskGroup] == nil {
 				canaries[a.TaskGroup] = map[string]bool{}
 			}
@@ -148,20 +146,20 @@ func (c *Watch) counts(snap *state.Snapshot, d *model.Deployment) {
 
 // complete: a deployment that was successful has left nothing to do, and done something.
 func (c *Watch) complete(snap *state.Snapshot, before, d *model.Deployment, group string) {
-	if deploy.Idle(d) {
+	if d.Idle() {
 		c.fail("the deployment of %s is successful, and nothing of it is healthy", d.JobID)
 	}
 	n := 0
 	for a := range snap.AllocsByJob(d.Namespace, d.JobID) {
 		switch {
-		case a.TaskGroup != group || a.Terminal() || a.ClientStatus == model.ClientUnknown || stateful.Spares(snap.Job(d.Namespace, d.JobID), a):
+		case a.TaskGroup != group || a.Terminal() || a.ClientStatus == model.ClientUnknown || snap.Job(d.Namespace, d.JobID).PartitionSpares(a):
 		case a.DeploymentID != d.ID && (before == nil || !closed(snap, a, before.ModifyIndex)):
 			c.fail("the deployment of %s is successful, and %s runs version %d", d.JobID, a.Name, a.JobVersion)
-		case a.DeploymentID == d.ID && deploy.Healthy(a):
+		case a.DeploymentID == d.ID && a.Healthy():
 			n++
 		}
 	}
-	if want := d.TaskGroups[group].DesiredTotal; n < want && stateful.Of(snap.Job(d.Namespace, d.JobID), group) == nil {
+	if want := d.TaskGroups[group].DesiredTotal; n < want && snap.Job(d.Namespace, d.JobID).Stateful(group) == nil {
 		c.fail("the deployment of %s is successful, and %d of %d instances of %s are healthy", d.JobID, n, want, group)
 	}
 }
@@ -184,13 +182,13 @@ func (c *Watch) budget(before, after *model.Allocation) {
 	job := snap.Job(after.Namespace, after.JobID)
 	g := reconcile.Find(job, after.TaskGroup)
 	next := snap.Alloc(after.NextAllocation)
-	if g == nil || g.Gang != nil || next == nil || next.DeploymentID == "" || deploy.Strategy(job, g) == nil || !well(before) && !c.missed[before.ID] {
+	if g == nil || g.Gang != nil || next == nil || next.DeploymentID == "" || job.DeploymentStrategy(g) == nil || !well(before) && !c.missed[before.ID] {
 		return
 	}
 	c.missed[next.ID] = true
 	away, aims := 0, aims(snap, job, g)
 	for a := range snap.AllocsByJob(after.Namespace, after.JobID) {
-		if a.TaskGroup == after.TaskGroup && !a.Terminal() && a.ClientStatus != model.ClientUnknown && c.missed[a.ID] && !deploy.Healthy(a) && aims(a.NodeID) {
+		if a.TaskGroup == after.TaskGroup && !a.Terminal() && a.ClientStatus != model.ClientUnknown && c.missed[a.ID] && !a.Healthy() && aims(a.NodeID) {
 			away++
 		}
 	}
@@ -199,7 +197,7 @@ func (c *Watch) budget(before, after *model.Allocation) {
 		seen = e.SnapshotIndex
 	}
 	unwell := func(s *state.Snapshot) bool { a := s.Alloc(before.ID); return a == nil || !well(a) }
-	if most := deploy.Strategy(job, g).MaxParallel; away > most && !c.since(seen, unwell) { // else it takes nothing more
+	if most := job.DeploymentStrategy(g).MaxParallel; away > most && !c.since(seen, unwell) { // else it takes nothing more
 		c.fail("the update of %s takes %d instances of %s at once, max_parallel is %d; %s was stopped%s", after.JobID, away, after.TaskGroup, most, after.ID[:8], EvalsOf(snap, job))
 	}
 }
@@ -218,7 +216,7 @@ func aims(snap *state.Snapshot, job *model.Job, g *model.TaskGroup) func(node st
 // well tells whether an instance was missed when it was stopped.
 func well(a *model.Allocation) bool {
 	g := reconcile.Find(a.Job, a.TaskGroup)
-	if g == nil || a.Terminal() || deploy.Unhealthy(a) || a.DeploymentID != "" && !deploy.Healthy(a) {
+	if g == nil || a.Terminal() || a.Unhealthy() || a.DeploymentID != "" && !a.Healthy() {
 		return false
 	}
 	_, runs := reconcile.StartedAt(a)
@@ -250,9 +248,9 @@ func (c *Watch) Kept(marks map[string][]string, stopped map[string]bool) {
 func Undeployed(snap *state.Snapshot) string {
 	for d := range snap.Deployments(state.Range{}) {
 		waits := readiness.Of(&fleet.Basis{Snapshot: snap}, snap.Job(d.Namespace, d.JobID), time.Unix(1<<40, 0))
-		if deploy.Active(d) && len(waits) == 0 {
+		if d.Active() && len(waits) == 0 {
 			out := "the deployment " + d.ID + " of " + d.JobID + " has not ended: " + d.Status + ", " + d.StatusDescription
-			for _, g := range deploy.Groups(d) {
+			for _, g := range d.GroupNames() {
 				s := d.TaskGroups[g]
 				out += "; " + g + " by " + s.RequireProgressBy.Format(time.TimeOnly)
 			}

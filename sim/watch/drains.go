@@ -2,12 +2,11 @@ package watch
 
 import (
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/drain"
 )
 
 // Emptied tells whether a change of a node is the end of a drain that is complete.
 func Emptied(before, after *model.Node) bool {
-	return before != nil && before.DrainStrategy != nil && after.DrainStrategy == nil && after.LastDrain.Status == drain.Complete
+	return before != nil && before.DrainStrategy != nil && after.DrainStrategy == nil && after.LastDrain.Status == model.DrainStatusComplete
 }
 
 // MayStay tells whether an allocation may still run when the drain of its node is

@@ -8,7 +8,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -131,7 +130,7 @@ func musterOf(snap *state.Snapshot, key gangKey) *roll {
 	m := &roll{key: key, newest: map[int]*model.Allocation{}}
 	var all, live []*model.Allocation
 	for a := range snap.AllocsByJob(key.namespace, key.job) {
-		if a.TaskGroup != key.group || deploy.Canary(a) {
+		if a.TaskGroup != key.group || a.IsCanary() {
 			continue
 		}
 		all = append(all, a)

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // launches remembers what was launched, by itself: it does not ask the state how far a
@@ -25,7 +24,7 @@ func newLaunches() launches {
 
 // Launched tells whether a periodic job was ever launched for a slot.
 func (c *Watch) Launched(parent string, slot time.Time) bool {
-	return c.launches.launched[launch.PeriodicID(parent, slot.Unix())]
+	return c.launches.launched[model.PeriodicID(parent, slot.Unix())]
 }
 
 // Launches is how many children there were.

@@ -6,10 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/drain"
-	"github.com/steppe-project/steppe/model/lease"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -34,24 +30,24 @@ func (c *Watch) Clash(a *model.Allocation, other, task string, here bool) bool {
 	if o == nil || o.ID == a.ID || o.Job == nil || Poststop(reconcile.Find(o.Job, o.TaskGroup), task) {
 		return false
 	}
-	if o.Name == a.Name && o.Namespace == a.Namespace && o.JobID == a.JobID && stateful.Is(o) && a.Job != nil && stateful.Is(a) &&
-		stateful.Of(c.Snapshot().Job(a.Namespace, a.JobID), a.TaskGroup) != nil { // a version that is not ends the promise
+	if o.Name == a.Name && o.Namespace == a.Namespace && o.JobID == a.JobID && o.IsStateful() && a.Job != nil && a.IsStateful() &&
+		c.Snapshot().Job(a.Namespace, a.JobID).Stateful(a.TaskGroup) != nil { // a version that is not ends the promise
 		return true
 	}
 	if here || o.ID != a.PreviousAllocation || o.ClientStatus != model.ClientLost || System(o) {
 		return false
 	}
 	// An update placed it before the node was lost: they may overlap.
-	return a.CreateIndex >= o.ModifyIndex && lease.StopAfter(reconcile.Find(o.Job, o.TaskGroup)) > 0
+	return a.CreateIndex >= o.ModifyIndex && reconcile.Find(o.Job, o.TaskGroup).StopAfter() > 0
 }
 
 // ordinal looks at a change of an allocation of a stateful group.
 func (c *Watch) ordinal(before, after *model.Allocation) {
 	snap := c.store.Snapshot()
 	job := snap.Job(after.Namespace, after.JobID)
-	conf := stateful.Of(job, after.TaskGroup)
+	conf := job.Stateful(after.TaskGroup)
 	if job == nil {
-		conf = stateful.Of(after.Job, after.TaskGroup)
+		conf = after.Job.Stateful(after.TaskGroup)
 	}
 	if conf == nil || after.Job == nil || snap.Alloc(after.ID) != after {
 		return
@@ -71,7 +67,7 @@ func (c *Watch) ordinal(before, after *model.Allocation) {
 		}
 		if job != nil && reconcile.Updates(after.DesiredDescription) {
 			c.ordinals.updates++
-			if stateful.Spares(job, after) {
+			if job.PartitionSpares(after) {
 				c.fail("%s is below the partition %d of version %d, and is updated%s", after.Name, conf.Partition, job.Version, EvalsOf(snap, job))
 			}
 			if conf.Ordered {
@@ -126,7 +122,7 @@ func (c *Watch) startOrder(a *model.Allocation, seen uint64) {
 	}
 	c.peers(a, seen, func(o *model.Allocation) {
 		d := c.store.Snapshot().Deployment(o.DeploymentID)
-		if o.Index() < a.Index() && !o.Terminal() && deploy.Active(d) && !deploy.Healthy(o) {
+		if o.Index() < a.Index() && !o.Terminal() && d.Active() && !o.Healthy() {
 			c.fail("%s is placed, and %s is not healthy%s", a.Name, o.Name, EvalsOf(c.store.Snapshot(), a.Job))
 		}
 	})
@@ -139,15 +135,15 @@ func (c *Watch) stopOrder(a *model.Allocation, seen uint64) {
 	default:
 		return
 	}
-	if drain.Moving(a) {
+	if a.Migrating() {
 		return // somebody asked for this one
 	}
 	c.peers(a, seen, func(o *model.Allocation) {
-		if o.Index() <= a.Index() || o.ClientTerminal() || o.Job == nil || !stateful.Is(o) {
+		if o.Index() <= a.Index() || o.ClientTerminal() || o.Job == nil || !o.IsStateful() {
 			return
 		}
 		g := reconcile.Find(o.Job, o.TaskGroup)
-		if !o.ServerTerminal() || c.time < stateful.Ends(o, g).UnixNano() {
+		if !o.ServerTerminal() || c.time < o.EndsBy(g).UnixNano() {
 			c.fail("%s is stopped before %s has ended%s", a.Name, o.Name, EvalsOf(c.store.Snapshot(), a.Job))
 		}
 	})
@@ -169,7 +165,7 @@ func (c *Watch) updateOrder(job *model.Job, a *model.Allocation, seen uint64) {
 			c.fail("%s is stopped for an update while %s ends%s", a.Name, o.Name, EvalsOf(c.store.Snapshot(), job))
 		case o.Index() > a.Index() && !o.Terminal() && reconcile.Changed(o.Job, job, o.TaskGroup):
 			c.fail("%s is updated before %s%s", a.Name, o.Name, EvalsOf(c.store.Snapshot(), job))
-		case !o.Terminal() && deploy.Active(d) && !deploy.Healthy(o):
+		case !o.Terminal() && d.Active() && !o.Healthy():
 			c.fail("%s is stopped for an update, and %s is not healthy%s", a.Name, o.Name, EvalsOf(c.store.Snapshot(), job))
 		}
 	})
@@ -181,11 +177,11 @@ const deciding = 5 * time.Second
 // wasWell tells whether an instance was missed when it was stopped.
 func wasWell(job *model.Job, a *model.Allocation, now int64) bool {
 	g := reconcile.Find(a.Job, a.TaskGroup)
-	if g == nil || a.ClientTerminal() || deploy.Unhealthy(a) {
+	if g == nil || a.ClientTerminal() || a.Unhealthy() {
 		return false
 	}
 	since, runs := reconcile.StartedAt(a)
-	u := deploy.Strategy(job, reconcile.Find(job, a.TaskGroup))
+	u := job.DeploymentStrategy(reconcile.Find(job, a.TaskGroup))
 	return runs && u != nil && now-since.UnixNano() > int64(u.MinHealthyTime+deciding)
 }
 
@@ -198,7 +194,7 @@ func (c *Watch) ends(before, after *model.Job) {
 	switch j := cmp.Or(after, before); {
 	case after != nil && !after.Stop:
 		delete(c.ordinals.stops, [2]string{j.Namespace, j.ID})
-	case c.ordinals.stops[[2]string{j.Namespace, j.ID}] == 0 && stateful.Any(j):
+	case c.ordinals.stops[[2]string{j.Namespace, j.ID}] == 0 && j.HasStatefulGroup():
 		c.ordinals.stops[[2]string{j.Namespace, j.ID}] = c.real
 	}
 }
@@ -210,7 +206,7 @@ func (c *Watch) ending() {
 		left := ""
 		for a := range c.store.Snapshot().AllocsByJob(key[0], key[1]) {
 			if g := reconcile.Find(a.Job, a.TaskGroup); g != nil {
-				most += stateful.EndWithin(g)
+				most += g.EndWithin()
 			}
 			if !a.Terminal() {
 				left = a.Name

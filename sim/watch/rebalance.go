@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/whatif"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rebalance"
 	search "github.com/steppe-project/steppe/sched/rebalance"
 )
 
@@ -26,17 +25,17 @@ type better struct {
 
 // rebalanced looks at an instance that is asked to move to a better node, or does.
 func (c *Watch) rebalanced(before, after *model.Allocation) {
-	if before == nil || !rebalance.Asked(after) {
+	if before == nil || !after.Rebalancing() {
 		return
 	}
-	if !rebalance.Asked(before) {
+	if !before.Rebalancing() {
 		c.together(after)
 	}
 	if before.NextAllocation != "" || after.NextAllocation == "" || before.Terminal() {
 		return
 	}
 	config := c.store.Snapshot().SchedulerConfig()
-	set := rebalance.Settings(config.Rebalance)
+	set := config.Rebalance.WithDefaults()
 	if !set.Enabled && c.real-c.better.off > int64(lateMove) {
 		c.fail("%s (%s) moves to a better node, and that is off", after.Name, after.ID)
 	}
@@ -68,7 +67,7 @@ func (c *Watch) together(a *model.Allocation) {
 		}
 	}
 	for o := range snap.AllocsByJob(a.Namespace, a.JobID) {
-		if o.TaskGroup == a.TaskGroup && !o.Terminal() && rebalance.Asked(o) {
+		if o.TaskGroup == a.TaskGroup && !o.Terminal() && o.Rebalancing() {
 			n++
 		}
 	}

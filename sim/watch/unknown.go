@@ -6,8 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/disconnect"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -69,7 +67,7 @@ func (c *Watch) unknown(before, after *model.Allocation) {
 func (c *Watch) givenUp(before, after *model.Allocation) {
 	snap := c.store.Snapshot()
 	n := snap.Node(after.NodeID)
-	if n == nil || n.Attributes[disconnect.Attr] == "" {
+	if n == nil || n.Attributes[model.AttrUnknown] == "" {
 		return
 	}
 	since, down := c.unknowns.down[n.ID]
@@ -100,8 +98,8 @@ func (c *Watch) basis(a *model.Allocation) uint64 {
 }
 
 // policy is what an allocation's job says of it now.
-func policy(s *state.Snapshot, a *model.Allocation) disconnect.Policy {
-	return disconnect.Of(reconcile.Find(s.Job(a.Namespace, a.JobID), a.TaskGroup))
+func policy(s *state.Snapshot, a *model.Allocation) model.DisconnectPolicy {
+	return reconcile.Find(s.Job(a.Namespace, a.JobID), a.TaskGroup).DisconnectPolicy()
 }
 
 // wanted tells whether an allocation is one of those that its job is to have, and nobody
@@ -111,7 +109,7 @@ func wanted(s *state.Snapshot, a *model.Allocation) bool {
 	g := reconcile.Find(j, a.TaskGroup)
 	was := s.Alloc(a.ID)
 	switch {
-	case j == nil || j.Stop || g == nil || g.Count == 0 || deploy.Canary(a):
+	case j == nil || j.Stop || g == nil || g.Count == 0 || a.IsCanary():
 		return false
 	case was == nil || moves(was) || moves(a):
 		return false
@@ -132,7 +130,7 @@ func Doubled(snap *state.Snapshot) string {
 		if a.ClientStatus == model.ClientUnknown {
 			return fmt.Sprintf("%s (%s) on %s is unknown%s", a.Name, a.ID, a.NodeName, EvalsOf(snap, a.Job))
 		}
-		if a.Terminal() || deploy.Canary(a) {
+		if a.Terminal() || a.IsCanary() {
 			continue
 		}
 		key := a.Namespace + "\n" + a.Name

@@ -50,9 +50,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/history"
-	"github.com/steppe-project/steppe/model/rebalance"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
 )
@@ -111,9 +108,9 @@ func (c *Watch) Apply(e fsm.Entry) {
 	c.expectRevert(e)
 	c.remember()
 	c.choices(e)
-	on := rebalance.Settings(c.store.Snapshot().SchedulerConfig().Rebalance).Enabled
+	on := c.store.Snapshot().SchedulerConfig().Rebalance.WithDefaults().Enabled
 	c.machine.Apply(e)
-	if on && !rebalance.Settings(c.store.Snapshot().SchedulerConfig().Rebalance).Enabled {
+	if on && !c.store.Snapshot().SchedulerConfig().Rebalance.WithDefaults().Enabled {
 		c.better.off = c.real
 	}
 	c.changes()
@@ -219,7 +216,7 @@ func (c *Watch) alone(a *model.Allocation) {
 		if o.ID == a.ID || o.Name != a.Name || o.Terminal() || a.Terminal() {
 			continue
 		}
-		if System(o) && o.NodeID != a.NodeID || deploy.Canary(o) != deploy.Canary(a) {
+		if System(o) && o.NodeID != a.NodeID || o.IsCanary() != a.IsCanary() {
 			continue
 		}
 		if o.ClientStatus == model.ClientUnknown || c.unknowns.heard[o.ID] {
@@ -291,7 +288,7 @@ func Unheard(snap *state.Snapshot, nodeID string, live map[string]bool) string {
 }
 
 // Versions is within what the simulated servers keep versions of jobs.
-var Versions = history.Limits{Versions: 3, Age: 2 * time.Minute, Bytes: 64 << 10}
+var Versions = model.HistoryLimits{Versions: 3, Age: 2 * time.Minute, Bytes: 64 << 10}
 
 // Undecided asks the scheduler about every job: in the end it must have nothing
 // to do. A blocked evaluation that could place something has missed its wake-up. Env
@@ -309,7 +306,7 @@ func Undecided(store *state.Store, env sched.Env) string {
 		return err.Error()
 	}
 	for j := range snap.Jobs(state.Range{}) {
-		if old := history.Excess(slices.Collect(snap.JobVersions(j.Namespace, j.ID)), nil, env.Now, history.Limits{Versions: Versions.Versions}); len(old) > 0 {
+		if old := model.ExcessVersions(slices.Collect(snap.JobVersions(j.Namespace, j.ID)), nil, env.Now, model.HistoryLimits{Versions: Versions.Versions}); len(old) > 0 {
 			return fmt.Sprintf("job %s: %d versions too many", j.ID, len(old))
 		}
 		e := &model.Evaluation{

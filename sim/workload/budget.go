@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/budget"
 )
 
 // budgets gives groups of services disruption budgets that leave room for one instance at
@@ -22,9 +21,9 @@ func budgets(j *model.Job) {
 			_, _ = h.Write([]byte(j.ID + g.Name + t.Name + t.KillTimeout.String() + strconv.Itoa(t.Resources.MemoryMB)))
 		}
 		dice := rand.New(rand.NewPCG(h.Sum64(), 17))
-		b := &budget.Budget{MaxUnavailable: []string{"1", "1", "34%", "50%"}[dice.IntN(4)]}
+		b := &model.Budget{MaxUnavailable: []string{"1", "1", "34%", "50%"}[dice.IntN(4)]}
 		if chance(dice, 0.3) {
-			b = &budget.Budget{MinAvailable: []string{"1", "2", "50%"}[dice.IntN(3)]}
+			b = &model.Budget{MinAvailable: []string{"1", "2", "50%"}[dice.IntN(3)]}
 		}
 		if chance(dice, 0.4) && g.Gang == nil && b.Keeps(g.Count) < g.Count {
 			g.DisruptionBudget = b

@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
 )
 
 // written are the jobs that users write, in the order in which one may depend on those
@@ -15,7 +14,7 @@ var written = []string{"b1", "s1", "y1", "b2", "s2", "z1", "s3"}
 // after all others of the job.
 func precede(dice *rand.Rand, j *model.Job) {
 	if len(j.TaskGroups) > 1 && chance(dice, 0.4) {
-		d := &depends.Dependency{Name: j.TaskGroups[0].Name, Condition: condition(dice, j.ID)}
+		d := &model.Dependency{Name: j.TaskGroups[0].Name, Condition: condition(dice, j.ID)}
 		j.TaskGroups[1].DependsOn = append(j.TaskGroups[1].DependsOn, d)
 	}
 	place := 0
@@ -28,7 +27,7 @@ func precede(dice *rand.Rand, j *model.Job) {
 		return
 	}
 	on := written[dice.IntN(place)]
-	d := &depends.Dependency{Name: "other", Job: on, Group: []string{"", "g0"}[dice.IntN(2)], Condition: condition(dice, on)}
+	d := &model.Dependency{Name: "other", Job: on, Group: []string{"", "g0"}[dice.IntN(2)], Condition: condition(dice, on)}
 	if chance(dice, 0.3) {
 		j.DependsOn = append(j.DependsOn, d)
 	} else {
@@ -38,9 +37,9 @@ func precede(dice *rand.Rand, j *model.Job) {
 
 // condition is one that a job of that name can meet.
 func condition(dice *rand.Rand, id string) string {
-	second := depends.Healthy
+	second := model.ConditionHealthy
 	if id[0] == 'b' || id[0] == 'z' {
-		second = depends.Completed
+		second = model.ConditionCompleted
 	}
-	return []string{depends.Started, second}[dice.IntN(2)]
+	return []string{model.ConditionStarted, second}[dice.IntN(2)]
 }

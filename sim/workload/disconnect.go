@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/disconnect"
 )
 
 // unknown has groups keep what their lost nodes ran. Its dice come after all others of the
@@ -18,7 +17,7 @@ func unknown(dice *rand.Rand, j *model.Job) {
 		g.Disconnect = model.NewDisconnectStrategy()
 		g.Disconnect.LostAfter = []time.Duration{3 * time.Second, 10 * time.Second, 30 * time.Second, 2 * time.Minute}[dice.IntN(4)]
 		g.Disconnect.Replace = chance(dice, 0.75)
-		g.Disconnect.Reconcile = []string{disconnect.BestScore, disconnect.LongestRunning, disconnect.KeepOriginal, disconnect.KeepReplacement}[dice.IntN(4)]
+		g.Disconnect.Reconcile = []string{model.ReconcileBestScore, model.ReconcileLongestRunning, model.ReconcileKeepOriginal, model.ReconcileKeepReplacement}[dice.IntN(4)]
 		if !g.Disconnect.Replace && chance(dice, 0.3) {
 			g.Disconnect.LostAfter = 0
 		}

@@ -5,8 +5,6 @@ import (
 	"strconv"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/disconnect"
 )
 
 // SidePool is the node pool of every third node.
@@ -34,9 +32,9 @@ func Node(dice *rand.Rand, i int, id, secret string) *model.Node {
 		Drivers: map[string]*model.DriverInfo{"raw_exec": {Detected: true, Healthy: true}},
 	}
 	if chance(dice, 0.85) { // else its agent is of an earlier version
-		n.Attributes[deploy.AttrHealth], n.Attributes[disconnect.Attr] = deploy.SaysAll, "1"
+		n.Attributes[model.AttrHealth], n.Attributes[model.AttrUnknown] = model.HealthOfAllJobs, "1"
 		if i%3 == 1 {
-			n.Attributes[deploy.AttrHealth] = "1" // not quite so early
+			n.Attributes[model.AttrHealth] = "1" // not quite so early
 		}
 	}
 	return n
@@ -44,7 +42,7 @@ func Node(dice *rand.Rand, i int, id, secret string) *model.Node {
 
 // Says is a node's word on the health of an allocation of a job, if its agent has one.
 func Says(n *model.Node, job *model.Job, word *model.AllocDeploymentStatus) *model.AllocDeploymentStatus {
-	if !deploy.Speaks(n.Attributes[deploy.AttrHealth], job) {
+	if !model.ReportsHealth(n.Attributes[model.AttrHealth], job) {
 		return nil
 	}
 	return word

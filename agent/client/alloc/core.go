@@ -7,8 +7,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deadline"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 // Core is the deciding part of a Runner: the statuses of the tasks of one
@@ -198,7 +196,7 @@ func (c *Core) Dead() bool {
 func (c *Core) ClientStatus() (status, description string) {
 	status, description = clientStatus(c.members())
 	if status == model.ClientFailed && c.flagged() {
-		description = deadline.Words(c.group.MaxRunDuration)
+		description = model.OverranText(c.group.MaxRunDuration)
 	}
 	return status, description
 }
@@ -246,7 +244,7 @@ func (c *Core) desired(o Order, t *coreTask, w wish, now time.Time) task.Desired
 	case causeMain:
 		d.StopEvent = task.MainTasksDeadEvent(now)
 	case causeLease:
-		d.StopEvent, d.NoDelay = task.DisconnectedEvent(now, lease.StopAfter(c.group)), true
+		d.StopEvent, d.NoDelay = task.DisconnectedEvent(now, c.group.StopAfter()), true
 	case causeOverran:
 		d.StopEvent = task.OverranEvent(now, c.group.MaxRunDuration)
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deadline"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -61,7 +60,7 @@ func TestDeadlineOfCore(t *testing.T) {
 				}
 			})
 			_, s := core.Task(0)
-			if s.Overran != c.over || s.Failed != c.fails || strings.Contains(strings.Join(events, "|"), deadline.EventOverran+" ran longer than max_run_duration (1m)") != c.over {
+			if s.Overran != c.over || s.Failed != c.fails || strings.Contains(strings.Join(events, "|"), model.EventOverran+" ran longer than max_run_duration (1m)") != c.over {
 				t.Errorf("%+v, events %v", s, events)
 			}
 			if wake := core.WakeAt(order, now); c.wake != 0 && wake.Sub(now) != c.wake || c.wake == 0 && !wake.IsZero() {

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/task"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 // holdPause is how often an allocation that must not start without a lease looks
@@ -32,7 +31,7 @@ func (c *Core) fence(o Order) (stop, hold bool) {
 // stopAfter is after how long without a confirmed lease the allocation has to stop:
 // not while the lease lasts, however short the group's time is. 0 is never.
 func (c *Core) stopAfter(o Order) time.Duration {
-	after := lease.StopAfter(c.group)
+	after := c.group.StopAfter()
 	if after > 0 {
 		after = max(after, o.Lasts)
 	}

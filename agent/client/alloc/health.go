@@ -5,7 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // health is what a node has to say of an allocation in its deployment. Once said, it
@@ -21,7 +20,7 @@ type health struct {
 // a restart; unhealthy one that has failed, or was not healthy by healthy_deadline.
 // Manual health checks leave all but failures to an operator.
 func (c *Core) Judge(o Order, now time.Time) bool {
-	a, u := o.Assigned.Alloc, deploy.Strategy(o.Assigned.Job, c.group)
+	a, u := o.Assigned.Alloc, o.Assigned.Job.DeploymentStrategy(c.group)
 	if a.DeploymentID != c.health.deployment {
 		c.health = health{deployment: a.DeploymentID, since: now}
 	}
@@ -38,7 +37,7 @@ func (c *Core) Judge(o Order, now time.Time) bool {
 	}
 	switch {
 	case failed:
-	case u.HealthCheck == deploy.Manual:
+	case u.HealthCheck == model.HealthCheckManual:
 		return false
 	case up && !now.Before(since.Add(u.MinHealthyTime)):
 		healthy = true
@@ -75,8 +74,8 @@ func (c *Core) upSince() (time.Time, bool) {
 // judgeAt is when Judge may have something to say though nothing is seen; zero for
 // never.
 func (c *Core) judgeAt(o Order) time.Time {
-	u := deploy.Strategy(o.Assigned.Job, c.group)
-	if c.health.deployment == "" || c.health.word != nil || u == nil || u.HealthCheck == deploy.Manual || o.Assigned.Alloc.Terminal() {
+	u := o.Assigned.Job.DeploymentStrategy(c.group)
+	if c.health.deployment == "" || c.health.word != nil || u == nil || u.HealthCheck == model.HealthCheckManual || o.Assigned.Alloc.Terminal() {
 		return time.Time{}
 	}
 	at := c.health.since.Add(u.HealthyDeadline)

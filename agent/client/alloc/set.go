@@ -13,7 +13,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/hold"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -308,7 +307,7 @@ func (s *Set) Fenced() bool {
 		return false // theirs is none of these allocations'
 	}
 	for _, r := range s.runners {
-		if r.EndedAt().IsZero() && lease.StopAfter(groupOf(r.Assigned())) > 0 {
+		if r.EndedAt().IsZero() && groupOf(r.Assigned()).StopAfter() > 0 {
 			return true
 		}
 	}

@@ -36,9 +36,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
-	"github.com/steppe-project/steppe/model/lease"
-	"github.com/steppe-project/steppe/model/precedence"
 )
 
 const (
@@ -48,7 +45,7 @@ const (
 	MaxWait = 5 * time.Minute
 	// settled is after which time since the boot the servers are asked: longer than any
 	// lease, so that they miss whatever lost its power together with this machine.
-	settled = 2*lease.TTL + lease.TTL/2
+	settled = 2*model.LeaseTTL + model.LeaseTTL/2
 	// askEvery is how often they are asked: healthy takes ten seconds, a chain is few long.
 	askEvery = 2 * time.Second
 	// askTimeout bounds one question.
@@ -125,9 +122,9 @@ func dependencies(a *msg.AssignedAlloc) []string {
 		if g.Name != a.Alloc.TaskGroup {
 			continue
 		}
-		for _, d := range precedence.Of(a.Job, g) {
-			if d.Asks() != depends.Completed {
-				out = append(out, precedence.Words(a.Job, d))
+		for _, d := range a.Job.DependenciesOf(g) {
+			if d.Asks() != model.ConditionCompleted {
+				out = append(out, a.Job.DependencyText(d))
 			}
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
 )
 
 // node is what a Gate sees of its node, and of the servers.
@@ -69,7 +68,7 @@ func contents() *db.Contents {
 	for _, name := range []string{"web", "db"} {
 		g := &model.TaskGroup{Name: name, Tasks: []*model.Task{{Name: "t"}}}
 		if name == "web" {
-			g.DependsOn = []*depends.Dependency{{Name: "db"}}
+			g.DependsOn = []*model.Dependency{{Name: "db"}}
 		}
 		c.Allocs[name] = &msg.AssignedAlloc{
 			Alloc: &model.Allocation{ID: name, TaskGroup: name, DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning},
@@ -96,7 +95,7 @@ func TestWhatIsHeld(t *testing.T) {
 		{"it has done its work", "two", func(c *db.Contents) { c.Tasks["web"]["t"].Status.Phase = task.Dead }, false},
 		{"it had not begun", "two", func(c *db.Contents) { c.Tasks["web"] = nil }, true},
 		{"what it depends on had completed", "two", func(c *db.Contents) {
-			c.Allocs["web"].Job.TaskGroups[0].DependsOn[0].Condition = depends.Completed
+			c.Allocs["web"].Job.TaskGroups[0].DependsOn[0].Condition = model.ConditionCompleted
 		}, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

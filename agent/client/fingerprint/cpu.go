@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/steppe-project/steppe/model/cores"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -37,7 +37,7 @@ func (f *Facts) cpu(c Config) part {
 	}
 	reservable := usable
 	if c.ReservableCores != "" {
-		listed, err := cores.Parse(c.ReservableCores)
+		listed, err := model.ParseCores(c.ReservableCores)
 		if err != nil {
 			return part{err: fmt.Errorf("reservable_cores: %w", err)}
 		}
@@ -114,7 +114,7 @@ func memoryNodes(t *plugins.Topology) map[string]string {
 	for _, c := range t.Cores {
 		by[c.NodeID] = append(by[c.NodeID], uint16(c.CoreID))
 	}
-	return cores.Attributes(by)
+	return model.NUMAAttributes(by)
 }
 
 // topology describes the cores to drivers.

@@ -31,8 +31,6 @@ import (
 
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/disconnect"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -100,7 +98,7 @@ func Collect(c Config) (*Facts, error) {
 func system() part {
 	attrs := map[string]string{
 		"kernel.name": runtime.GOOS, "cpu.arch": runtime.GOARCH, "kernel.arch": runtime.GOARCH,
-		model.AttrVersion: version.Compat, "nomad.revision": version.Commit, model.AttrSteppeVersion: version.Number, deploy.AttrHealth: deploy.SaysAll, disconnect.Attr: "1",
+		model.AttrVersion: version.Compat, "nomad.revision": version.Commit, model.AttrSteppeVersion: version.Number, model.AttrHealth: model.HealthOfAllJobs, model.AttrUnknown: "1",
 	}
 	var u unix.Utsname
 	if err := unix.Uname(&u); err == nil {

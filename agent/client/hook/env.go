@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/agent/client/hold"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -181,7 +180,7 @@ func (e *Env) addResources(b *Build) {
 	if granted.Memory.MemoryMaxMB > 0 {
 		e.set("NOMAD_MEMORY_MAX_LIMIT", strconv.FormatInt(granted.Memory.MemoryMaxMB, 10))
 	}
-	if list := cores.Text(granted.Cpu.ReservedCores); list != "" {
+	if list := model.FormatCores(granted.Cpu.ReservedCores); list != "" {
 		e.set("NOMAD_CPU_CORES", list)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -17,7 +16,7 @@ func resources(_ context.Context, b *Build) error {
 	r := &plugins.Resources{
 		CPUShares: granted.Cpu.CpuShares, MemoryMB: granted.Memory.MemoryMB, MemoryMaxMB: granted.Memory.MemoryMaxMB,
 		Linux: &plugins.LinuxResources{
-			CPUShares: granted.Cpu.CpuShares, CpusetCPUs: cores.Text(granted.Cpu.ReservedCores),
+			CPUShares: granted.Cpu.CpuShares, CpusetCPUs: model.FormatCores(granted.Cpu.ReservedCores),
 			MemoryLimitBytes: granted.Memory.MemoryMB * megabyte,
 		},
 	}

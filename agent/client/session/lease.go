@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/steppe-project/steppe/model/lease"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Lease is the node's own lease, over all its sessions. Its methods may be called
@@ -14,10 +14,10 @@ type Lease struct {
 	keep func(from time.Time, ttl time.Duration)
 
 	mu   sync.Mutex
-	held lease.Held
+	held model.HeldLease
 	// own is what the servers that the node works for had confirmed before the session
 	// began; foreign tells that those of the session are others.
-	own     lease.Held
+	own     model.HeldLease
 	foreign bool
 }
 
@@ -25,7 +25,7 @@ type Lease struct {
 // ttl; zero when it never was. now is a clock that nobody sets and that goes on while
 // the machine sleeps. keep, if set, is told of every new from and its ttl.
 func NewLease(from time.Time, ttl time.Duration, now func() time.Time, keep func(time.Time, time.Duration)) *Lease {
-	return &Lease{now: now, keep: keep, held: lease.Since(from, ttl)}
+	return &Lease{now: now, keep: keep, held: model.LeaseSince(from, ttl)}
 }
 
 // State is for how long the servers that the node works for have not confirmed the lease,

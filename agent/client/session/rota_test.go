@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/steppe-project/steppe/model/lease"
+	"github.com/steppe-project/steppe/model"
 )
 
 // TestRota: whatever ends when, a server that is back is tried within a lease, as long
@@ -32,7 +32,7 @@ func TestRota(t *testing.T) {
 			wait := r.Ended(now, addr, rapid.IntRange(0, 9).Draw(t, "stood") == 0, all)
 			now = now.Add(wait + wait/2)
 			for addr, at := range last {
-				if silent := now.Sub(at); silent >= 2*lease.TTL {
+				if silent := now.Sub(at); silent >= 2*model.LeaseTTL {
 					t.Fatalf("%s was not tried for %v", addr, silent)
 				}
 			}

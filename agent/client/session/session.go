@@ -43,7 +43,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 const (
@@ -198,7 +197,7 @@ func (s *Session) once(ctx context.Context, addr string) (stood bool, err error)
 	defer stream.Close()
 	c := &connection{s: s, stream: stream, confirmed: time.Now(), begun: time.Now(), due: time.NewTimer(time.Hour)}
 	defer c.due.Stop()
-	c.pace(lease.TTL, 0)
+	c.pace(model.LeaseTTL, 0)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	run := func(f func(context.Context) error) {
@@ -217,7 +216,7 @@ func (s *Session) once(ctx context.Context, addr string) (stood bool, err error)
 		cancel(nil)
 		return false, err
 	}
-	ttl := cmp.Or(registered.LeaseTTL, lease.TTL)
+	ttl := cmp.Or(registered.LeaseTTL, model.LeaseTTL)
 	s.cfg.Lease.begin(ttl)
 	c.pace(ttl, registered.Every)
 	s.stand(addr, registered.Servers)
@@ -357,7 +356,7 @@ func (c *connection) receive(ctx context.Context) error {
 // pace takes up how often to renew a lease of ttl.
 func (c *connection) pace(ttl, every time.Duration) {
 	if every <= 0 || every > ttl/2 {
-		every = lease.Interval(ttl, 0)
+		every = model.LeaseInterval(ttl, 0)
 	}
 	c.ttl.Store(int64(ttl))
 	c.every.Store(int64(every))

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deadline"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -78,8 +77,8 @@ func DisconnectedEvent(now time.Time, after time.Duration) *model.TaskEvent {
 
 // OverranEvent is for tasks that end because their group has run for too long.
 func OverranEvent(now time.Time, bound time.Duration) *model.TaskEvent {
-	e := Event(deadline.EventOverran, now, deadline.Words(bound))
-	e.Details["max_run_duration"] = deadline.Text(bound)
+	e := Event(model.EventOverran, now, model.OverranText(bound))
+	e.Details["max_run_duration"] = model.FormatDuration(bound)
 	return e
 }
 

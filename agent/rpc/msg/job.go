@@ -5,7 +5,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 //go:generate go tool msgp -file job.go -tests=false -io=false
@@ -59,7 +58,7 @@ type JobScaleRequest struct {
 	Count          *int64
 	Message        string
 	Error          bool
-	Meta           scaling.RawJSON // an object
+	Meta           model.RawJSON // an object
 	PolicyOverride bool
 	EnforceIndex   bool
 	JobModifyIndex uint64
@@ -182,7 +181,7 @@ type TaskGroupScaleStatus struct {
 	Running   int
 	Healthy   int
 	Unhealthy int
-	Events    []*scaling.Event // newest first
+	Events    []*model.ScalingEvent // newest first
 }
 
 // EvalDeleteRequest removes evaluations while the broker is paused.

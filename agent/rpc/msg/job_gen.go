@@ -5,7 +5,6 @@ package msg
 import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
-	"github.com/steppe-project/steppe/model/scaling"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -3211,7 +3210,7 @@ func (z *TaskGroupScaleStatus) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			if cap(z.Events) >= int(zb0002) {
 				z.Events = (z.Events)[:zb0002]
 			} else {
-				z.Events = make([]*scaling.Event, zb0002)
+				z.Events = make([]*model.ScalingEvent, zb0002)
 			}
 			for za0001 := range z.Events {
 				if msgp.IsNil(bts) {
@@ -3222,7 +3221,7 @@ func (z *TaskGroupScaleStatus) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					z.Events[za0001] = nil
 				} else {
 					if z.Events[za0001] == nil {
-						z.Events[za0001] = new(scaling.Event)
+						z.Events[za0001] = new(model.ScalingEvent)
 					}
 					bts, err = z.Events[za0001].UnmarshalMsg(bts)
 					if err != nil {

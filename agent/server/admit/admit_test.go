@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 type stage struct {
@@ -193,8 +192,8 @@ func TestScaleBounds(t *testing.T) {
 		{msg.JobScaleRequest{JobID: "web", Group: "none", Count: n(1)}, model.CodeInvalid},
 		{msg.JobScaleRequest{JobID: "web", Group: "g", Count: n(1), Error: true}, model.CodeInvalid},
 		{msg.JobScaleRequest{JobID: "web", Group: "g", Message: strings.Repeat("x", MaxScalingMessageBytes+1)}, model.CodeInvalid},
-		{msg.JobScaleRequest{JobID: "web", Group: "g", Meta: scaling.RawJSON("[1]")}, model.CodeInvalid},
-		{msg.JobScaleRequest{JobID: "web", Group: "g", Meta: scaling.RawJSON("{")}, model.CodeInvalid},
+		{msg.JobScaleRequest{JobID: "web", Group: "g", Meta: model.RawJSON("[1]")}, model.CodeInvalid},
+		{msg.JobScaleRequest{JobID: "web", Group: "g", Meta: model.RawJSON("{")}, model.CodeInvalid},
 		{msg.JobScaleRequest{JobID: "web"}, model.CodeInvalid},
 		{msg.JobScaleRequest{JobID: "web", Group: "g", Error: true, Message: "cannot"}, ""},
 		{msg.JobScaleRequest{JobID: "none", Group: "g", Count: n(1)}, model.CodeNotFound},

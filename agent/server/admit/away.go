@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 // nodeAway records a planned stop. The node takes no new work until it registers again.
@@ -26,8 +25,8 @@ func (d *Desk) nodeAway(ctx context.Context, r *msg.NodeAwayRequest) (*msg.NodeA
 	switch {
 	case !sameSecret(now.SecretID, r.SecretID):
 		return nil, deniedNode(now.ID)
-	case r.Grace <= 0 || r.Grace > lease.MaxGrace:
-		return nil, model.Errorf(model.CodeInvalid, "node %s: restart_grace is %v; it must be above 0 and at most %v", now.ID, r.Grace, lease.MaxGrace)
+	case r.Grace <= 0 || r.Grace > model.MaxRestartGrace:
+		return nil, model.Errorf(model.CodeInvalid, "node %s: restart_grace is %v; it must be above 0 and at most %v", now.ID, r.Grace, model.MaxRestartGrace)
 	case now.Status == model.NodeStatusAway:
 		return resp, nil
 	case now.Status == model.NodeStatusDown:
@@ -40,7 +39,7 @@ func (d *Desk) nodeAway(ctx context.Context, r *msg.NodeAwayRequest) (*msg.NodeA
 	node.StatusDescription = fmt.Sprintf("its agent was told to end; its work is left alone for %v", r.Grace)
 	node.Attributes = make(map[string]string, len(now.Attributes)+1)
 	maps.Copy(node.Attributes, now.Attributes)
-	node.Attributes[lease.AttrGrace] = r.Grace.String()
+	node.Attributes[model.AttrRestartGrace] = r.Grace.String()
 	d.cfg.Seen(node.ID) // the lease has to outlast the commit
 	if _, err := d.propose(ctx, "", &fsm.RegisterNode{Node: &node}); err != nil {
 		return nil, err

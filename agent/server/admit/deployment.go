@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // maxHealth bounds the allocations that an operator judges in one request.
@@ -19,7 +18,7 @@ const maxHealth = 4096
 // deployment finds what an operator's write is about.
 func (d *Desk) deployment(id string) (*state.Snapshot, *model.Deployment, error) {
 	snap := d.cfg.Store.Snapshot()
-	if err := fsm.Gate(deploy.Level, snap.FeatureLevel()); err != nil {
+	if err := fsm.Gate(model.DeploymentLevel, snap.FeatureLevel()); err != nil {
 		return nil, nil, err
 	}
 	row := snap.Deployment(id)
@@ -47,7 +46,7 @@ func (d *Desk) deploymentStatus(ctx context.Context, r *msg.DeploymentStatusRequ
 	c := &fsm.DeploymentStatus{ID: row.ID, Status: r.Status, Eval: d.deploymentEval(row, r.RequestID)}
 	switch r.Status {
 	case model.DeploymentFailed:
-		c = proposal.Fail(snap, row, deploy.DescOperator, c.Eval)
+		c = proposal.Fail(snap, row, model.DeploymentDescOperator, c.Eval)
 	case model.DeploymentPaused, model.DeploymentRunning:
 	default:
 		return nil, model.Errorf(model.CodeInvalid, "an operator can set a deployment failed, paused or running, not %q", r.Status)
@@ -133,7 +132,7 @@ func (d *Desk) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg.Job
 // versioned finds a job of which versions are written.
 func (d *Desk) versioned(namespace, id string) (*state.Snapshot, *model.Job, error) {
 	snap := d.cfg.Store.Snapshot()
-	if err := fsm.Gate(deploy.Level, snap.FeatureLevel()); err != nil {
+	if err := fsm.Gate(model.DeploymentLevel, snap.FeatureLevel()); err != nil {
 		return nil, nil, err
 	}
 	job := snap.Job(namespace, id)

@@ -11,9 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/model/rules"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 var errRegistration = model.Errorf(model.CodeDenied, "job registration, dispatch, and scale are disabled by the scheduler configuration")
@@ -99,7 +97,7 @@ func (d *Desk) checkJob(snap *state.Snapshot, job *model.Job) error {
 	if err := fsm.Gate(fsm.Needs(&fsm.RegisterJob{Job: job}), snap.FeatureLevel()); err != nil {
 		return err
 	}
-	if err := precedence.Misfits(job, snap.Job); err != nil {
+	if err := job.CheckConditions(snap.Job); err != nil {
 		return err
 	}
 	return checkPlace(snap, job)
@@ -131,10 +129,10 @@ func clearServerFields(job *model.Job) {
 // preserveCounts gives groups the count they have now, or the nearest that their new bounds
 // let them have.
 func preserveCounts(job, now *model.Job) {
-	counts := scaling.Counts(now)
+	counts := now.Counts()
 	for _, g := range job.TaskGroups {
 		if n, ok := counts[g.Name]; ok {
-			g.Count = scaling.Within(g, n)
+			g.Count = g.ClampCount(n)
 		}
 	}
 }
@@ -222,7 +220,7 @@ const maxDependents = 10
 
 // dependentsOf warns of groups of other jobs that depend on one that is stopped.
 func dependentsOf(snap *state.Snapshot, job *model.Job) []string {
-	list := precedence.Dependents(job, snap.Jobs(state.Range{}), maxDependents)
+	list := job.Dependents(snap.Jobs(state.Range{}), maxDependents)
 	if len(list) == 0 {
 		return nil
 	}

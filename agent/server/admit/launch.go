@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // idLength is how much of a random id tells dispatches of one second apart.
@@ -25,14 +24,14 @@ func (d *Desk) jobDispatch(ctx context.Context, r *msg.JobDispatchRequest) (*msg
 		return nil, err
 	}
 	switch {
-	case len(r.Payload) > launch.MaxPayloadBytes: // before it is in the log
-		return nil, model.Errorf(model.CodeInvalid, "the payload has %d bytes; at most %d are allowed", len(r.Payload), launch.MaxPayloadBytes)
-	case len(r.Token) > launch.MaxTokenBytes:
-		return nil, model.Errorf(model.CodeInvalid, "the idempotency token has %d bytes; at most %d are allowed", len(r.Token), launch.MaxTokenBytes)
-	case r.IDPrefix != "" && !model.PlainName(r.IDPrefix, launch.MaxPrefixBytes, "-_."):
-		return nil, model.Errorf(model.CodeInvalid, "the id prefix %q is not 1 to %d letters, digits, -, _ and .", r.IDPrefix, launch.MaxPrefixBytes)
+	case len(r.Payload) > model.MaxPayloadBytes: // before it is in the log
+		return nil, model.Errorf(model.CodeInvalid, "the payload has %d bytes; at most %d are allowed", len(r.Payload), model.MaxPayloadBytes)
+	case len(r.Token) > model.MaxIdempotencyTokenBytes:
+		return nil, model.Errorf(model.CodeInvalid, "the idempotency token has %d bytes; at most %d are allowed", len(r.Token), model.MaxIdempotencyTokenBytes)
+	case r.IDPrefix != "" && !model.PlainName(r.IDPrefix, model.MaxDispatchPrefixBytes, "-_."):
+		return nil, model.Errorf(model.CodeInvalid, "the id prefix %q is not 1 to %d letters, digits, -, _ and .", r.IDPrefix, model.MaxDispatchPrefixBytes)
 	}
-	id := launch.DispatchID(r.JobID, r.IDPrefix, d.cfg.Now().Unix(), d.cfg.NewID()[:idLength])
+	id := model.DispatchID(r.JobID, r.IDPrefix, d.cfg.Now().Unix(), d.cfg.NewID()[:idLength])
 	return d.launched(d.propose(ctx, r.RequestID, &fsm.DispatchJob{
 		Namespace: r.RequestNamespace(), ParentID: r.JobID, ID: id, Payload: r.Payload, Meta: r.Meta, Token: r.Token, Priority: r.Priority,
 		Eval: d.launchEval(r.RequestNamespace(), id, model.TriggerJobRegister),
@@ -44,7 +43,7 @@ func (d *Desk) jobForce(ctx context.Context, r *msg.JobForceRequest) (*msg.JobLa
 	if err := d.mayLaunch(); err != nil {
 		return nil, err
 	}
-	id := launch.PeriodicID(r.JobID, d.cfg.Now().Unix())
+	id := model.PeriodicID(r.JobID, d.cfg.Now().Unix())
 	return d.launched(d.propose(ctx, r.RequestID, &fsm.LaunchJob{
 		Namespace: r.RequestNamespace(), ParentID: r.JobID, ID: id,
 		Eval: d.launchEval(r.RequestNamespace(), id, model.TriggerPeriodicJob),
@@ -85,7 +84,7 @@ func (d *Desk) checkLaunches(job *model.Job, level feature.Level) error {
 	if job.ParentID != "" || job.Dispatched || len(job.Payload) > 0 || job.DispatchIdempotencyToken != "" {
 		return model.Errorf(model.CodeInvalid, "job %q is a child of %q: children come from dispatches and launches, and cannot be registered", job.ID, job.ParentID)
 	}
-	if !launch.IsTemplate(job) {
+	if !job.IsTemplate() {
 		return nil
 	}
 	if err := fsm.Gate(feature.Launches, level); err != nil {

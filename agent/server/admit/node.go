@@ -12,9 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/disconnect"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/launch"
 	"github.com/steppe-project/steppe/sched/place/class"
 )
 
@@ -235,7 +233,7 @@ func (d *Desk) updateAllocs(snap *state.Snapshot, r *msg.NodeUpdateAllocsRequest
 		if key := [2]string{a.Namespace, a.JobID}; !asked[key] && callsForReplacement(a, up, job) {
 			asked[key] = true
 			trigger := model.TriggerRetryFailed
-			if disconnect.Spoken(a, up) && up.ClientStatus != model.ClientFailed {
+			if a.Reconnects(up) && up.ClientStatus != model.ClientFailed {
 				trigger = model.TriggerReconnect
 			}
 			cmd.Evals = append(cmd.Evals, d.eval(job, trigger, 0, ""))
@@ -265,7 +263,7 @@ func callsForReplacement(a *model.Allocation, up *model.AllocUpdate, job *model.
 	if a.ClientTerminal() || a.ServerTerminal() || job == nil || job.Stop {
 		return false
 	}
-	if disconnect.Spoken(a, up) {
+	if a.Reconnects(up) {
 		return true
 	}
 	if up.ClientStatus == model.ClientComplete {
@@ -389,7 +387,7 @@ func (d *Desk) evalsOfNode(snap *state.Snapshot, n *model.Node, requestID string
 		}
 	}
 	for job := range snap.Jobs(state.Range{}) {
-		if (job.Type == model.JobTypeSystem || job.Type == model.JobTypeSysbatch) && !job.Stop && !launch.Done(job) {
+		if (job.Type == model.JobTypeSystem || job.Type == model.JobTypeSysbatch) && !job.Stop && !job.IsFinishedChild() {
 			add(job)
 		}
 	}

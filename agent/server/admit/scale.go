@@ -10,8 +10,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 // Limits of a scaling event: twenty of each group are kept in every server's
@@ -43,7 +41,7 @@ func (d *Desk) jobScale(ctx context.Context, r *msg.JobScaleRequest) (*msg.JobRe
 	}
 	scale := &fsm.ScaleJob{
 		Namespace: ns, ID: r.JobID, Group: r.Group, EnforceIndex: r.EnforceIndex, JobModifyIndex: r.JobModifyIndex,
-		Event: &scaling.Event{Message: r.Message, Error: r.Error, Meta: r.Meta},
+		Event: &model.ScalingEvent{Message: r.Message, Error: r.Error, Meta: r.Meta},
 	}
 	if r.Count == nil {
 		scale.EventOnly = true
@@ -68,7 +66,7 @@ func scalable(snap *state.Snapshot, job *model.Job, group string, count int) err
 	const blocked = "job scaling blocked due to active deployment"
 	var last *model.Deployment
 	for d := range snap.DeploymentsByJob(job.Namespace, job.ID) {
-		if deploy.Of(d, job) {
+		if d.IsOf(job) {
 			last = d
 		}
 	}
@@ -78,9 +76,9 @@ func scalable(snap *state.Snapshot, job *model.Job, group string, count int) err
 		return nil
 	case last.Status == model.DeploymentPaused:
 		return model.Errorf(model.CodeInvalid, "%s: it is paused; steppe job resume %s has it go on, steppe job revert %s VERSION takes it back", blocked, job.ID, job.ID)
-	case deploy.Active(last) && len(deploy.Waiting(last)) > 0:
+	case last.Active() && len(last.UnpromotedGroups()) > 0:
 		return model.Errorf(model.CodeInvalid, "%s: its canaries wait; steppe job promote %s has it go on, steppe job revert %s VERSION takes it back", blocked, job.ID, job.ID)
-	case last.StatusDescription == deploy.DescOperator && behind(snap, job):
+	case last.StatusDescription == model.DeploymentDescOperator && behind(snap, job):
 		return model.Errorf(model.CodeInvalid, "job scaling blocked: an operator failed the deployment of version %d, and it would begin again; take it back first, with steppe job revert %s VERSION", job.Version, job.ID)
 	}
 	return nil
@@ -125,8 +123,8 @@ func countNotes(snap *state.Snapshot, file, now *model.Job) []string {
 	if row == nil {
 		return nil
 	}
-	next, _ := scaling.Settle(file, now, row.Origins, true)
-	before, after := scaling.Counts(now), scaling.Counts(next)
+	next, _ := model.SettleCounts(file, now, row.Origins, true)
+	before, after := now.Counts(), next.Counts()
 	const back = "For the file's count: steppe job run -reset-counts FILE"
 	var notes []string
 	for _, g := range file.TaskGroups {
@@ -148,7 +146,7 @@ func countNotes(snap *state.Snapshot, file, now *model.Job) []string {
 }
 
 // scaledTo tells whether the newest scaling action with a count set this one.
-func scaledTo(events []*scaling.Event, count int) bool {
-	i := slices.IndexFunc(events, func(e *scaling.Event) bool { return e.Count != nil })
+func scaledTo(events []*model.ScalingEvent, count int) bool {
+	i := slices.IndexFunc(events, func(e *model.ScalingEvent) bool { return e.Count != nil })
 	return i >= 0 && *events[i].Count == int64(count)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -45,7 +44,7 @@ func TestScaleKeepsOperatorsWord(t *testing.T) {
 			next := web()
 			next.TaskGroups[0].Tasks[0].Env = map[string]string{"V": "1"}
 			eval := s.register(t, &msg.JobRegisterRequest{Job: next}).EvalID
-			d := deploy.New("d1", s.Store.Snapshot().Job(model.DefaultNamespace, "web"), time.Unix(0, 0), func(*model.TaskGroup) bool { return c.status == "" })
+			d := model.NewDeployment("d1", s.Store.Snapshot().Job(model.DefaultNamespace, "web"), time.Unix(0, 0), func(*model.TaskGroup) bool { return c.status == "" })
 			if c.status == "" {
 				d.TaskGroups["g"].DesiredCanaries = 1
 			}

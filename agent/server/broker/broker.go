@@ -6,7 +6,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -98,7 +97,7 @@ func (b *Broker) Reset(snap *state.Snapshot) {
 			// history; worth reading only when somebody waits for it.
 			b.blocked.readHistory(snap)
 			for job := range snap.Jobs(state.Range{}) {
-				if stateful.Any(job) { // its priority may have been lowered meanwhile
+				if job.HasStatefulGroup() { // its priority may have been lowered meanwhile
 					b.blocked.allAt = max(b.blocked.allAt, job.JobModifyIndex)
 				}
 			}

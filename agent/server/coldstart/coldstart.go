@@ -27,7 +27,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/sched/readiness"
 )
 
@@ -55,7 +54,7 @@ type Desk struct {
 	mu    sync.Mutex
 	at    time.Time // of the state that is answered from
 	basis *fleet.Basis
-	waits map[precedence.Key][]string
+	waits map[model.GroupKey][]string
 }
 
 // New makes a desk.
@@ -71,7 +70,7 @@ func (d *Desk) mayBegin(_ context.Context, r *msg.NodeMayBeginRequest) (*msg.Nod
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if now := d.cfg.Now(); d.basis == nil || now.Sub(d.at) >= fresh || now.Before(d.at) {
-		d.at, d.basis, d.waits = now, &fleet.Basis{Snapshot: d.cfg.Store.Snapshot()}, map[precedence.Key][]string{}
+		d.at, d.basis, d.waits = now, &fleet.Basis{Snapshot: d.cfg.Store.Snapshot()}, map[model.GroupKey][]string{}
 	}
 	resp := &msg.NodeMayBeginResponse{}
 	for _, id := range r.AllocIDs {
@@ -87,7 +86,7 @@ func (d *Desk) mayBegin(_ context.Context, r *msg.NodeMayBeginRequest) (*msg.Nod
 // group is for what an allocation's group waits. The newest version of its job says what
 // it depends on. d.mu is held.
 func (d *Desk) group(a *model.Allocation) []string {
-	k := precedence.Key{Namespace: a.Namespace, Job: a.JobID, Group: a.TaskGroup}
+	k := model.GroupKey{Namespace: a.Namespace, Job: a.JobID, Group: a.TaskGroup}
 	words, known := d.waits[k]
 	if job := d.basis.Job(a.Namespace, a.JobID); !known && job != nil {
 		words = readiness.Again(d.basis, job, a.TaskGroup, d.cfg.Heard, d.at)

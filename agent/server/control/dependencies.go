@@ -35,7 +35,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/precedence"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -191,8 +190,8 @@ func (w *Dependencies) learn(k key, job *model.Job, snap *state.Snapshot) {
 	targets = slices.Compact(targets)
 	if job != nil {
 		for _, g := range job.TaskGroups {
-			for _, d := range precedence.Of(job, g) {
-				if t := precedence.Target(job, d); !slices.Contains(targets, t) {
+			for _, d := range job.DependenciesOf(g) {
+				if t := job.DependencyTarget(d); !slices.Contains(targets, t) {
 					targets = append(targets, t)
 				}
 			}

@@ -11,8 +11,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/budget"
-	"github.com/steppe-project/steppe/model/depends"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/readiness"
@@ -62,7 +60,7 @@ func (s *dependencyScene) lead() {
 }
 
 // job registers a job of groups; each depends on the one named after it.
-func (s *dependencyScene) job(id string, on *depends.Dependency, groups ...string) {
+func (s *dependencyScene) job(id string, on *model.Dependency, groups ...string) {
 	j := model.NewJob(model.JobTypeService)
 	j.ID, j.Name, j.Datacenters = id, id, []string{"*"}
 	j.Update.MaxParallel = 0 // no deployments
@@ -74,10 +72,10 @@ func (s *dependencyScene) job(id string, on *depends.Dependency, groups ...strin
 		task.Name, task.Driver = "t", "mock_driver"
 		g.Tasks = []*model.Task{task}
 		if i == 0 && on != nil {
-			g.DependsOn = []*depends.Dependency{on}
+			g.DependsOn = []*model.Dependency{on}
 		}
 		if i > 0 {
-			j.TaskGroups[i-1].DependsOn = []*depends.Dependency{{Name: name, Condition: depends.Started}}
+			j.TaskGroups[i-1].DependsOn = []*model.Dependency{{Name: name, Condition: model.ConditionStarted}}
 		}
 		j.TaskGroups = append(j.TaskGroups, g)
 	}
@@ -195,7 +193,7 @@ func TestStarts(t *testing.T) {
 					s.lead()
 				}
 			}
-			s.job("web", &depends.Dependency{Name: "pg", Job: "postgres", Group: "db"}, "web")
+			s.job("web", &model.Dependency{Name: "pg", Job: "postgres", Group: "db"}, "web")
 			s.job("other", nil, "x")
 			s.decide()
 			s.live("web")
@@ -228,7 +226,7 @@ func TestStarts(t *testing.T) {
 
 func TestDependencyPurged(t *testing.T) {
 	s := newDependencyScene(t)
-	s.job("web", &depends.Dependency{Name: "pg", Job: "postgres", Condition: depends.Started}, "web")
+	s.job("web", &model.Dependency{Name: "pg", Job: "postgres", Condition: model.ConditionStarted}, "web")
 	s.decide()
 	s.Must(&fsm.DeregisterJob{Namespace: model.DefaultNamespace, ID: "web", Purge: true})
 	s.expect("its evaluation is let go", "web")
@@ -271,7 +269,7 @@ func (s *dependencyScene) guarded(id string, priority int, command string) {
 	j := model.NewJob(model.JobTypeService)
 	j.ID, j.Name, j.Datacenters, j.Priority = id, id, []string{"*"}, priority
 	j.Update.MaxParallel, j.Update.MinHealthyTime = 0, 10*time.Second // no deployments
-	j.DisruptionBudget = &budget.Budget{MinAvailable: "2"}
+	j.DisruptionBudget = &model.Budget{MinAvailable: "2"}
 	g := model.NewTaskGroup(j)
 	g.Name, g.Count = "g", 3
 	task := model.NewTask(g)

@@ -15,7 +15,7 @@
 //   - An end is decided on a deployment as it is in the state: if its counts change
 //     before, it is decided anew.
 //   - Whether an allocation is healthy is its node's word; of nodes whose agents say
-//     nothing of health (see deploy.Speaks), what they say of its tasks counts.
+//     nothing of health (see model.ReportsHealth), what they say of its tasks counts.
 //   - A node that takes no new work keeps what it runs of a system job: that has no part in
 //     the deployment, and the scheduler looks again when there is such a node.
 //   - Everything follows from the state: a new leader goes on where the last one was.
@@ -40,9 +40,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/precedence"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/sched/readiness"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -101,8 +98,8 @@ func (w *Deployments) hear(id string, n *model.Node, index uint64) {
 	if n != nil && !n.Ready() {
 		w.closed = max(w.closed, index)
 	}
-	if n != nil && n.Attributes[deploy.AttrHealth] != deploy.SaysAll {
-		w.says[id] = n.Attributes[deploy.AttrHealth]
+	if n != nil && n.Attributes[model.AttrHealth] != model.HealthOfAllJobs {
+		w.says[id] = n.Attributes[model.AttrHealth]
 	} else {
 		delete(w.says, id)
 	}
@@ -111,11 +108,11 @@ func (w *Deployments) hear(id string, n *model.Node, index uint64) {
 // mute tells whether the agent of a node says nothing of the health of a job's instances.
 func (w *Deployments) mute(node string, job *model.Job) bool {
 	says, some := w.says[node]
-	return some && !deploy.Speaks(says, job)
+	return some && !model.ReportsHealth(says, job)
 }
 
 func (w *Deployments) note(id string, d *model.Deployment) {
-	if deploy.Active(d) {
+	if d.Active() {
 		w.active[id] = true
 	} else {
 		delete(w.active, id)
@@ -127,7 +124,7 @@ func (w *Deployments) note(id string, d *model.Deployment) {
 func (w *Deployments) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	p := &deploymentPass{now: now, snap: snap, Deployments: w}
 	for _, id := range slices.Sorted(maps.Keys(w.active)) {
-		if d := snap.Deployment(id); deploy.Active(d) {
+		if d := snap.Deployment(id); d.Active() {
 			p.deployment(d)
 		}
 	}
@@ -146,10 +143,10 @@ type deploymentPass struct {
 func (p *deploymentPass) deployment(d *model.Deployment) {
 	job := p.snap.Job(d.Namespace, d.JobID)
 	switch {
-	case !deploy.Of(d, job):
-		p.end(d, model.DeploymentCancelled, deploy.DescNewer)
+	case !d.IsOf(job):
+		p.end(d, model.DeploymentCancelled, model.DeploymentDescNewer)
 	case job.Stop:
-		p.end(d, model.DeploymentCancelled, deploy.DescStopped)
+		p.end(d, model.DeploymentCancelled, model.DeploymentDescStopped)
 	case d.Status == model.DeploymentPaused:
 	default:
 		if !p.speak(d, job) {
@@ -178,12 +175,12 @@ func (p *deploymentPass) speak(d *model.Deployment, job *model.Job) bool {
 	p.spoken[d.ID] = p.now
 	c := &fsm.AllocHealth{ID: d.ID}
 	for a := range p.snap.AllocsByDeployment(d.ID) {
-		if a.Terminal() || deploy.Healthy(a) || deploy.Unhealthy(a) || !p.mute(a.NodeID, job) || len(c.Healthy)+len(c.Unhealthy) >= maxWords {
+		if a.Terminal() || a.Healthy() || a.Unhealthy() || !p.mute(a.NodeID, job) || len(c.Healthy)+len(c.Unhealthy) >= maxWords {
 			continue
 		}
 		g := reconcile.Find(job, a.TaskGroup)
-		u := deploy.Strategy(job, g)
-		if u == nil || u.HealthCheck == deploy.Manual {
+		u := job.DeploymentStrategy(g)
+		if u == nil || u.HealthCheck == model.HealthCheckManual {
 			continue
 		}
 		due := time.Unix(0, max(a.CreateTime, d.CreateTime)).Add(u.HealthyDeadline)
@@ -208,7 +205,7 @@ func (p *deploymentPass) speak(d *model.Deployment, job *model.Job) bool {
 
 // running looks at a deployment that goes on.
 func (p *deploymentPass) running(d *model.Deployment, job *model.Job) {
-	complete := stateful.Complete(d, job, p.snap.AllocsByJob(d.Namespace, d.JobID))
+	complete := d.OrdinalsComplete(job, p.snap.AllocsByJob(d.Namespace, d.JobID))
 	if why := p.failure(d, complete); why != "" {
 		p.end(d, model.DeploymentFailed, why)
 		return
@@ -217,12 +214,12 @@ func (p *deploymentPass) running(d *model.Deployment, job *model.Job) {
 		p.cmds = append(p.cmds, proposal.Of(&fsm.PromoteDeployment{ID: d.ID, Groups: groups, Eval: p.eval(d)}))
 		return
 	}
-	done, rolled := !deploy.Idle(d), true
+	done, rolled := !d.Idle(), true
 	for _, s := range d.TaskGroups {
-		done, rolled = done && deploy.Done(s), rolled && deploy.RolledOut(s)
+		done, rolled = done && s.Done(), rolled && s.RolledOut()
 	}
 	if done && !p.older(d, job) && complete {
-		p.end(d, model.DeploymentSuccessful, deploy.DescSuccessful)
+		p.end(d, model.DeploymentSuccessful, model.DeploymentDescSuccessful)
 		return
 	}
 	if (done || !rolled) && p.unseen(d) {
@@ -234,18 +231,18 @@ func (p *deploymentPass) running(d *model.Deployment, job *model.Job) {
 // stateful groups all ordinals are there that it brings.
 func (p *deploymentPass) failure(d *model.Deployment, complete bool) string {
 	waits := p.waits(d)
-	for _, name := range deploy.Groups(d) {
+	for _, name := range d.GroupNames() {
 		s := d.TaskGroups[name]
 		switch by := p.deadline(d, name, s); {
 		case s.ProgressDeadline <= 0:
 			if s.UnhealthyAllocs > 0 {
-				return deploy.DescUnhealthy
+				return model.DeploymentDescUnhealthy
 			}
-		case deploy.Done(s) && complete && !deploy.Idle(d) || deploy.Waits(s) && p.ripe(s):
+		case s.Done() && complete && !d.Idle() || s.NeedsPromotion() && p.ripe(s):
 		case waits[name] != nil: // its turn comes after what it depends on
 		case !p.now.Before(by):
 			if by = p.setBack(d, name, s); !p.now.Before(by) {
-				return deploy.DescDeadline
+				return model.DeploymentDescDeadline
 			}
 			p.wakeAt(by)
 		default:
@@ -258,7 +255,7 @@ func (p *deploymentPass) failure(d *model.Deployment, complete bool) string {
 // waits are the groups of a deployment that wait for what they depend on.
 func (p *deploymentPass) waits(d *model.Deployment) map[string]*readiness.Wait {
 	job := p.snap.Job(d.Namespace, d.JobID)
-	if !precedence.Uses(job) {
+	if !job.HasDependencies() {
 		return nil
 	}
 	return readiness.Of(&fleet.Basis{Snapshot: p.snap}, job, p.now)
@@ -269,7 +266,7 @@ func (p *deploymentPass) waits(d *model.Deployment) map[string]*readiness.Wait {
 func (p *deploymentPass) deadline(d *model.Deployment, name string, s *model.DeploymentState) time.Time {
 	job := p.snap.Job(d.Namespace, d.JobID)
 	g := reconcile.Find(job, name)
-	if g == nil || !precedence.Uses(job) {
+	if g == nil || !job.HasDependencies() {
 		return s.RequireProgressBy
 	}
 	since := readiness.Since(&fleet.Basis{Snapshot: p.snap}, job, g, s.PlacedAllocs > 0)
@@ -293,7 +290,7 @@ func (p *deploymentPass) deadline(d *model.Deployment, name string, s *model.Dep
 func (p *deploymentPass) setBack(d *model.Deployment, name string, s *model.DeploymentState) time.Time {
 	var last time.Time
 	for a := range p.snap.AllocsByDeployment(d.ID) {
-		if a.TaskGroup != name || !deploy.Healthy(a) || !a.Terminal() && a.ClientStatus != model.ClientUnknown {
+		if a.TaskGroup != name || !a.Healthy() || !a.Terminal() && a.ClientStatus != model.ClientUnknown {
 			continue
 		}
 		if at := time.Unix(0, a.ModifyTime).UTC(); at.After(last) {
@@ -312,13 +309,13 @@ func (p *deploymentPass) wakeAt(at time.Time) {
 
 // ripe tells whether the canaries of a group can be promoted.
 func (p *deploymentPass) ripe(s *model.DeploymentState) bool {
-	return deploy.HealthyCanaries(s, p.snap.Alloc) >= s.DesiredCanaries
+	return s.HealthyCanaries(p.snap.Alloc) >= s.DesiredCanaries
 }
 
 // promotable are the groups that promote themselves, when all of them can.
 func (p *deploymentPass) promotable(d *model.Deployment) []string {
 	var groups []string
-	for _, name := range deploy.Waiting(d) {
+	for _, name := range d.UnpromotedGroups() {
 		s := d.TaskGroups[name]
 		if !s.AutoPromote {
 			continue
@@ -339,9 +336,9 @@ func (p *deploymentPass) older(d *model.Deployment, job *model.Job) bool {
 	system := job.Type == model.JobTypeSystem
 	for a := range p.snap.AllocsByJob(d.Namespace, d.JobID) {
 		switch {
-		case d.TaskGroups[a.TaskGroup] == nil || a.Terminal() || a.ClientStatus == model.ClientUnknown || stateful.Spares(job, a):
+		case d.TaskGroups[a.TaskGroup] == nil || a.Terminal() || a.ClientStatus == model.ClientUnknown || job.PartitionSpares(a):
 		case a.DeploymentID == d.ID:
-			if system && !deploy.Healthy(a) {
+			if system && !a.Healthy() {
 				return true
 			}
 		case system && !p.takesWork(a.NodeID):

@@ -8,12 +8,10 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // groups registers a job of groups, each with what it depends on.
-func (s *deploymentStage) groups(id, version string, on map[string]*depends.Dependency, names ...string) {
+func (s *deploymentStage) groups(id, version string, on map[string]*model.Dependency, names ...string) {
 	j := model.NewJob(model.JobTypeService)
 	j.ID, j.Name, j.Datacenters = id, id, []string{"*"}
 	for _, name := range names {
@@ -23,7 +21,7 @@ func (s *deploymentStage) groups(id, version string, on map[string]*depends.Depe
 		task := model.NewTask(g)
 		task.Name, task.Driver, task.Env = "t", "mock_driver", map[string]string{"V": version}
 		if d := on[name]; d != nil {
-			g.DependsOn = []*depends.Dependency{d}
+			g.DependsOn = []*model.Dependency{d}
 		}
 		g.Tasks, j.TaskGroups = append(g.Tasks, task), append(j.TaskGroups, g)
 	}
@@ -38,7 +36,7 @@ func (s *deploymentStage) groups(id, version string, on map[string]*depends.Depe
 func TestWaitingIsNoLackOfProgress(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		s := newDeploymentStage(t)
-		s.groups("web", "one", map[string]*depends.Dependency{"h": {Name: "x", Job: "other", Condition: depends.Started}}, "g", "h")
+		s.groups("web", "one", map[string]*model.Dependency{"h": {Name: "x", Job: "other", Condition: model.ConditionStarted}}, "g", "h")
 		s.want("running", "one=1")
 		s.pass(3 * deadline)
 		s.want("running", "one=1")
@@ -63,7 +61,7 @@ func TestWaitingIsNoLackOfProgress(t *testing.T) {
 // A job that waits whole has no deployment.
 func TestNoDeploymentOfWhatWaits(t *testing.T) {
 	s := newDeploymentStage(t)
-	s.groups("web", "one", map[string]*depends.Dependency{"g": {Name: "x", Job: "other"}}, "g")
+	s.groups("web", "one", map[string]*model.Dependency{"g": {Name: "x", Job: "other"}}, "g")
 	s.pass(2 * deadline)
 	if d := s.newest(); d != nil {
 		t.Errorf("%+v", d)
@@ -73,7 +71,7 @@ func TestNoDeploymentOfWhatWaits(t *testing.T) {
 // Both groups change: the dependency is new and healthy before the other one is touched.
 func TestUpdatesInOrder(t *testing.T) {
 	s := newDeploymentStage(t)
-	on := map[string]*depends.Dependency{"web": {Name: "db"}}
+	on := map[string]*model.Dependency{"web": {Name: "db"}}
 	s.groups("web", "one", on, "web", "db")
 	s.pass(20 * time.Second)
 	s.want("successful", "one=2")
@@ -81,7 +79,7 @@ func TestUpdatesInOrder(t *testing.T) {
 	for range 30 {
 		old := false
 		for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
-			old = old || a.TaskGroup == "db" && version(a) == "two" && deploy.Healthy(a)
+			old = old || a.TaskGroup == "db" && version(a) == "two" && a.Healthy()
 		}
 		for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
 			if a.TaskGroup == "web" && version(a) == "two" && !old {

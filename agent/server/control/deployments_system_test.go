@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -44,7 +43,7 @@ func quick(u *model.UpdateStrategy) { u.Stagger = 0 }
 
 // A system job is updated node by node, also where agents say nothing of its health.
 func TestSystemRolling(t *testing.T) {
-	for _, word := range []string{deploy.SaysAll, "1", ""} {
+	for _, word := range []string{model.HealthOfAllJobs, "1", ""} {
 		s := newSystemStage(t, word)
 		s.run("one", 1, quick)
 		s.want("running", "one=3")
@@ -77,7 +76,7 @@ func TestSystemRolling(t *testing.T) {
 // Nodes that join get the right version; those that go down, or take no new work, hold
 // nothing up.
 func TestSystemNodesComeAndGo(t *testing.T) {
-	s := newSystemStage(t, deploy.SaysAll)
+	s := newSystemStage(t, model.HealthOfAllJobs)
 	s.run("one", 1, quick)
 	s.pass(6 * time.Second)
 	s.run("two", 1, func(u *model.UpdateStrategy) { u.Stagger, u.Canary = 0, 2 })
@@ -113,7 +112,7 @@ func TestSystemNodesComeAndGo(t *testing.T) {
 // A deployment does not wait for a node that has stopped taking work, whatever it waits for
 // beside that.
 func TestSystemNodeCloses(t *testing.T) {
-	s := newSystemStage(t, deploy.SaysAll)
+	s := newSystemStage(t, model.HealthOfAllJobs)
 	s.run("one", 1, quick)
 	s.pass(6 * time.Second)
 	s.run("two", 1, func(u *model.UpdateStrategy) { u.Stagger, u.MaxParallel = time.Minute, 2 })
@@ -131,7 +130,7 @@ func TestSystemNodeCloses(t *testing.T) {
 // A version that fails takes the job back, and no more than max_parallel nodes with it;
 // when no node is left it is not successful.
 func TestSystemAutoRevert(t *testing.T) {
-	s := newSystemStage(t, deploy.SaysAll)
+	s := newSystemStage(t, model.HealthOfAllJobs)
 	revert := func(u *model.UpdateStrategy) { u.Stagger, u.AutoRevert = 0, true }
 	s.run("one", 1, revert)
 	s.pass(6 * time.Second)
@@ -156,7 +155,7 @@ func TestSystemAutoRevert(t *testing.T) {
 // one comes to that first.
 func TestSystemKeepsFailing(t *testing.T) {
 	for _, canary := range []int{0, 1} {
-		s := newSystemStage(t, deploy.SaysAll)
+		s := newSystemStage(t, model.HealthOfAllJobs)
 		change := func(u *model.UpdateStrategy) { u.Stagger, u.Canary = 0, canary }
 		s.run("one", 1, change)
 		s.pass(6 * time.Second)
@@ -182,7 +181,7 @@ func TestSystemKeepsFailing(t *testing.T) {
 // Below the feature level system jobs are rolled by time, without a deployment, and a way
 // back has none either.
 func TestSystemBefore(t *testing.T) {
-	s := newStageAt(t, deploy.SaysAll, feature.SystemDeployments-1)
+	s := newStageAt(t, model.HealthOfAllJobs, feature.SystemDeployments-1)
 	s.kind = model.JobTypeSystem
 	quick := func(u *model.UpdateStrategy) {
 		u.Stagger, u.ProgressDeadline = 0, model.NewUpdateStrategy().ProgressDeadline
@@ -213,7 +212,7 @@ func TestSystemBefore(t *testing.T) {
 // nodes from having a healthy instance, and in the end every deployment has ended.
 func TestSystemProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		s := newSystemStage(t, rapid.SampledFrom([]string{deploy.SaysAll, "1"}).Draw(rt, "word"))
+		s := newSystemStage(t, rapid.SampledFrom([]string{model.HealthOfAllJobs, "1"}).Draw(rt, "word"))
 		s.run("one", 1, quick)
 		s.pass(7 * time.Second)
 		nodes, parallel := 3, 1
@@ -261,7 +260,7 @@ func TestSystemProperties(t *testing.T) {
 		s.lead()
 		s.pass(2 * time.Duration(nodes+1) * deadline)
 		for d := range s.Store.Snapshot().Deployments(state.Range{}) {
-			if deploy.Active(d) {
+			if d.Active() {
 				rt.Fatalf("the deployment of version %d has not ended: %s, %s", d.JobVersion, d.StatusDescription, s.what())
 			}
 		}
@@ -279,9 +278,9 @@ func (s *deploymentStage) missed() int {
 		_, runs := reconcile.StartedAt(a)
 		switch {
 		case !snap.Node(a.NodeID).Ready():
-		case a.ServerTerminal() && !reconcile.Updates(a.DesiredDescription), !a.ServerTerminal() && (deploy.Healthy(a) || a.DeploymentID == "" && runs):
+		case a.ServerTerminal() && !reconcile.Updates(a.DesiredDescription), !a.ServerTerminal() && (a.Healthy() || a.DeploymentID == "" && runs):
 			delete(missed, a.NodeID)
-		case a.ServerTerminal() && deploy.Healthy(a):
+		case a.ServerTerminal() && a.Healthy():
 			missed[a.NodeID] = true
 		}
 	}

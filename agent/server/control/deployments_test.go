@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -79,7 +78,7 @@ func (s *deploymentStage) lead() {
 func (s *deploymentStage) node(i int) {
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
 		ID: uuid.NewSHA1(uuid.Nil, fmt.Append(nil, i)).String(), Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
-		Attributes: map[string]string{"driver.mock_driver": "1", deploy.AttrHealth: s.word}, Drivers: map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
+		Attributes: map[string]string{"driver.mock_driver": "1", model.AttrHealth: s.word}, Drivers: map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000}, Disk: model.NodeDiskResources{DiskMB: 1 << 20},
 		},
@@ -173,7 +172,7 @@ func (s *deploymentStage) nodes() {
 			up.TaskStates = map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now}}
 		case version(a) == "bad":
 			up.ClientStatus = model.ClientFailed
-		case deploy.Speaks(s.word, a.Job) && a.DeploymentID != "" && !deploy.Healthy(a) && runs && version(a) != "slow" && !s.now.Before(started.Add(healthyAfter)):
+		case model.ReportsHealth(s.word, a.Job) && a.DeploymentID != "" && !a.Healthy() && runs && version(a) != "slow" && !s.now.Before(started.Add(healthyAfter)):
 			yes := true
 			up.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: &yes, Timestamp: s.now, ModifyIndex: a.AllocModifyIndex}
 		default:
@@ -206,7 +205,7 @@ func (s *deploymentStage) newest() *model.Deployment {
 func (s *deploymentStage) healthy() int {
 	n := 0
 	for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
-		if !a.Terminal() && deploy.Healthy(a) {
+		if !a.Terminal() && a.Healthy() {
 			n++
 		}
 	}
@@ -222,7 +221,7 @@ func (s *deploymentStage) what() string {
 			continue
 		}
 		key := version(a)
-		if deploy.Canary(a) {
+		if a.IsCanary() {
 			key += "*"
 		}
 		n[key]++
@@ -364,7 +363,7 @@ func TestAutoRevert(t *testing.T) {
 	for d := range s.Store.Snapshot().DeploymentsByJob("default", "web") {
 		if d.Status == model.DeploymentFailed {
 			failed++
-			if d.StatusDescription != deploy.DescDeadline+": the job goes back to version 0" {
+			if d.StatusDescription != model.DeploymentDescDeadline+": the job goes back to version 0" {
 				t.Error(d.StatusDescription)
 			}
 		}
@@ -401,9 +400,9 @@ func TestRevertsNeverLoop(t *testing.T) {
 		got = append(got, fmt.Sprintf("%d %s: %s", d.JobVersion, d.Status, d.StatusDescription))
 	}
 	want := []string{
-		"2 failed: " + deploy.DescDeadline + ": the newest stable version asks for the same, so there is nothing to go back to",
-		"1 failed: " + deploy.DescDeadline + ": the job goes back to version 0",
-		"0 cancelled: " + deploy.DescNewer,
+		"2 failed: " + model.DeploymentDescDeadline + ": the newest stable version asks for the same, so there is nothing to go back to",
+		"1 failed: " + model.DeploymentDescDeadline + ": the job goes back to version 0",
+		"0 cancelled: " + model.DeploymentDescNewer,
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -568,7 +567,7 @@ func TestNewerVersion(t *testing.T) {
 	s.run("one", 3, nil)
 	s.Must(&fsm.DeregisterJob{Namespace: "default", ID: "web"})
 	s.settle()
-	if d := s.newest(); d.Status != model.DeploymentCancelled || d.StatusDescription != deploy.DescStopped {
+	if d := s.newest(); d.Status != model.DeploymentCancelled || d.StatusDescription != model.DeploymentDescStopped {
 		t.Errorf("%s: %s", d.Status, d.StatusDescription)
 	}
 }
@@ -580,7 +579,7 @@ func TestNoDeadline(t *testing.T) {
 	s.pass(6 * time.Second)
 	s.run("bad", 2, func(u *model.UpdateStrategy) { u.ProgressDeadline = 0 })
 	s.want("failed", "one=1")
-	if d := s.newest(); d.StatusDescription != deploy.DescUnhealthy {
+	if d := s.newest(); d.StatusDescription != model.DeploymentDescUnhealthy {
 		t.Error(d.StatusDescription)
 	}
 }
@@ -656,7 +655,7 @@ func TestDeploymentProperties(t *testing.T) {
 		s.lead()
 		s.pass(2 * time.Duration(count+1) * deadline)
 		for d := range s.Store.Snapshot().Deployments(state.Range{}) {
-			if deploy.Active(d) {
+			if d.Active() {
 				rt.Fatalf("the deployment of version %d has not ended: %s, %s", d.JobVersion, d.StatusDescription, s.what())
 			}
 		}

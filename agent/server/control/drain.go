@@ -36,7 +36,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	rules "github.com/steppe-project/steppe/model/drain"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -135,7 +134,7 @@ func (p *drainPass) node(n *model.Node) {
 		return // what ran there is being replaced; whether it has ended, nobody knows
 	}
 	strategy := n.DrainStrategy
-	forced := rules.Forced(strategy, p.now)
+	forced := strategy.Forced(p.now)
 	if !forced && strategy.Deadline > 0 {
 		p.wakeAt(strategy.ForceDeadline)
 	}
@@ -176,7 +175,7 @@ func (p *drainPass) alloc(a *model.Allocation, forced bool) {
 	case forced:
 		p.move(a, true)
 	case a.Job != nil && a.Job.Type == model.JobTypeBatch:
-	case !rules.Moving(a):
+	case !a.Migrating():
 		key := groupKey{a.Namespace, a.JobID, a.TaskGroup}
 		p.groups[key] = append(p.groups[key], a)
 	}
@@ -188,7 +187,7 @@ func (p *drainPass) move(a *model.Allocation, forced bool) {
 	if a.ServerTerminal() {
 		return
 	}
-	if !rules.Moving(a) {
+	if !a.Migrating() {
 		yes := true
 		p.moves = append(p.moves, fsm.AllocTransition{ID: a.ID, Transition: model.DesiredTransition{Migrate: &yes}})
 	} else if !forced || p.looked(a) {

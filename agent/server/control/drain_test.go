@@ -14,8 +14,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/budget"
-	rules "github.com/steppe-project/steppe/model/drain"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched"
 )
@@ -65,7 +63,7 @@ func (s *drainStage) job(id, kind string, count, parallel int, keeps ...string) 
 		g.Migrate.MaxParallel, g.Migrate.MinHealthyTime = parallel, 5*time.Second
 	}
 	if len(keeps) > 0 && keeps[0] != "" {
-		g.DisruptionBudget = &budget.Budget{MaxUnavailable: keeps[0]}
+		g.DisruptionBudget = &model.Budget{MaxUnavailable: keeps[0]}
 		g.Update.MaxParallel, g.Update.MinHealthyTime = 0, 5*time.Second // nobody here judges deployments
 	}
 	task := model.NewTask(g)
@@ -255,13 +253,13 @@ func TestDrains(t *testing.T) {
 				if ignore {
 					delete(left, "sys")
 				}
-				if s.status(i) == rules.Complete && len(left) > 0 {
+				if s.status(i) == model.DrainStatusComplete && len(left) > 0 {
 					rt.Fatalf("complete, and %v run on n%d", left, i)
 				}
 			}
 		})
 		for i := range drained {
-			if s.status(i) != rules.Complete {
+			if s.status(i) != model.DrainStatusComplete {
 				rt.Fatalf("n%d: %s, %v are left", i, s.status(i), s.on(i))
 			}
 			if ignore != (s.on(i)["sys"] == 1) {
@@ -284,12 +282,12 @@ func TestNoRoom(t *testing.T) {
 	s.pass(10*time.Second, nil)
 	s.drain(0, model.DrainSpec{Deadline: time.Minute})
 	s.pass(50*time.Second, func() {
-		if s.running("web") != 3 || s.status(0) != rules.Draining {
+		if s.running("web") != 3 || s.status(0) != model.DrainStatusDraining {
 			t.Fatalf("%d run, the drain: %s", s.running("web"), s.status(0))
 		}
 	})
 	s.pass(20*time.Second, nil)
-	if len(s.on(0)) > 0 || s.status(0) != rules.Complete {
+	if len(s.on(0)) > 0 || s.status(0) != model.DrainStatusComplete {
 		t.Errorf("after the deadline: %v, %s", s.on(0), s.status(0))
 	}
 	s.node(1, 300)
@@ -317,12 +315,12 @@ func TestCallOffAndBatch(t *testing.T) {
 	s.Must(&fsm.NodeDrain{NodeID: drainID(0), MarkEligible: true})
 	s.node(2, 500)
 	s.pass(30*time.Second, nil)
-	if on := s.on(0); !slices.Equal(s.left(0, "web"), before) || on["calc"] != 1 || s.status(0) != rules.Canceled || !s.Store.Snapshot().Node(drainID(0)).Ready() {
+	if on := s.on(0); !slices.Equal(s.left(0, "web"), before) || on["calc"] != 1 || s.status(0) != model.DrainStatusCanceled || !s.Store.Snapshot().Node(drainID(0)).Ready() {
 		t.Errorf("called off: %v are left, %s", on, s.status(0))
 	}
 	s.drain(0, model.DrainSpec{Deadline: -1})
 	s.pass(5*time.Second, nil)
-	if len(s.on(0)) > 0 || s.status(0) != rules.Complete || s.running("calc") != 1 {
+	if len(s.on(0)) > 0 || s.status(0) != model.DrainStatusComplete || s.running("calc") != 1 {
 		t.Errorf("by force: %v are left, %s", s.on(0), s.status(0))
 	}
 }
@@ -337,12 +335,12 @@ func TestDownIsNotComplete(t *testing.T) {
 	s.Must(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: drainID(0), Status: model.NodeStatusDown}}})
 	s.drain(0, model.DrainSpec{Deadline: time.Second})
 	s.pass(10*time.Second, nil)
-	if s.status(0) != rules.Draining {
+	if s.status(0) != model.DrainStatusDraining {
 		t.Errorf("down: %s", s.status(0))
 	}
 	s.node(0, 500)
 	s.pass(10*time.Second, nil)
-	if s.status(0) != rules.Complete {
+	if s.status(0) != model.DrainStatusComplete {
 		t.Errorf("back: %s", s.status(0))
 	}
 }
@@ -357,7 +355,7 @@ func TestLateCompletion(t *testing.T) {
 	s.now = s.now.Add(time.Second)
 	s.drain(0, model.DrainSpec{})
 	s.Must(&fsm.NodeDrain{NodeID: drainID(0), Complete: true, StartedAt: started})
-	if s.status(0) != rules.Draining {
+	if s.status(0) != model.DrainStatusDraining {
 		t.Errorf("%s", s.status(0))
 	}
 }
@@ -380,7 +378,7 @@ func TestDrainBudget(t *testing.T) {
 		t.Errorf("with room for one elsewhere %v are left, %d run", on, s.running("web"))
 	}
 	s.pass(30*time.Second, nil)
-	if len(s.on(0)) > 0 || s.status(0) != rules.Complete {
+	if len(s.on(0)) > 0 || s.status(0) != model.DrainStatusComplete {
 		t.Errorf("after the deadline: %v, %s", s.on(0), s.status(0))
 	}
 }

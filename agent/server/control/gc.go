@@ -24,8 +24,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/launch"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -141,7 +139,7 @@ func (s *sweep) old(unixNano int64, age time.Duration) bool {
 func (s *sweep) jobs() {
 	for job := range s.snap.Jobs(state.Range{}) {
 		batch := job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch
-		if job.Status != model.JobStatusDead || !job.Stop && (!batch || launch.IsTemplate(job)) {
+		if job.Status != model.JobStatusDead || !job.Stop && (!batch || job.IsTemplate()) {
 			continue
 		}
 		s.job(job)
@@ -188,7 +186,7 @@ func (s *sweep) evals() {
 			continue
 		}
 		job := s.snap.Job(e.Namespace, e.JobID)
-		if launch.Done(job) {
+		if job.IsFinishedChild() {
 			continue // its evaluations show that it is over; they go with the job
 		}
 		var allocs []string
@@ -270,7 +268,7 @@ func (s *sweep) deployments() {
 		}
 		// How the present version of a job was rolled out is looked at whenever it is
 		// reconciled: one that failed must not begin again. It goes with the job.
-		keep := deploy.Of(d, s.snap.Job(d.Namespace, d.JobID))
+		keep := d.IsOf(s.snap.Job(d.Namespace, d.JobID))
 		for a := range s.snap.AllocsByDeployment(d.ID) {
 			keep = keep || !s.gone[a.ID]
 		}

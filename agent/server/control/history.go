@@ -9,7 +9,7 @@
 //   - What is always kept (see model/history) the state machine keeps, too, whatever is
 //     asked for here.
 //   - Before the feature level that brings this, the state machine itself keeps
-//     history.Usual versions, and nothing is done.
+//     model.DefaultKeptVersions versions, and nothing is done.
 //
 // Example:
 //
@@ -29,7 +29,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/history"
 )
 
 // maxDrop bounds the versions that one command drops, so that applying it takes
@@ -40,8 +39,8 @@ const maxDrop = 1024
 type HistoryConfig struct {
 	// Interval is between two looks at all jobs; default 5 m.
 	Interval time.Duration
-	// Limits of each job; Versions is history.Usual by default.
-	Limits history.Limits
+	// Limits of each job; Versions is model.DefaultKeptVersions by default.
+	Limits model.HistoryLimits
 }
 
 // History is the component.
@@ -57,7 +56,7 @@ func NewHistory(cfg HistoryConfig) *History {
 		cfg.Interval = 5 * time.Minute
 	}
 	if cfg.Limits.Versions <= 0 {
-		cfg.Limits.Versions = history.Usual
+		cfg.Limits.Versions = model.DefaultKeptVersions
 	}
 	return &History{cfg: cfg, jobs: make(map[model.NamespacedID]bool)}
 }
@@ -95,7 +94,7 @@ func (k *History) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time
 		}
 	}
 	var cmds []fsm.Command
-	var drop []history.Ref
+	var drop []model.VersionRef
 	for _, id := range ident.Jobs(k.jobs) {
 		drop = append(drop, k.excess(snap, id, now)...)
 	}
@@ -107,11 +106,11 @@ func (k *History) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time
 }
 
 // excess are the versions of a job that go.
-func (k *History) excess(snap *state.Snapshot, id model.NamespacedID, now time.Time) []history.Ref {
+func (k *History) excess(snap *state.Snapshot, id model.NamespacedID, now time.Time) []model.VersionRef {
 	versions := slices.Collect(snap.JobVersions(id.Namespace, id.ID))
-	var out []history.Ref
-	for _, v := range history.Excess(versions, func(v *model.Job) int64 { return VersionSize(snap, v) }, now, k.cfg.Limits) {
-		out = append(out, history.Ref{Namespace: v.Namespace, JobID: v.ID, Version: v.Version})
+	var out []model.VersionRef
+	for _, v := range model.ExcessVersions(versions, func(v *model.Job) int64 { return VersionSize(snap, v) }, now, k.cfg.Limits) {
+		out = append(out, model.VersionRef{Namespace: v.Namespace, JobID: v.ID, Version: v.Version})
 	}
 	return out
 }

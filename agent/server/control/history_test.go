@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/history"
 )
 
 // historyWorld is a log with jobs that get versions, and the component that watches it.
@@ -86,7 +85,7 @@ func (w *historyWorld) want(id string, versions ...uint64) {
 var base = time.Unix(1_700_000_000, 0)
 
 func TestByNumber(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: history.Limits{Versions: 2}}, feature.Newest)
+	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 2}}, feature.Newest)
 	for n := range 5 {
 		w.version("web", n, 1)
 		w.version("api", n, 1)
@@ -98,7 +97,7 @@ func TestByNumber(t *testing.T) {
 
 // TestMoreThanUsual: as many are kept as the operator wants.
 func TestMoreThanUsual(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: history.Limits{Versions: 9}}, feature.Newest)
+	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9}}, feature.Newest)
 	for n := range 12 {
 		w.version("web", n, 1)
 	}
@@ -109,16 +108,16 @@ func TestMoreThanUsual(t *testing.T) {
 // TestMost: the state machine keeps no more than there may be, also when no leader looks.
 func TestMost(t *testing.T) {
 	w := start(t, HistoryConfig{}, feature.Newest)
-	for n := range history.Most + 5 {
+	for n := range model.MaxKeptVersions + 5 {
 		w.version("web", n, 1)
 	}
-	if got := len(w.versions("web")); got != history.Most {
+	if got := len(w.versions("web")); got != model.MaxKeptVersions {
 		t.Fatalf("%d versions", got)
 	}
 }
 
 func TestByAge(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: history.Limits{Versions: 9, Age: 3 * time.Minute}}, feature.Newest)
+	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Age: 3 * time.Minute}}, feature.Newest)
 	for n := range 5 {
 		w.version("web", n, 1)
 	}
@@ -132,7 +131,7 @@ func TestByAge(t *testing.T) {
 }
 
 func TestByBytes(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: history.Limits{Versions: 9, Bytes: 10_000}}, feature.Newest)
+	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Bytes: 10_000}}, feature.Newest)
 	for n, size := range []int{100, 100, 2000, 4000, 2000} {
 		w.version("web", n, size)
 	}
@@ -145,14 +144,14 @@ func TestByBytes(t *testing.T) {
 
 // TestKept: a tag and the last stable version outlast all limits.
 func TestKept(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: history.Limits{Versions: 1, Age: time.Second, Bytes: 1}}, feature.Newest)
+	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 1, Age: time.Second, Bytes: 1}}, feature.Newest)
 	w.version("web", 0, 1)
 	w.Must(&fsm.TagVersion{Namespace: "default", ID: "web", Name: "first"})
 	w.version("web", 1, 1)
 	w.version("web", 2, 1)
 	w.step(base.Add(time.Hour))
 	w.want("web", 2, 0)
-	out, err := w.Propose(t.Context(), proposal.Of(&fsm.Collect{Versions: []history.Ref{{Namespace: "default", JobID: "web", Version: 0}, {Namespace: "default", JobID: "web", Version: 2}}}))
+	out, err := w.Propose(t.Context(), proposal.Of(&fsm.Collect{Versions: []model.VersionRef{{Namespace: "default", JobID: "web", Version: 0}, {Namespace: "default", JobID: "web", Version: 2}}}))
 	if err != nil || len(out[0].Value.(*fsm.Collected).Kept) != 2 {
 		t.Fatalf("the state machine let them go: %v %+v", err, out)
 	}
@@ -161,12 +160,12 @@ func TestKept(t *testing.T) {
 
 // TestOlderServers: before all servers know of it, the state machine does what it did.
 func TestOlderServers(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: history.Limits{Versions: 2}}, feature.History-1)
+	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 2}}, feature.History-1)
 	for n := range 8 {
 		w.version("web", n, 1)
 	}
 	w.step(base)
-	if got := len(w.versions("web")); got != history.Usual {
+	if got := len(w.versions("web")); got != model.DefaultKeptVersions {
 		t.Fatalf("%d versions", got)
 	}
 }

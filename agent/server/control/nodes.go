@@ -39,7 +39,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // nodeMaxEvals bounds the evaluations of one command, so that it stays far below
@@ -149,7 +148,7 @@ func (c *NodeEvals) forPools(now time.Time, snap *state.Snapshot) []*model.Evalu
 	}
 	var evals []*model.Evaluation
 	for job := range snap.Jobs(state.Range{}) {
-		if job.Type != model.JobTypeSystem && job.Type != model.JobTypeSysbatch || job.Stop || launch.Done(job) {
+		if job.Type != model.JobTypeSystem && job.Type != model.JobTypeSysbatch || job.Stop || job.IsFinishedChild() {
 			continue
 		}
 		if at := c.changedFor(job); at > 0 && !evaluatedSince(snap, job, at) {

@@ -39,7 +39,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // LaunchGrace is how late a slot may be and still count as launched in time: several times
@@ -171,7 +170,7 @@ func (t *timetable) due(now time.Time) []time.Time {
 	if !decided.Before(late) {
 		return t.schedule.Slots(decided, now, maxLaunches)
 	}
-	if slots := t.schedule.Slots(late, now, maxLaunches); len(slots) > 0 || t.job.Periodic.CatchUp == launch.CatchUpSkip {
+	if slots := t.schedule.Slots(late, now, maxLaunches); len(slots) > 0 || t.job.Periodic.CatchUp == model.CatchUpSkip {
 		return slots
 	}
 	if missed := t.schedule.Last(decided, late); !missed.IsZero() {
@@ -182,7 +181,7 @@ func (t *timetable) due(now time.Time) []time.Time {
 
 func (t *timetable) launch(now, slot time.Time) fsm.Command {
 	j := t.job
-	id := launch.PeriodicID(j.ID, slot.Unix())
+	id := model.PeriodicID(j.ID, slot.Unix())
 	return proposal.Of(&fsm.LaunchJob{
 		Namespace: j.Namespace, ParentID: j.ID, ID: id, Schedule: t.row.Schedule, Slot: slot.Unix(),
 		Eval: &model.Evaluation{

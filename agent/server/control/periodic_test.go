@@ -16,7 +16,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 // periodicStage has a log whose clock the test moves.
@@ -50,7 +49,7 @@ func (s *periodicStage) lead() {
 func (s *periodicStage) register(id string, change func(*model.PeriodicConfig)) {
 	job := model.NewJob(model.JobTypeBatch)
 	job.ID, job.Name = id, id
-	job.Periodic = &model.PeriodicConfig{Enabled: true, Spec: "*/10 * * * *", TimeZone: "UTC", CatchUp: launch.CatchUpLast}
+	job.Periodic = &model.PeriodicConfig{Enabled: true, Spec: "*/10 * * * *", TimeZone: "UTC", CatchUp: model.CatchUpLast}
 	if change != nil {
 		change(job.Periodic)
 	}
@@ -182,7 +181,7 @@ func TestLaunches(t *testing.T) {
 
 func TestPolicies(t *testing.T) {
 	s := newPeriodicStage(t)
-	s.register("skip", func(c *model.PeriodicConfig) { c.CatchUp = launch.CatchUpSkip })
+	s.register("skip", func(c *model.PeriodicConfig) { c.CatchUp = model.CatchUpSkip })
 	s.register("last", nil)
 	s.register("alone", func(c *model.PeriodicConfig) { c.ProhibitOverlap = true })
 	s.expect("00:11:01", "alone@00:10:00 last@00:10:00") // 61 seconds late is missed
@@ -235,7 +234,7 @@ func TestPeriodicProperties(t *testing.T) {
 		s := newPeriodicStage(t)
 		began := s.now
 		specs := map[string]string{"a": "*/7 * * * * * *", "b": "* * * * *", "c": "*/3 * * * *"}
-		policy := rapid.SampledFrom([]string{launch.CatchUpLast, launch.CatchUpSkip}).Draw(t, "policy")
+		policy := rapid.SampledFrom([]string{model.CatchUpLast, model.CatchUpSkip}).Draw(t, "policy")
 		for id, spec := range specs {
 			s.register(id, func(c *model.PeriodicConfig) { c.Spec, c.CatchUp = spec, policy })
 		}

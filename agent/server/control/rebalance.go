@@ -37,7 +37,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	rules "github.com/steppe-project/steppe/model/rebalance"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/place"
@@ -90,7 +89,7 @@ func (r *Rebalancer) Reset(snap *state.Snapshot) {
 	clear(r.asked)
 	r.fleet, r.next = nil, time.Time{}
 	for a := range snap.Allocs(state.Range{}) {
-		if rules.Asked(a) {
+		if a.Rebalancing() {
 			r.asked[a.ID] = true
 		}
 	}
@@ -105,10 +104,10 @@ func (r *Rebalancer) Observe(changes []state.Change) {
 		}
 		before, _ := c.Before.(*model.Allocation)
 		after, _ := c.After.(*model.Allocation)
-		if after == nil || !rules.Asked(after) {
+		if after == nil || !after.Rebalancing() {
 			continue
 		}
-		if before == nil || !rules.Asked(before) {
+		if before == nil || !before.Rebalancing() {
 			r.asked[after.ID] = true
 		}
 		if before != nil && !before.ServerTerminal() && after.ServerTerminal() && after.NextAllocation != "" {
@@ -120,7 +119,7 @@ func (r *Rebalancer) Observe(changes []state.Change) {
 // Step implements loop.Component.
 func (r *Rebalancer) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	config := snap.SchedulerConfig()
-	set := rules.Settings(config.Rebalance)
+	set := config.Rebalance.WithDefaults()
 	if !set.Enabled {
 		r.fleet = nil
 	}
@@ -156,7 +155,7 @@ func (l *look) underWay() int {
 	for _, id := range slices.Sorted(maps.Keys(l.asked)) {
 		a := l.snap.Alloc(id)
 		switch {
-		case a == nil || !rules.Asked(a):
+		case a == nil || !a.Rebalancing():
 			delete(l.asked, id)
 		case a.NextAllocation != "":
 			if !l.counts(a) {
@@ -211,7 +210,7 @@ func (l *look) jobs() {
 	}
 	basis := fleet.NewBasis(l.snap, l.fleet)
 	s := rebalance.NewSearch(basis, func(j *model.Job) sched.Env {
-		return basis.Env(&model.Evaluation{ID: rules.Trigger, Namespace: j.Namespace, JobID: j.ID}, l.now)
+		return basis.Env(&model.Evaluation{ID: model.TriggerRebalance, Namespace: j.Namespace, JobID: j.ID}, l.now)
 	}, l.now)
 	s.Most, s.Turn = mostOfGroup, l.turn
 	began := l.last
@@ -254,8 +253,8 @@ func (l *look) job(job *model.Job, moves []rebalance.Move) {
 
 func (l *look) evaluate(job *model.Job) {
 	key := model.NamespacedID{Namespace: job.Namespace, ID: job.ID}
-	id := ident.From(rules.Trigger, job.Namespace, job.ID, strconv.FormatUint(l.snap.Index(), 10))
-	l.evals[key] = proposal.Eval(id, rules.Trigger, key, job, l.now)
+	id := ident.From(model.TriggerRebalance, job.Namespace, job.ID, strconv.FormatUint(l.snap.Index(), 10))
+	l.evals[key] = proposal.Eval(id, model.TriggerRebalance, key, job, l.now)
 }
 
 // commands are one decision.

@@ -14,7 +14,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	rules "github.com/steppe-project/steppe/model/rebalance"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -151,7 +150,7 @@ func (s *rebalanceStage) on(nodes int) (out []int) {
 // moves are when instances were moved, since the beginning.
 func (s *rebalanceStage) moves() (out []time.Time) {
 	for a := range s.Store.Snapshot().Allocs(state.Range{}) {
-		if prev := s.Store.Snapshot().Alloc(a.PreviousAllocation); prev != nil && rules.Asked(prev) {
+		if prev := s.Store.Snapshot().Alloc(a.PreviousAllocation); prev != nil && prev.Rebalancing() {
 			out = append(out, time.Unix(0, a.CreateTime))
 		}
 	}
@@ -208,7 +207,7 @@ func TestCalledOff(t *testing.T) {
 	}
 	s.Must(&fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: asked, Transition: model.DesiredTransition{Migrate: &yes, Rebalance: &yes}}}})
 	s.pass(20*time.Second, nil)
-	if a := s.Store.Snapshot().Alloc(asked); a.ServerTerminal() || rules.Asked(a) || *a.DesiredTransition.Migrate {
+	if a := s.Store.Snapshot().Alloc(asked); a.ServerTerminal() || a.Rebalancing() || *a.DesiredTransition.Migrate {
 		t.Errorf("%+v", a.DesiredTransition)
 	}
 }

@@ -34,8 +34,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // ordinalMaxEvals bounds the evaluations of one command, so that it stays far below the size
@@ -79,7 +77,7 @@ func (c *Ordinals) Reset(snap *state.Snapshot) {
 	clear(c.nodes)
 	clear(c.older)
 	for job := range snap.Jobs(state.Range{}) {
-		if !stateful.Any(job) {
+		if !job.HasStatefulGroup() {
 			continue
 		}
 		for a := range snap.AllocsByJob(job.Namespace, job.ID) {
@@ -93,7 +91,7 @@ func (c *Ordinals) Reset(snap *state.Snapshot) {
 
 func (c *Ordinals) note(a *model.Allocation, index uint64) {
 	key := model.NamespacedID{Namespace: a.Namespace, ID: a.JobID}
-	c.jobs[key] = noted{max(c.jobs[key].index, index), c.jobs[key].stateful || stateful.Is(a)}
+	c.jobs[key] = noted{max(c.jobs[key].index, index), c.jobs[key].stateful || a.IsStateful()}
 }
 
 // Observe implements loop.Component.
@@ -107,7 +105,7 @@ func (c *Ordinals) Observe(changes []state.Change) {
 				// nobody waits for it
 			case after.Job != nil && after.Job.Type != model.JobTypeService: // the job may be a service now
 				c.older[group{after.Namespace, after.JobID, after.TaskGroup}] = changes[i].Index
-			case stateful.Is(after) || after.ClientTerminal():
+			case after.IsStateful() || after.ClientTerminal():
 				c.note(after, changes[i].Index)
 			default:
 				c.older[group{after.Namespace, after.JobID, after.TaskGroup}] = changes[i].Index
@@ -128,8 +126,8 @@ func news(before, after *model.Allocation) bool {
 		return true
 	}
 	return !after.ClientTerminal() &&
-		(before.ClientStatus != after.ClientStatus || deploy.Healthy(before) != deploy.Healthy(after) ||
-			deploy.Unhealthy(before) != deploy.Unhealthy(after) || !maps.EqualFunc(before.TaskStates, after.TaskStates, sameState))
+		(before.ClientStatus != after.ClientStatus || before.Healthy() != after.Healthy() ||
+			before.Unhealthy() != after.Unhealthy() || !maps.EqualFunc(before.TaskStates, after.TaskStates, sameState))
 }
 
 func sameState(a, b *model.TaskState) bool {
@@ -140,14 +138,14 @@ func sameState(a, b *model.TaskState) bool {
 func (c *Ordinals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
 		for a := range snap.AllocsByNode(id) {
-			if (stateful.Is(a) || stateful.Of(snap.Job(a.Namespace, a.JobID), a.TaskGroup) != nil) && !a.ClientTerminal() {
+			if (a.IsStateful() || snap.Job(a.Namespace, a.JobID).Stateful(a.TaskGroup) != nil) && !a.ClientTerminal() {
 				c.note(a, c.nodes[id])
 			}
 		}
 	}
 	clear(c.nodes)
 	for g, at := range c.older {
-		if key := (model.NamespacedID{Namespace: g.namespace, ID: g.job}); stateful.Of(snap.Job(g.namespace, g.job), g.name) != nil {
+		if key := (model.NamespacedID{Namespace: g.namespace, ID: g.job}); snap.Job(g.namespace, g.job).Stateful(g.name) != nil {
 			c.jobs[key] = noted{max(c.jobs[key].index, at), c.jobs[key].stateful}
 		}
 	}
@@ -181,14 +179,14 @@ func (c *Ordinals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 // to end; else nil.
 func concerned(snap *state.Snapshot, key model.NamespacedID, had bool) *model.Job {
 	job := snap.Job(key.Namespace, key.ID)
-	if stateful.Any(job) {
+	if job.HasStatefulGroup() {
 		return job
 	}
 	if !had {
 		return nil
 	}
 	for a := range snap.AllocsByJob(key.Namespace, key.ID) {
-		if !a.ClientTerminal() && stateful.Is(a) {
+		if !a.ClientTerminal() && a.IsStateful() {
 			return cmp.Or(job, a.Job)
 		}
 	}
@@ -197,5 +195,5 @@ func concerned(snap *state.Snapshot, key model.NamespacedID, had bool) *model.Jo
 
 func newOrdinalEval(now time.Time, job *model.Job, at uint64) *model.Evaluation {
 	id := ident.From("ordinals", job.Namespace, job.ID, strconv.FormatUint(at, 10))
-	return proposal.Eval(id, stateful.Trigger, model.NamespacedID{Namespace: job.Namespace, ID: job.ID}, job, now)
+	return proposal.Eval(id, model.TriggerOrdinal, model.NamespacedID{Namespace: job.Namespace, ID: job.ID}, job, now)
 }

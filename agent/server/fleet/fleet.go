@@ -31,9 +31,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/stateful"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place"
@@ -75,7 +73,7 @@ func (b *Basis) Env(eval *model.Evaluation, now time.Time) sched.Env {
 	env := sched.Env{Now: now, Seed: h.Sum64(), Config: b.SchedulerConfig(), Preempt: b.FeatureLevel() >= feature.Preemption}
 	if job := b.Job(eval.Namespace, eval.JobID); job != nil {
 		env.Overrides = tenancy.Overrides(b.Namespace(job.Namespace), b.NodePool(job.NodePool))
-		env.Deploys = b.FeatureLevel() >= deploy.LevelOf(job)
+		env.Deploys = b.FeatureLevel() >= job.DeploymentLevel()
 	}
 	if env.Deploys {
 		for d := range b.DeploymentsByJob(eval.Namespace, eval.JobID) {
@@ -291,6 +289,6 @@ func budgeted(snap *state.Snapshot, a *model.Allocation) bool {
 	if a == nil {
 		return false
 	}
-	g := stateful.Group(snap.Job(a.Namespace, a.JobID), a.TaskGroup)
+	g := snap.Job(a.Namespace, a.JobID).Group(a.TaskGroup)
 	return g != nil && g.DisruptionBudget != nil
 }

@@ -7,12 +7,11 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 func TestAway(t *testing.T) {
 	register := func(s *scene, status string) {
-		s.apply(&fsm.RegisterNode{Node: &model.Node{ID: "n", Status: status, Attributes: map[string]string{lease.AttrGrace: "1m"}}})
+		s.apply(&fsm.RegisterNode{Node: &model.Node{ID: "n", Status: status, Attributes: map[string]string{model.AttrRestartGrace: "1m"}}})
 		s.step()
 	}
 	for name, c := range map[string]struct {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 // The brake: when a large share of the nodes vanishes together, it is more likely
@@ -101,21 +100,21 @@ func (b *brake) judge(now time.Time, c *census, cfg *model.SchedulerConfiguratio
 	if cfg != nil {
 		set = cfg.MassLoss
 	}
-	set = lease.BrakeSettings(set)
+	set = model.BrakeSettings(set)
 	lately := b.lately(now)
 	all := c.all + lately
 	if len(c.gone) == 0 && len(b.held) == 0 {
 		b.on, b.since, b.next = false, time.Time{}, time.Time{}
 		return verdict{}
 	}
-	released := now.Before(lease.ReleasedUntil(set))
-	many := lease.Together(set, c.over+lately, all) && !released
+	released := now.Before(model.BrakeReleasedUntil(set))
+	many := model.IsMassLoss(set, c.over+lately, all) && !released
 	switch {
 	case b.on && (released || !many && len(b.held) == 0):
 		b.on, b.since, b.next = false, time.Time{}, time.Time{}
 	case !b.on && many:
 		b.on, b.since = true, now
-	case !b.on && !released && lease.Together(set, c.suspect+lately, all):
+	case !b.on && !released && model.IsMassLoss(set, c.suspect+lately, all):
 		// Those that are late are back or over within half a lease; nobody is
 		// given up before it is known how many they are.
 		return verdict{look: now.Add(grain)}

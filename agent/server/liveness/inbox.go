@@ -12,7 +12,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 // Desk is a Liveness that receives renewals from the servers that hold the
@@ -92,7 +91,7 @@ func (d *Desk) confirm(ids []string) {
 	if d.renewed == nil {
 		d.renewed = make(map[string]time.Time)
 	}
-	until := lease.Until(d.now(), d.Lasts())
+	until := model.LeaseUntil(d.now(), d.Lasts())
 	for _, id := range ids {
 		d.renewed[id] = until
 	}
@@ -116,7 +115,7 @@ func (d *Desk) Seen(nodeID string) {
 
 // hear notes signs of life, after which leases last for ttl; d.mu is held.
 func (d *Desk) hear(ttl time.Duration, ids ...string) {
-	until := lease.Until(d.now(), ttl)
+	until := model.LeaseUntil(d.now(), ttl)
 	for _, id := range ids {
 		if until.After(d.heard[id]) {
 			d.heard[id] = until

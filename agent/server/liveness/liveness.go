@@ -46,12 +46,11 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 const (
 	// DefaultTTL is how long a lease lasts.
-	DefaultTTL = lease.TTL
+	DefaultTTL = model.LeaseTTL
 	// grain is how exactly leases are looked at, so that ten thousand of them do
 	// not mean ten thousand wake-ups.
 	grain = 100 * time.Millisecond
@@ -126,7 +125,7 @@ func (l *Liveness) Observe(changes []state.Change) {
 		}
 		if n == nil || n.Status == model.NodeStatusDown {
 			delete(l.leases, changes[i].Key)
-		} else if _, known := l.leases[n.ID]; !known || returned(before, n) || lease.Grace(before) != lease.Grace(n) {
+		} else if _, known := l.leases[n.ID]; !known || returned(before, n) || before.RestartGrace() != n.RestartGrace() {
 			l.leases[n.ID] = time.Time{}
 		}
 	}
@@ -139,7 +138,7 @@ func returned(before, after *model.Node) bool {
 }
 
 // Lasts is how long a lease lasts that is renewed now.
-func (l *Liveness) Lasts() time.Duration { return lease.Lasts(l.ttl, len(l.leases)) }
+func (l *Liveness) Lasts() time.Duration { return model.LeaseDuration(l.ttl, len(l.leases)) }
 
 // Renew has the leases of nodes last until then.
 func (l *Liveness) Renew(until time.Time, ids ...string) {
@@ -177,11 +176,11 @@ func (l *Liveness) forgive(now time.Time) {
 func (l *Liveness) judge(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	var c census
 	var wake time.Time
-	lasts, longest := l.Lasts(), lease.Longest(l.ttl, len(l.leases))
+	lasts, longest := l.Lasts(), model.LongestLease(l.ttl, len(l.leases))
 	silent := silentLeases*l.ttl + l.crowd.patience(now) // after the lease, without the word of gossip
 	for id, until := range l.leases {
 		if until.IsZero() {
-			until = now.Add(longest + lease.Grace(snap.Node(id)))
+			until = now.Add(longest + snap.Node(id).RestartGrace())
 			l.leases[id] = until
 		}
 		c.count(until.Sub(now), lasts)
@@ -226,7 +225,7 @@ func (l *Liveness) declare(now time.Time, snap *state.Snapshot, v verdict) fsm.C
 	for _, id := range v.down {
 		l.decided[id] = true
 		reason := "its lease ended " + l.Lasts().String() + " after the last sign of life"
-		if grace := lease.Grace(snap.Node(id)); grace > 0 {
+		if grace := snap.Node(id).RestartGrace(); grace > 0 {
 			reason = "its agent was told to end, and was not back within " + grace.String()
 		} else if l.members.Dead(id) {
 			reason += ", and the other agents cannot reach it"

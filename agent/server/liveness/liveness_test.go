@@ -17,7 +17,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 // scene drives liveness over a store, with a gossip that says what it is told.
@@ -410,7 +409,7 @@ func TestBrakeProperties(t *testing.T) {
 		}
 		began, minutes := s.now, 0
 		most := 0
-		if !lease.Together(lease.BrakeSettings(model.MassLossConfig{}), len(vanished), size) {
+		if !model.IsMassLoss(model.BrakeSettings(model.MassLossConfig{}), len(vanished), size) {
 			most = len(vanished)
 		}
 		for range rapid.IntRange(1, 10).Draw(t, "looks") {
@@ -430,7 +429,7 @@ func TestBrakeProperties(t *testing.T) {
 					downs++
 				}
 			}
-			if downs > most+minutes*lease.BrakeRate {
+			if downs > most+minutes*model.BrakeRate {
 				t.Fatalf("%d of %d nodes given up in %d minutes", downs, len(vanished), minutes)
 			}
 		}

@@ -7,12 +7,11 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/autopilot"
 )
 
 func (d *Desk) autopilotSet(ctx context.Context, r *msg.AutopilotConfigRequest) (*msg.CASResponse, error) {
 	config := r.Config
-	if err := autopilot.Check(&config); err != nil {
+	if err := (&config).Check(); err != nil {
 		return nil, err
 	}
 	body := &fsm.AutopilotConfig{Config: &config, CAS: r.CAS, Index: r.Config.ModifyIndex}

@@ -26,7 +26,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/rebalance"
 )
 
 // Config is what Desk needs. All fields are required.
@@ -211,7 +210,7 @@ func (d *Desk) schedulerSet(ctx context.Context, r *msg.SchedulerConfigRequest) 
 	if err := checkMassLoss(config.MassLoss); err != nil {
 		return nil, err
 	}
-	if err := rebalance.Check(config.Rebalance); err != nil {
+	if err := config.Rebalance.Check(); err != nil {
 		return nil, err
 	}
 	return d.set(ctx, r.RequestID, &fsm.SchedulerConfig{Config: &config, CAS: r.CAS, Index: r.Config.ModifyIndex})

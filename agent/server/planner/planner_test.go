@@ -12,9 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/budget"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/relation"
 	"github.com/steppe-project/steppe/sched"
 )
 
@@ -248,8 +246,8 @@ func TestBudget(t *testing.T) {
 		job := s.log.Store.Snapshot().Job(model.DefaultNamespace, id).Copy()
 		job.Priority, job.TaskGroups[0].Count, job.Update.MaxParallel = priority, count, 0
 		job.TaskGroups[0].Update.MaxParallel = 0
-		job.Constraints = []*model.Constraint{{LTarget: "${node.unique.id}", RTarget: on, Operand: relation.Regexp}}
-		job.TaskGroups[0].DisruptionBudget = &budget.Budget{MaxUnavailable: "1"}
+		job.Constraints = []*model.Constraint{{LTarget: "${node.unique.id}", RTarget: on, Operand: model.OperatorRegexp}}
+		job.TaskGroups[0].DisruptionBudget = &model.Budget{MaxUnavailable: "1"}
 		s.log.Must(&fsm.RegisterJob{Job: job})
 		basis, err := s.view.At(t.Context(), 0)
 		if err != nil {

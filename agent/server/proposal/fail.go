@@ -6,14 +6,13 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 )
 
 // Fail is the command by which a deployment fails. With auto_revert the job goes back, unless
 // it was only scaled: whoever did that wants other counts, and not another version.
 func Fail(snap *state.Snapshot, d *model.Deployment, why string, eval *model.Evaluation) *fsm.DeploymentStatus {
 	c := &fsm.DeploymentStatus{ID: d.ID, Status: model.DeploymentFailed, Description: why, Eval: eval}
-	if deploy.Reverts(d) && scaled(snap, snap.Job(d.Namespace, d.JobID)) {
+	if d.AutoReverts() && scaled(snap, snap.Job(d.Namespace, d.JobID)) {
 		c.Description += ": the counts stay, as nothing else has changed since the newest stable version"
 		return c
 	}
@@ -27,7 +26,7 @@ func scaled(snap *state.Snapshot, job *model.Job) bool {
 	if job == nil {
 		return false
 	}
-	stable := deploy.StableBefore(job, snap.JobVersions(job.Namespace, job.ID))
+	stable := job.StableBefore(snap.JobVersions(job.Namespace, job.ID))
 	if stable == nil || len(stable.TaskGroups) != len(job.TaskGroups) {
 		return false
 	}

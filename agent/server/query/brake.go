@@ -7,7 +7,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 // brakeGet tells how the brake stands: it is on while nodes are disconnected.
@@ -23,9 +22,9 @@ func (q *Queries) brakeGet(ctx context.Context, r *msg.StatusRequest) (*msg.Brak
 
 // Brake derives the state of the brake.
 func Brake(snap *state.Snapshot) msg.BrakeStatus {
-	set := lease.BrakeSettings(snap.SchedulerConfig().MassLoss)
+	set := model.BrakeSettings(snap.SchedulerConfig().MassLoss)
 	b := msg.BrakeStatus{Threshold: set.Threshold, MinNodes: set.MinNodes, Rate: set.Rate, ReleasedAt: set.ReleasedAt}
-	if until := lease.ReleasedUntil(set); !until.IsZero() {
+	if until := model.BrakeReleasedUntil(set); !until.IsZero() {
 		b.ReleasedUntil = until.UnixNano()
 	}
 	down := 0

@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/scaling"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -279,7 +278,7 @@ func TestSearch(t *testing.T) {
 func TestScaleEvents(t *testing.T) {
 	s := newStage()
 	s.job(model.DefaultNamespace, "web", nil)
-	s.Must(&fsm.ScaleJob{Namespace: model.DefaultNamespace, ID: "web", Group: "web", Count: 5, Event: &scaling.Event{Message: "more"}})
+	s.Must(&fsm.ScaleJob{Namespace: model.DefaultNamespace, ID: "web", Group: "web", Count: 5, Event: &model.ScalingEvent{Message: "more"}})
 	r, err := msg.JobScaleInfo.Call(t.Context(), s.call, &msg.JobQuery{JobID: "web"})
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/scaling"
 )
 
 // jobScaleInfo answers the counts of a job's groups and the last scaling actions.
@@ -39,7 +38,7 @@ func scaleStatus(snap *state.Snapshot, job *model.Job) *msg.JobScaleStatus {
 		JobID: job.ID, Namespace: job.Namespace, JobCreateIndex: job.CreateIndex, JobModifyIndex: job.ModifyIndex,
 		JobStopped: job.Stop, TaskGroups: make(map[string]msg.TaskGroupScaleStatus, len(job.TaskGroups)),
 	}
-	var events map[string][]*scaling.Event
+	var events map[string][]*model.ScalingEvent
 	if row := snap.ScalingEvents(job.Namespace, job.ID); row != nil {
 		events = row.Groups
 	}

@@ -9,8 +9,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
-	"github.com/steppe-project/steppe/model/launch"
 )
 
 func (q *Queries) jobStatuses(ctx context.Context, r *msg.JobStatusesRequest) (*msg.JobStatusesResponse, error) {
@@ -76,7 +74,7 @@ func jobStatus(snap *state.Snapshot, j *model.Job) *msg.JobStatus {
 	for _, g := range j.TaskGroups {
 		s.GroupCountSum += g.Count
 	}
-	if launch.IsTemplate(j) {
+	if j.IsTemplate() {
 		s.ChildStatuses = []string{}
 		for child := range snap.JobsByParent(j.Namespace, j.ID) {
 			s.ChildStatuses = append(s.ChildStatuses, child.Status)
@@ -95,10 +93,10 @@ func jobStatus(snap *state.Snapshot, j *model.Job) *msg.JobStatus {
 		s.Allocs = append(s.Allocs, row)
 	}
 	for d := range snap.DeploymentsByJob(j.Namespace, j.ID) {
-		waiting := deploy.Waiting(d)
+		waiting := d.UnpromotedGroups()
 		s.LatestDeployment = &msg.JobStatusDeployment{
-			ID: d.ID, IsActive: deploy.Active(d), JobVersion: d.JobVersion, Status: d.Status, StatusDescription: d.StatusDescription,
-			RequiresPromotion: deploy.Active(d) && len(waiting) > 0,
+			ID: d.ID, IsActive: d.Active(), JobVersion: d.JobVersion, Status: d.Status, StatusDescription: d.StatusDescription,
+			RequiresPromotion: d.Active() && len(waiting) > 0,
 			AllAutoPromote:    len(waiting) > 0 && !slices.ContainsFunc(waiting, func(g string) bool { return !d.TaskGroups[g].AutoPromote }),
 		}
 		break // the newest comes first

@@ -15,7 +15,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 )
 
 const (
@@ -365,7 +364,7 @@ func (h *Hub) even(resp *msg.NodeRenewResponse, renewed map[string]uint64, batch
 }
 
 // every is how often nodes are to renew leases that last for ttl.
-func (h *Hub) every(ttl time.Duration) time.Duration { return lease.Interval(ttl, h.Len()) }
+func (h *Hub) every(ttl time.Duration) time.Duration { return model.LeaseInterval(ttl, h.Len()) }
 
 // renewAgain keeps a renewal for the next call, unless the session has ended.
 func (h *Hub) renewAgain(s *session) {

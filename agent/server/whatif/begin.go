@@ -14,8 +14,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
-	"github.com/steppe-project/steppe/model/lease"
-	"github.com/steppe-project/steppe/model/relation"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/place/class"
 )
@@ -76,10 +74,10 @@ func (s *stage) find(sel *insight.Selection) ([]*model.Node, error) {
 		return nil, model.Errorf(model.CodeInvalid, "a selection of nodes is empty: name a node, datacenter, pool, class or rule")
 	}
 	for _, r := range sel.Rules {
-		if r == nil || relation.OfPeers(r.Operand) {
+		if r == nil || model.IsDistinctOperator(r.Operand) {
 			return nil, model.Errorf(model.CodeInvalid, "a rule of a selection must be a constraint on the node alone")
 		}
-		if fault, hint := relation.Fault(r.LTarget, r.Operand, r.RTarget); fault != "" {
+		if fault, hint := model.ConstraintFault(r.LTarget, r.Operand, r.RTarget); fault != "" {
 			return nil, model.Errorf(model.CodeInvalid, "rule %q: %s", place.ConstraintText(r), strings.TrimSuffix(fault+"; "+hint, "; "))
 		}
 	}
@@ -286,7 +284,7 @@ func (s *stage) lose(lost map[string]*model.Node) {
 // that to follow it would take too long.
 func (s *stage) hurry(ctx context.Context) error {
 	b := brakeOf(s)
-	if b == nil || b.Rate < 0 || !lease.Together(lease.BrakeSettings(s.before.SchedulerConfig().MassLoss), b.Vanished, b.Nodes) {
+	if b == nil || b.Rate < 0 || !model.IsMassLoss(model.BrakeSettings(s.before.SchedulerConfig().MassLoss), b.Vanished, b.Nodes) {
 		return nil
 	}
 	decisions := 0

@@ -9,8 +9,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
-	"github.com/steppe-project/steppe/model/lease"
-	"github.com/steppe-project/steppe/model/stateful"
 )
 
 // maxMoments bounds what an answer tells of the course of things.
@@ -150,7 +148,7 @@ func (c *chronicle) course(s *stage) {
 	for _, w := range []struct{ trigger, text string }{
 		{model.TriggerRollingUpdate, "replacing the last instances of an older version, a few at a time as the update block says"},
 		{model.TriggerRetryFailed, "the end of the delays of failed or lost instances, as their reschedule and disconnect blocks say"},
-		{stateful.Trigger, "what stateful instances wait for: the start, the health and the end of others, one after the other"},
+		{model.TriggerOrdinal, "what stateful instances wait for: the start, the health and the end of others, one after the other"},
 		{model.TriggerQueuedAllocs, "the last room that became free for what waited"},
 	} {
 		if at := c.waits[w.trigger]; at > 0 {
@@ -172,7 +170,7 @@ func brakeOf(s *stage) *insight.BrakeWord {
 	if len(s.answer.Lost) == 0 {
 		return nil
 	}
-	set := lease.BrakeSettings(s.before.SchedulerConfig().MassLoss)
+	set := model.BrakeSettings(s.before.SchedulerConfig().MassLoss)
 	b := &insight.BrakeWord{Threshold: set.Threshold, MinNodes: set.MinNodes, Rate: set.Rate, Nodes: len(s.answer.Added)}
 	for _, n := range s.before.AllNodes() {
 		if n.Status == model.NodeStatusDown {

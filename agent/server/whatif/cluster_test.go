@@ -29,7 +29,6 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sim/workload"
@@ -184,7 +183,7 @@ func (c *cluster) say(ctx context.Context, a *model.Allocation, after time.Durat
 	if err != nil && ctx.Err() == nil {
 		c.t.Error(err)
 	}
-	if u := strategy(a); u != nil && !a.ServerTerminal() && deploy.Speaks(n.Attributes[deploy.AttrHealth], a.Job) {
+	if u := strategy(a); u != nil && !a.ServerTerminal() && model.ReportsHealth(n.Attributes[model.AttrHealth], a.Job) {
 		c.judge(ctx, a.ID, u.MinHealthyTime)
 	}
 }
@@ -193,7 +192,7 @@ func (c *cluster) say(ctx context.Context, a *model.Allocation, after time.Durat
 func strategy(a *model.Allocation) *model.UpdateStrategy {
 	for _, g := range a.Job.TaskGroups {
 		if g.Name == a.TaskGroup && a.DeploymentID != "" {
-			return deploy.Strategy(a.Job, g)
+			return a.Job.DeploymentStrategy(g)
 		}
 	}
 	return nil

@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/depends"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -29,7 +28,7 @@ func TestExplainBoth(t *testing.T) {
 	s.node(1, 4000)
 	j := web(6, 1000, "1")
 	next := *j.TaskGroups[0]
-	next.Name, next.Count, next.DependsOn = "next", 1, []*depends.Dependency{{Name: "g", Condition: depends.Started}}
+	next.Name, next.Count, next.DependsOn = "next", 1, []*model.Dependency{{Name: "g", Condition: model.ConditionStarted}}
 	j.TaskGroups = append(j.TaskGroups, &next)
 	s.run(t, j, 0)
 	out := s.explain(t, msg.ExplainJob, "web").Explanation

@@ -8,7 +8,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/deploy"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -58,15 +57,15 @@ func (r *reactions) note(now time.Time, a *model.Allocation) {
 // judge notes when a running allocation of a deployment will be healthy, as its node
 // says; nothing fails here.
 func (r *reactions) judge(now time.Time, a *model.Allocation) {
-	if a.DeploymentID == "" || deploy.Healthy(a) || deploy.Unhealthy(a) {
+	if a.DeploymentID == "" || a.Healthy() || a.Unhealthy() {
 		return
 	}
 	g := reconcile.Find(a.Job, a.TaskGroup)
 	if g == nil {
 		return
 	}
-	u := deploy.Strategy(a.Job, g)
-	if u == nil || u.HealthCheck == deploy.Manual {
+	u := a.Job.DeploymentStrategy(g)
+	if u == nil || u.HealthCheck == model.HealthCheckManual {
 		return
 	}
 	at := now.Add(u.MinHealthyTime)
@@ -138,11 +137,11 @@ func (s *stage) speaker(snap *state.Snapshot, a *model.Allocation) *model.Node {
 // not there to. The servers speak for nodes that have no word.
 func (s *stage) healthy(req *msg.NodeReportRequest, snap *state.Snapshot, id string) {
 	a := snap.Alloc(id)
-	if a == nil || a.Terminal() || a.DeploymentID == "" || deploy.Healthy(a) || deploy.Unhealthy(a) {
+	if a == nil || a.Terminal() || a.DeploymentID == "" || a.Healthy() || a.Unhealthy() {
 		return
 	}
 	n := s.speaker(snap, a)
-	if n == nil || !deploy.Speaks(n.Attributes[deploy.AttrHealth], a.Job) {
+	if n == nil || !model.ReportsHealth(n.Attributes[model.AttrHealth], a.Job) {
 		return
 	}
 	yes := true

@@ -9,7 +9,6 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
-	rules "github.com/steppe-project/steppe/model/rebalance"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/rebalance"
 )
@@ -32,9 +31,9 @@ func (d *ForecastHandlers) rebalance(ctx context.Context, r *msg.RebalanceReques
 // thousand groups take seconds.
 func Rebalance(ctx context.Context, basis *fleet.Basis, now time.Time) *insight.Rebalancing {
 	config := basis.SchedulerConfig()
-	set := rules.Settings(config.Rebalance)
+	set := config.Rebalance.WithDefaults()
 	s := rebalance.NewSearch(basis, func(j *model.Job) sched.Env {
-		return basis.Env(&model.Evaluation{ID: rules.Trigger, Namespace: j.Namespace, JobID: j.ID}, now)
+		return basis.Env(&model.Evaluation{ID: model.TriggerRebalance, Namespace: j.Namespace, JobID: j.ID}, now)
 	}, now)
 	moves, done := s.All(func(yield func(*model.Job) bool) {
 		for job := range basis.Jobs(state.Range{}) {

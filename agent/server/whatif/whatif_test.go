@@ -11,7 +11,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/budget"
 	"github.com/steppe-project/steppe/model/insight"
 )
 
@@ -220,7 +219,7 @@ func TestBudgets(t *testing.T) {
 		c, nodes := small(t, 3)
 		defer c.stop()
 		job := service("web", 6, 250)
-		job.TaskGroups[0].DisruptionBudget = &budget.Budget{MaxUnavailable: "1"}
+		job.TaskGroups[0].DisruptionBudget = &model.Budget{MaxUnavailable: "1"}
 		c.run(job)
 		time.Sleep(6 * time.Minute) // nobody there says that instances are healthy: time does
 		if n := len(slices.Collect(c.Store.Snapshot().AllocsByNode(nodes[0].ID))); n < 2 {

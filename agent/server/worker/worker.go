@@ -31,7 +31,6 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/lease"
 	"github.com/steppe-project/steppe/sched"
 	"github.com/steppe-project/steppe/sched/place/rank"
 )
@@ -57,8 +56,8 @@ type Config struct {
 	Planner  Planner
 	Proposer Proposer
 	Now      func() time.Time
-	Steady   func() lease.Steady // how even Now goes; nil: it does
-	Restored func() time.Time    // when a snapshot replaced the state; nil: never
+	Steady   func() model.SteadyClock // how even Now goes; nil: it does
+	Restored func() time.Time         // when a snapshot replaced the state; nil: never
 	Logger   *slog.Logger
 	// OnDecision, when set, is told how long a decision took. It must not block.
 	OnDecision func(jobType string, took time.Duration)
@@ -75,7 +74,7 @@ type Workers struct {
 // New makes the workers of one term of leadership.
 func New(cfg Config) *Workers {
 	if cfg.Steady == nil {
-		cfg.Steady = func() lease.Steady { return lease.Steady{} }
+		cfg.Steady = func() model.SteadyClock { return model.SteadyClock{} }
 	}
 	if cfg.Restored == nil {
 		cfg.Restored = func() time.Time { return time.Time{} }

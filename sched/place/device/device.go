@@ -24,7 +24,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/relation"
 )
 
 // Ask is a task's request, compiled once for many instances.
@@ -198,7 +197,7 @@ func (a *Ask) Made(prefix string, count int) (made *model.NodeDeviceResource, wo
 	for i, r := range a.rules {
 		words += []string{" with ", " and "}[min(i, 1)] + r.text
 		switch r.operator {
-		case "=", "==", "is", "", ">=", "<=", relation.SetContains:
+		case "=", "==", "is", "", ">=", "<=", model.OperatorSetContains:
 			r.give(made)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/relation"
 	"github.com/steppe-project/steppe/sched/place/match"
 )
 
@@ -41,9 +40,9 @@ func (r *rule) unique() bool { return r.target == targetIDs }
 func (r *rule) met(d *model.NodeDeviceResource) bool {
 	value, unit, has := resolve(d, r.target)
 	switch {
-	case r.operator == relation.IsSet:
+	case r.operator == model.OperatorIsSet:
 		return has
-	case r.operator == relation.IsNotSet:
+	case r.operator == model.OperatorIsNotSet:
 		return !has
 	case !has:
 		return match.Negates(r.operator)

@@ -13,7 +13,7 @@ import (
 
 	version "github.com/hashicorp/go-version"
 
-	"github.com/steppe-project/steppe/model/relation"
+	"github.com/steppe-project/steppe/model"
 )
 
 // Func compares a value with the right side it was made for.
@@ -35,19 +35,19 @@ func New(operator, right string) Func {
 		return func(v string) bool { return v != right }
 	case "<", "<=", ">", ">=":
 		return func(v string) bool { return InOrder(operator, compareValues(v, right)) }
-	case relation.Regexp:
+	case model.OperatorRegexp:
 		re, err := regexp.Compile(right)
 		if err != nil {
 			return never
 		}
 		return re.MatchString
-	case relation.Version:
+	case model.OperatorVersion:
 		return versionMatcher(right)
-	case relation.Semver:
+	case model.OperatorSemver:
 		return semverMatcher(right)
-	case relation.SetContains, relation.SetContainsAll:
+	case model.OperatorSetContains, model.OperatorSetContainsAll:
 		return setMatcher(right, true)
-	case relation.SetContainsAny:
+	case model.OperatorSetContainsAny:
 		return setMatcher(right, false)
 	}
 	return never

@@ -18,7 +18,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
 	"github.com/steppe-project/steppe/sched/place/held"
 )
 
@@ -44,11 +43,11 @@ func Asks(g *model.TaskGroup) []Ask {
 		if t.Resources == nil || t.Resources.Cores <= 0 {
 			continue
 		}
-		a := Ask{Task: t.Name, Count: t.Resources.Cores, Affinity: cores.None}
+		a := Ask{Task: t.Name, Count: t.Resources.Cores, Affinity: model.NUMANone}
 		if numa := t.Resources.NUMA; numa != nil {
-			a.Affinity = cmp.Or(numa.Affinity, cores.None)
+			a.Affinity = cmp.Or(numa.Affinity, model.NUMANone)
 		}
-		cares = cares || a.Affinity != cores.None
+		cares = cares || a.Affinity != model.NUMANone
 		out = append(out, a)
 	}
 	if !cares {
@@ -71,13 +70,13 @@ func AtMost(asks []Ask, n int) []Ask {
 
 // Require tells whether one of the asks requires one memory node.
 func Require(asks []Ask) bool {
-	return slices.ContainsFunc(asks, func(a Ask) bool { return a.Affinity == cores.Require })
+	return slices.ContainsFunc(asks, func(a Ask) bool { return a.Affinity == model.NUMARequire })
 }
 
 // Apart are those of a machine's cores that may be reserved, by memory node. Of a machine that
 // has several and does not tell them apart, there are none.
 func Apart(n *model.Node, reservable []uint16) [][]uint16 {
-	apart, known := cores.Apart(n.Attributes)
+	apart, known := model.NUMANodes(n.Attributes)
 	if known && apart == nil {
 		return [][]uint16{reservable}
 	}
@@ -90,7 +89,7 @@ func Apart(n *model.Node, reservable []uint16) [][]uint16 {
 // Together tells whether the cores of a grant are on memory nodes as the asks require.
 func Together(nodes [][]uint16, asks []Ask, grant *model.AllocatedResources) bool {
 	for _, a := range asks {
-		if a.Affinity != cores.Require || grant == nil || grant.Tasks[a.Task] == nil {
+		if a.Affinity != model.NUMARequire || grant == nil || grant.Tasks[a.Task] == nil {
 			continue
 		}
 		t := grant.Tasks[a.Task]
@@ -127,7 +126,7 @@ func Assign(nodes [][]uint16, reservable []uint16, used []Use, asks []Ask) [][]u
 		return held.Has(used, id) || slices.ContainsFunc(s.got, func(got []uint16) bool { return holds(got, id) })
 	})
 	for _, k := range s.order {
-		if a := asks[k]; a.Affinity != cores.Require {
+		if a := asks[k]; a.Affinity != model.NUMARequire {
 			s.got[k] = s.any(a)
 		}
 	}
@@ -136,9 +135,9 @@ func Assign(nodes [][]uint16, reservable []uint16, used []Use, asks []Ask) [][]u
 
 func precedence(a Ask) int {
 	switch a.Affinity {
-	case cores.Require:
+	case model.NUMARequire:
 		return 0
-	case cores.Prefer:
+	case model.NUMAPrefer:
 		return 1
 	}
 	return 2
@@ -156,7 +155,7 @@ type search struct {
 
 // required meets the asks that require one memory node, from number i of order on.
 func (s *search) required(i int) bool {
-	if i == len(s.order) || s.asks[s.order[i]].Affinity != cores.Require {
+	if i == len(s.order) || s.asks[s.order[i]].Affinity != model.NUMARequire {
 		return true
 	}
 	k := s.order[i]
@@ -196,7 +195,7 @@ func (s *search) any(a Ask) []uint16 {
 			}
 		}
 	}
-	if a.Affinity == cores.Prefer {
+	if a.Affinity == model.NUMAPrefer {
 		nodes := s.fullest()
 		if i := slices.IndexFunc(nodes, func(node int) bool { return len(s.free[node]) >= a.Count }); i >= 0 {
 			take(s.free[nodes[i]])

@@ -8,13 +8,12 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/cores"
 	"github.com/steppe-project/steppe/sched/place/held"
 )
 
 // twoNodes is a machine of eight cores: even ones on one memory node, odd ones on the other.
 func twoNodes() *model.Node {
-	return &model.Node{Attributes: cores.Attributes(map[uint32][]uint16{0: {0, 2, 4, 6}, 1: {1, 3, 5, 7}})}
+	return &model.Node{Attributes: model.NUMAAttributes(map[uint32][]uint16{0: {0, 2, 4, 6}, 1: {1, 3, 5, 7}})}
 }
 
 var eight = []uint16{0, 1, 2, 3, 4, 5, 6, 7}
@@ -32,26 +31,26 @@ func TestMemoryNodes(t *testing.T) {
 		asks []Ask
 		want string // "[]" when it cannot be had
 	}{
-		{"none takes the lowest", nil, nil, []Ask{{"a", 2, cores.None}}, "[[0 1]]"},
-		{"one node", nil, nil, []Ask{{"a", 3, cores.Require}}, "[[0 2 4]]"},
-		{"the fullest that suffices", []uint16{1, 3}, nil, []Ask{{"a", 2, cores.Require}}, "[[5 7]]"},
-		{"too many", nil, nil, []Ask{{"a", 5, cores.Require}}, "[]"},
-		{"too many are in use", []uint16{0, 1}, nil, []Ask{{"a", 4, cores.Require}}, "[]"},
-		{"preferred, and had", []uint16{0, 2}, nil, []Ask{{"a", 3, cores.Prefer}}, "[[1 3 5]]"},
-		{"preferred, and not had", []uint16{0, 1, 3}, nil, []Ask{{"a", 4, cores.Prefer}}, "[[2 4 5 6]]"},
-		{"each task on one", nil, nil, []Ask{{"a", 3, cores.Require}, {"b", 4, cores.Require}}, "[[1 3 5] [0 2 4 6]]"},
-		{"the rest takes what is left", nil, nil, []Ask{{"a", 2, cores.None}, {"b", 2, cores.Prefer}, {"c", 4, cores.Require}}, "[[5 7] [1 3] [0 2 4 6]]"},
-		{"three that fit one way only", nil, nil, []Ask{{"a", 2, cores.Require}, {"b", 3, cores.Require}, {"c", 2, cores.Require}}, "[[1 3] [0 2 4] [5 7]]"},
-		{"one memory node", nil, func(n *model.Node) { n.Attributes["numa.node.count"] = "1" }, []Ask{{"a", 8, cores.Require}}, "[[0 1 2 3 4 5 6 7]]"},
-		{"nothing is said of them", nil, func(n *model.Node) { delete(n.Attributes, "numa.node.count") }, []Ask{{"a", 8, cores.Require}}, "[[0 1 2 3 4 5 6 7]]"},
+		{"none takes the lowest", nil, nil, []Ask{{"a", 2, model.NUMANone}}, "[[0 1]]"},
+		{"one node", nil, nil, []Ask{{"a", 3, model.NUMARequire}}, "[[0 2 4]]"},
+		{"the fullest that suffices", []uint16{1, 3}, nil, []Ask{{"a", 2, model.NUMARequire}}, "[[5 7]]"},
+		{"too many", nil, nil, []Ask{{"a", 5, model.NUMARequire}}, "[]"},
+		{"too many are in use", []uint16{0, 1}, nil, []Ask{{"a", 4, model.NUMARequire}}, "[]"},
+		{"preferred, and had", []uint16{0, 2}, nil, []Ask{{"a", 3, model.NUMAPrefer}}, "[[1 3 5]]"},
+		{"preferred, and not had", []uint16{0, 1, 3}, nil, []Ask{{"a", 4, model.NUMAPrefer}}, "[[2 4 5 6]]"},
+		{"each task on one", nil, nil, []Ask{{"a", 3, model.NUMARequire}, {"b", 4, model.NUMARequire}}, "[[1 3 5] [0 2 4 6]]"},
+		{"the rest takes what is left", nil, nil, []Ask{{"a", 2, model.NUMANone}, {"b", 2, model.NUMAPrefer}, {"c", 4, model.NUMARequire}}, "[[5 7] [1 3] [0 2 4 6]]"},
+		{"three that fit one way only", nil, nil, []Ask{{"a", 2, model.NUMARequire}, {"b", 3, model.NUMARequire}, {"c", 2, model.NUMARequire}}, "[[1 3] [0 2 4] [5 7]]"},
+		{"one memory node", nil, func(n *model.Node) { n.Attributes["numa.node.count"] = "1" }, []Ask{{"a", 8, model.NUMARequire}}, "[[0 1 2 3 4 5 6 7]]"},
+		{"nothing is said of them", nil, func(n *model.Node) { delete(n.Attributes, "numa.node.count") }, []Ask{{"a", 8, model.NUMARequire}}, "[[0 1 2 3 4 5 6 7]]"},
 		{"not told apart", nil, func(n *model.Node) {
 			delete(n.Attributes, "numa.node0.cores")
 			delete(n.Attributes, "numa.node1.cores")
-		}, []Ask{{"a", 1, cores.Require}}, "[]"},
+		}, []Ask{{"a", 1, model.NUMARequire}}, "[]"},
 		{"not told apart, and preferred", nil, func(n *model.Node) {
 			delete(n.Attributes, "numa.node0.cores")
 			delete(n.Attributes, "numa.node1.cores")
-		}, []Ask{{"a", 2, cores.Prefer}}, "[[0 1]]"},
+		}, []Ask{{"a", 2, model.NUMAPrefer}}, "[[0 1]]"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			n := twoNodes()
@@ -83,7 +82,7 @@ func TestMemoryNodesHold(t *testing.T) {
 				continue // fit looks at the number first
 			}
 			left -= n
-			asks = append(asks, Ask{fmt.Sprint(i), n, rapid.SampledFrom(cores.Affinities()).Draw(t, "affinity")})
+			asks = append(asks, Ask{fmt.Sprint(i), n, rapid.SampledFrom(model.NUMAAffinities()).Draw(t, "affinity")})
 		}
 		got := assign(twoNodes(), eight, inUse, asks)
 		if possible := room(asks, free); possible != (got != nil || len(asks) == 0) {
@@ -95,7 +94,7 @@ func TestMemoryNodesHold(t *testing.T) {
 				t.Fatalf("%v for %+v", list, asks[i])
 			}
 			for _, id := range list {
-				if seen[id] || slices.Contains(inUse, id) || asks[i].Affinity == cores.Require && id%2 != list[0]%2 {
+				if seen[id] || slices.Contains(inUse, id) || asks[i].Affinity == model.NUMARequire && id%2 != list[0]%2 {
 					t.Fatalf("%v with %v in use: %v", asks, inUse, got)
 				}
 				seen[id] = true
@@ -107,7 +106,7 @@ func TestMemoryNodesHold(t *testing.T) {
 // room tries all ways to give the tasks that require one a memory node.
 func room(asks []Ask, free [2]int) bool {
 	for i, a := range asks {
-		if a.Affinity != cores.Require {
+		if a.Affinity != model.NUMARequire {
 			continue
 		}
 		for node := range free {
@@ -123,10 +122,10 @@ func room(asks []Ask, free [2]int) bool {
 
 // TestWithheld: cores that tasks may not reserve are on no memory node.
 func TestWithheld(t *testing.T) {
-	if got := assign(twoNodes(), eight[2:], nil, []Ask{{"a", 4, cores.Require}}); got != nil {
+	if got := assign(twoNodes(), eight[2:], nil, []Ask{{"a", 4, model.NUMARequire}}); got != nil {
 		t.Errorf("%v", got)
 	}
-	if got := assign(twoNodes(), eight[2:], nil, []Ask{{"a", 3, cores.Require}}); fmt.Sprint(got) != "[[2 4 6]]" {
+	if got := assign(twoNodes(), eight[2:], nil, []Ask{{"a", 3, model.NUMARequire}}); fmt.Sprint(got) != "[[2 4 6]]" {
 		t.Errorf("%v", got)
 	}
 }
