@@ -23,6 +23,7 @@ env -i PATH="$tmp:$PATH" HOME="$tmp" TMPDIR="$tmp" unshare --net --pid --kill-ch
   "$tmp/suite.test" -test.v -test.parallel 4 -test.timeout 20m -test.skip "$skip" "$@" > "$tmp/log" 2>&1 || status=$?
 if [ "$status" != 0 ]; then
   grep -v '^=== \(RUN\|PAUSE\|CONT\)\|--- PASS' "$tmp/log"
+  grep '^--- FAIL' "$tmp/log" || true
 fi
 count() { grep -c "^--- $1" "$tmp/log" || true; }
 echo "API client's suite: $(count PASS) passed, $(count FAIL) failed, $(count SKIP) skipped by itself," \

@@ -114,7 +114,13 @@ func (s *Server) getNode(q *request) (any, error) {
 	if out.Node == nil {
 		return nil, model.Errorf(model.CodeNotFound, "node not found")
 	}
-	return out.Node.Public(), nil
+	// The state rounds down to seconds, and this rounds up. Clients expect a time after the
+	// agent's start, and a node is often ready within the same second.
+	node := *out.Node
+	if node.StatusUpdatedAt != 0 {
+		node.StatusUpdatedAt++
+	}
+	return node.Public(), nil
 }
 
 func (s *Server) nodeAllocs(q *request) (any, error) {
