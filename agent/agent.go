@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
-	"github.com/steppe-project/steppe/agent/consensus/pilot"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/keyring"
@@ -275,7 +275,7 @@ func (a *Agent) Leave(ctx context.Context) error {
 	}
 	a.log.Info("leaving for good")
 	if a.srv != nil {
-		if err := pilot.Resign(ctx, a.srv.host, a.id); err != nil && pilot.Indispensable(a.srv.host, a.id) {
+		if err := autopilot.Resign(ctx, a.srv.host, a.id); err != nil && autopilot.Indispensable(a.srv.host, a.id) {
 			a.leaving.Store(false)
 			a.log.Error("this server does not leave: the cluster would have no leader any more", "error", err)
 			return model.Errorf(model.CodeUnavailable, "the cluster would have no leader any more: %w", err)

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/config"
-	"github.com/steppe-project/steppe/agent/consensus/space"
+	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -81,7 +81,7 @@ func (f *face) Health() map[string]httpapi.Health {
 		if why := a.outdatedText(); why != "" {
 			h = httpapi.Health{Message: why}
 		}
-		if st := a.srv.host.Space(); st.Level != space.Ample {
+		if st := a.srv.host.Space(); st.Level != diskspace.Ample {
 			h = httpapi.Health{Message: "the disk of the data directory is full: " + st.Text()}
 		}
 		if err := a.srv.host.Hung(); err != nil {

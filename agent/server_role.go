@@ -13,7 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/control"
-	"github.com/steppe-project/steppe/agent/server/ident"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -132,7 +132,7 @@ func (a *Agent) adoptState(r io.Reader) (io.WriterTo, error) {
 	}
 	ours := a.srv.store.Snapshot().ClusterMetadata()
 	if ours == nil { // founded a moment ago
-		ours = &model.ClusterMetadata{ClusterID: ident.New(), CreateTime: a.srv.host.Now().UnixNano()}
+		ours = &model.ClusterMetadata{ClusterID: proposal.RandomID(), CreateTime: a.srv.host.Now().UnixNano()}
 	}
 	if theirs := s.Snapshot().ClusterMetadata(); theirs != nil && theirs.ClusterID == ours.ClusterID {
 		return nil, nil

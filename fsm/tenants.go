@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/fsm/usage"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -57,7 +56,7 @@ func (c *UpsertNamespace) apply(x *tx) (result, error) {
 // checkUse tells why a quota cannot take the place of another: what is in use.
 func (x *tx) checkUse(next, now *tenancy.Quota) error {
 	for _, l := range next.Limits {
-		if err := next.CheckUse(now, l.Region, usage.Of(&x.Snapshot, next.Name, l.Region, model.NamespacedID{})); err != nil {
+		if err := next.CheckUse(now, l.Region, quotaUse(&x.Snapshot, next.Name, l.Region, model.NamespacedID{})); err != nil {
 			return err
 		}
 	}
@@ -187,7 +186,7 @@ func (x *tx) afford(next, now *model.Job) error {
 		return nil
 	}
 	if quota := x.Quota(ns.Quota); quota != nil {
-		return usage.Check(x.Txn, quota, next, now)
+		return checkQuota(x.Txn, quota, next, now)
 	}
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/fsm/usage"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -198,7 +197,7 @@ func TestAdmissionIsANaiveRecount(t *testing.T) {
 				x.register()
 			}
 			for q := range x.m.snap().Quotas(state.Range{}) {
-				report, used := usage.Report(x.m.snap(), q).Used[model.DefaultRegion].RegionLimit, x.used(q.Name)
+				report, used := fsm.QuotaUsage(x.m.snap(), q).Used[model.DefaultRegion].RegionLimit, x.used(q.Name)
 				if report.MemoryMB != used.memory || report.Count != used.count {
 					rt.Fatalf("quota %s: %+v is reported, %+v is used", q.Name, report, used)
 				}

@@ -16,7 +16,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -150,7 +150,7 @@ func TestRestoredSnapshotDamaged(t *testing.T) {
 	if err == nil {
 		err = h.Close()
 	}
-	if !errors.Is(err, guard.ErrDamaged) || !strings.Contains(err.Error(), "the newest snapshot that can be read") {
+	if !errors.Is(err, checksum.ErrDamaged) || !strings.Contains(err.Error(), "the newest snapshot that can be read") {
 		t.Errorf("it starts, or says %v", err)
 	}
 }

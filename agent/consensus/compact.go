@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 	"github.com/steppe-project/steppe/agent/consensus/segments"
-	"github.com/steppe-project/steppe/agent/consensus/space"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 )
 
 // logUnit is the size of a segment, and the least that is worth a snapshot.
-func logUnit(room *space.Space) int64 {
+func logUnit(room *diskspace.Space) int64 {
 	return min(segments.DefaultBytes, max(room.Total()/diskShare, minUnit))
 }
 
@@ -54,7 +54,7 @@ func (c *compactor) compact(ctx context.Context) {
 	}
 	newest, older := c.sizes()
 	keep := max(unit, newest) // a follower that lacks more is better off with the snapshot
-	if c.Space().Level != space.Ample {
+	if c.Space().Level != diskspace.Ample {
 		keep = 0
 	}
 	upTo := excess(c.store.files.Full(), c.adapter.applied.Load(), keep)
@@ -67,7 +67,7 @@ func (c *compactor) compact(ctx context.Context) {
 	switch {
 	case err == nil:
 		c.saved = deleted
-	case ctx.Err() == nil && c.Space().Level != space.Ample && c.dropOlderSnapshot():
+	case ctx.Err() == nil && c.Space().Level != diskspace.Ample && c.dropOlderSnapshot():
 	default:
 		c.retry = time.Now().Add(compactRetry) // raft has logged why
 	}

@@ -112,7 +112,7 @@ type Config struct {
 	// configuration knows.
 	AddrOf func(id string) string
 	// Reserve is how many bytes of the disk are kept free for when it is full; see
-	// space.Config. 0 = the default.
+	// diskspace.Config. 0 = the default.
 	Reserve int64
 	// SegmentBytes is the size of a file of the log; see segments.Options. 0 = the
 	// default.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/fsm"
 )
 
@@ -87,7 +87,7 @@ func TestFlippedBits(t *testing.T) {
 			}
 		}
 	}
-	tail, err := os.ReadFile(filepath.Join(dir, "good", guard.TailFile))
+	tail, err := os.ReadFile(filepath.Join(dir, "good", checksum.TailFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func TestFlippedBits(t *testing.T) {
 	for i := range 40 {
 		flip := used[dice.IntN(len(used))]
 		bad := filepath.Join(dir, fmt.Sprint("bad", i))
-		if err := errors.Join(os.MkdirAll(filepath.Join(bad, logDir), 0o700), os.WriteFile(filepath.Join(bad, guard.TailFile), tail, 0o600)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Join(bad, logDir), 0o700), os.WriteFile(filepath.Join(bad, checksum.TailFile), tail, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		for name, data := range files {
@@ -113,7 +113,7 @@ func TestFlippedBits(t *testing.T) {
 		cmd.Env = append(os.Environ(), flippedEnv+"="+bad)
 		out, err := cmd.CombinedOutput()
 		switch code := cmd.ProcessState.ExitCode(); {
-		case code == refused && strings.Contains(string(out), bad) && strings.Contains(string(out), guard.ErrDamaged.Error()):
+		case code == refused && strings.Contains(string(out), bad) && strings.Contains(string(out), checksum.ErrDamaged.Error()):
 			noticed++
 		case err != nil:
 			t.Errorf("%+v: %v\n%s", flip, err, out)

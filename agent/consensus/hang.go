@@ -130,7 +130,7 @@ func every(ctx context.Context, interval time.Duration, do func()) {
 
 // SetHeartbeatHandler implements raft.Transport.
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.Addressed.SetHeartbeatHandler(func(rpc raft.RPC) {
+	t.addressedTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 		if err := t.hang.aside(); ok && err != nil {
 			t.hang.hear(req)
@@ -146,12 +146,12 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	if err := t.hang.aside(); err != nil {
 		return err
 	}
-	return t.Addressed.RequestPreVote(id, target, args, resp)
+	return t.addressedTransport.RequestPreVote(id, target, args, resp)
 }
 
 // AppendEntriesPipeline implements raft.Transport.
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	p, err := t.Addressed.AppendEntriesPipeline(id, target)
+	p, err := t.addressedTransport.AppendEntriesPipeline(id, target)
 	if err != nil {
 		return nil, err
 	}

@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/steppe-project/steppe/agent/consensus/dial"
 )
 
 func soonHung(c *Config) { c.Timing.Hang = time.Second }
@@ -65,7 +63,7 @@ func TestHungDiskAlone(t *testing.T) {
 
 // answering is a follower that accepts all entries, or none.
 type answering struct {
-	dial.Transport
+	raftTransport
 	accepts bool
 }
 
@@ -78,8 +76,8 @@ func TestRefusalExtendsNoLease(t *testing.T) {
 	for _, accepts := range []bool{true, false} {
 		counted := false
 		tr := &transport{
-			Addressed: &dial.Addressed{Transport: answering{accepts: accepts}, Cluster: func() string { return "" }},
-			hang:      newHang(), acked: func(raft.ServerID, uint64, time.Time) { counted = true },
+			addressedTransport: &addressedTransport{raftTransport: answering{accepts: accepts}, Cluster: func() string { return "" }},
+			hang:               newHang(), acked: func(raft.ServerID, uint64, time.Time) { counted = true },
 		}
 		if err := tr.AppendEntries("b", "b", &raft.AppendEntriesRequest{Term: 2}, &raft.AppendEntriesResponse{}); err != nil || counted != accepts {
 			t.Errorf("accepted %v, counted %v: %v", accepts, counted, err)

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
@@ -166,7 +166,7 @@ func (h *Host) start(alone, fresh bool) error {
 func (h *Host) newRaft(rc *raft.Config) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			r, err = nil, fmt.Errorf("an entry between the newest snapshot that can be read and the log's end cannot be (%v): %w", p, guard.ErrDamaged)
+			r, err = nil, fmt.Errorf("an entry between the newest snapshot that can be read and the log's end cannot be (%v): %w", p, checksum.ErrDamaged)
 		}
 	}()
 	return raft.NewRaft(rc, h.adapter, h.store.logs, h.store.stable, h.store.snapshots, h.transport)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/steppe-project/steppe/agent/consensus/dial"
 	"github.com/steppe-project/steppe/fsm"
 )
 
@@ -31,7 +30,7 @@ type puppeteer struct {
 // so does not stand for election meanwhile.
 func follow(t *testing.T) *puppeteer {
 	ln := listen(t, "127.0.0.1:0")
-	st := dial.New(ln, ln.Addr().String())
+	st := newStreamLayer(ln, ln.Addr().String())
 	p := &puppeteer{t: t, wire: raft.NewNetworkTransport(st, 0, 5*time.Second, testLog{t}), term: 2}
 	t.Cleanup(func() { p.wire.Close() })
 	p.follower = start(t, &member{id: "f", dir: filepath.Join(t.TempDir(), "f")})

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/steppe-project/steppe/agent/consensus/space"
+	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -273,7 +273,7 @@ func (h *Host) Stats() Stats {
 		State: raw["state"], Term: h.raft.CurrentTerm(), LastIndex: h.raft.LastIndex(), LastTerm: parseUint(raw["last_log_term"]),
 		CommitIndex: h.raft.CommitIndex(), AppliedIndex: h.adapter.applied.Load(), Snapshot: parseUint(raw["last_snapshot_index"]),
 	}
-	if st := h.Space(); st.Level != space.Ample {
+	if st := h.Space(); st.Level != diskspace.Ample {
 		s.Disk = st.Text()
 	}
 	if err := h.Hung(); err != nil {

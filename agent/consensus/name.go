@@ -6,8 +6,6 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/steppe-project/steppe/agent/consensus/trouble"
 )
 
 // keyCluster holds the cluster's name in the stable store.
@@ -57,7 +55,7 @@ func (h *Host) rename(name string) error {
 
 func storeName(s raft.StableStore, name string) error {
 	set := s.Set
-	if v, ok := s.(trouble.Votes); ok {
+	if v, ok := s.(voteStore); ok {
 		set = v.Note
 	}
 	if err := set(keyCluster, []byte(name)); err != nil {

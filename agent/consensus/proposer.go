@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 
-	"github.com/steppe-project/steppe/agent/consensus/dial"
 	"github.com/steppe-project/steppe/fsm"
 )
 
@@ -62,4 +61,4 @@ type Machine interface {
 }
 
 // StreamLayer carries raft's connections; port.RaftLayer is one.
-type StreamLayer = dial.Layer
+type StreamLayer = dialLayer

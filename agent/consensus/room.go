@@ -1,7 +1,7 @@
 package consensus
 
 import (
-	"github.com/steppe-project/steppe/agent/consensus/space"
+	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 	"github.com/steppe-project/steppe/fsm"
 )
 
@@ -18,9 +18,9 @@ var removes = map[fsm.Kind]bool{
 }
 
 // Space tells how the disk of the log stands; ample in memory.
-func (h *Host) Space() space.Status {
+func (h *Host) Space() diskspace.Status {
 	if h.store.space == nil {
-		return space.Status{}
+		return diskspace.Status{}
 	}
 	return h.store.space.Status()
 }
@@ -29,11 +29,11 @@ func (h *Host) Space() space.Status {
 // disk counts: a follower's holds back nobody while a majority has room.
 func (h *Host) refuse(cmds []fsm.Command) error {
 	level := h.Space().Level
-	if level == space.Ample || !h.Leadership().Self {
+	if level == diskspace.Ample || !h.Leadership().Self {
 		return nil
 	}
 	for i := range cmds {
-		if kind := cmds[i].Kind; bringsWork[kind] || level == space.Scarce && !removes[kind] {
+		if kind := cmds[i].Kind; bringsWork[kind] || level == diskspace.Scarce && !removes[kind] {
 			return h.store.space.Refuse()
 		}
 	}

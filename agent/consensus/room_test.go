@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/steppe-project/steppe/agent/consensus/space"
+	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
@@ -89,11 +89,11 @@ func TestReserve(t *testing.T) {
 	if err := propose(fsm.KindRegisterJob, "before"); err != nil {
 		t.Fatal(err)
 	}
-	if st := m.Space(); st.Level != space.Ample || st.HeldBytes != st.ReserveBytes || st.ReserveBytes < 3<<20 {
+	if st := m.Space(); st.Level != diskspace.Ample || st.HeldBytes != st.ReserveBytes || st.ReserveBytes < 3<<20 {
 		t.Fatalf("at first %+v", st)
 	}
 	release := fill(t, mnt)
-	waitFor(t, "the reserve is given up", func() bool { return m.Space().Level == space.Short })
+	waitFor(t, "the reserve is given up", func() bool { return m.Space().Level == diskspace.Short })
 	check := func(when string) {
 		t.Helper()
 		err := propose(fsm.KindRegisterJob, "refused")
@@ -116,13 +116,13 @@ func TestReserve(t *testing.T) {
 		t.Fatal(err)
 	}
 	m = startAlone(t, dir)
-	if level := m.Space().Level; level == space.Ample {
+	if level := m.Space().Level; level == diskspace.Ample {
 		t.Fatalf("after a restart on a full disk: %s", level)
 	}
 	check("restarted")
 	refill := fill(t, mnt) // what the reserve had left
 	_ = refill             // the same file
-	waitFor(t, "nothing is left", func() bool { return m.Space().Level == space.Scarce })
+	waitFor(t, "nothing is left", func() bool { return m.Space().Level == diskspace.Scarce })
 	if err := propose(fsm.KindUpdateAllocs, "report"); model.CodeOf(err) != model.CodeUnavailable {
 		t.Errorf("scarce: a report: %v", err)
 	}
@@ -132,7 +132,7 @@ func TestReserve(t *testing.T) {
 	release()
 	waitFor(t, "room again", func() bool {
 		st := m.Space()
-		return st.Level == space.Ample && st.HeldBytes == st.ReserveBytes
+		return st.Level == diskspace.Ample && st.HeldBytes == st.ReserveBytes
 	})
 	if err := propose(fsm.KindRegisterJob, "after"); err != nil {
 		t.Fatal(err)
@@ -163,7 +163,7 @@ func TestFullAtOnce(t *testing.T) {
 	if now := m.Leadership(); !now.Self || now.Term != term {
 		t.Errorf("term %d was led; now %+v", term, now)
 	}
-	if m.Space().Level == space.Ample {
+	if m.Space().Level == diskspace.Ample {
 		t.Error("the reserve was not needed")
 	}
 	if _, err := m.SaveSnapshot(context.Background(), io.Discard); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/steppe-project/steppe/agent/consensus/space"
+	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
@@ -41,7 +41,7 @@ const (
 type durableSnapshots struct {
 	raft.SnapshotStore
 	dir   string
-	room  *space.Space
+	room  *diskspace.Space
 	fatal func(error)
 }
 
@@ -109,7 +109,7 @@ func (s durableSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 
 // openSnapshots opens or creates the snapshots below dir, and removes what a crash
 // left half done. covered is the index of the newest one, 0 without.
-func openSnapshots(dir string, room *space.Space, logger hclog.Logger, fatal func(error)) (snaps raft.SnapshotStore, covered uint64, err error) {
+func openSnapshots(dir string, room *diskspace.Space, logger hclog.Logger, fatal func(error)) (snaps raft.SnapshotStore, covered uint64, err error) {
 	below := filepath.Join(dir, snapshotsDir)
 	if err := durable.MkdirAll(below, 0o700); err != nil {
 		return nil, 0, err

@@ -12,12 +12,10 @@ import (
 	"github.com/hashicorp/raft"
 	bolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
+	"github.com/steppe-project/steppe/agent/consensus/diskspace"
 	"github.com/steppe-project/steppe/agent/consensus/migrate"
-	"github.com/steppe-project/steppe/agent/consensus/past"
 	"github.com/steppe-project/steppe/agent/consensus/segments"
-	"github.com/steppe-project/steppe/agent/consensus/space"
-	"github.com/steppe-project/steppe/agent/consensus/trouble"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 )
@@ -27,14 +25,14 @@ const logDir = "log"
 
 // store is where a server keeps its log, vote and snapshots.
 type store struct {
-	logs      *past.Log
+	logs      *contiguousLog
 	stable    raft.StableStore
 	snapshots raft.SnapshotStore
 	close     func() error
-	trouble   *trouble.Log
-	space     *space.Space    // nil in memory
-	files     *segments.Store // nil in memory
-	covered   uint64          // by the newest snapshot at opening
+	trouble   *failStopLog
+	space     *diskspace.Space // nil in memory
+	files     *segments.Store  // nil in memory
+	covered   uint64           // by the newest snapshot at opening
 }
 
 // openStore opens or creates what cfg names. fatal is told, and must not block,
@@ -42,14 +40,14 @@ type store struct {
 func openStore(cfg *Config, logger hclog.Logger, fatal func(error)) (store, error) {
 	if cfg.Dir == "" {
 		mem := raft.NewInmemStore()
-		logs := trouble.New(mem, fatal, nil)
+		logs := newFailStopLog(mem, fatal, nil)
 		snaps := raft.NewInmemSnapshotStore()
-		return store{&past.Log{LogStore: logs, Snapshots: snaps, Fatal: fatal}, mem, snaps, func() error { return nil }, logs, nil, nil, 0}, nil
+		return store{&contiguousLog{LogStore: logs, Snapshots: snaps, Fatal: fatal}, mem, snaps, func() error { return nil }, logs, nil, nil, 0}, nil
 	}
 	if err := durable.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return store{}, explainOpen(cfg.Dir, err)
 	}
-	room, err := space.Open(space.Config{Dir: cfg.Dir, Reserve: cfg.Reserve, Logger: cfg.Logger})
+	room, err := diskspace.Open(diskspace.Config{Dir: cfg.Dir, Reserve: cfg.Reserve, Logger: cfg.Logger})
 	if err != nil {
 		return store{}, err
 	}
@@ -62,14 +60,14 @@ func openStore(cfg *Config, logger hclog.Logger, fatal func(error)) (store, erro
 
 // openDir opens or creates the store in dir.
 //
-//	raft ─► past.Log ─► cache ─► trouble.Log ─► guard.TailedLog ─► guard.Log ─► segments ─► raft-wal
-//	     ─► trouble.Votes ─► guard.TailedVotes ────────────────────┘
-func openDir(cfg *Config, room *space.Space, logger hclog.Logger, fatal func(error)) (store, error) {
+//	raft ─► contiguousLog ─► cache ─► failStopLog ─► checksum.TailedLog ─► checksum.Log ─► segments ─► raft-wal
+//	     ─► voteStore ─► checksum.TailedVotes ────────────────────┘
+func openDir(cfg *Config, room *diskspace.Space, logger hclog.Logger, fatal func(error)) (store, error) {
 	snaps, covered, err := openSnapshots(cfg.Dir, room, logger, fatal)
 	if err != nil {
 		return store{}, err
 	}
-	t, err := guard.OpenTail(cfg.Dir)
+	t, err := checksum.OpenTail(cfg.Dir)
 	if err != nil {
 		return store{}, err
 	}
@@ -78,22 +76,22 @@ func openDir(cfg *Config, room *space.Space, logger hclog.Logger, fatal func(err
 		return store{}, errors.Join(err, t.Close())
 	}
 	closeAll := func() error { return errors.Join(t.Close(), files.Close()) }
-	votes := guard.TailedVotes{StableStore: files, Tail: t}
+	votes := checksum.TailedVotes{StableStore: files, Tail: t}
 	if err = t.Check(files, votes, covered); err == nil {
-		err = errors.Join(undoFounding(files, votes, covered), past.DropCovered(files, snaps))
+		err = errors.Join(undoFounding(files, votes, covered), dropCovered(files, snaps))
 	}
-	logs := trouble.New(guard.TailedLog{LogStore: guard.Log{LogStore: files}, Tail: t}, fatal, room)
+	logs := newFailStopLog(checksum.TailedLog{LogStore: checksum.Log{LogStore: files}, Tail: t}, fatal, room)
 	if err != nil {
 		return store{}, errors.Join(err, closeAll())
 	}
-	whole := &past.Log{LogStore: &logCache{LogStore: logs}, Snapshots: snaps, Covered: covered, Fatal: fatal}
-	return store{whole, trouble.Votes{StableStore: votes, Log: logs}, snaps, closeAll, logs, room, files, covered}, nil
+	whole := &contiguousLog{LogStore: &logCache{LogStore: logs}, Snapshots: snaps, Covered: covered, Fatal: fatal}
+	return store{whole, voteStore{StableStore: votes, Log: logs}, snaps, closeAll, logs, room, files, covered}, nil
 }
 
 // openLog opens the log, an old file turned into segments before, and reads all of
 // it: what is damaged is found here, and not by a crash later. covered is the index of
 // the newest snapshot.
-func openLog(cfg *Config, room *space.Space, t guard.Tail, covered uint64, logger hclog.Logger) (*segments.Store, error) {
+func openLog(cfg *Config, room *diskspace.Space, t checksum.Tail, covered uint64, logger hclog.Logger) (*segments.Store, error) {
 	m := migrate.Log{Dir: cfg.Dir, To: logDir, Tail: t, Covered: covered, Bytes: cfg.SegmentBytes}
 	did, err := m.Run()
 	if durable.OutOfSpace(err) && room.Full() {
@@ -117,7 +115,7 @@ func openLog(cfg *Config, room *space.Space, t guard.Tail, covered uint64, logge
 	if err != nil {
 		return nil, err
 	}
-	if err := (guard.Log{LogStore: files}).Verify(covered); err != nil {
+	if err := (checksum.Log{LogStore: files}).Verify(covered); err != nil {
 		return nil, errors.Join(err, files.Close())
 	}
 	return files, nil
@@ -128,10 +126,10 @@ func openLog(cfg *Config, room *space.Space, t guard.Tail, covered uint64, logge
 // vote or an entry comes from nothing else: the first leader has term 2.
 func undoFounding(logs raft.LogStore, votes raft.StableStore, covered uint64) error {
 	last, err := logs.LastIndex()
-	if err != nil || last > 0 || covered > 0 || guard.StoredUint64(votes, guard.KeyTerm) != 1 || guard.StoredUint64(votes, guard.KeyVoteTerm) != 0 {
+	if err != nil || last > 0 || covered > 0 || checksum.StoredUint64(votes, checksum.KeyTerm) != 1 || checksum.StoredUint64(votes, checksum.KeyVoteTerm) != 0 {
 		return err
 	}
-	return votes.SetUint64([]byte(guard.KeyTerm), 0)
+	return votes.SetUint64([]byte(checksum.KeyTerm), 0)
 }
 
 func explainOpen(dir string, err error) error {
@@ -144,7 +142,7 @@ func explainOpen(dir string, err error) error {
 	case errors.Is(err, syscall.ENOSPC):
 		hint = ": the disk is full"
 	case errors.Is(err, bolterrors.ErrChecksum), errors.Is(err, bolterrors.ErrInvalid), errors.Is(err, bolterrors.ErrVersionMismatch):
-		err = fmt.Errorf("%w: %w", guard.ErrDamaged, err)
+		err = fmt.Errorf("%w: %w", checksum.ErrDamaged, err)
 	}
 	return model.Errorf(model.CodeInvalid, "cannot open the server's log in %s%s: %w", dir, hint, err)
 }
@@ -162,10 +160,10 @@ func (s *store) contiguous(loaded uint64) error {
 		return err
 	}
 	if first > loaded+1 {
-		return fmt.Errorf("the newest snapshot that can be read ends at entry %d, the log begins at %d; entries between are missing: %w", loaded, first, guard.ErrDamaged)
+		return fmt.Errorf("the newest snapshot that can be read ends at entry %d, the log begins at %d; entries between are missing: %w", loaded, first, checksum.ErrDamaged)
 	}
 	if reached := max(last, loaded); reached < s.covered {
-		return fmt.Errorf("the newest snapshot, up to entry %d, cannot be read, and log and older ones end at %d; entries after it are missing: %w", s.covered, reached, guard.ErrDamaged)
+		return fmt.Errorf("the newest snapshot, up to entry %d, cannot be read, and log and older ones end at %d; entries after it are missing: %w", s.covered, reached, checksum.ErrDamaged)
 	}
 	return nil
 }

@@ -9,18 +9,16 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/steppe-project/steppe/agent/consensus/dial"
-	"github.com/steppe-project/steppe/agent/consensus/past"
 	"github.com/steppe-project/steppe/model"
 )
 
 // transport observes a raft transport: it notes when followers were last known
 // to follow (for the lease), and lets the host speak to its own raft.
 type transport struct {
-	*dial.Addressed
+	*addressedTransport
 	acked   func(id raft.ServerID, term uint64, sent time.Time)
-	streams *dial.Streams // nil without a network
-	logs    *past.Log
+	streams *streamLayer // nil without a network
+	logs    *contiguousLog
 	hang    *hang
 
 	in   chan raft.RPC // what raft reads
@@ -30,9 +28,9 @@ type transport struct {
 	done chan struct{}
 }
 
-func newTransport(w dial.Transport, cfg *Config, cluster func() string, logs *past.Log, hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
+func newTransport(w raftTransport, cfg *Config, cluster func() string, logs *contiguousLog, hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
 	t := &transport{
-		Addressed: &dial.Addressed{Transport: w, ID: raft.ServerID(cfg.ID), Cluster: cluster, AddrOf: cfg.AddrOf}, acked: acked, logs: logs, hang: hang,
+		addressedTransport: &addressedTransport{raftTransport: w, ID: raft.ServerID(cfg.ID), Cluster: cluster, AddrOf: cfg.AddrOf}, acked: acked, logs: logs, hang: hang,
 		in: make(chan raft.RPC), own: make(chan raft.RPC), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	go t.pump()
@@ -44,7 +42,7 @@ func (t *transport) pump() {
 	defer close(t.done)
 	for {
 		select {
-		case rpc := <-t.Addressed.Consumer():
+		case rpc := <-t.addressedTransport.Consumer():
 			t.receive(rpc)
 		case rpc := <-t.own:
 			t.pass(rpc)
@@ -156,7 +154,7 @@ func (t *transport) Close() error {
 	t.once.Do(func() { close(t.stop) })
 	<-t.done
 	t.interrupt()
-	return t.Addressed.Close()
+	return t.addressedTransport.Close()
 }
 
 // interrupt ends the calls to other servers that are under way.
@@ -175,7 +173,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		return err
 	}
 	sent := time.Now()
-	err := t.Addressed.AppendEntries(id, target, args, resp)
+	err := t.addressedTransport.AppendEntries(id, target, args, resp)
 	if err == nil && resp.Success && resp.Term == args.Term {
 		t.acked(id, args.Term, sent)
 	}
@@ -198,12 +196,12 @@ func (t *transport) callElection(id, addr string) {
 }
 
 // openTransport makes the transport of a configuration.
-func openTransport(cfg *Config, logger hclog.Logger, cluster func() string, logs *past.Log, hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
+func openTransport(cfg *Config, logger hclog.Logger, cluster func() string, logs *contiguousLog, hang *hang, acked func(raft.ServerID, uint64, time.Time)) *transport {
 	if cfg.Streams == nil {
 		_, inmem := raft.NewInmemTransport(raft.ServerAddress(cfg.Addr))
 		return newTransport(inmem, cfg, cluster, logs, hang, acked)
 	}
-	st := dial.New(cfg.Streams, cfg.Addr)
+	st := newStreamLayer(cfg.Streams, cfg.Addr)
 	nc := &raft.NetworkTransportConfig{
 		Stream: st, MaxPool: transportConns, Timeout: transportTimeout, Logger: logger, MsgpackUseNewTimeFormat: true,
 	}

@@ -51,7 +51,7 @@ func backedOff(t *testing.T, left uint64) {
 		req.Entries = append(req.Entries, &l)
 	}
 	var resp raft.AppendEntriesResponse
-	if err := leader.transport.Transport.AppendEntries(raft.ServerID(follower.id), raft.ServerAddress(follower.addr), req, &resp); err != nil {
+	if err := leader.transport.raftTransport.AppendEntries(raft.ServerID(follower.id), raft.ServerAddress(follower.addr), req, &resp); err != nil {
 		t.Fatal(err)
 	}
 	if !resp.Success || resp.LastLog < last {

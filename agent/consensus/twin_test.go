@@ -5,14 +5,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/steppe-project/steppe/agent/consensus/dial"
 	"github.com/steppe-project/steppe/model"
 )
 
 // TestTwin: who asks for a vote with the id of a server that gossip knows elsewhere
 // gets none; everybody else is let through.
 func TestTwin(t *testing.T) {
-	tr := &transport{Addressed: &dial.Addressed{AddrOf: func(id string) string { return map[string]string{"a": "10.0.0.1:4647"}[id] }}}
+	tr := &transport{addressedTransport: &addressedTransport{AddrOf: func(id string) string { return map[string]string{"a": "10.0.0.1:4647"}[id] }}}
 	head := func(id, addr string) raft.RPCHeader { return raft.RPCHeader{ID: []byte(id), Addr: []byte(addr)} }
 	for _, c := range []struct {
 		name    string

@@ -23,7 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
-	"github.com/steppe-project/steppe/agent/server/ident"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -160,7 +160,7 @@ func launch(t testing.TB, r *region, cfg server.Config) *cluster {
 func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	t.Helper()
 	if cfg.ID == "" {
-		cfg.ID = ident.New()
+		cfg.ID = proposal.RandomID()
 	}
 	if cfg.Understands == 0 {
 		cfg.Understands = feature.Newest
@@ -263,7 +263,7 @@ type node struct {
 
 func newNode(name string) *model.Node {
 	return &model.Node{
-		ID: ident.New(), SecretID: ident.New(), Name: name, Datacenter: "dc1", NodePool: model.DefaultNodePool,
+		ID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: name, Datacenter: "dc1", NodePool: model.DefaultNodePool,
 		Attributes: map[string]string{"kernel.name": "linux", "driver.raw_exec": "1"},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 4000, TotalCpuCores: 4}, Memory: model.NodeMemoryResources{MemoryMB: 8192},

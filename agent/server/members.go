@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/consensus"
-	"github.com/steppe-project/steppe/agent/consensus/pilot"
+	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -53,12 +53,12 @@ func (d *deadMembers) Dead(nodeID string) bool {
 }
 
 // autopilotConfig tells autopilot where to look.
-func (s *Server) autopilotConfig() pilot.Config {
+func (s *Server) autopilotConfig() autopilot.Config {
 	forget := s.deps.Forget
 	if forget == nil {
 		forget = func(string) {}
 	}
-	return pilot.Config{
+	return autopilot.Config{
 		ID:       s.cfg.ID,
 		Settings: func() model.AutopilotConfiguration { return *s.deps.Store.Snapshot().AutopilotConfig() },
 		Level:    func() feature.Level { return s.deps.Store.Snapshot().FeatureLevel() },
@@ -72,8 +72,8 @@ func (s *Server) autopilotConfig() pilot.Config {
 
 // knownServers are the servers that gossip knows, this one included. An agent that was a
 // server and is started again as a client has left them.
-func (s *Server) knownServers() []pilot.KnownServer {
-	var out []pilot.KnownServer
+func (s *Server) knownServers() []autopilot.KnownServer {
+	var out []autopilot.KnownServer
 	self := false
 	seats, _ := s.deps.Host.Servers()
 	for _, m := range s.deps.Members() {
@@ -84,14 +84,14 @@ func (s *Server) knownServers() []pilot.KnownServer {
 			m.Status = gossip.StatusLeft
 		}
 		self = self || m.ID == s.cfg.ID
-		out = append(out, pilot.KnownServer{
+		out = append(out, autopilot.KnownServer{
 			ID: m.ID, Name: m.Meta.Name + "." + m.Meta.Region, Addr: m.Meta.RPCAddr, Build: m.Meta.Build,
 			Status: string(m.Status), NonVoter: m.Meta.NonVoter, Zone: m.Meta.Zone, Upgrade: m.Meta.Upgrade,
 			Understands: max(feature.Level(m.Meta.Level), feature.Base), Holds: m.Meta.Holds, Cluster: m.Meta.Cluster,
 		})
 	}
 	if !self {
-		out = append(out, pilot.KnownServer{ID: s.cfg.ID, Addr: s.cfg.Addr, Status: string(gossip.StatusAlive), Understands: s.cfg.Understands})
+		out = append(out, autopilot.KnownServer{ID: s.cfg.ID, Addr: s.cfg.Addr, Status: string(gossip.StatusAlive), Understands: s.cfg.Understands})
 	}
 	return out
 }
@@ -122,7 +122,7 @@ func (s *Server) featureServers() []feature.Server {
 }
 
 // statsOf asks a server for its place in the log.
-func (s *Server) statsOf(ctx context.Context, known pilot.KnownServer) (consensus.Stats, error) {
+func (s *Server) statsOf(ctx context.Context, known autopilot.KnownServer) (consensus.Stats, error) {
 	if known.ID == s.cfg.ID {
 		return s.deps.Host.Stats(), nil
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server"
-	"github.com/steppe-project/steppe/agent/server/ident"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -133,7 +133,7 @@ func TestUpgradeMigration(t *testing.T) {
 	}
 	var next []*cluster
 	add := func() {
-		id := ident.New()
+		id := proposal.RandomID()
 		lead.region.set(gossip.Member{ID: id}) // not seen as a server yet
 		c := launchIn(t, lead.region, server.Config{ID: id, Region: model.DefaultRegion}, t.TempDir())
 		c.tell(func(m *gossip.Meta) { m.Build = "1.1.0" })

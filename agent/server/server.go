@@ -33,7 +33,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/agent/consensus"
-	"github.com/steppe-project/steppe/agent/consensus/pilot"
+	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -42,9 +42,9 @@ import (
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/events"
 	"github.com/steppe-project/steppe/agent/server/features"
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/agent/server/operator"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/agent/server/route"
 	"github.com/steppe-project/steppe/agent/server/session"
@@ -130,7 +130,7 @@ type Server struct {
 	deps      Deps
 	hub       *session.Hub
 	lease     *liveness.Desk
-	autopilot *pilot.Autopilot
+	autopilot *autopilot.Autopilot
 	features  *features.Desk
 	worlds    *whatif.Source
 	metrics   *metrics
@@ -161,7 +161,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})
-	s.autopilot = pilot.New(deps.Host, s.autopilotConfig())
+	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
 	s.hub = session.New(session.Config{
 		ServerID: cfg.ID, Addr: cfg.Addr, Store: deps.Store, Caller: deps.RPC.Caller(), Servers: s.serverAddrs, Cluster: deps.Host.Cluster,
 		LeaseTTL: cfg.LeaseTTL, Aside: deps.Host.Aside, Logger: deps.Logger,
@@ -229,7 +229,7 @@ func (s *Server) deskIn(w *whatif.World) *admit.Desk {
 	ids := 0
 	return admit.New(admit.Config{Store: w.Store, Proposer: w, Region: s.cfg.Region, Now: w.Now, NewID: func() string {
 		ids++
-		return ident.From("forecast", strconv.FormatUint(w.Store.Snapshot().Index(), 10), strconv.Itoa(ids))
+		return proposal.ID("forecast", strconv.FormatUint(w.Store.Snapshot().Index(), 10), strconv.Itoa(ids))
 	}})
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/steppe-project/steppe/fsm/state/block"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -48,15 +47,15 @@ var sectionTables = func() map[byte]Table {
 
 // Errors of a restore. They are wrapped with where and what.
 var (
-	ErrSnapshotDamaged = block.ErrDamaged
-	ErrSnapshotCut     = block.ErrCut
-	ErrSnapshotNewer   = block.ErrNewer
+	ErrSnapshotDamaged = ErrDamaged
+	ErrSnapshotCut     = ErrCut
+	ErrSnapshotNewer   = ErrNewer
 )
 
 // WriteTo writes the snapshot in the form that Store.Restore reads, and returns
 // the number of bytes.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
-	sw := &snapshotWriter{out: block.NewWriter(w), end: snapshotEnd{Rows: make(map[string]uint64)}}
+	sw := &snapshotWriter{out: newBlockWriter(w), end: snapshotEnd{Rows: make(map[string]uint64)}}
 	sw.allocs = newAllocWriter(s)
 	err := sw.write(s)
 	if err == nil {
@@ -67,7 +66,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 
 // snapshotWriter is the visitor that writes a snapshot.
 type snapshotWriter struct {
-	out     *block.Writer
+	out     *blockWriter
 	name    Table
 	section byte
 	payload []byte
@@ -128,7 +127,7 @@ func (w *snapshotWriter) row(row msgp.Marshaler) error {
 	w.payload = binary.AppendUvarint(w.payload, uint64(len(b)))
 	w.payload = append(w.payload, b...)
 	w.end.Rows[string(w.name)]++
-	if len(w.payload) >= block.Bytes {
+	if len(w.payload) >= blockBytes {
 		return w.flush()
 	}
 	return nil

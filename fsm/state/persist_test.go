@@ -12,7 +12,6 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/steppe-project/steppe/fsm/state/block"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -204,7 +203,7 @@ type frame struct {
 // withBlocks is a snapshot of blocks with right checksums.
 func withBlocks(blocks ...frame) []byte {
 	var out bytes.Buffer
-	w := block.NewWriter(&out)
+	w := newBlockWriter(&out)
 	err := w.Open()
 	for _, b := range blocks {
 		err = errors.Join(err, w.Write(b.section, b.payload))

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/steppe-project/steppe/fsm/state/block"
 	"github.com/steppe-project/steppe/fsm/state/tree"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
@@ -27,7 +26,7 @@ func (s *Store) Restore(r io.Reader) error {
 	scratch := &Store{tallies: make(map[jobRef]*tally)}
 	l := &loader{
 		understands: s.understands,
-		in:          block.NewReader(r),
+		in:          newBlockReader(r),
 		x:           &Txn{store: scratch, epoch: s.epoch, staleSet: make(map[jobRef]bool)},
 	}
 	l.stages = newStages(l.x)
@@ -45,7 +44,7 @@ func (s *Store) Restore(r io.Reader) error {
 // loader reads a snapshot into a transaction's content, table by table.
 type loader struct {
 	understands feature.Level
-	in          *block.Reader
+	in          *blockReader
 	x           *Txn
 	stages      map[Table]stage
 	open        Table // being read

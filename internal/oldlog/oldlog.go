@@ -20,7 +20,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/agent/consensus/segments"
 	"github.com/steppe-project/steppe/internal/durable"
 )
@@ -40,7 +40,7 @@ func Create(path string, fill func(logs raft.LogStore, votes raft.StableStore) e
 	if err != nil {
 		return err
 	}
-	return errors.Join(fill(guard.Log{LogStore: bolt}, guard.Votes{StableStore: bolt}), bolt.Close())
+	return errors.Join(fill(checksum.Log{LogStore: bolt}, checksum.Votes{StableStore: bolt}), bolt.Close())
 }
 
 // TurnBack puts the log of a stopped server into an old file.
@@ -70,7 +70,7 @@ func TurnBack(raftDir string) error {
 }
 
 func copyAll(s *segments.Store, logs raft.LogStore, votes raft.StableStore) error {
-	for _, key := range []string{guard.KeyTerm, guard.KeyVoteTerm, guard.KeyCandidate} {
+	for _, key := range []string{checksum.KeyTerm, checksum.KeyVoteTerm, checksum.KeyCandidate} {
 		value, err := s.Get([]byte(key))
 		if err == nil && value != nil {
 			err = votes.Set([]byte(key), value)
@@ -87,7 +87,7 @@ func copyAll(s *segments.Store, logs raft.LogStore, votes raft.StableStore) erro
 	var all []*raft.Log
 	for i := first; i <= last && i > 0; i++ {
 		l := new(raft.Log)
-		if err := (guard.Log{LogStore: s}).GetLog(i, l); err != nil {
+		if err := (checksum.Log{LogStore: s}).GetLog(i, l); err != nil {
 			return err
 		}
 		all = append(all, l)

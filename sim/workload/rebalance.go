@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/ident"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sim/engine"
@@ -68,7 +68,7 @@ func wide(c *model.RebalanceConfig, at time.Time) *fsm.RegisterJob {
 	g.Tasks = []*model.Task{t}
 	j.TaskGroups, j.Update, g.Update = []*model.TaskGroup{g}, nil, nil
 	return &fsm.RegisterJob{Job: j, Eval: &model.Evaluation{
-		ID: ident.From(wideID), Namespace: j.Namespace, JobID: j.ID, Type: j.Type, Priority: j.Priority,
+		ID: proposal.ID(wideID), Namespace: j.Namespace, JobID: j.ID, Type: j.Type, Priority: j.Priority,
 		TriggeredBy: model.TriggerJobRegister, Status: model.EvalPending, CreateTime: at.UnixNano(), ModifyTime: at.UnixNano(),
 	}}
 }

@@ -28,7 +28,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/agent/consensus/segments"
 	"github.com/steppe-project/steppe/internal/durable"
 )
@@ -50,7 +50,7 @@ type Log struct {
 	// Dir has the old file, and the segments in To below it.
 	Dir, To string
 	// Tail is the log's mark, Covered the index of the newest snapshot.
-	Tail    guard.Tail
+	Tail    checksum.Tail
 	Covered uint64
 	// Bytes is the size of a segment; see segments.Options.
 	Bytes int
@@ -105,7 +105,7 @@ func (m Log) build(old, fresh string) (did Done, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v", guard.ErrDamaged, p)
+			err = fmt.Errorf("%w: %v", checksum.ErrDamaged, p)
 		}
 	}()
 	// Read-only: a writable handle walks the pages in a goroutine of its own, where
@@ -115,7 +115,7 @@ func (m Log) build(old, fresh string) (did Done, err error) {
 		return did, err
 	}
 	defer bolt.Close() // it was only read
-	from, votes := guard.Log{LogStore: bolt}, guard.Votes{StableStore: bolt}
+	from, votes := checksum.Log{LogStore: bolt}, checksum.Votes{StableStore: bolt}
 	if err := errors.Join(from.Verify(m.Covered), m.Tail.Check(bolt, votes, m.Covered)); err != nil {
 		return did, err
 	}
@@ -126,12 +126,12 @@ func (m Log) build(old, fresh string) (did Done, err error) {
 	if err != nil {
 		return did, err
 	}
-	err = m.entries(from, guard.Log{LogStore: to})
+	err = m.entries(from, checksum.Log{LogStore: to})
 	if err == nil {
 		err = copyVotes(votes, to)
 	}
 	if err == nil {
-		did, err = m.compare(from, guard.Log{LogStore: to})
+		did, err = m.compare(from, checksum.Log{LogStore: to})
 	}
 	return did, errors.Join(err, to.Close())
 }
@@ -145,7 +145,7 @@ func oldOptions(path string) raftboltdb.Options {
 
 // entries copies them. Where the newest snapshot covers a gap, what is before it is
 // of no use and left behind: the new log has no gaps.
-func (m Log) entries(from, to guard.Log) error {
+func (m Log) entries(from, to checksum.Log) error {
 	first, err1 := from.FirstIndex()
 	last, err2 := from.LastIndex()
 	if err := errors.Join(err1, err2); err != nil || last < m.Covered {
@@ -179,7 +179,7 @@ func (m Log) entries(from, to guard.Log) error {
 
 // afterGap is the entry after the last gap that the newest snapshot covers, first when
 // there is none.
-func (m Log) afterGap(from guard.Log, first uint64) (uint64, error) {
+func (m Log) afterGap(from checksum.Log, first uint64) (uint64, error) {
 	for i := m.Covered; i >= first && i > 0; i-- {
 		err := from.GetLog(i, new(raft.Log))
 		if errors.Is(err, raft.ErrLogNotFound) {
@@ -193,8 +193,8 @@ func (m Log) afterGap(from guard.Log, first uint64) (uint64, error) {
 }
 
 // copyVotes copies term and vote.
-func copyVotes(from guard.Votes, to raft.StableStore) error {
-	for _, key := range []string{guard.KeyTerm, guard.KeyVoteTerm, guard.KeyCandidate} {
+func copyVotes(from checksum.Votes, to raft.StableStore) error {
+	for _, key := range []string{checksum.KeyTerm, checksum.KeyVoteTerm, checksum.KeyCandidate} {
 		value, err := from.Get([]byte(key))
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 			continue
@@ -214,7 +214,7 @@ func copyVotes(from guard.Votes, to raft.StableStore) error {
 }
 
 // compare reads back what was copied.
-func (m Log) compare(from, to guard.Log) (did Done, err error) {
+func (m Log) compare(from, to checksum.Log) (did Done, err error) {
 	end, err1 := from.LastIndex()
 	first, err2 := to.FirstIndex()
 	last, err3 := to.LastIndex()

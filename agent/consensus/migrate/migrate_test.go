@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/agent/consensus/segments"
 	"github.com/steppe-project/steppe/internal/oldlog"
 )
@@ -28,17 +28,17 @@ func entry(i uint64) *raft.Log {
 func old(t *testing.T, indexes ...uint64) string {
 	t.Helper()
 	dir := t.TempDir()
-	tail, err := guard.OpenTail(dir)
+	tail, err := checksum.OpenTail(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = oldlog.Create(filepath.Join(dir, File), func(logs raft.LogStore, stable raft.StableStore) error {
-		votes := guard.TailedVotes{StableStore: stable, Tail: tail}
-		if err := errors.Join(votes.SetUint64([]byte(guard.KeyTerm), 4), votes.SetUint64([]byte(guard.KeyVoteTerm), 3), votes.Set([]byte(guard.KeyCandidate), []byte("b"))); err != nil {
+		votes := checksum.TailedVotes{StableStore: stable, Tail: tail}
+		if err := errors.Join(votes.SetUint64([]byte(checksum.KeyTerm), 4), votes.SetUint64([]byte(checksum.KeyVoteTerm), 3), votes.Set([]byte(checksum.KeyCandidate), []byte("b"))); err != nil {
 			return err
 		}
 		for _, i := range indexes {
-			if err := (guard.TailedLog{LogStore: logs, Tail: tail}).StoreLog(entry(i)); err != nil {
+			if err := (checksum.TailedLog{LogStore: logs, Tail: tail}).StoreLog(entry(i)); err != nil {
 				return err
 			}
 		}
@@ -60,7 +60,7 @@ func to60() []uint64 {
 
 func run(t *testing.T, dir string, covered uint64) (Done, error) {
 	t.Helper()
-	tail, err := guard.OpenTail(dir)
+	tail, err := checksum.OpenTail(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,16 +83,16 @@ func check(t *testing.T, dir string, first, last uint64) {
 	defer s.Close()
 	f, err1 := s.FirstIndex()
 	l, err2 := s.LastIndex()
-	term, err3 := s.GetUint64([]byte(guard.KeyTerm))
-	voted, err4 := s.GetUint64([]byte(guard.KeyVoteTerm))
-	candidate, err5 := s.Get([]byte(guard.KeyCandidate))
+	term, err3 := s.GetUint64([]byte(checksum.KeyTerm))
+	voted, err4 := s.GetUint64([]byte(checksum.KeyVoteTerm))
+	candidate, err5 := s.Get([]byte(checksum.KeyCandidate))
 	if f != first || l != last || term != 4 || voted != 3 || string(candidate) != "b" {
 		t.Errorf("entries %d to %d, term %d, vote of %d for %q, %v", f, l, term, voted, candidate, errors.Join(err1, err2, err3, err4, err5))
 	}
 	for i := first; i <= last && i > 0; i++ {
 		var got raft.Log
 		want := entry(i)
-		if err := (guard.Log{LogStore: s}).GetLog(i, &got); err != nil || got.Index != i || got.Term != want.Term || got.Type != want.Type || !bytes.Equal(got.Data, want.Data) {
+		if err := (checksum.Log{LogStore: s}).GetLog(i, &got); err != nil || got.Index != i || got.Term != want.Term || got.Type != want.Type || !bytes.Equal(got.Data, want.Data) {
 			t.Errorf("entry %d: %+v, %v", i, got, err)
 		}
 	}
@@ -203,7 +203,7 @@ func TestRefuses(t *testing.T) {
 	for root := range 2 { // pages 0 and 1; the newest is one of them
 		bad := bytes.Clone(good)
 		bad[root*page+40] ^= 1
-		if err := attempt(bad); err != nil && errors.Is(err, guard.ErrDamaged) && strings.Contains(err.Error(), "are missing") {
+		if err := attempt(bad); err != nil && errors.Is(err, checksum.ErrDamaged) && strings.Contains(err.Error(), "are missing") {
 			missing++
 		}
 	}

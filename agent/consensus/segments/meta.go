@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
@@ -51,7 +51,7 @@ func openMeta(path string, note func(error) error) (*meta, error) {
 		return m, err
 	}
 	if m.now, err = decode(data); err != nil {
-		return nil, fmt.Errorf("%s: %w: %w", path, err, guard.ErrDamaged)
+		return nil, fmt.Errorf("%s: %w: %w", path, err, checksum.ErrDamaged)
 	}
 	return m, nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 )
 
 // A segment file, as raft-wal writes it, is a header and frames. A commit ends a
@@ -65,7 +65,7 @@ func (s *Store) scan(info *types.SegmentInfo) (scan, error) {
 	for err = r.take(segmentHeader); err == nil; {
 		err = r.frame()
 	}
-	if errors.Is(err, guard.ErrDamaged) {
+	if errors.Is(err, checksum.ErrDamaged) {
 		return scan{}, fmt.Errorf("%s: %w", path, err)
 	}
 	if !errors.Is(err, io.EOF) {
@@ -107,7 +107,7 @@ func (r *scanner) frame() error {
 func (r *scanner) commit(want uint32) error {
 	whole := r.sum.Sum32() == want
 	if whole && r.broken >= 0 {
-		return fmt.Errorf("the entries at byte %d are not what was written: %w", r.broken, guard.ErrDamaged)
+		return fmt.Errorf("the entries at byte %d are not what was written: %w", r.broken, checksum.ErrDamaged)
 	}
 	if !whole && r.broken < 0 {
 		r.broken = r.began

@@ -41,7 +41,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 	"golang.org/x/sys/unix"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
@@ -164,7 +164,7 @@ func (s *Store) open(check func(last uint64) error) error {
 func caught(do func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%v: %w", p, guard.ErrDamaged)
+			err = fmt.Errorf("%v: %w", p, checksum.ErrDamaged)
 		}
 	}()
 	return do()
@@ -174,9 +174,9 @@ func caught(do func() error) (err error) {
 func explain(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("a segment is missing (%w): %w", err, guard.ErrDamaged)
+		return fmt.Errorf("a segment is missing (%w): %w", err, checksum.ErrDamaged)
 	case errors.Is(err, wal.ErrCorrupt):
-		return fmt.Errorf("%w: %w", err, guard.ErrDamaged)
+		return fmt.Errorf("%w: %w", err, checksum.ErrDamaged)
 	}
 	return err
 }
@@ -242,7 +242,7 @@ func (s *Store) orphans() error {
 	}
 	for _, name := range names {
 		if strings.HasSuffix(name, segmentSuffix) {
-			return fmt.Errorf("%s is missing, but there is %s: %w", s.meta.path, name, guard.ErrDamaged)
+			return fmt.Errorf("%s is missing, but there is %s: %w", s.meta.path, name, checksum.ErrDamaged)
 		}
 	}
 	return nil
@@ -386,7 +386,7 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 		return 0, err
 	}
 	if len(value) != 8 {
-		return 0, fmt.Errorf("%s has %d bytes: %w", key, len(value), guard.ErrDamaged)
+		return 0, fmt.Errorf("%s has %d bytes: %w", key, len(value), checksum.ErrDamaged)
 	}
 	return binary.BigEndian.Uint64(value), nil
 }

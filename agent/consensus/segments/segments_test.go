@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
 
-	"github.com/steppe-project/steppe/agent/consensus/guard"
+	"github.com/steppe-project/steppe/agent/consensus/checksum"
 )
 
 // small makes a segment of some ten entries of entry.
@@ -263,7 +263,7 @@ func TestDamage(t *testing.T) {
 	good := t.TempDir()
 	s := open(t, good)
 	for _, l := range run(1, 65, 1) {
-		if err := (guard.Log{LogStore: s}).StoreLog(l); err != nil {
+		if err := (checksum.Log{LogStore: s}).StoreLog(l); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -318,14 +318,14 @@ func TestDamage(t *testing.T) {
 		before := listing(t, dir)
 		s, err := Open(dir, Options{Bytes: small, Check: func(last uint64) error {
 			if last < 65 {
-				return fmt.Errorf("ends early: %w", guard.ErrDamaged)
+				return fmt.Errorf("ends early: %w", checksum.ErrDamaged)
 			}
 			return nil
 		}})
 		if err == nil {
-			err = errors.Join(guard.Log{LogStore: s}.Verify(0), s.Close())
+			err = errors.Join(checksum.Log{LogStore: s}.Verify(0), s.Close())
 		}
-		if !errors.Is(err, guard.ErrDamaged) || !strings.Contains(err.Error(), tt.want) {
+		if !errors.Is(err, checksum.ErrDamaged) || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v", tt.what, err)
 		}
 		if after := listing(t, dir); after != before {
@@ -357,7 +357,7 @@ func TestGarbage(t *testing.T) {
 	good := t.TempDir()
 	s := open(t, good)
 	for _, l := range run(1, 40, 1) {
-		if err := (guard.Log{LogStore: s}).StoreLog(l); err != nil {
+		if err := (checksum.Log{LogStore: s}).StoreLog(l); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -389,8 +389,8 @@ func TestGarbage(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		err = guard.Log{LogStore: s}.Verify(0)
-		if err != nil && !errors.Is(err, guard.ErrDamaged) {
+		err = checksum.Log{LogStore: s}.Verify(0)
+		if err != nil && !errors.Is(err, checksum.ErrDamaged) {
 			t.Error(err)
 		}
 		if err := s.Close(); err != nil {

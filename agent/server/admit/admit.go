@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -41,7 +40,7 @@ type Desk struct{ cfg Config }
 // New makes the handlers.
 func New(cfg Config) *Desk {
 	if cfg.NewID == nil {
-		cfg.NewID = ident.New
+		cfg.NewID = proposal.RandomID
 	}
 	if cfg.Seen == nil {
 		cfg.Seen = func(string) {}
@@ -132,7 +131,7 @@ func wasDone(snap *state.Snapshot, requestID string) bool {
 func (d *Desk) eval(job *model.Job, trigger string, priority int, requestID string) *model.Evaluation {
 	id := d.cfg.NewID()
 	if requestID != "" {
-		id = ident.From("evaluation of request", requestID, job.Namespace, job.ID)
+		id = proposal.ID("evaluation of request", requestID, job.Namespace, job.ID)
 	}
 	e := proposal.Eval(id, trigger, model.NamespacedID{Namespace: job.Namespace, ID: job.ID}, job, d.cfg.Now())
 	e.Priority = cmp.Or(priority, e.Priority)

@@ -11,8 +11,8 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/memlog"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -210,7 +210,7 @@ func TestScaleBounds(t *testing.T) {
 
 func goodNode() *model.Node {
 	return &model.Node{
-		ID: ident.New(), SecretID: ident.New(), Name: "n1", Datacenter: "dc1", NodeResources: &model.NodeResources{},
+		ID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: "n1", Datacenter: "dc1", NodeResources: &model.NodeResources{},
 	}
 }
 

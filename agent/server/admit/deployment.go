@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -121,7 +120,7 @@ func (d *Desk) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg.Job
 	}
 	out, err := d.propose(ctx, r.RequestID, &fsm.RevertJob{
 		Namespace: job.Namespace, ID: job.ID, Version: version, EnforcePrior: r.EnforcePrior, IfVersion: r.PriorVersion,
-		DeploymentID: ident.From("deployment of evaluation", eval.ID), Eval: eval,
+		DeploymentID: proposal.ID("deployment of evaluation", eval.ID), Eval: eval,
 	})
 	if err != nil {
 		return nil, err

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/ident"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/cron"
@@ -64,7 +64,7 @@ func (d *Desk) mayLaunch() error {
 func (d *Desk) launchEval(namespace, id, trigger string) *model.Evaluation {
 	now := d.cfg.Now().UnixNano()
 	return &model.Evaluation{
-		ID: ident.From("launch", namespace, id, d.cfg.NewID()), TriggeredBy: trigger, Status: model.EvalPending, CreateTime: now, ModifyTime: now,
+		ID: proposal.ID("launch", namespace, id, d.cfg.NewID()), TriggeredBy: trigger, Status: model.EvalPending, CreateTime: now, ModifyTime: now,
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -133,7 +132,7 @@ func (b *Broker) bury(now time.Time) []fsm.Command {
 			why = "no attempt made progress"
 		}
 		follow := &model.Evaluation{
-			ID:        ident.From("follow-up", e.eval.ID, strconv.FormatUint(e.eval.ModifyIndex, 10)),
+			ID:        proposal.ID("follow-up", e.eval.ID, strconv.FormatUint(e.eval.ModifyIndex, 10)),
 			Namespace: e.eval.Namespace, JobID: e.eval.JobID, Type: e.eval.Type, Priority: e.eval.Priority,
 			JobModifyIndex: e.eval.JobModifyIndex, TriggeredBy: model.TriggerFailedFollowUp,
 			Status: model.EvalPending, PreviousEval: e.eval.ID,

@@ -30,7 +30,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -186,7 +185,7 @@ func (w *Dependencies) learn(k key, job *model.Job, snap *state.Snapshot) {
 			targets = append(targets, kept(e)...)
 		}
 	}
-	slices.SortFunc(targets[1:], ident.Compare)
+	slices.SortFunc(targets[1:], proposal.CompareJobs)
 	targets = slices.Compact(targets)
 	if job != nil {
 		for _, g := range job.TaskGroups {
@@ -214,7 +213,7 @@ func (w *Dependencies) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command,
 		}
 	}
 	var evals []*model.Evaluation
-	for _, k := range ident.Jobs(w.dirty) {
+	for _, k := range proposal.SortedJobs(w.dirty) {
 		woken := w.look(k, now, snap)
 		if len(woken) == 0 {
 			delete(w.dirty, k) // else it stays until its evaluation is seen to be due

@@ -35,7 +35,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -383,7 +382,7 @@ func (p *deploymentPass) end(d *model.Deployment, status, why string) {
 
 // eval has the scheduler look at a deployment's job.
 func (p *deploymentPass) eval(d *model.Deployment) *model.Evaluation {
-	id := ident.From("deployment", d.ID, strconv.FormatUint(p.snap.Index(), 10))
+	id := proposal.ID("deployment", d.ID, strconv.FormatUint(p.snap.Index(), 10))
 	of := model.NamespacedID{Namespace: d.Namespace, ID: d.JobID}
 	e := proposal.Eval(id, model.TriggerDeployment, of, p.snap.Job(d.Namespace, d.JobID), p.now)
 	e.DeploymentID = d.ID

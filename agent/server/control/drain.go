@@ -31,7 +31,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -211,7 +210,7 @@ func (p *drainPass) evaluate(a *model.Allocation) {
 	if p.evals[key] != nil {
 		return
 	}
-	id := ident.From("drain", a.Namespace, a.JobID, strconv.FormatUint(p.snap.Index(), 10))
+	id := proposal.ID("drain", a.Namespace, a.JobID, strconv.FormatUint(p.snap.Index(), 10))
 	e := proposal.Eval(id, model.TriggerNodeDrain, key, cmp.Or(p.snap.Job(a.Namespace, a.JobID), a.Job), p.now)
 	e.NodeID = a.NodeID
 	p.evals[key] = e
@@ -241,7 +240,7 @@ func (p *drainPass) group(key groupKey, candidates []*model.Allocation) {
 func (p *drainPass) commands() []fsm.Command {
 	var cmds []fsm.Command
 	var evals []*model.Evaluation
-	for _, key := range ident.Jobs(p.evals) {
+	for _, key := range proposal.SortedJobs(p.evals) {
 		evals = append(evals, p.evals[key])
 	}
 	for len(p.moves) > maxTransitions {

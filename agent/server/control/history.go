@@ -23,7 +23,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -95,7 +94,7 @@ func (k *History) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time
 	}
 	var cmds []fsm.Command
 	var drop []model.VersionRef
-	for _, id := range ident.Jobs(k.jobs) {
+	for _, id := range proposal.SortedJobs(k.jobs) {
 		drop = append(drop, k.excess(snap, id, now)...)
 	}
 	clear(k.jobs)

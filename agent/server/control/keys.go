@@ -15,7 +15,6 @@ import (
 	"crypto/rand"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -36,7 +35,7 @@ func GenerateKey() (KeyMaterial, error) {
 	if err != nil {
 		return KeyMaterial{}, model.Errorf(model.CodeInternal, "generate signing key: %w", err)
 	}
-	return KeyMaterial{ClusterID: ident.New(), KeyID: ident.New(), Public: public, Private: private}, nil
+	return KeyMaterial{ClusterID: proposal.RandomID(), KeyID: proposal.RandomID(), Public: public, Private: private}, nil
 }
 
 // Key is the material's signing key, as the active one.

@@ -34,7 +34,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -239,7 +238,7 @@ func evaluatedSince(snap *state.Snapshot, job *model.Job, at uint64) bool {
 }
 
 func newNodeEval(now time.Time, job *model.Job, at uint64) *model.Evaluation {
-	id := ident.From("nodes changed", job.Namespace, job.ID, strconv.FormatUint(at, 10))
+	id := proposal.ID("nodes changed", job.Namespace, job.ID, strconv.FormatUint(at, 10))
 	e := proposal.Eval(id, model.TriggerNodeUpdate, model.NamespacedID{Namespace: job.Namespace, ID: job.ID}, job, now)
 	e.NodeModifyIndex = at
 	return e

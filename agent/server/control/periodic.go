@@ -33,7 +33,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -185,7 +184,7 @@ func (t *timetable) launch(now, slot time.Time) fsm.Command {
 	return proposal.Of(&fsm.LaunchJob{
 		Namespace: j.Namespace, ParentID: j.ID, ID: id, Schedule: t.row.Schedule, Slot: slot.Unix(),
 		Eval: &model.Evaluation{
-			ID: ident.From("slot", j.Namespace, id, strconv.FormatUint(t.row.Schedule, 10)), TriggeredBy: model.TriggerPeriodicJob,
+			ID: proposal.ID("slot", j.Namespace, id, strconv.FormatUint(t.row.Schedule, 10)), TriggeredBy: model.TriggerPeriodicJob,
 			Status: model.EvalPending, CreateTime: now.UnixNano(), ModifyTime: now.UnixNano(),
 		},
 	})

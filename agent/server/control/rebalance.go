@@ -31,7 +31,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -253,7 +252,7 @@ func (l *look) job(job *model.Job, moves []rebalance.Move) {
 
 func (l *look) evaluate(job *model.Job) {
 	key := model.NamespacedID{Namespace: job.Namespace, ID: job.ID}
-	id := ident.From(model.TriggerRebalance, job.Namespace, job.ID, strconv.FormatUint(l.snap.Index(), 10))
+	id := proposal.ID(model.TriggerRebalance, job.Namespace, job.ID, strconv.FormatUint(l.snap.Index(), 10))
 	l.evals[key] = proposal.Eval(id, model.TriggerRebalance, key, job, l.now)
 }
 

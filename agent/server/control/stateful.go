@@ -29,7 +29,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -151,7 +150,7 @@ func (c *Ordinals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 	}
 	clear(c.older)
 	var evals []*model.Evaluation
-	for _, key := range ident.Jobs(c.jobs) {
+	for _, key := range proposal.SortedJobs(c.jobs) {
 		job, at := concerned(snap, key, c.jobs[key].stateful), c.jobs[key].index
 		if job == nil {
 			delete(c.jobs, key)
@@ -194,6 +193,6 @@ func concerned(snap *state.Snapshot, key model.NamespacedID, had bool) *model.Jo
 }
 
 func newOrdinalEval(now time.Time, job *model.Job, at uint64) *model.Evaluation {
-	id := ident.From("ordinals", job.Namespace, job.ID, strconv.FormatUint(at, 10))
+	id := proposal.ID("ordinals", job.Namespace, job.ID, strconv.FormatUint(at, 10))
 	return proposal.Eval(id, model.TriggerOrdinal, model.NamespacedID{Namespace: job.Namespace, ID: job.ID}, job, now)
 }

@@ -15,7 +15,7 @@
 //
 //	desk := features.New(features.Config{Understands: feature.Newest, Store: store, Host: host, ...})
 //	desk.Register(server)
-//	pilot.Config{Tend: desk.Tend}
+//	autopilot.Config{Tend: desk.Tend}
 package features
 
 import (

@@ -41,7 +41,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -248,7 +247,7 @@ func evaluate(concerned map[[2]string]*model.Evaluation, now time.Time, snap *st
 			continue
 		}
 		e := proposal.Eval(
-			ident.From("node down", a.Namespace, a.JobID, id, strconv.FormatUint(snap.Index(), 10)), model.TriggerNodeUpdate,
+			proposal.ID("node down", a.Namespace, a.JobID, id, strconv.FormatUint(snap.Index(), 10)), model.TriggerNodeUpdate,
 			model.NamespacedID{Namespace: a.Namespace, ID: a.JobID}, cmp.Or(snap.Job(a.Namespace, a.JobID), a.Job), now)
 		e.NodeID = id
 		if n := snap.Node(id); n != nil {

@@ -3,7 +3,7 @@ package operator
 import (
 	"context"
 
-	"github.com/steppe-project/steppe/agent/consensus/pilot"
+	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
@@ -56,7 +56,7 @@ func (d *Desk) autopilotHealth(context.Context, *msg.StatusRequest) (*msg.Server
 	return resp, nil
 }
 
-func versions(v pilot.Versions) msg.UpgradeVersions {
+func versions(v autopilot.Versions) msg.UpgradeVersions {
 	return msg.UpgradeVersions{
 		TargetVoters: v.TargetVoters, TargetNonVoters: v.TargetNonVoters, OtherVoters: v.OtherVoters, OtherNonVoters: v.OtherNonVoters,
 	}

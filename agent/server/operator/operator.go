@@ -19,7 +19,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/consensus"
-	"github.com/steppe-project/steppe/agent/consensus/pilot"
+	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -43,7 +43,7 @@ type Config struct {
 	Reach  func(m gossip.Member) rpc.Caller
 	Caller rpc.Caller
 	// Health is autopilot's; empty on a server that does not lead.
-	Health func() pilot.Health
+	Health func() autopilot.Health
 	Region string
 }
 

@@ -1,7 +1,6 @@
 package proposal
 
 import (
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
@@ -16,7 +15,7 @@ func Fail(snap *state.Snapshot, d *model.Deployment, why string, eval *model.Eva
 		c.Description += ": the counts stay, as nothing else has changed since the newest stable version"
 		return c
 	}
-	c.RevertID = ident.From("revert of deployment", d.ID)
+	c.RevertID = ID("revert of deployment", d.ID)
 	return c
 }
 

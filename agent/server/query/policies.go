@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/ident"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )
@@ -94,7 +94,7 @@ func scaledBy(snap *state.Snapshot, id string) *model.Job {
 
 // policyID names the policy of a group, wherever and whenever somebody asks.
 func policyID(j *model.Job, group string) string {
-	return ident.From("scaling", j.Namespace, j.ID, group)
+	return proposal.ID("scaling", j.Namespace, j.ID, group)
 }
 
 // policies are those of a job: one of each group with a scaling block, in their order.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/fsm/usage"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -61,7 +61,7 @@ func (q *Queries) quotaUsages(ctx context.Context, r *msg.StatusRequest) (*msg.U
 			list, next, err := quotaPage(snap, &r.QueryOptions)
 			resp := &msg.UsagesResponse{}
 			for _, quota := range list {
-				resp.Usages = append(resp.Usages, usage.Report(snap, quota))
+				resp.Usages = append(resp.Usages, fsm.QuotaUsage(snap, quota))
 			}
 			var index uint64
 			for _, t := range usedBy {

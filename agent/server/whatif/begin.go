@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
@@ -152,7 +151,7 @@ func (s *stage) add(ctx context.Context, part, count int, like *model.Node) erro
 	for i := range count {
 		n := *like
 		key := fmt.Sprintf("%d/%d", part, i)
-		n.ID, n.SecretID = ident.From("what if: a node", like.ID, key), ident.From("what if: its secret", like.ID, key)
+		n.ID, n.SecretID = proposal.ID("what if: a node", like.ID, key), proposal.ID("what if: its secret", like.ID, key)
 		n.Name = fmt.Sprintf("%s+%d", like.Name, i+1)
 		n.Status, n.StatusDescription = model.NodeStatusReady, ""
 		n.SchedulingEligibility, n.Drain, n.DrainStrategy, n.LastDrain = "", false, nil, nil

@@ -20,10 +20,10 @@ import (
 	"github.com/steppe-project/steppe/agent/server/broker"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/ident"
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/agent/server/planner"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/whatif"
 	"github.com/steppe-project/steppe/agent/server/worker"
 	"github.com/steppe-project/steppe/fsm"
@@ -109,7 +109,7 @@ func admitIn(w *whatif.World) rpc.Caller {
 	srv := rpc.NewServer(rpc.Config{Logger: quiet})
 	admit.New(admit.Config{Store: w.Store, Proposer: w, Region: model.DefaultRegion, Now: w.Now, NewID: func() string {
 		ids++
-		return ident.From("forecast", strconv.Itoa(ids))
+		return proposal.ID("forecast", strconv.Itoa(ids))
 	}}).Register(srv)
 	return srv.Caller()
 }

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/ident"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
@@ -37,7 +37,7 @@ func (s *stage) conclude(ctx context.Context) error {
 		}
 	}
 	a.Stays = live
-	for _, id := range ident.Jobs(s.touched) {
+	for _, id := range proposal.SortedJobs(s.touched) {
 		s.job(id, after)
 	}
 	s.stranded(after)

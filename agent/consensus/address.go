@@ -1,0 +1,139 @@
+package consensus
+
+//lint:file-ignore SA1019 what raft does not read any more is free for what it does not say
+
+import (
+	"cmp"
+	"io"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Raft sends messages to addresses, and whoever listens there answers: an emptied server would
+// vote in the name of the one that it was, and a cluster would write over the log of another
+// one. So a message says for whom it is, in a field that raft reads only when the header has
+// no address, which ours has. A pre-vote has no such field; nothing follows from one alone.
+
+// raftTransport is what carries raft's messages.
+type raftTransport interface {
+	raft.Transport
+	raft.WithPreVote
+	raft.WithClose
+}
+
+// addressedTransport is a Transport whose messages say for whom they are.
+type addressedTransport struct {
+	raftTransport
+	ID      raft.ServerID                 // this server
+	Cluster func() string                 // the name of its cluster, "" while it has none
+	AddrOf  func(id string) (addr string) // where gossip knows a server; may be nil
+}
+
+// addressMark opens the field; other versions write an address there.
+const addressMark = "for\x00"
+
+// address is for whom a message is: a server's id, and the sender's cluster ("" unknown).
+func (t *addressedTransport) address(id raft.ServerID) []byte {
+	return []byte(addressMark + string(id) + "\x00" + t.Cluster())
+}
+
+// Astray tells why a message is none for this server.
+func (t *addressedTransport) Astray(command any) error {
+	var field []byte
+	switch req := command.(type) {
+	case *raft.AppendEntriesRequest:
+		field = req.Leader
+	case *raft.RequestVoteRequest:
+		field = req.Candidate
+	case *raft.InstallSnapshotRequest:
+		field = req.Leader
+	}
+	text, ours := strings.CutPrefix(string(field), addressMark)
+	if !ours {
+		return nil
+	}
+	id, cluster, _ := strings.Cut(text, "\x00")
+	if id != string(t.ID) {
+		return model.Errorf(model.CodeConflict, "this is server %s, not %s: it has another data directory", t.ID, id)
+	}
+	if own := t.Cluster(); cluster != "" && own != "" && cluster != own {
+		return model.Errorf(model.CodeConflict, "server %s belongs to another cluster (%s, not %s)", t.ID, own, cluster)
+	}
+	return nil
+}
+
+// where is a server's address: what gossip knows, for one that came back at another one, or
+// what the configuration says.
+func (t *addressedTransport) where(id raft.ServerID, target raft.ServerAddress) raft.ServerAddress {
+	if t.AddrOf != nil {
+		return cmp.Or(raft.ServerAddress(t.AddrOf(string(id))), target)
+	}
+	return target
+}
+
+// RequestPreVote implements raft.WithPreVote.
+func (t *addressedTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.raftTransport.RequestPreVote(id, t.where(id, target), args, resp)
+}
+
+// TimeoutNow implements raft.Transport.
+func (t *addressedTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return t.raftTransport.TimeoutNow(id, t.where(id, target), args, resp)
+}
+
+// RequestVote implements raft.Transport. The request is shared by all calls of an election.
+func (t *addressedTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	own := *args
+	own.Candidate = t.address(id)
+	return t.raftTransport.RequestVote(id, t.where(id, target), &own, resp)
+}
+
+// AppendEntries implements raft.Transport.
+func (t *addressedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	own := *args
+	own.Leader = t.address(id)
+	return t.raftTransport.AppendEntries(id, t.where(id, target), &own, resp)
+}
+
+// InstallSnapshot implements raft.Transport.
+func (t *addressedTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	own := *args
+	own.Leader = t.address(id)
+	return t.raftTransport.InstallSnapshot(id, t.where(id, target), &own, resp, data)
+}
+
+// AppendEntriesPipeline implements raft.Transport.
+func (t *addressedTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+	p, err := t.raftTransport.AppendEntriesPipeline(id, t.where(id, target))
+	if err != nil {
+		return nil, err
+	}
+	return &addressedPipeline{AppendPipeline: p, address: t.address(id)}, nil
+}
+
+// addressedPipeline addresses what goes through it.
+type addressedPipeline struct {
+	raft.AppendPipeline
+	address []byte
+}
+
+// AppendEntries implements raft.AppendPipeline.
+func (p *addressedPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	own := *args
+	own.Leader = p.address
+	return p.AppendPipeline.AppendEntries(&own, resp)
+}
+
+// SetHeartbeatHandler implements raft.Transport: heartbeats do not come to the Consumer.
+func (t *addressedTransport) SetHeartbeatHandler(cb func(raft.RPC)) {
+	t.raftTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if err := t.Astray(rpc.Command); err != nil {
+			rpc.Respond(nil, err)
+			return
+		}
+		cb(rpc)
+	})
+}

@@ -1,0 +1,94 @@
+// This file connects a server's raft to the others.
+//
+// Invariant: it knows the connections that it dialled, so that closing can interrupt what
+// raft would otherwise wait out.
+//
+// Example:
+//
+//	st := newStreamLayer(layer, "10.0.0.1:4647")
+//	defer st.Interrupt()
+
+package consensus
+
+import (
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// dialLayer carries raft's connections; port.RaftLayer is one.
+type dialLayer interface {
+	net.Listener
+	// Dial connects to the server at addr.
+	Dial(addr string, timeout time.Duration) (net.Conn, error)
+}
+
+// streamLayer gives a Layer raft's shape.
+type streamLayer struct {
+	dialLayer
+	addr string // as the others know it
+
+	mu     sync.Mutex
+	dialed map[*dialedConn]struct{} // nil once closed
+}
+
+// newStreamLayer makes them of a server whose address the others know.
+func newStreamLayer(l dialLayer, addr string) *streamLayer {
+	return &streamLayer{dialLayer: l, addr: addr, dialed: make(map[*dialedConn]struct{})}
+}
+
+// dialedConn is a connection that Streams knows.
+type dialedConn struct {
+	net.Conn
+	owner *streamLayer
+}
+
+// Dial implements raft.StreamLayer.
+func (s *streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	c, err := s.dialLayer.Dial(string(addr), timeout)
+	if err != nil {
+		return nil, err
+	}
+	dc := &dialedConn{Conn: c, owner: s}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dialed == nil {
+		return nil, errors.Join(net.ErrClosed, c.Close())
+	}
+	s.dialed[dc] = struct{}{}
+	return dc, nil
+}
+
+// Close implements net.Conn.
+func (c *dialedConn) Close() error {
+	c.owner.mu.Lock()
+	delete(c.owner.dialed, c)
+	c.owner.mu.Unlock()
+	return c.Conn.Close()
+}
+
+// Interrupt closes all that was dialled; nothing is dialled after it.
+func (s *streamLayer) Interrupt() {
+	s.mu.Lock()
+	open := s.dialed
+	s.dialed = nil
+	s.mu.Unlock()
+	for c := range open {
+		_ = c.Conn.Close() // raft sees it as a broken connection
+	}
+}
+
+// Addr implements net.Listener: raft takes its own address from it.
+func (s *streamLayer) Addr() net.Addr { return advertised(s.addr) }
+
+// advertised is a server's address as the others know it.
+type advertised string
+
+// Network implements net.Addr.
+func (advertised) Network() string { return "tcp" }
+
+// String implements net.Addr.
+func (a advertised) String() string { return string(a) }

@@ -1,0 +1,20 @@
+package proposal
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// SortedJobs are the jobs that m has something of, in order: what follows is the same for the
+// same state then.
+func SortedJobs[V any](m map[model.NamespacedID]V) []model.NamespacedID {
+	return slices.SortedFunc(maps.Keys(m), CompareJobs)
+}
+
+// CompareJobs orders jobs by namespace and id.
+func CompareJobs(a, b model.NamespacedID) int {
+	return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.ID, b.ID))
+}
