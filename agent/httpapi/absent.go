@@ -28,8 +28,8 @@ func (q *request) emptyList() (any, error) {
 	return []any{}, nil
 }
 
-// enterprise, noACL, later and missing answer what this version does not have, in
-// the way that clients tolerate.
+// enterpriseOnly, noACL, notSupported and alwaysNotFound answer what this version does not have,
+// in the way that clients tolerate.
 func enterprise(*request) (any, error) {
 	return nil, &statusError{http.StatusNotImplemented, "Nomad Enterprise only endpoint"}
 }

@@ -1,14 +1,3 @@
-// This file bounds the connections of an HTTP server by address.
-//
-// Contract: an address has at most so many; a new one costs its longest idle one
-// its place. When all are at work the new one is refused: a few are told so in
-// words, further ones are closed, and the log names the address.
-//
-// Example:
-//
-//	table := newConnTable(100, log)
-//	srv := &http.Server{ConnState: table.Observe, ConnContext: table.Context, Handler: table.Refuse(handler)}
-
 package httpapi
 
 import (
@@ -23,18 +12,19 @@ import (
 	"github.com/steppe-project/steppe/internal/seldom"
 )
 
-// spareFiles connections of an address, beyond its bound, are there to be refused in words.
+// spareFiles is how many connections over an address's limit get an error message. Further ones are
+// just closed.
 const spareFiles = 8
 
-// connTable bounds connections by address. Instead of refusing a new one it
-// closes the address's longest idle one, so that a pile of idle connections
-// locks nobody out; only when all are at work is the new one refused.
+// connTable limits the connections of each client address. At the limit it closes the address's
+// longest idle connection, so that idle ones lock nobody out. It refuses a new connection only if
+// all are busy.
 type connTable struct {
 	max  int
 	log  *slog.Logger
 	said seldom.Lines
 	mu   sync.Mutex
-	byIP map[string]*list.List // of *tracked; idle ones, longest idle first
+	byIP map[string]*list.List // of *trackedConn; idle ones, longest idle first
 	all  map[net.Conn]*trackedConn
 	n    map[string]int
 }
@@ -43,11 +33,10 @@ type trackedConn struct {
 	conn net.Conn
 	ip   string
 	idle *list.Element
-	over bool // there was no place for it: it is told so, and closed
+	over bool // over the limit: it gets an error and is closed
 }
 
-// newConnTable makes a table for at most max connections of an address; 0 or less for any
-// number.
+// newConnTable allows max connections for each address, or any number if max <= 0.
 func newConnTable(max int, log *slog.Logger) *connTable {
 	return &connTable{max: max, log: log, byIP: map[string]*list.List{}, all: map[net.Conn]*trackedConn{}, n: map[string]int{}}
 }
@@ -69,7 +58,7 @@ func (t *connTable) Context(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// Refuse answers the requests of connections that there was no place for.
+// Refuse answers 429 on connections over the limit.
 func (t *connTable) Refuse(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, _ := r.Context().Value(connKey{}).(net.Conn)
@@ -137,7 +126,7 @@ func (t *connTable) add(c net.Conn) (victim net.Conn) {
 	return victim
 }
 
-// refuse keeps a connection for long enough to tell it why, if there are not many such.
+// refuse keeps a connection over the limit open for Refuse, unless the spare ones are used up.
 func (t *connTable) refuse(c net.Conn, ip string) (victim net.Conn) {
 	t.said.Log(t.log, slog.LevelWarn, ip, "a connection was refused: its address has as many as it may, all at work",
 		"address", ip, "limits.http_max_conns_per_client", t.max)

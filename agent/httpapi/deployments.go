@@ -1,98 +1,97 @@
-// This file answers requests about deployments, and about the versions of jobs
-// that one goes back to.
-//
-// Contract: a Call is one request, with what it takes to answer it; the JSON is that of
-// clients of Nomad.
-//
-// Example:
-//
-//	out, err := promoteDeployment(call)
-
 package httpapi
 
 import (
-	"context"
+	"net/http"
 
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
-// deploymentCall is one request.
-type deploymentCall struct {
-	Context context.Context
-	Servers rpc.Caller
-	Query   msg.QueryOptions
-	Write   msg.WriteOptions
-	All     bool // also of earlier jobs of that name
-	// Path is a part of the path by its name, Param a parameter of the query; Body decodes the body, an empty one only
-	// if that is optional; Meta and Index set the headers of reads and writes.
-	Path  func(name string) string
-	Param func(name string) string
-	Body  func(v any, optional bool) error
-	Meta  func(msg.QueryMeta)
-	Index func(uint64)
+func (s *Server) deploymentRoutes() []Route {
+	write := func(path, doc string, h Handler) Route {
+		return put(path, doc, h).faults(http.StatusInternalServerError)
+	}
+	return []Route{
+		get("/v1/deployments", "List deployments.", s.listDeployments),
+		get("/v1/deployment/{id}", "Read a deployment.", s.getDeployment),
+		get("/v1/deployment/allocations/{id}", "List a deployment's allocations.", s.deploymentAllocs),
+		write("/v1/deployment/fail/{id}", "Fail a deployment.", s.failDeployment),
+		write("/v1/deployment/pause/{id}", "Pause a deployment, or have it go on.", s.pauseDeployment),
+		write("/v1/deployment/promote/{id}", "Promote a deployment's canaries.", s.promoteDeployment),
+		write("/v1/deployment/allocation-health/{id}", "Say which allocations of a deployment are healthy.", s.setAllocHealth),
+		write("/v1/deployment/unblock/{id}", "Refused: no deployment waits for those of other regions.", s.unblockDeployment),
+		get("/v1/scaling/policies", "List scaling policies: all, or those of a job, or of a type.", s.listScalingPolicies),
+		get("/v1/scaling/policy/{id}", "Read a scaling policy.", s.getScalingPolicy),
+		get("/v1/job/{id}/deployments", "List a job's deployments.", s.jobDeployments),
+		get("/v1/job/{id}/deployment", "Read a job's newest deployment.", s.newestDeployment),
+		write("/v1/job/{id}/revert", "Take a job back to an older version.", s.revertJob),
+		write("/v1/job/{id}/stable", "Mark a job's version as one to go back to, or not.", s.setJobStable),
+		write("/v1/job/{id}/versions/{tag}/tag", "Give a job's version a name.", s.tagVersion).with(http.MethodDelete, s.untagVersion),
+	}
 }
 
-func invalid(format string, args ...any) error {
-	return model.Errorf(model.CodeInvalid, format, args...)
-}
-
-// listDeployments lists deployments.
-func listDeployments(c *deploymentCall) (any, error) {
-	out, err := msg.DeploymentList.Call(c.Context, c.Servers, &msg.DeploymentListRequest{QueryOptions: c.Query})
+func (s *Server) listDeployments(q *request) (any, error) {
+	if err := checkPrefix(q.query.Prefix); err != nil {
+		return nil, err
+	}
+	out, err := msg.DeploymentList.Call(q.r.Context(), q.servers(), &msg.DeploymentListRequest{QueryOptions: q.query})
 	if err != nil {
 		return nil, err
 	}
-	c.Meta(out.QueryMeta)
-	return append([]*model.Deployment{}, out.Deployments...), nil
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Deployments), nil
 }
 
 // jobDeployments lists a job's deployments, newest first.
-func jobDeployments(c *deploymentCall) (any, error) {
-	list, err := c.ofJob()
-	return append([]*model.Deployment{}, list...), err
+func (s *Server) jobDeployments(q *request) (any, error) {
+	list, err := q.deploymentsOfJob()
+	return orEmpty(list), err
 }
 
 // newestDeployment reads a job's newest deployment; null for none.
-func newestDeployment(c *deploymentCall) (any, error) {
-	list, err := c.ofJob()
+func (s *Server) newestDeployment(q *request) (any, error) {
+	list, err := q.deploymentsOfJob()
 	if err != nil || len(list) == 0 {
 		return nil, err
 	}
 	return list[0], nil
 }
 
-func (c *deploymentCall) ofJob() ([]*model.Deployment, error) {
-	out, err := msg.JobDeployments.Call(c.Context, c.Servers, &msg.JobQuery{QueryOptions: c.Query, JobID: c.Path("id"), All: c.All})
+func (q *request) deploymentsOfJob() ([]*model.Deployment, error) {
+	all, err := q.flag("all")
 	if err != nil {
 		return nil, err
 	}
-	c.Meta(out.QueryMeta)
+	out, err := msg.JobDeployments.Call(q.r.Context(), q.servers(), &msg.JobQuery{QueryOptions: q.query, JobID: q.r.PathValue("id"), All: all})
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
 	return out.Deployments, nil
 }
 
-// getDeployment reads a deployment.
-func getDeployment(c *deploymentCall) (any, error) {
-	out, err := msg.DeploymentGet.Call(c.Context, c.Servers, &msg.IDQuery{QueryOptions: c.Query, ID: c.Path("id")})
+func (s *Server) getDeployment(q *request) (any, error) {
+	out, err := msg.DeploymentGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 	if err != nil {
 		return nil, err
 	}
-	c.Meta(out.QueryMeta)
+	q.meta(out.QueryMeta)
 	if out.Deployment == nil {
 		return nil, model.Errorf(model.CodeNotFound, "deployment not found")
 	}
 	return out.Deployment, nil
 }
 
-// deploymentAllocs lists a deployment's allocations.
-func deploymentAllocs(c *deploymentCall) (any, error) {
-	out, err := msg.AllocList.Call(c.Context, c.Servers, &msg.AllocListRequest{QueryOptions: c.Query, DeploymentID: c.Path("id"), TaskStates: true})
+func (s *Server) deploymentAllocs(q *request) (any, error) {
+	if err := checkPrefix(q.query.Prefix); err != nil {
+		return nil, err
+	}
+	out, err := msg.AllocList.Call(q.r.Context(), q.servers(), &msg.AllocListRequest{QueryOptions: q.query, DeploymentID: q.r.PathValue("id"), TaskStates: true})
 	if err != nil {
 		return nil, err
 	}
-	c.Meta(out.QueryMeta)
-	return append([]*model.AllocListStub{}, out.Allocs...), nil
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Allocs), nil
 }
 
 // deploymentUpdated is the answer to a write of a deployment.
@@ -104,11 +103,11 @@ type deploymentUpdated struct {
 	Index                 uint64
 }
 
-func (c *deploymentCall) updated(out *msg.DeploymentWriteResponse, err error) (any, error) {
+func (q *request) deploymentWritten(out *msg.DeploymentWriteResponse, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Index(out.Index)
+	q.index(out.Index)
 	reply := deploymentUpdated{EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, DeploymentModifyIndex: out.ModifyIndex, Index: out.Index}
 	if out.Reverted {
 		reply.RevertedJobVersion = &out.RevertedTo
@@ -116,184 +115,81 @@ func (c *deploymentCall) updated(out *msg.DeploymentWriteResponse, err error) (a
 	return reply, nil
 }
 
-// id is the deployment of the path; the body may repeat it.
-func (c *deploymentCall) id(again string) (string, error) {
-	id := c.Path("id")
-	if again != "" && again != id {
-		return "", invalid("Deployment ID does not match")
-	}
-	return id, nil
-}
-
-// failDeployment fails a deployment.
-func failDeployment(c *deploymentCall) (any, error) {
+func (s *Server) failDeployment(q *request) (any, error) {
 	var body struct{ DeploymentID string }
-	if err := c.Body(&body, true); err != nil {
-		return nil, err
+	if err := q.body(&body, true); err != nil {
+		return nil, asBadRequest(err)
 	}
-	return c.status(body.DeploymentID, model.DeploymentFailed)
+	return q.setDeploymentStatus(body.DeploymentID, model.DeploymentFailed)
 }
 
-// pauseDeployment pauses a deployment, or has it go on.
-func pauseDeployment(c *deploymentCall) (any, error) {
+// pauseDeployment pauses or resumes a deployment.
+func (s *Server) pauseDeployment(q *request) (any, error) {
 	var body struct {
 		DeploymentID string
 		Pause        bool
 	}
-	if err := c.Body(&body, false); err != nil {
-		return nil, err
+	if err := q.body(&body, false); err != nil {
+		return nil, asBadRequest(err)
 	}
 	if body.Pause {
-		return c.status(body.DeploymentID, model.DeploymentPaused)
+		return q.setDeploymentStatus(body.DeploymentID, model.DeploymentPaused)
 	}
-	return c.status(body.DeploymentID, model.DeploymentRunning)
+	return q.setDeploymentStatus(body.DeploymentID, model.DeploymentRunning)
 }
 
-func (c *deploymentCall) status(again, status string) (any, error) {
-	id, err := c.id(again)
+func (q *request) setDeploymentStatus(bodyID, status string) (any, error) {
+	id, err := q.pathID("Deployment", bodyID)
 	if err != nil {
 		return nil, err
 	}
-	return c.updated(msg.DeploymentStatus.Call(c.Context, c.Servers, &msg.DeploymentStatusRequest{
-		WriteOptions: c.Write, DeploymentID: id, Status: status,
+	return q.deploymentWritten(msg.DeploymentStatus.Call(q.r.Context(), q.servers(), &msg.DeploymentStatusRequest{
+		WriteOptions: q.writeOptions(), DeploymentID: id, Status: status,
 	}))
 }
 
 // promoteDeployment promotes canaries.
-func promoteDeployment(c *deploymentCall) (any, error) {
+func (s *Server) promoteDeployment(q *request) (any, error) {
 	var body struct {
 		DeploymentID string
 		All          bool
 		Groups       []string
 	}
-	if err := c.Body(&body, false); err != nil {
-		return nil, err
+	if err := q.body(&body, false); err != nil {
+		return nil, asBadRequest(err)
 	}
-	id, err := c.id(body.DeploymentID)
+	id, err := q.pathID("Deployment", body.DeploymentID)
 	if err != nil {
 		return nil, err
 	}
-	return c.updated(msg.DeploymentPromote.Call(c.Context, c.Servers, &msg.DeploymentPromoteRequest{
-		WriteOptions: c.Write, DeploymentID: id, All: body.All, Groups: body.Groups,
+	return q.deploymentWritten(msg.DeploymentPromote.Call(q.r.Context(), q.servers(), &msg.DeploymentPromoteRequest{
+		WriteOptions: q.writeOptions(), DeploymentID: id, All: body.All, Groups: body.Groups,
 	}))
 }
 
-// setAllocHealth takes an operator's word on the health of allocations.
-func setAllocHealth(c *deploymentCall) (any, error) {
+// setAllocHealth records an operator's verdict on the health of allocations.
+func (s *Server) setAllocHealth(q *request) (any, error) {
 	var body struct {
 		DeploymentID           string
 		HealthyAllocationIDs   []string
 		UnhealthyAllocationIDs []string
 	}
-	if err := c.Body(&body, false); err != nil {
-		return nil, err
+	if err := q.body(&body, false); err != nil {
+		return nil, asBadRequest(err)
 	}
-	id, err := c.id(body.DeploymentID)
+	id, err := q.pathID("Deployment", body.DeploymentID)
 	if err != nil {
 		return nil, err
 	}
-	return c.updated(msg.AllocHealth.Call(c.Context, c.Servers, &msg.AllocHealthRequest{
-		WriteOptions: c.Write, DeploymentID: id, Healthy: body.HealthyAllocationIDs, Unhealthy: body.UnhealthyAllocationIDs,
+	return q.deploymentWritten(msg.AllocHealth.Call(q.r.Context(), q.servers(), &msg.AllocHealthRequest{
+		WriteOptions: q.writeOptions(), DeploymentID: id, Healthy: body.HealthyAllocationIDs, Unhealthy: body.UnhealthyAllocationIDs,
 	}))
 }
 
-// unblockDeployment says that no deployment waits for those of other regions.
-func unblockDeployment(c *deploymentCall) (any, error) {
-	if _, err := getDeployment(c); err != nil {
+// unblockDeployment always fails, because no deployment waits for another region.
+func (s *Server) unblockDeployment(q *request) (any, error) {
+	if _, err := s.getDeployment(q); err != nil {
 		return nil, err
 	}
-	return nil, invalid("deployment %s is not blocked: only one of several regions waits for the others, and Steppe deploys in each region by itself", c.Path("id"))
-}
-
-// revertJob takes a job back to an older version.
-func revertJob(c *deploymentCall) (any, error) {
-	var body struct {
-		JobID               string
-		JobVersion          uint64
-		VersionTag          string // instead of JobVersion
-		EnforcePriorVersion *uint64
-	}
-	if err := c.Body(&body, false); err != nil {
-		return nil, err
-	}
-	id, err := c.job(body.JobID)
-	if err != nil {
-		return nil, err
-	}
-	req := &msg.JobRevertRequest{WriteOptions: c.Write, JobID: id, Version: body.JobVersion, Tag: body.VersionTag}
-	if body.EnforcePriorVersion != nil {
-		req.EnforcePrior, req.PriorVersion = true, *body.EnforcePriorVersion
-	}
-	out, err := msg.JobRevert.Call(c.Context, c.Servers, req)
-	if err != nil {
-		return nil, err
-	}
-	c.Index(out.Index)
-	return registeredReply{
-		EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, JobModifyIndex: out.JobModifyIndex, Index: out.Index, Warnings: out.Warnings,
-	}, nil
-}
-
-// job is the job of the path; the body may repeat it.
-func (c *deploymentCall) job(again string) (string, error) {
-	id := c.Path("id")
-	if again != "" && again != id {
-		return "", invalid("Job ID does not match")
-	}
-	return id, nil
-}
-
-// setJobStable marks a version of a job as one to go back to, or not.
-func setJobStable(c *deploymentCall) (any, error) {
-	var body struct {
-		JobID      string
-		JobVersion uint64
-		Stable     bool
-	}
-	if err := c.Body(&body, false); err != nil {
-		return nil, err
-	}
-	id, err := c.job(body.JobID)
-	if err != nil {
-		return nil, err
-	}
-	out, err := msg.JobStable.Call(c.Context, c.Servers, &msg.JobStableRequest{WriteOptions: c.Write, JobID: id, Version: body.JobVersion, Stable: body.Stable})
-	if err != nil {
-		return nil, err
-	}
-	c.Index(out.Index)
-	return struct{ JobModifyIndex, Index uint64 }{out.Index, out.Index}, nil
-}
-
-// tagVersion gives a version of a job a name.
-func tagVersion(c *deploymentCall) (any, error) {
-	var body struct {
-		Version     *uint64 // none: the present one
-		Description string
-	}
-	if err := c.Body(&body, true); err != nil {
-		return nil, err
-	}
-	req := &msg.JobTagRequest{WriteOptions: c.Write, JobID: c.Path("id"), Tag: c.Path("tag"), Description: body.Description, Newest: body.Version == nil}
-	if body.Version != nil {
-		req.Version = *body.Version
-	}
-	return c.tagged(req)
-}
-
-// untagVersion takes the name of a version away.
-func untagVersion(c *deploymentCall) (any, error) {
-	return c.tagged(&msg.JobTagRequest{WriteOptions: c.Write, JobID: c.Path("id"), Tag: c.Path("tag"), Remove: true})
-}
-
-func (c *deploymentCall) tagged(req *msg.JobTagRequest) (any, error) {
-	out, err := msg.JobTag.Call(c.Context, c.Servers, req)
-	if err != nil {
-		return nil, err
-	}
-	c.Index(out.Index)
-	return struct {
-		Name, Description string
-		Index             uint64
-	}{req.Tag, req.Description, out.Index}, nil
+	return nil, bad("deployment %s is not blocked: only one of several regions waits for the others, and Steppe deploys in each region by itself", q.r.PathValue("id"))
 }

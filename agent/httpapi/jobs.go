@@ -3,8 +3,6 @@ package httpapi
 import (
 	"encoding/json"
 	"net/http"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -190,14 +188,6 @@ func (q *request) dropContext(diffs ...*jobdiff.Job) error {
 	return err
 }
 
-// asBadRequest keeps 400 for a malformed body on routes whose faults are 500.
-func asBadRequest(err error) error {
-	if model.CodeOf(err) == model.CodeInvalid {
-		return &statusError{http.StatusBadRequest, err.Error()}
-	}
-	return err
-}
-
 func (s *Server) parseJob(q *request) (any, error) {
 	var body struct {
 		JobHCL       string
@@ -301,55 +291,6 @@ func (q *request) registered(out *msg.JobRegisterResponse, err error) (any, erro
 	}, nil
 }
 
-func (s *Server) jobVersions(q *request) (any, error) {
-	out, err := msg.JobVersions.Call(q.r.Context(), q.servers(), q.jobQuery())
-	if err != nil {
-		return nil, err
-	}
-	q.meta(out.QueryMeta)
-	if len(out.Versions) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "job versions not found")
-	}
-	diffs, err := q.flag("diffs")
-	if err != nil {
-		return nil, err
-	}
-	base, err := q.baseVersion(out.Versions)
-	if err != nil {
-		return nil, err
-	}
-	versions := versionsOf(out.Versions, diffs && base == nil)
-	if base != nil {
-		versions = versionsAgainst(base, out.Versions)
-	}
-	return versions, q.dropContext(versions.Diffs...)
-}
-
-// baseVersion is the version that the others are to be compared with; nil when none is
-// named.
-func (q *request) baseVersion(list []*model.Job) (*model.Job, error) {
-	values := q.r.URL.Query()
-	tag, number := values.Get("diff_tag"), values.Get("diff_version")
-	if tag != "" && number != "" {
-		return nil, bad("diff_tag and diff_version cannot both be given")
-	}
-	if tag == "" && number == "" {
-		return nil, nil
-	}
-	what, is := "tag "+strconv.Quote(tag), func(v *model.Job) bool { return v.VersionTag != nil && v.VersionTag.Name == tag }
-	if number != "" {
-		n, err := strconv.ParseUint(number, 10, 64)
-		if err != nil {
-			return nil, bad("Failed to parse value of %q (%q) as a version: %v", "diff_version", number, err)
-		}
-		what, is = "version "+number, func(v *model.Job) bool { return v.Version == n }
-	}
-	if i := slices.IndexFunc(list, is); i >= 0 {
-		return list[i], nil
-	}
-	return nil, model.Errorf(model.CodeNotFound, "the job has no %s, or no more", what)
-}
-
 func (s *Server) jobAllocs(q *request) (any, error) {
 	all, err := q.flag("all")
 	if err != nil {
@@ -416,45 +357,12 @@ func (s *Server) evaluateJob(q *request) (any, error) {
 	if err := q.body(&body, true); err != nil {
 		return nil, err
 	}
-	if id := q.r.PathValue("id"); body.JobID != "" && body.JobID != id {
-		return nil, bad("Job ID does not match")
-	}
-	out, err := msg.JobEvaluate.Call(q.r.Context(), q.servers(), &msg.JobEvaluateRequest{
-		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), ForceReschedule: body.EvalOptions.ForceReschedule,
-	})
-	return q.registered(out, err)
-}
-
-func (s *Server) jobScaleStatus(q *request) (any, error) {
-	out, err := msg.JobScaleInfo.Call(q.r.Context(), q.servers(), q.jobQuery())
+	id, err := q.pathID("Job", body.JobID)
 	if err != nil {
 		return nil, err
 	}
-	q.meta(out.QueryMeta)
-	if out.Status == nil {
-		return nil, errJobNotFound
-	}
-	return out.Status, nil
-}
-
-func (s *Server) scaleJob(q *request) (any, error) {
-	var body struct {
-		Target         map[string]string
-		Count          *int64
-		Message        string
-		Error          bool
-		Meta           model.RawJSON
-		PolicyOverride bool
-		EnforceIndex   bool
-		JobModifyIndex uint64
-	}
-	if err := q.body(&body, false); err != nil {
-		return nil, err
-	}
-	out, err := msg.JobScale.Call(q.r.Context(), q.servers(), &msg.JobScaleRequest{
-		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Group: body.Target["Group"], Count: body.Count,
-		Message: body.Message, Error: body.Error, Meta: body.Meta, PolicyOverride: body.PolicyOverride,
-		EnforceIndex: body.EnforceIndex || body.JobModifyIndex != 0, JobModifyIndex: body.JobModifyIndex, // existing clients send the index alone
+	out, err := msg.JobEvaluate.Call(q.r.Context(), q.servers(), &msg.JobEvaluateRequest{
+		WriteOptions: q.writeOptions(), JobID: id, ForceReschedule: body.EvalOptions.ForceReschedule,
 	})
 	return q.registered(out, err)
 }

@@ -1,8 +1,3 @@
-// This file is what clients expect of writes and plans of jobs, in the form of the
-// public API.
-//
-// Contract: what the API has under a name keeps it; Placements, Stops, Replaced and Note are ours.
-
 package httpapi
 
 import (
@@ -12,13 +7,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/api"
+
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
-// jobReply is a plan in the form of the API.
+// jobReply answers a job plan. Placements, Stops, Replaced and Note are Steppe's own.
 type jobReply struct {
 	Annotations        *model.PlanAnnotations
 	FailedTGAllocs     map[string]*model.AllocationMetric
@@ -36,13 +33,13 @@ type jobReply struct {
 	KnownLeader        bool
 }
 
-// jobReplyOf is a plan with the warnings of both sides.
+// jobReplyOf converts a plan to its API form.
 func jobReplyOf(out *msg.JobPlanResponse, warnings string) jobReply {
 	return jobReply{
 		Annotations: cmp.Or(out.Annotations, &model.PlanAnnotations{}), FailedTGAllocs: out.FailedTGAllocs, JobModifyIndex: out.JobModifyIndex, CreatedEvals: out.CreatedEvals,
 		Diff: out.Diff, NextPeriodicLaunch: out.NextPeriodicLaunch, Warnings: warnings,
-		Replaced: append([]*msg.PlannedStop{}, out.Replaced...), Note: strings.Join(out.Notes, "\n"),
-		Placements: append([]*msg.PlannedPlacement{}, out.Placements...), Stops: append([]*msg.PlannedStop{}, out.Stops...), Index: out.Index,
+		Replaced: orEmpty(out.Replaced), Note: strings.Join(out.Notes, "\n"),
+		Placements: orEmpty(out.Placements), Stops: orEmpty(out.Stops), Index: out.Index,
 	}
 }
 
@@ -59,59 +56,9 @@ type registeredReply struct {
 	NextToken       string
 }
 
-// versionsReply are the versions of a job, newest first, and with diffs how each differs
-// from the one before it.
-type versionsReply struct {
-	Versions []*model.Job
-	Diffs    []*jobdiff.Job
-}
-
-// versionsOf are versions with their differences, if these are wanted.
-func versionsOf(list []*model.Job, diffs bool) versionsReply {
-	out := versionsReply{Versions: list}
-	for i := 0; diffs && i+1 < len(list); i++ {
-		out.Diffs = append(out.Diffs, jobdiff.Of(list[i+1], list[i], true))
-	}
-	return out
-}
-
-// versionsAgainst are versions, each with how it differs from base.
-func versionsAgainst(base *model.Job, list []*model.Job) versionsReply {
-	out := versionsReply{Versions: list}
-	for _, v := range list {
-		out.Diffs = append(out.Diffs, jobdiff.Of(base, v, true))
-	}
-	return out
-}
-
-// dispatchedReply answers the launch of a parameterized job, Forced that of a periodic one.
-type dispatchedReply struct {
-	DispatchedJobID string
-	EvalID          string
-	EvalCreateIndex uint64
-	JobCreateIndex  uint64
-	Index           uint64
-}
-
-// forcedReply is Dispatched of a periodic job.
-type forcedReply struct {
-	EvalID          string
-	EvalCreateIndex uint64
-	LaunchedJobID   string
-	Index           uint64
-}
-
-// validationReply is what is wrong with a job.
-type validationReply struct {
-	DriverConfigValidated bool
-	ValidationErrors      []string
-	Error                 string
-	Warnings              string
-}
-
 // validationOf puts problems into the form of the API.
-func validationOf(problems []model.Problem, warnings []string) validationReply {
-	out := validationReply{DriverConfigValidated: true, Warnings: warningText(warnings)}
+func validationOf(problems []model.Problem, warnings []string) api.Validation {
+	out := api.Validation{DriverConfigValidated: true, Warnings: warningText(warnings)}
 	for _, p := range problems {
 		out.ValidationErrors = append(out.ValidationErrors, p.String())
 	}
@@ -121,7 +68,7 @@ func validationOf(problems []model.Problem, warnings []string) validationReply {
 	return out
 }
 
-// warningText is the one text of several warnings.
+// warningText joins warnings into the single text that clients expect.
 func warningText(warnings []string) string {
 	if len(warnings) == 0 {
 		return ""

@@ -19,9 +19,9 @@ func (s *Server) dispatchJob(q *request) (any, error) {
 	if err := q.body(&body, true); err != nil {
 		return nil, err
 	}
-	id := q.r.PathValue("id")
-	if body.JobID != "" && body.JobID != id {
-		return nil, bad("Job ID does not match")
+	id, err := q.pathID("Job", body.JobID)
+	if err != nil {
+		return nil, err
 	}
 	options := q.writeOptions()
 	if options.RequestID = ""; q.foreign() {
@@ -49,4 +49,21 @@ func (s *Server) forceJob(q *request) (any, error) {
 	}
 	q.index(out.Index)
 	return forcedReply{EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, LaunchedJobID: out.JobID, Index: out.Index}, nil
+}
+
+// dispatchedReply answers the dispatch of a parameterized job.
+type dispatchedReply struct {
+	DispatchedJobID string
+	EvalID          string
+	EvalCreateIndex uint64
+	JobCreateIndex  uint64
+	Index           uint64
+}
+
+// forcedReply answers the forced launch of a periodic job.
+type forcedReply struct {
+	EvalID          string
+	EvalCreateIndex uint64
+	LaunchedJobID   string
+	Index           uint64
 }

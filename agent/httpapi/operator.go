@@ -1,16 +1,10 @@
 package httpapi
 
 import (
-	"context"
-	"crypto/sha256"
-	"encoding/base64"
-	"io"
 	"net/http"
-	"os"
 	"strconv"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
@@ -119,15 +113,6 @@ func (s *Server) releaseBrake(q *request) (any, error) {
 	return casReply{out.Updated, out.Index}, nil
 }
 
-func (s *Server) releaseSnapshot(q *request) (any, error) {
-	out, err := msg.SnapshotRelease.Call(q.r.Context(), q.servers(), &msg.BrakeReleaseRequest{WriteOptions: q.writeOptions()})
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return struct{ Released bool }{out.Updated}, nil
-}
-
 // cas reads ?cas=N.
 func (q *request) cas() (bool, uint64, error) {
 	v := q.param("cas")
@@ -164,71 +149,6 @@ func (s *Server) setSchedulerConfig(q *request) (any, error) {
 	}
 	q.index(out.Index)
 	return casReply{out.Updated || !cas, out.Index}, nil
-}
-
-// saveSnapshot spools the archive first: clients want its digest as a header, and
-// a fault on the way becomes an answer instead of half a file.
-func (s *Server) saveSnapshot(q *request) (any, error) {
-	ctx, cancel := context.WithCancel(q.r.Context())
-	defer cancel()
-	if q.query.Stale {
-		ctx = rpc.AllowStale(ctx)
-	}
-	st, err := msg.SnapshotSave.Open(ctx, q.servers())
-	if err != nil {
-		return nil, err
-	}
-	defer st.Close()
-	if err := st.Send(q.status()); err != nil {
-		return nil, err
-	}
-	_ = st.CloseSend()
-	spool, err := os.CreateTemp("", "steppe-snapshot-")
-	if err != nil {
-		return nil, model.Errorf(model.CodeInternal, "no room to prepare the snapshot: %w", err)
-	}
-	defer spool.Close()
-	if err := os.Remove(spool.Name()); err != nil { // it lives as long as it is open
-		return nil, err
-	}
-	sum := sha256.New()
-	size, err := receiveArchive(io.MultiWriter(spool, sum), st.Recv)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := spool.Seek(0, io.SeekStart); err != nil {
-		return nil, err
-	}
-	h := q.w.Header()
-	h.Set("Content-Type", "application/octet-stream")
-	h.Set("Content-Length", strconv.FormatInt(size, 10))
-	h.Set("Digest", "sha-256="+base64.StdEncoding.EncodeToString(sum.Sum(nil)))
-	_, _ = io.Copy(q.w, spool) // a reader that is gone needs no answer
-	return nil, errDone
-}
-
-func (s *Server) restoreSnapshot(q *request) (any, error) { return s.upload(q, msg.SnapshotRestore) }
-func (s *Server) verifySnapshot(q *request) (any, error)  { return s.upload(q, msg.SnapshotVerify) }
-
-// upload sends the request's archive to a server.
-func (s *Server) upload(q *request, to rpc.StreamMethod[msg.Chunk, msg.WriteMeta]) (any, error) {
-	ctx, cancel := context.WithCancel(q.r.Context())
-	defer cancel()
-	st, err := to.Open(ctx, q.servers())
-	if err != nil {
-		return nil, err
-	}
-	defer st.Close()
-	if err := sendArchive(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes)); err != nil {
-		return nil, bad("the snapshot ended early, nothing was restored: %v", err)
-	}
-	_ = st.CloseSend()
-	out, err := st.Recv()
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return struct{ Index uint64 }{out.Index}, nil
 }
 
 func (s *Server) systemGC(q *request) (any, error) {

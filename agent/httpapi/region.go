@@ -11,7 +11,7 @@ import (
 // foreign reports whether the request is for another region than the agent's.
 func (q *request) foreign() bool { return q.query.Region != "" && q.query.Region != q.s.cfg.Region }
 
-// servers reaches those of the region that the request is for.
+// servers reaches the servers of the request's region.
 func (q *request) servers() rpc.Caller {
 	if q.foreign() {
 		return rpc.InRegion(q.s.cfg.Servers, q.query.Region)
@@ -31,8 +31,7 @@ func (q *request) knownRegion() error {
 	return nil
 }
 
-// own refuses a request that would change this agent, or follow it, when it is
-// for another region.
+// own marks a handler that changes or follows this agent. It refuses requests for another region.
 func own(h Handler) Handler {
 	return func(q *request) (any, error) {
 		if q.foreign() {

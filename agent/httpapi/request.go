@@ -276,3 +276,37 @@ func orEmpty[T any](in []T) []T {
 	}
 	return in
 }
+
+// pathID returns the id in the path. The body may repeat it, but must not contradict it.
+func (q *request) pathID(noun, bodyID string) (string, error) {
+	id := q.r.PathValue("id")
+	if bodyID != "" && bodyID != id {
+		return "", bad("%s ID does not match", noun)
+	}
+	return id, nil
+}
+
+// asBadRequest keeps 400 for a malformed body on routes whose faults are 500.
+func asBadRequest(err error) error {
+	if model.CodeOf(err) == model.CodeInvalid {
+		return &statusError{http.StatusBadRequest, err.Error()}
+	}
+	return err
+}
+
+// jsonFault adds the line to a JSON error.
+func jsonFault(raw []byte, err error) string {
+	var syntax *json.SyntaxError
+	var typ *json.UnmarshalTypeError
+	at := int64(-1)
+	switch {
+	case errors.As(err, &syntax):
+		at = syntax.Offset
+	case errors.As(err, &typ):
+		at = typ.Offset
+	}
+	if at < 0 || at > int64(len(raw)) {
+		return err.Error()
+	}
+	return fmt.Sprintf("%v (line %d of the body)", err, 1+bytes.Count(raw[:at], []byte("\n")))
+}

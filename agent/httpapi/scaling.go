@@ -1,11 +1,3 @@
-// This file answers what scalers ask: which groups they are to scale, and how.
-//
-// Contract: as of package rollout, whose calls it takes.
-//
-// Example:
-//
-//	out, err := listScalingPolicies(call)
-
 package httpapi
 
 import (
@@ -13,13 +5,15 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// listScalingPolicies lists scaling policies.
-func listScalingPolicies(c *deploymentCall) (any, error) {
-	out, err := msg.ScalingList.Call(c.Context, c.Servers, &msg.ScalingListRequest{QueryOptions: c.Query, JobID: c.Param("job"), Type: c.Param("type")})
+func (s *Server) listScalingPolicies(q *request) (any, error) {
+	if err := checkPrefix(q.query.Prefix); err != nil {
+		return nil, err
+	}
+	out, err := msg.ScalingList.Call(q.r.Context(), q.servers(), &msg.ScalingListRequest{QueryOptions: q.query, JobID: q.param("job"), Type: q.param("type")})
 	if err != nil {
 		return nil, err
 	}
-	c.Meta(out.QueryMeta)
+	q.meta(out.QueryMeta)
 	stubs := make([]*model.ScalingPolicyStub, 0, len(out.Policies))
 	for _, p := range out.Policies {
 		stubs = append(stubs, p.Stub())
@@ -27,15 +21,48 @@ func listScalingPolicies(c *deploymentCall) (any, error) {
 	return stubs, nil
 }
 
-// getScalingPolicy reads a scaling policy.
-func getScalingPolicy(c *deploymentCall) (any, error) {
-	out, err := msg.ScalingGet.Call(c.Context, c.Servers, &msg.IDQuery{QueryOptions: c.Query, ID: c.Path("id")})
+func (s *Server) getScalingPolicy(q *request) (any, error) {
+	out, err := msg.ScalingGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("id")})
 	if err != nil {
 		return nil, err
 	}
-	c.Meta(out.QueryMeta)
+	q.meta(out.QueryMeta)
 	if out.Policy == nil {
 		return nil, model.Errorf(model.CodeNotFound, "policy not found")
 	}
 	return out.Policy, nil
+}
+
+func (s *Server) jobScaleStatus(q *request) (any, error) {
+	out, err := msg.JobScaleInfo.Call(q.r.Context(), q.servers(), q.jobQuery())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	if out.Status == nil {
+		return nil, errJobNotFound
+	}
+	return out.Status, nil
+}
+
+func (s *Server) scaleJob(q *request) (any, error) {
+	var body struct {
+		Target         map[string]string
+		Count          *int64
+		Message        string
+		Error          bool
+		Meta           model.RawJSON
+		PolicyOverride bool
+		EnforceIndex   bool
+		JobModifyIndex uint64
+	}
+	if err := q.body(&body, false); err != nil {
+		return nil, err
+	}
+	out, err := msg.JobScale.Call(q.r.Context(), q.servers(), &msg.JobScaleRequest{
+		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Group: body.Target["Group"], Count: body.Count,
+		Message: body.Message, Error: body.Error, Meta: body.Meta, PolicyOverride: body.PolicyOverride,
+		EnforceIndex: body.EnforceIndex || body.JobModifyIndex != 0, JobModifyIndex: body.JobModifyIndex, // existing clients send the index alone
+	})
+	return q.registered(out, err)
 }

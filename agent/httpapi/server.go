@@ -4,7 +4,7 @@
 // go through a Caller, which answers in process, or reaches a server.
 //
 // Invariants:
-//   - every route is in routes(), with its methods and its documentation line;
+//   - every route is in Server.table, with its methods and its documentation line;
 //   - an error's code becomes a status and a header in one place (writeError);
 //   - a web page of another origin writes nothing (checkOrigin);
 //   - a body is bounded before it is read, a slow reader by a write deadline.

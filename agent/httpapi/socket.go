@@ -5,12 +5,15 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"sync/atomic"
+	"syscall"
 	"time"
 	"unicode/utf8"
 
 	"github.com/gorilla/websocket"
+	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/model"
 )
@@ -149,4 +152,46 @@ func (k *socket) firstMessage(into any) error {
 	}
 	_ = k.conn.SetReadDeadline(time.Time{})
 	return err
+}
+
+// lookEvery is how often watch checks for a closed connection.
+const lookEvery = time.Second
+
+// watch cancels the websocket's context if the client disconnects while the command is not reading
+// its input. Nothing reads the connection then, so the disconnect would go unnoticed.
+func (k *socket) watch() {
+	tick := time.NewTicker(lookEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-k.ctx.Done():
+			return
+		case <-tick.C:
+			if k.waits.Load() && hungUp(k.conn.NetConn()) {
+				k.cancel(nil)
+				return
+			}
+		}
+	}
+}
+
+// hungUp tells whether the other side has closed a connection, without reading it.
+func hungUp(c net.Conn) bool {
+	if t, ok := c.(interface{ NetConn() net.Conn }); ok { // TLS
+		c = t.NetConn()
+	}
+	s, ok := c.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := s.SyscallConn()
+	if err != nil {
+		return true // closed here
+	}
+	gone := false
+	err = raw.Control(func(fd uintptr) {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		gone = err == nil && n > 0
+	})
+	return gone || err != nil
 }

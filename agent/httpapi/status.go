@@ -168,3 +168,22 @@ func (s *Server) jwks(q *request) (any, error) {
 	q.w.Header().Set("Cache-Control", "public, max-age=300")
 	return map[string]any{"keys": keys}, nil
 }
+
+// Member is a gossip member, with the protocol versions that clients of serf expect.
+type Member struct {
+	Name   string
+	Addr   string
+	Port   int
+	Tags   map[string]string
+	Status string
+	ProtocolMin, ProtocolMax, ProtocolCur,
+	DelegateMin, DelegateMax, DelegateCur uint8
+}
+
+// MemberOf is a member in the shape of the API.
+func MemberOf(m *msg.Member) Member {
+	return Member{
+		Name: m.Name, Addr: m.Addr, Port: m.Port, Tags: m.Tags, Status: m.Status,
+		ProtocolMin: 1, ProtocolMax: 5, ProtocolCur: 2, DelegateMin: 2, DelegateMax: 5, DelegateCur: 4,
+	}
+}

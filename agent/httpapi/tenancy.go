@@ -1,203 +1,266 @@
-// This file has the routes of the HTTP API for namespaces, node pools and quotas.
-//
-// Contract: shapes are the public API's. A field of a body that has a value and is not
-// known is refused by name: a rule that nobody enforces would be worse than none.
-//
-// Example:
-//
-//	for _, r := range tenancyRoutes() { serve(r.Path, r.Methods) }
-
 package httpapi
 
 import (
-	"context"
+	"bytes"
+	"encoding/json"
+	"fmt"
 	"net/http"
+	"reflect"
+	"slices"
+	"strings"
 
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// tenancyCall is one request.
-type tenancyCall struct {
-	Ctx     context.Context
-	Servers rpc.Caller
-	Query   msg.QueryOptions
-	Write   msg.WriteOptions
-	Name    string                 // in the path, "" for none
-	Body    func() ([]byte, error) // of a write
-	Meta    func(msg.QueryMeta)    // answers a read
-	Index   func(uint64)           // answers a write
-}
-
-// tenancyHandler answers a request with a value for JSON, or an error.
-type tenancyHandler func(*tenancyCall) (any, error)
-
-// tenancyRoute is one path with its handlers by method.
-type tenancyRoute struct {
-	Path, Doc string
-	Methods   map[string]tenancyHandler
-}
-
-// tenancyRoutes lists the routes.
-func tenancyRoutes() []tenancyRoute {
-	get, put, del := http.MethodGet, http.MethodPut, http.MethodDelete
-	return []tenancyRoute{
-		{"/v1/node/pools", "List node pools, or create or change one.", map[string]tenancyHandler{get: pools, put: putPool}},
-		{"/v1/node/pool/{name}", "Read, change or delete a node pool.", map[string]tenancyHandler{get: pool, put: putPool, del: deletePool}},
-		{"/v1/namespaces", "List namespaces.", map[string]tenancyHandler{get: namespaces}},
-		{"/v1/namespace", "Create or change a namespace.", map[string]tenancyHandler{put: putNamespace}},
-		{"/v1/namespace/{name}", "Read, change or delete a namespace.", map[string]tenancyHandler{get: namespace, put: putNamespace, del: deleteNamespace}},
-		{"/v1/quotas", "List quotas.", map[string]tenancyHandler{get: quotas}},
-		{"/v1/quota", "Create or change a quota.", map[string]tenancyHandler{put: putQuota}},
-		{"/v1/quota/{name}", "Read, change or delete a quota.", map[string]tenancyHandler{get: quota, put: putQuota, del: deleteQuota}},
-		{"/v1/quota-usages", "List how much of quotas is in use.", map[string]tenancyHandler{get: usages}},
-		{"/v1/quota/usage/{name}", "Read how much of a quota is in use.", map[string]tenancyHandler{get: usageOf}},
+// tenancyRoutes are those of node pools, namespaces and quotas.
+func (s *Server) tenancyRoutes() []Route {
+	return []Route{
+		get("/v1/node/pools", "List node pools, or create or change one.", s.listPools).with(http.MethodPut, s.putPool),
+		get("/v1/node/pool/{name}", "Read, change or delete a node pool.", s.getPool).
+			with(http.MethodPut, s.putPool).with(http.MethodDelete, s.deletePool),
+		get("/v1/namespaces", "List namespaces.", s.listNamespaces),
+		put("/v1/namespace", "Create or change a namespace.", s.putNamespace),
+		get("/v1/namespace/{name}", "Read, change or delete a namespace.", s.getNamespace).
+			with(http.MethodPut, s.putNamespace).with(http.MethodDelete, s.deleteNamespace),
+		get("/v1/quotas", "List quotas.", s.listQuotas),
+		put("/v1/quota", "Create or change a quota.", s.putQuota),
+		get("/v1/quota/{name}", "Read, change or delete a quota.", s.getQuota).
+			with(http.MethodPut, s.putQuota).with(http.MethodDelete, s.deleteQuota),
+		get("/v1/quota-usages", "List how much of quotas is in use.", s.listQuotaUsages),
+		get("/v1/quota/usage/{name}", "Read how much of a quota is in use.", s.getQuotaUsage),
 	}
 }
 
-// only has a list return one name's row, if it is there.
-func (c *tenancyCall) only() *msg.StatusRequest {
-	q := c.Query
-	q.Prefix, q.Filter, q.NextToken, q.PerPage, q.Reverse = c.Name, "", "", 0, false
-	return &msg.StatusRequest{QueryOptions: q}
+// nameQuery lists the rows that begin with the name in the path, without filter or paging.
+func (q *request) nameQuery() *msg.StatusRequest {
+	o := q.query
+	o.Prefix, o.Filter, o.NextToken, o.PerPage, o.Reverse = q.r.PathValue("name"), "", "", 0, false
+	return &msg.StatusRequest{QueryOptions: o}
 }
 
-func (c *tenancyCall) all() *msg.StatusRequest { return &msg.StatusRequest{QueryOptions: c.Query} }
-
-// listed answers a list, or with one the row of that name.
-func listed[T any](c *tenancyCall, err error, meta func() msg.QueryMeta, rows func() []*T) (any, error) {
-	if err != nil {
-		return nil, err
-	}
-	c.Meta(meta())
-	if list := rows(); list != nil {
-		return list, nil
-	}
-	return []*T{}, nil
-}
-
-func find[T any](c *tenancyCall, err error, meta func() msg.QueryMeta, rows func() []*T, name func(*T) string, missing string) (any, error) {
-	if err != nil {
-		return nil, err
-	}
-	c.Meta(meta())
-	for _, row := range rows() {
-		if name(row) == c.Name {
+// namedRow picks the row that has exactly the name in the path.
+func namedRow[T any](q *request, noun string, rows []*T, name func(*T) string) (any, error) {
+	for _, row := range rows {
+		if name(row) == q.r.PathValue("name") {
 			return row, nil
 		}
 	}
-	return nil, model.Errorf(model.CodeNotFound, "%s not found", missing)
+	return nil, model.Errorf(model.CodeNotFound, "%s not found", noun)
 }
 
-func pools(c *tenancyCall) (any, error) {
-	out, err := msg.NodePools.Call(c.Ctx, c.Servers, c.all())
-	return listed(c, err, func() msg.QueryMeta { return out.QueryMeta }, func() []*model.NodePool { return out.Pools })
-}
-
-func pool(c *tenancyCall) (any, error) {
-	out, err := msg.NodePools.Call(c.Ctx, c.Servers, c.only())
-	return find(c, err, func() msg.QueryMeta { return out.QueryMeta }, func() []*model.NodePool { return out.Pools },
-		func(p *model.NodePool) string { return p.Name }, "node pool")
-}
-
-func namespaces(c *tenancyCall) (any, error) {
-	out, err := msg.Namespaces.Call(c.Ctx, c.Servers, c.all())
-	return listed(c, err, func() msg.QueryMeta { return out.QueryMeta }, func() []*tenancy.Namespace { return out.Namespaces })
-}
-
-func namespace(c *tenancyCall) (any, error) {
-	out, err := msg.Namespaces.Call(c.Ctx, c.Servers, c.only())
-	return find(c, err, func() msg.QueryMeta { return out.QueryMeta }, func() []*tenancy.Namespace { return out.Namespaces },
-		func(n *tenancy.Namespace) string { return n.Name }, "Namespace")
-}
-
-func quotas(c *tenancyCall) (any, error) {
-	out, err := msg.Quotas.Call(c.Ctx, c.Servers, c.all())
-	return listed(c, err, func() msg.QueryMeta { return out.QueryMeta }, func() []*tenancy.Quota { return out.Quotas })
-}
-
-func quota(c *tenancyCall) (any, error) {
-	out, err := msg.Quotas.Call(c.Ctx, c.Servers, c.only())
-	return find(c, err, func() msg.QueryMeta { return out.QueryMeta }, func() []*tenancy.Quota { return out.Quotas },
-		func(q *tenancy.Quota) string { return q.Name }, "quota")
-}
-
-func usages(c *tenancyCall) (any, error) {
-	out, err := msg.QuotaUsages.Call(c.Ctx, c.Servers, c.all())
-	return listed(c, err, func() msg.QueryMeta { return out.QueryMeta }, func() []*tenancy.Usage { return out.Usages })
-}
-
-func usageOf(c *tenancyCall) (any, error) {
-	out, err := msg.QuotaUsages.Call(c.Ctx, c.Servers, c.only())
-	return find(c, err, func() msg.QueryMeta { return out.QueryMeta }, func() []*tenancy.Usage { return out.Usages },
-		func(u *tenancy.Usage) string { return u.Name }, "quota")
-}
-
-// written answers a write.
-func (c *tenancyCall) written(out *msg.WriteMeta, err error) (any, error) {
+func (s *Server) listPools(q *request) (any, error) {
+	out, err := msg.NodePools.Call(q.r.Context(), q.servers(), q.status())
 	if err != nil {
 		return nil, err
 	}
-	c.Index(out.Index)
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Pools), nil
+}
+
+func (s *Server) getPool(q *request) (any, error) {
+	out, err := msg.NodePools.Call(q.r.Context(), q.servers(), q.nameQuery())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return namedRow(q, "node pool", out.Pools, func(row *model.NodePool) string { return row.Name })
+}
+
+func (s *Server) listNamespaces(q *request) (any, error) {
+	out, err := msg.Namespaces.Call(q.r.Context(), q.servers(), q.status())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Namespaces), nil
+}
+
+func (s *Server) getNamespace(q *request) (any, error) {
+	out, err := msg.Namespaces.Call(q.r.Context(), q.servers(), q.nameQuery())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return namedRow(q, "Namespace", out.Namespaces, func(row *tenancy.Namespace) string { return row.Name })
+}
+
+func (s *Server) listQuotas(q *request) (any, error) {
+	out, err := msg.Quotas.Call(q.r.Context(), q.servers(), q.status())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Quotas), nil
+}
+
+func (s *Server) getQuota(q *request) (any, error) {
+	out, err := msg.Quotas.Call(q.r.Context(), q.servers(), q.nameQuery())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return namedRow(q, "quota", out.Quotas, func(row *tenancy.Quota) string { return row.Name })
+}
+
+func (s *Server) listQuotaUsages(q *request) (any, error) {
+	out, err := msg.QuotaUsages.Call(q.r.Context(), q.servers(), q.status())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Usages), nil
+}
+
+func (s *Server) getQuotaUsage(q *request) (any, error) {
+	out, err := msg.QuotaUsages.Call(q.r.Context(), q.servers(), q.nameQuery())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return namedRow(q, "quota", out.Usages, func(row *tenancy.Usage) string { return row.Name })
+}
+
+// written answers a write.
+func (q *request) written(out *msg.WriteMeta, err error) (any, error) {
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
 	return nil, nil
 }
 
-// read decodes a body whose name must be that of the path, if that has one.
-func read[T any](c *tenancyCall, v *T, name *string) error {
-	raw, err := c.Body()
+// namedBody decodes the body into v. name points to its name field, which defaults to the name
+// in the path and must not contradict it.
+func (q *request) namedBody(v any, name *string) error {
+	raw, err := q.rawBody(MaxBodyBytes)
 	if err == nil {
 		err = decode(raw, v)
 	}
 	if err != nil {
 		return err
 	}
+	inPath := q.r.PathValue("name")
 	if *name == "" {
-		*name = c.Name
+		*name = inPath
 	}
-	if c.Name != "" && c.Name != *name {
-		return model.Errorf(model.CodeInvalid, "the name in the request path, %q, is not that of the body, %q", c.Name, *name)
+	if inPath != "" && inPath != *name {
+		return model.Errorf(model.CodeInvalid, "the name in the request path, %q, is not that of the body, %q", inPath, *name)
 	}
 	return nil
 }
 
-func putPool(c *tenancyCall) (any, error) {
+func (s *Server) putPool(q *request) (any, error) {
 	p := &model.NodePool{}
-	if err := read(c, p, &p.Name); err != nil {
+	if err := q.namedBody(p, &p.Name); err != nil {
 		return nil, err
 	}
-	return c.written(msg.NodePoolUpsert.Call(c.Ctx, c.Servers, &msg.NodePoolUpsertRequest{WriteOptions: c.Write, Pool: p}))
+	return q.written(msg.NodePoolUpsert.Call(q.r.Context(), q.servers(), &msg.NodePoolUpsertRequest{WriteOptions: q.writeOptions(), Pool: p}))
 }
 
-func putNamespace(c *tenancyCall) (any, error) {
+func (s *Server) putNamespace(q *request) (any, error) {
 	n := &tenancy.Namespace{}
-	if err := read(c, n, &n.Name); err != nil {
+	if err := q.namedBody(n, &n.Name); err != nil {
 		return nil, err
 	}
-	return c.written(msg.NamespaceUpsert.Call(c.Ctx, c.Servers, &msg.NamespaceUpsertRequest{WriteOptions: c.Write, Tenant: n}))
+	return q.written(msg.NamespaceUpsert.Call(q.r.Context(), q.servers(), &msg.NamespaceUpsertRequest{WriteOptions: q.writeOptions(), Tenant: n}))
 }
 
-func putQuota(c *tenancyCall) (any, error) {
-	q := &tenancy.Quota{}
-	if err := read(c, q, &q.Name); err != nil {
+func (s *Server) putQuota(q *request) (any, error) {
+	quota := &tenancy.Quota{}
+	if err := q.namedBody(quota, &quota.Name); err != nil {
 		return nil, err
 	}
-	return c.written(msg.QuotaUpsert.Call(c.Ctx, c.Servers, &msg.QuotaUpsertRequest{WriteOptions: c.Write, Quota: q}))
+	return q.written(msg.QuotaUpsert.Call(q.r.Context(), q.servers(), &msg.QuotaUpsertRequest{WriteOptions: q.writeOptions(), Quota: quota}))
 }
 
-func (c *tenancyCall) named() *msg.NameRequest {
-	return &msg.NameRequest{WriteOptions: c.Write, Name: c.Name}
+func (q *request) nameRequest() *msg.NameRequest {
+	return &msg.NameRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name")}
 }
 
-func deletePool(c *tenancyCall) (any, error) {
-	return c.written(msg.NodePoolDelete.Call(c.Ctx, c.Servers, c.named()))
+func (s *Server) deletePool(q *request) (any, error) {
+	return q.written(msg.NodePoolDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
 }
 
-func deleteNamespace(c *tenancyCall) (any, error) {
-	return c.written(msg.NamespaceDelete.Call(c.Ctx, c.Servers, c.named()))
+func (s *Server) deleteNamespace(q *request) (any, error) {
+	return q.written(msg.NamespaceDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
 }
 
-func deleteQuota(c *tenancyCall) (any, error) {
-	return c.written(msg.QuotaDelete.Call(c.Ctx, c.Servers, c.named()))
+func (s *Server) deleteQuota(q *request) (any, error) {
+	return q.written(msg.QuotaDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
+}
+
+// decode reads a JSON object into the struct that v points to. It refuses unknown fields unless
+// they are empty: a rule that nothing enforces is worse than none.
+func decode(raw []byte, v any) error {
+	if len(bytes.TrimSpace(raw)) == 0 {
+		return model.Errorf(model.CodeInvalid, "Request body is empty")
+	}
+	if err := json.Unmarshal(raw, v); err != nil {
+		return model.Errorf(model.CodeInvalid, "%v", err)
+	}
+	var tree any
+	if err := json.Unmarshal(raw, &tree); err != nil {
+		return model.Errorf(model.CodeInvalid, "%v", err)
+	}
+	unknown := strangers(tree, reflect.TypeOf(v), "")
+	if len(unknown) == 0 {
+		return nil
+	}
+	slices.Sort(unknown)
+	return model.Errorf(model.CodeInvalid, "not supported by this version: %s: delete it", strings.Join(unknown, ", "))
+}
+
+// strangers returns the paths of the non-empty fields in v that type t lacks.
+func strangers(v any, t reflect.Type, path string) []string {
+	for t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	var out []string
+	switch v := v.(type) {
+	case []any:
+		if t.Kind() == reflect.Slice {
+			for i, e := range v {
+				out = append(out, strangers(e, t.Elem(), fmt.Sprintf("%s[%d]", path, i))...)
+			}
+		}
+	case map[string]any:
+		if t.Kind() != reflect.Struct {
+			return nil // a map's keys are free
+		}
+		for key, e := range v {
+			at := strings.TrimPrefix(path+"."+key, ".")
+			f, ok := t.FieldByNameFunc(func(name string) bool { return strings.EqualFold(name, key) })
+			if ok {
+				out = append(out, strangers(e, f.Type, at)...)
+			} else if says(e) {
+				out = append(out, at)
+			}
+		}
+	}
+	return out
+}
+
+// says tells whether a JSON value contains anything but zero values.
+func says(v any) bool {
+	switch v := v.(type) {
+	case nil:
+		return false
+	case bool:
+		return v
+	case float64:
+		return v != 0
+	case string:
+		return v != ""
+	case []any:
+		return slices.ContainsFunc(v, says)
+	case map[string]any:
+		for _, e := range v {
+			if says(e) {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -1,6 +1,8 @@
 package httpapi
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestDottedNames(t *testing.T) {
 	for name, want := range map[string]string{

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -32,9 +33,10 @@ func TestDecode(t *testing.T) {
 }
 
 // One thing is found by its name, whatever the request says of lists.
-func TestOnly(t *testing.T) {
-	c := &tenancyCall{Name: "n", Query: msg.QueryOptions{Region: "r", Stale: true, MinIndex: 5, PerPage: 1, NextToken: "x", Filter: "y", Reverse: true}}
-	if got, want := c.only().QueryOptions, (msg.QueryOptions{Region: "r", Stale: true, MinIndex: 5, Prefix: "n"}); got != want {
+func TestNameQuery(t *testing.T) {
+	q := &request{r: new(http.Request), query: msg.QueryOptions{Region: "r", Stale: true, MinIndex: 5, PerPage: 1, NextToken: "x", Filter: "y", Reverse: true}}
+	q.r.SetPathValue("name", "n")
+	if got, want := q.nameQuery().QueryOptions, (msg.QueryOptions{Region: "r", Stale: true, MinIndex: 5, Prefix: "n"}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }

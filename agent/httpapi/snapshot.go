@@ -1,0 +1,135 @@
+package httpapi
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"io"
+	"net/http"
+	"os"
+	"strconv"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+// saveSnapshot spools the archive first: clients want its digest as a header, and
+// a fault on the way becomes an answer instead of half a file.
+func (s *Server) saveSnapshot(q *request) (any, error) {
+	ctx, cancel := context.WithCancel(q.r.Context())
+	defer cancel()
+	if q.query.Stale {
+		ctx = rpc.AllowStale(ctx)
+	}
+	st, err := msg.SnapshotSave.Open(ctx, q.servers())
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	if err := st.Send(q.status()); err != nil {
+		return nil, err
+	}
+	_ = st.CloseSend()
+	spool, err := os.CreateTemp("", "steppe-snapshot-")
+	if err != nil {
+		return nil, model.Errorf(model.CodeInternal, "no room to prepare the snapshot: %w", err)
+	}
+	defer spool.Close()
+	if err := os.Remove(spool.Name()); err != nil { // it lives as long as it is open
+		return nil, err
+	}
+	sum := sha256.New()
+	size, err := receiveArchive(io.MultiWriter(spool, sum), st.Recv)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := spool.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	h := q.w.Header()
+	h.Set("Content-Type", "application/octet-stream")
+	h.Set("Content-Length", strconv.FormatInt(size, 10))
+	h.Set("Digest", "sha-256="+base64.StdEncoding.EncodeToString(sum.Sum(nil)))
+	_, _ = io.Copy(q.w, spool) // a reader that is gone needs no answer
+	return nil, errDone
+}
+
+func (s *Server) restoreSnapshot(q *request) (any, error) { return s.upload(q, msg.SnapshotRestore) }
+
+func (s *Server) verifySnapshot(q *request) (any, error) { return s.upload(q, msg.SnapshotVerify) }
+
+// upload sends the request's archive to a server.
+func (s *Server) upload(q *request, to rpc.StreamMethod[msg.Chunk, msg.WriteMeta]) (any, error) {
+	ctx, cancel := context.WithCancel(q.r.Context())
+	defer cancel()
+	st, err := to.Open(ctx, q.servers())
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	if err := sendArchive(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes)); err != nil {
+		return nil, bad("the snapshot ended early, nothing was restored: %v", err)
+	}
+	_ = st.CloseSend()
+	out, err := st.Recv()
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return struct{ Index uint64 }{out.Index}, nil
+}
+
+func (s *Server) releaseSnapshot(q *request) (any, error) {
+	out, err := msg.SnapshotRelease.Call(q.r.Context(), q.servers(), &msg.BrakeReleaseRequest{WriteOptions: q.writeOptions()})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return struct{ Released bool }{out.Updated}, nil
+}
+
+// archiveChunkBytes is how much one message carries.
+const archiveChunkBytes = 256 << 10
+
+// archiveSender is a stream to a server.
+type archiveSender interface{ Send(*msg.Chunk) error }
+
+// sendArchive streams a snapshot archive to a server. The server discards an archive whose last
+// chunk is not Done. Only read errors are returned: the server's reply explains a failed send.
+func sendArchive(to archiveSender, r io.Reader) error {
+	for {
+		buf := make([]byte, archiveChunkBytes) // a sent one may be shared with the receiver
+		n, err := io.ReadFull(r, buf)
+		end := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+		if err != nil && !end {
+			return err
+		}
+		if to.Send(&msg.Chunk{Data: buf[:n], Done: end}) != nil || end {
+			return nil
+		}
+	}
+}
+
+// receiveArchive writes the chunks from recv to w, and returns their total size.
+func receiveArchive(w io.Writer, recv func() (*msg.Chunk, error)) (size int64, err error) {
+	for {
+		c, err := recv()
+		switch {
+		case errors.Is(err, io.EOF):
+			return size, nil
+		case err != nil:
+			return 0, err
+		case c.Err != "":
+			return 0, model.Errorf(model.CodeInternal, "%s", c.Err)
+		}
+		n, err := w.Write(c.Data)
+		if err != nil {
+			return 0, model.Errorf(model.CodeInternal, "no room to prepare the snapshot: %w", err)
+		}
+		if size += int64(n); c.Done {
+			return size, nil
+		}
+	}
+}
