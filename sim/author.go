@@ -1,14 +1,3 @@
-// This file has a user of a simulated cluster write jobs, stop them, and meddle with
-// nodes and deployments, one after the other, while faults happen.
-//
-// Contract: it insists on each write until it knows the end of that; what it then knows to
-// be written are Marks and Stopped.
-//
-// Example:
-//
-//	a := newAuthor(engine, authorConfig{Name: "u1", Jobs: []string{"s1"}, Write: write, State: truth, ...})
-//	a.Begin()
-
 package sim
 
 import (
@@ -27,27 +16,26 @@ import (
 
 // authorConfig is what an author acts on.
 type authorConfig struct {
-	Name string
-	Jobs []string // its own
-	// Write carries a write to the leader, again and again with one request id, until
-	// somebody knows how it ended.
-	Write func(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error))
-	// State is the newest committed state.
-	State func() *state.Snapshot
-	// Node is the id of some node.
-	Node func() string
-	// Over tells whether the faults are; then nothing more is done.
-	Over func() bool
-	// Mark is the meta key under which a version carries its mark.
-	Mark string
+	name  string
+	jobs  []string // its own
+	write writeFunc
+	// state is the newest committed state.
+	state func() *state.Snapshot
+	// node is the id of some node.
+	node func() string
+	// over tells whether the faults have ended. The author stops then.
+	over func() bool
+	// mark is the meta key under which a version carries its mark.
+	mark string
 }
 
-// author is the user.
+// author is a user who registers and stops jobs, and operates nodes and deployments, while faults
+// happen. It makes one write at a time, and records the acknowledged ones for the checks.
 type author struct {
-	// Marks are those of acknowledged versions in order, by job.
-	Marks map[string][]string
-	// Stopped are the jobs that it has stopped.
-	Stopped map[string]bool
+	// marks holds the marks of each job's acknowledged versions, in order.
+	marks map[string][]string
+	// stopped are the jobs that it has stopped.
+	stopped map[string]bool
 
 	*engine.Engine
 	cfg  authorConfig
@@ -55,48 +43,44 @@ type author struct {
 	busy bool
 }
 
-// newAuthor makes one.
 func newAuthor(e *engine.Engine, cfg authorConfig) *author {
-	return &author{Engine: e, cfg: cfg, Marks: map[string][]string{}, Stopped: map[string]bool{}}
+	return &author{Engine: e, cfg: cfg, marks: map[string][]string{}, stopped: map[string]bool{}}
 }
 
-// Busy tells whether there is a write of which the end is not known.
-func (u *author) Busy() bool { return u.busy }
-
-// Begin has the author act until the faults are over.
-func (u *author) Begin() { u.After(u.Between(0, time.Second), u.act) }
+// begin starts the author, which acts until the faults end.
+func (u *author) begin() { u.After(u.Between(0, time.Second), u.act) }
 
 func (u *author) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error)) {
 	u.busy = true
-	u.cfg.Write(handle, func(err error) {
+	u.cfg.write(handle, func(err error) {
 		u.busy = false
 		done(err)
 	})
 }
 
-// act does one thing and goes on when it has ended.
+// act makes one random write, and schedules the next when the outcome is known.
 func (u *author) act() {
-	if u.cfg.Over() {
+	if u.cfg.over() {
 		return
 	}
-	if u.cfg.State().FeatureLevel() < feature.Newest { // what is new is refused
+	if u.cfg.state().FeatureLevel() < feature.Newest { // what is new is refused
 		u.After(50*time.Millisecond, u.act)
 		return
 	}
 	next := func() { u.After(u.Between(50*time.Millisecond, 4*time.Second), u.act) }
-	id := u.cfg.Jobs[u.Rand.IntN(len(u.cfg.Jobs))]
-	admin := Operator{Engine: u.Engine, Write: u.write}
+	id := u.cfg.jobs[u.Rand.IntN(len(u.cfg.jobs))]
+	admin := operator{engine: u.Engine, write: u.write}
 	switch roll := u.Rand.IntN(100); {
-	case roll < 62 || len(u.Marks[id]) == 0:
+	case roll < 62 || len(u.marks[id]) == 0:
 		u.register(id, next)
 	case roll < 72:
 		u.deregister(id, roll < 68, next)
 	case roll < 82:
 		u.stopOne(id, next)
 	case roll < 86:
-		admin.Steer(u.cfg.State(), id, next)
+		admin.steerDeployment(u.cfg.state(), id, next)
 	case roll < 94:
-		admin.Toggle(u.cfg.Node(), next)
+		admin.toggleNode(u.cfg.node(), next)
 	default:
 		u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 			r := &msg.JobEvaluateRequest{WriteOptions: msg.WriteOptions{RequestID: rid}, JobID: id}
@@ -109,8 +93,8 @@ func (u *author) act() {
 // register writes a version of a job that carries a mark of its own.
 func (u *author) register(id string, next func()) {
 	u.n++
-	mark := fmt.Sprintf("%s-%d", u.cfg.Name, u.n)
-	job := workload.Job(u.Rand, id, map[string]string{u.cfg.Mark: mark})
+	mark := fmt.Sprintf("%s-%d", u.cfg.name, u.n)
+	job := workload.Job(u.Rand, id, map[string]string{u.cfg.mark: mark})
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		r := &msg.JobRegisterRequest{Job: job}
 		r.RequestID = rid
@@ -118,10 +102,10 @@ func (u *author) register(id string, next func()) {
 		return err
 	}, func(err error) {
 		if err == nil {
-			u.Marks[id] = append(u.Marks[id], mark)
-			u.Stopped[id] = false
+			u.marks[id] = append(u.marks[id], mark)
+			u.stopped[id] = false
 		} else {
-			u.Fail("%s cannot register %s: %v", u.cfg.Name, id, err)
+			u.Fail("%s cannot register %s: %v", u.cfg.name, id, err)
 		}
 		next()
 	})
@@ -135,19 +119,19 @@ func (u *author) deregister(id string, purge bool, next func()) {
 		return err
 	}, func(err error) {
 		if err == nil {
-			u.Stopped[id] = true
+			u.stopped[id] = true
 		}
 		if purge {
-			u.Marks[id] = nil
+			u.marks[id] = nil
 		}
 		next()
 	})
 }
 
-// stopOne has one instance of a job started elsewhere.
+// stopOne stops one allocation of a job, so that it is replaced.
 func (u *author) stopOne(id string, next func()) {
 	var pick string
-	for a := range u.cfg.State().AllocsByJob(model.DefaultNamespace, id) {
+	for a := range u.cfg.state().AllocsByJob(model.DefaultNamespace, id) {
 		if !a.Terminal() && (pick == "" || u.Chance(0.3)) {
 			pick = a.ID
 		}

@@ -29,11 +29,11 @@ func powerFails(w *world) func() {
 
 // openGate is production's: what depends on others waits after a boot.
 func (n *node) openGate() {
-	n.power.On(n.w.Now, n.disk.Boot != nil)
-	at := n.ticks().Add(n.power.At.Sub(n.w.Now))
+	n.power.powerOn(n.w.Now, n.disk.boot != nil)
+	at := n.ticks().Add(n.power.bootedAt.Sub(n.w.Now))
 	n.gate = coldstart.New(coldstart.Config{
-		Ask: n.mayBegin, Tell: n.tell, Keep: n.disk.PutBoot, Now: func() time.Duration { return n.ticks().Sub(at) }, Rest: n.rest, Logger: quiet,
-	}, n.disk.Contents(), n.power.ID())
+		Ask: n.mayBegin, Tell: n.tell, Keep: n.disk.putBoot, Now: func() time.Duration { return n.ticks().Sub(at) }, Rest: n.rest, Logger: quiet,
+	}, n.disk.contents(), n.power.bootID())
 	life, gate := n.life, n.gate
 	life.After(0, func() { life.Spawn(func(ctx context.Context) { _ = gate.Run(ctx) }) })
 }
@@ -114,20 +114,20 @@ const waitedAfterBoot = "begun in order after a boot"
 // ended notes the end of a process that runs, whatever ends it.
 func (n *node) ended(p *proc) {
 	if !p.ended {
-		n.w.checks.pulse.Ended(p.alloc, n.w.Now)
+		n.w.checks.pulse.ended(p.alloc, n.w.Now)
 	}
 }
 
 // again: the first main task that a machine starts of an allocation after its boot waits
 // until what its group depends on runs, or for MaxWait.
 func (c *checks) again(n *node, r *runner, p *proc) {
-	c.pulse.Began(p.alloc)
+	c.pulse.began(p.alloc)
 	t, _ := r.core.Task(taskIndex(r, p.task))
-	up := c.w.Now.Sub(n.power.At)
-	if t.Lifecycle != nil || !n.power.Again(r.id) || up > coldstart.MaxWait-10*time.Second { // clocks differ
+	up := c.w.Now.Sub(n.power.bootedAt)
+	if t.Lifecycle != nil || !n.power.firstAfterReboot(r.id) || up > coldstart.MaxWait-10*time.Second { // clocks differ
 		return
 	}
-	waits, why := c.Again(r.id, func(id string) bool { return c.pulse.Since(id, n.power.At) })
+	waits, why := c.Again(r.id, func(id string) bool { return c.pulse.ranSince(id, n.power.bootedAt) })
 	if why != "" {
 		c.w.Fail("%s starts %s again %s after its boot, and %s", n.name, p.id, up, why)
 	}

@@ -26,7 +26,7 @@ import (
 //     runs twice on a node
 //   - when a node's drain is complete, nothing runs there
 //   - what a machine starts again after its boot begins after what it depends on runs
-//   - when the faults are over, schedules go on (package launches)
+//   - when the faults are over, schedules go on (launchUser)
 //   - in the end, nothing is pending, every blocked evaluation is blocked for a
 //     reason, and the machines run what the state says
 type checks struct {
@@ -38,7 +38,7 @@ type checks struct {
 	excused   map[string]bool
 	loseplans float64
 	brake     watch.Brake
-	pulse     *Pulse
+	pulse     *processLog
 	waited    int // main tasks that began in the order of dependencies after a boot
 }
 
@@ -46,11 +46,11 @@ func (c *checks) begin(w *world) {
 	c.w = w
 	c.Watch = watch.New(markKey, func() time.Time { return w.Now }, w.Fail)
 	c.OnNode = c.node
-	c.OnChange = func(ch *state.Change) { w.report.Matrix.Add(featuresOf(ch), w.harm.On()) }
+	c.OnChange = func(ch *state.Change) { w.report.Matrix.add(featuresOf(ch), w.injector.active()) }
 	c.Stepped = func() bool { return w.stepped }
 	c.index = c.Snapshot().Index()
 	c.hashes, c.excused = watch.NewHashes(c.w.cfg.Seed), map[string]bool{}
-	c.pulse = NewPulse()
+	c.pulse = newProcessLog()
 }
 
 // follow applies what is committed and not yet seen.
@@ -165,19 +165,19 @@ func (c *checks) killed(r *runner, i int) {
 func (w *world) settleDown() {
 	w.Tracef("CALM")
 	w.calm = true
-	admin := Operator{Engine: w.Engine, Write: w.writes("admin")}
+	admin := operator{engine: w.Engine, write: w.writes("admin")}
 	left := len(w.nodes)
 	for _, n := range w.nodes {
-		admin.Open(n.id, func() { left-- })
+		admin.openNode(n.id, func() { left-- })
 	}
-	w.launches.End()
-	w.tenants.End()
+	w.launches.end()
+	w.tenants.end()
 	until := w.Now.Add(quietFor)
 	var look func()
 	look = func() {
 		why := "users are still writing"
-		admin.Lead(w.truth(), func() {})
-		if left == 0 && !w.launches.Busy() && !w.tenants.Busy() && !slices.ContainsFunc(w.users, (*author).Busy) {
+		admin.resumeDeployments(w.truth(), func() {})
+		if left == 0 && !w.launches.busy() && !w.tenants.busymove() && !slices.ContainsFunc(w.users, func(u *author) bool { return u.busy }) {
 			why = w.unsettled()
 		}
 		if why == "" {
@@ -265,7 +265,7 @@ func (w *world) final() {
 		}
 	}
 	for _, u := range w.users {
-		w.checks.Kept(u.Marks, u.Stopped)
+		w.checks.Kept(u.marks, u.stopped)
 	}
 }
 

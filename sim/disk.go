@@ -1,14 +1,3 @@
-// This file is what a simulated node's agent keeps: assignments and records of
-// tasks.
-//
-// Contract: some of it is written at once, some soon, in order; what waits is lost
-// by Crash.
-//
-// Example:
-//
-//	d := NewDisk(later)
-//	d.PutTask(id, "web", record, true)
-
 package sim
 
 import (
@@ -20,101 +9,100 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Disk is what an agent keeps. Some of it is written at once, some soon: that is
-// lost when the agent is killed before.
-type Disk struct {
-	Allocs map[string]*msg.AssignedAlloc
-	Tasks  map[string]map[string]*diskRecord
-	// Boot is in which start of the machine the agent ran, and what that held back; nil:
-	// not known.
-	Boot *db.BootRecord
-	// Lease is when the newest confirmed renewal was sent; zero: not known.
-	Lease time.Time
+// disk is the state that a simulated agent persists. Writes are immediate or deferred, and stay in
+// order. A crash loses the deferred ones.
+type disk struct {
+	allocs map[string]*msg.AssignedAlloc
+	tasks  map[string]map[string]*diskRecord
+	// boot records the boot in which the agent last ran; nil if unknown.
+	boot *db.BootRecord
+	// lease is when the newest confirmed renewal was sent; zero: not known.
+	lease time.Time
 	soon  []func()
 	later func(func())
 }
 
-// diskRecord is what is kept of a task.
+// diskRecord is the persisted state of a task.
 type diskRecord struct {
-	ID     string // of the start under way or done
-	Handle string // of the started process, "" = none
-	Status task.Status
+	id     string // of the start under way or done
+	handle string // of the started process, "" = none
+	status task.Status
 }
 
-// Ended is the record of a task of which the servers know that it has ended.
-func Ended(known *model.TaskState) *diskRecord {
-	return &diskRecord{Status: task.Status{
+// endedRecord builds the record of a task that the servers know as ended.
+func endedRecord(known *model.TaskState) *diskRecord {
+	return &diskRecord{status: task.Status{
 		Phase: task.Dead, Failed: known.Failed, Started: !known.StartedAt.IsZero(), StartedAt: known.StartedAt, FinishedAt: known.FinishedAt,
 		Overran: known.Overran,
 	}}
 }
 
-// NewDisk makes an empty one. later schedules f soon, in the life of the agent.
-func NewDisk(later func(f func())) *Disk {
-	return &Disk{later: later, Allocs: map[string]*msg.AssignedAlloc{}, Tasks: map[string]map[string]*diskRecord{}}
+// newDisk returns an empty disk. later schedules f, which must not run if the agent dies first.
+func newDisk(later func(f func())) *disk {
+	return &disk{later: later, allocs: map[string]*msg.AssignedAlloc{}, tasks: map[string]map[string]*diskRecord{}}
 }
 
-// Crash loses what was not written.
-func (d *Disk) Crash() { d.soon = nil }
+// crash loses the deferred writes.
+func (d *disk) crash() { d.soon = nil }
 
-// Flush writes what waits, in order.
-func (d *Disk) Flush() {
+// flush performs the deferred writes in order.
+func (d *disk) flush() {
 	for _, f := range d.soon {
 		f()
 	}
 	d.soon = nil
 }
 
-// PutAlloc writes an assignment at once.
-func (d *Disk) PutAlloc(a *msg.AssignedAlloc) {
-	d.Flush()
-	d.Allocs[a.Alloc.ID] = a
-	if d.Tasks[a.Alloc.ID] == nil {
-		d.Tasks[a.Alloc.ID] = map[string]*diskRecord{}
+// putAlloc writes an assignment at once.
+func (d *disk) putAlloc(a *msg.AssignedAlloc) {
+	d.flush()
+	d.allocs[a.Alloc.ID] = a
+	if d.tasks[a.Alloc.ID] == nil {
+		d.tasks[a.Alloc.ID] = map[string]*diskRecord{}
 	}
 }
 
-// PutTask writes a task's record; now, or soon.
-func (d *Disk) PutTask(allocID, name string, r diskRecord, now bool) {
+// putTask writes a task's record. The write is deferred unless now is set.
+func (d *disk) putTask(allocID, name string, r diskRecord, now bool) {
 	write := func() {
-		if d.Tasks[allocID] != nil {
+		if d.tasks[allocID] != nil {
 			c := r
-			d.Tasks[allocID][name] = &c
+			d.tasks[allocID][name] = &c
 		}
 	}
 	d.soon = append(d.soon, write)
 	if now {
-		d.Flush()
+		d.flush()
 		return
 	}
 	if len(d.soon) == 1 {
-		d.later(d.Flush)
+		d.later(d.flush)
 	}
 }
 
-// PutBoot writes soon in which start of the machine the agent runs.
-func (d *Disk) PutBoot(r *db.BootRecord) {
-	d.soon = append(d.soon, func() { d.Boot = r })
+// putBoot writes the boot record, deferred.
+func (d *disk) putBoot(r *db.BootRecord) {
+	d.soon = append(d.soon, func() { d.boot = r })
 	if len(d.soon) == 1 {
-		d.later(d.Flush)
+		d.later(d.flush)
 	}
 }
 
-// Contents is what an agent that starts finds, as far as it says what ran.
-func (d *Disk) Contents() *db.Contents {
-	c := &db.Contents{Allocs: d.Allocs, Tasks: map[string]map[string]*db.TaskRecord{}, Boot: d.Boot}
-	for id, tasks := range d.Tasks {
+// contents returns the records that a starting agent reads.
+func (d *disk) contents() *db.Contents {
+	c := &db.Contents{Allocs: d.allocs, Tasks: map[string]map[string]*db.TaskRecord{}, Boot: d.boot}
+	for id, tasks := range d.tasks {
 		c.Tasks[id] = map[string]*db.TaskRecord{}
 		for name, r := range tasks {
-			c.Tasks[id][name] = &db.TaskRecord{ID: r.ID, Status: r.Status}
+			c.Tasks[id][name] = &db.TaskRecord{ID: r.id, Status: r.status}
 		}
 	}
 	return c
 }
 
-// Drop forgets an allocation.
-func (d *Disk) Drop(allocID string) {
-	d.Flush()
-	delete(d.Allocs, allocID)
-	delete(d.Tasks, allocID)
+// drop forgets an allocation.
+func (d *disk) drop(allocID string) {
+	d.flush()
+	delete(d.allocs, allocID)
+	delete(d.tasks, allocID)
 }

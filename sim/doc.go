@@ -22,5 +22,5 @@
 //
 // Example:
 //
-//	err := sim.Run(sim.Config{Seed: 4711})
+//	err := Run(Config{Seed: 4711})
 package sim

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// fault is a kind of harm: see Fault.
+// fault is a kind of failure, which lasts from min to max. start causes it and returns how to
+// mend it: nil if it does not apply now, or is over at once.
 type fault struct {
 	name     string
 	weight   int
@@ -13,7 +14,7 @@ type fault struct {
 	start    func(w *world) (undo func())
 }
 
-// faults are all kinds of harm.
+// faults are all kinds of failure.
 var faults = []fault{
 	{"server crash", 6, 100 * time.Millisecond, 20 * time.Second, func(w *world) func() { return crashServer(w, w.pickServer()) }},
 	{"leader crash", 6, 100 * time.Millisecond, 20 * time.Second, func(w *world) func() { return crashServer(w, w.ledger.leader) }},
@@ -142,11 +143,11 @@ func (w *world) pickServer() *server { return w.servers[w.Rand.IntN(len(w.server
 func (w *world) pickNode() *node     { return w.nodes[w.Rand.IntN(len(w.nodes))] }
 
 // kinds are the faults that may happen to a run.
-func (w *world) kinds() []Fault {
-	var out []Fault
+func (w *world) kinds() []fault {
+	var out []fault
 	for _, f := range faults {
 		if w.cfg.Faults == nil || slices.Contains(w.cfg.Faults, f.name) {
-			out = append(out, Fault{Name: f.name, Weight: f.weight, Min: f.min, Max: f.max, Start: func() func() { return f.start(w) }})
+			out = append(out, f)
 		}
 	}
 	return out
@@ -217,7 +218,7 @@ func killAgent(n *node, lose bool) func() {
 	n.killAgent()
 	if lose {
 		n.disk = n.newDisk()
-		n.power.Forget()
+		n.power.forget()
 	}
 	return n.up
 }

@@ -15,10 +15,10 @@ func (n *node) ticks() time.Time {
 
 // takeUpLease begins with what an earlier agent knew of the lease.
 func (n *node) takeUpLease() {
-	n.steady, n.leased = n.w.Now, !n.disk.Lease.IsZero()
+	n.steady, n.leased = n.w.Now, !n.disk.lease.IsZero()
 	n.held = model.LeaseSince(n.ticks(), 0)
 	if n.leased {
-		n.held = model.LeaseSince(n.disk.Lease, 0)
+		n.held = model.LeaseSince(n.disk.lease, 0)
 	}
 }
 
@@ -31,7 +31,7 @@ func (n *node) renew(ss *session) {
 
 func (n *node) leaseConfirmed(seq uint64) {
 	if n.held.Confirmed(seq, 0) {
-		n.leased, n.disk.Lease = true, n.held.From()
+		n.leased, n.disk.lease = true, n.held.From()
 	}
 }
 
@@ -61,16 +61,16 @@ func (c *checks) fenced(before, after *model.Node) {
 	}
 }
 
-// resumed is how long an agent that went on, or was started again, may take to
+// resumeGrace is how long an agent that went on, or was started again, may take to
 // end what it has to.
-const resumed = 15 * time.Second
+const resumeGrace = 15 * time.Second
 
 // apart: what starts in place of what its node had to stop by itself does not run
 // beside it, unless there was no agent to stop it; of a stateful group nothing of its name
 // does.
 func (c *checks) apart(n *node, r *runner) {
 	for _, o := range c.w.nodes {
-		if o != n && (!o.running() || !o.leased || c.w.Now.Sub(o.steady) < resumed) {
+		if o != n && (!o.running() || !o.leased || c.w.Now.Sub(o.steady) < resumeGrace) {
 			continue
 		}
 		for _, id := range sortedKeys(o.procs) {

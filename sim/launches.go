@@ -1,17 +1,3 @@
-// This file has a user of a simulated cluster register jobs that launch others,
-// dispatch them, force them and stop them, while faults happen, and looks afterwards
-// whether schedules go on.
-//
-// Contract: Begin while there are faults, End once when they are over; Busy until End has
-// seen that every slot that was due is decided on within a bound, and that from then on
-// every slot is launched whose job does not prohibit it. After that the periodic jobs are
-// stopped, so that the cluster can come to rest.
-//
-// Example:
-//
-//	u := NewLaunch(engine, LaunchConfig{Write: write, State: truth, Clock: clock, Launched: launched})
-//	u.Begin()
-
 package sim
 
 import (
@@ -29,69 +15,68 @@ import (
 )
 
 const (
-	// healWithin is how long after the last fault what is due may be undecided.
-	healWithin = 2 * time.Minute
-	// lateness is how late a decision may be while nothing happens: elections included.
-	lateness = 15 * time.Second
-	// window is for how long launches are then looked at, each of them.
-	window = 40 * time.Second
-	// lookEvery is how often it is looked.
-	lookEvery = 2 * time.Second
+	// scheduleRecovery is how long after the last fault a due slot may stay undecided.
+	scheduleRecovery = 2 * time.Minute
+	// maxSlotDelay is how late a slot may be decided without faults. It allows for an election.
+	maxSlotDelay = 15 * time.Second
+	// launchWindow is how long every slot is checked after the schedules have recovered.
+	launchWindow = 40 * time.Second
+	// hangupInterval is the time between checks for that recovery.
+	hangupInterval = 2 * time.Second
 )
 
-// tokens are few, so that the same comes again.
-var tokens = []string{"", "", "t1", "t2", "t3"}
+// dispatchTokens are few, so that they repeat.
+var dispatchTokens = []string{"", "", "t1", "t2", "t3"}
 
-// LaunchConfig is what the user acts on.
-type LaunchConfig struct {
-	// Write carries a write to the leader, again and again with one request id, until
-	// somebody knows how it ended.
-	Write func(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error))
-	// State is the newest committed state.
-	State func() *state.Snapshot
-	// Clock is the cluster's time as its leader tells it; false without one.
-	Clock func() (time.Time, bool)
-	// Launched tells whether a job was ever launched for a slot.
-	Launched func(parent string, slot time.Time) bool
-	// Mark is the meta key under which versions carry their marks.
-	Mark string
+// launchConfig is what the user acts on.
+type launchConfig struct {
+	write writeFunc
+	// state is the newest committed state.
+	state func() *state.Snapshot
+	// clock is the cluster's time as its leader tells it; false without one.
+	clock func() (time.Time, bool)
+	// launched tells whether a job was ever launched for a slot.
+	launched func(parent string, slot time.Time) bool
+	// mark is the meta key under which versions carry their marks.
+	mark string
 }
 
-// LaunchUser is the user.
-type LaunchUser struct {
+// launchUser registers, dispatches, forces and stops template jobs while faults happen. Afterwards
+// it checks that the schedules recover in time, and then launch every slot. Finally it stops the
+// periodic jobs, so that the cluster can settle.
+type launchUser struct {
 	*engine.Engine
-	cfg  LaunchConfig
-	n    int
-	acts bool
-	over bool // the faults are
-	busy bool // since then
-	open bool // a write of which the end is not known
+	cfg      launchConfig
+	n        int
+	acts     bool
+	over     bool // the faults have ended
+	checking bool // the final check is under way
+	open     bool // a write is under way
 }
 
-// NewLaunch makes a user.
-func NewLaunch(e *engine.Engine, cfg LaunchConfig) *LaunchUser {
-	return &LaunchUser{Engine: e, cfg: cfg}
+func newLaunchUser(e *engine.Engine, cfg launchConfig) *launchUser {
+	return &launchUser{Engine: e, cfg: cfg}
 }
 
-// Busy tells whether the user is not done.
-func (u *LaunchUser) Busy() bool { return u.busy || u.open }
+// busy tells whether a write or the final check is under way.
+func (u *launchUser) busy() bool { return u.checking || u.open }
 
-// Begin has the user act until End.
-func (u *LaunchUser) Begin() {
+// begin starts the user, which acts until end is called.
+func (u *launchUser) begin() {
 	u.acts = true
 	u.After(u.Between(0, 3*time.Second), u.act)
 }
 
 var launchJobs = []string{"p1", "p2", "d1"}
 
-// act does one thing and goes on when it has ended.
-func (u *LaunchUser) act() {
+// act makes one random write, and schedules the next when the outcome is known.
+func (u *launchUser) act() {
 	if u.over {
 		return
 	}
 	next := func() { u.After(u.Between(500*time.Millisecond, 6*time.Second), u.act) }
 	id := launchJobs[u.Rand.IntN(len(launchJobs))]
-	row := u.cfg.State().Job(model.DefaultNamespace, id)
+	row := u.cfg.state().Job(model.DefaultNamespace, id)
 	switch roll := u.Rand.IntN(100); {
 	case row == nil || roll < 20:
 		u.register(id, next)
@@ -111,9 +96,9 @@ func (u *LaunchUser) act() {
 	}
 }
 
-func (u *LaunchUser) register(id string, next func()) {
+func (u *launchUser) register(id string, next func()) {
 	u.n++
-	job := workload.Job(u.Rand, id, map[string]string{u.cfg.Mark: fmt.Sprintf("launches-%d", u.n)})
+	job := workload.Job(u.Rand, id, map[string]string{u.cfg.mark: fmt.Sprintf("launches-%d", u.n)})
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		r := &msg.JobRegisterRequest{Job: job}
 		r.RequestID = rid
@@ -122,7 +107,7 @@ func (u *LaunchUser) register(id string, next func()) {
 	}, next)
 }
 
-func (u *LaunchUser) deregister(id string, purge bool, next func()) {
+func (u *launchUser) deregister(id string, purge bool, next func()) {
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		r := &msg.JobDeregisterRequest{JobID: id, Purge: purge}
 		r.RequestID = rid
@@ -131,10 +116,10 @@ func (u *LaunchUser) deregister(id string, purge bool, next func()) {
 	}, next)
 }
 
-// dispatch launches a child. With a token the request needs no id: sent again, it is to
-// be answered with the same child.
-func (u *LaunchUser) dispatch(id string, next func()) {
-	token := tokens[u.Rand.IntN(len(tokens))]
+// dispatch launches a child. A request with a token has no request id: the token alone must make a
+// retry return the same child.
+func (u *launchUser) dispatch(id string, next func()) {
+	token := dispatchTokens[u.Rand.IntN(len(dispatchTokens))]
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		r := &msg.JobDispatchRequest{JobID: id, Payload: []byte(token), Meta: map[string]string{"input": token}, Token: token}
 		if token == "" {
@@ -145,28 +130,27 @@ func (u *LaunchUser) dispatch(id string, next func()) {
 	}, next)
 }
 
-// write writes; what the servers refuse is no fault of theirs: a job may be stopped, or
-// the level of launches not be there yet.
-func (u *LaunchUser) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, next func()) {
+// write ignores refusals. The job may be stopped, or the feature level not active yet.
+func (u *launchUser) write(handle func(ctx context.Context, to rpc.Caller, rid string) error, next func()) {
 	u.open = true
-	u.cfg.Write(handle, func(error) {
+	u.cfg.write(handle, func(error) {
 		u.open = false
 		next()
 	})
 }
 
-// End looks whether schedules go on when the faults are over, if the user has begun.
-func (u *LaunchUser) End() {
-	u.over, u.busy = true, u.acts
+// end stops the user's writes and starts the final check. It is called once, when the faults end.
+func (u *launchUser) end() {
+	u.over, u.checking = true, u.acts
 	if u.acts {
-		u.await(u.Now.Add(healWithin))
+		u.await(u.Now.Add(scheduleRecovery))
 	}
 }
 
 // periodic yields the jobs whose schedules are in force.
-func (u *LaunchUser) periodic(yield func(*model.Job, *cron.Schedule)) {
+func (u *launchUser) periodic(yield func(*model.Job, *cron.Schedule)) {
 	for _, id := range launchJobs {
-		job := u.cfg.State().Job(model.DefaultNamespace, id)
+		job := u.cfg.state().Job(model.DefaultNamespace, id)
 		if job == nil || job.Periodic == nil || job.Stop || !job.Periodic.Enabled {
 			continue
 		}
@@ -179,13 +163,13 @@ func (u *LaunchUser) periodic(yield func(*model.Job, *cron.Schedule)) {
 	}
 }
 
-// undecided names a slot that was due a while ago and nothing was decided about.
-func (u *LaunchUser) undecided(now time.Time) (out string) {
+// undecided describes an overdue slot without a decision, or returns "".
+func (u *launchUser) undecided(now time.Time) (out string) {
 	u.periodic(func(job *model.Job, schedule *cron.Schedule) {
-		row := u.cfg.State().Launches(job.Namespace, job.ID)
+		row := u.cfg.state().Launches(job.Namespace, job.ID)
 		if row == nil {
 			out = job.ID + " has no schedule"
-		} else if slot := schedule.Last(time.Unix(row.Slot, 0), now.Add(-lateness)); !slot.IsZero() {
+		} else if slot := schedule.Last(time.Unix(row.Slot, 0), now.Add(-maxSlotDelay)); !slot.IsZero() {
 			out = fmt.Sprintf("%s is due since %v, and it is %v", job.ID, slot, now)
 		}
 	})
@@ -193,8 +177,8 @@ func (u *LaunchUser) undecided(now time.Time) (out string) {
 }
 
 // await waits until nothing is undecided.
-func (u *LaunchUser) await(until time.Time) {
-	now, led := u.cfg.Clock()
+func (u *launchUser) await(until time.Time) {
+	now, led := u.cfg.clock()
 	why := u.undecided(now)
 	switch {
 	case !led:
@@ -204,26 +188,26 @@ func (u *LaunchUser) await(until time.Time) {
 	}
 	switch {
 	case why == "":
-		u.After(window, func() { u.each(now) })
+		u.After(launchWindow, func() { u.checkSlots(now) })
 	case !u.Now.Before(until):
-		u.Fail("%s after the last fault, %s", healWithin, why)
+		u.Fail("%s after the last fault, %s", scheduleRecovery, why)
 	default:
-		u.After(lookEvery, func() { u.await(until) })
+		u.After(hangupInterval, func() { u.await(until) })
 	}
 }
 
-// each looks at every slot since then, and stops the jobs.
-func (u *LaunchUser) each(since time.Time) {
-	if now, led := u.cfg.Clock(); led {
+// checkSlots checks that every slot since a time was launched, and stops the periodic jobs.
+func (u *launchUser) checkSlots(since time.Time) {
+	if now, led := u.cfg.clock(); led {
 		u.periodic(func(job *model.Job, schedule *cron.Schedule) {
-			row := u.cfg.State().Launches(job.Namespace, job.ID)
-			for _, slot := range schedule.Slots(since, now.Add(-lateness), 1000) {
+			row := u.cfg.state().Launches(job.Namespace, job.ID)
+			for _, slot := range schedule.Slots(since, now.Add(-maxSlotDelay), 1000) {
 				skipped := job.Periodic.ProhibitOverlap && row.Slot >= slot.Unix()
-				if !skipped && !u.cfg.Launched(job.ID, slot) {
+				if !skipped && !u.cfg.launched(job.ID, slot) {
 					u.Fail("%s was not launched at %v, and it is %v", job.ID, slot, now)
 				}
 			}
 		})
 	}
-	u.deregister("p1", false, func() { u.deregister("p2", false, func() { u.busy = false }) })
+	u.deregister("p1", false, func() { u.deregister("p2", false, func() { u.checking = false }) })
 }

@@ -1,12 +1,3 @@
-// This file counts what features of the orchestrator did while faults were on: each
-// cell says how often the simulator saw the two together.
-//
-// Example:
-//
-//	m := Matrix{}
-//	m.Add(featuresOf(change), harm.On())
-//	text := m.Markdown(faults)
-
 package sim
 
 import (
@@ -18,8 +9,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Features are those that are counted, in their order, with what is counted of each.
-var Features = [][2]string{
+// matrixFeatures are the matrix's columns: a name, and the event that is counted.
+var matrixFeatures = [][2]string{
 	{"service", "an instance of a service job is placed, or changes its status"},
 	{"batch", "one of a batch job"},
 	{"system", "one of a system job"},
@@ -48,7 +39,7 @@ var Features = [][2]string{
 	{"namespace, quota", "an instance is placed in a namespace other than the default"},
 }
 
-// featuresOf are the features that a change is of.
+// featuresOf returns the features that a change exercises.
 func featuresOf(ch *state.Change) []string {
 	switch after := ch.After.(type) {
 	case *model.Deployment:
@@ -110,11 +101,11 @@ func featuresOfAlloc(before, after *model.Allocation) []string {
 	return out
 }
 
-// Matrix counts, by feature and fault.
+// Matrix counts how often each feature was exercised during each kind of fault.
 type Matrix map[[2]string]int
 
-// Add counts features while faults are on.
-func (m Matrix) Add(features, faults []string) {
+// add counts each pair of a feature and a fault.
+func (m Matrix) add(features, faults []string) {
 	for _, feature := range features {
 		for _, fault := range faults {
 			m[[2]string{feature, fault}]++
@@ -122,17 +113,17 @@ func (m Matrix) Add(features, faults []string) {
 	}
 }
 
-// Join adds another one.
-func (m Matrix) Join(o Matrix) {
+// join adds the counts of o.
+func (m Matrix) join(o Matrix) {
 	for k, n := range o {
 		m[k] += n
 	}
 }
 
-// Empty are the cells without a count: the two were never seen together.
-func (m Matrix) Empty(faults []string) []string {
+// empty lists the pairs that never occurred together.
+func (m Matrix) empty(faults []string) []string {
 	var out []string
-	for _, f := range Features {
+	for _, f := range matrixFeatures {
 		for _, fault := range faults {
 			if m[[2]string{f[0], fault}] == 0 {
 				out = append(out, f[0]+" x "+fault)
@@ -142,23 +133,23 @@ func (m Matrix) Empty(faults []string) []string {
 	return out
 }
 
-// Markdown is the matrix as a document: a row for each fault, a column for each feature.
-func (m Matrix) Markdown(faults []string) string {
+// markdown is the matrix as a document: a row for each fault, a column for each feature.
+func (m Matrix) markdown(faults []string) string {
 	var b strings.Builder
 	b.WriteString("| |")
-	for _, f := range Features {
+	for _, f := range matrixFeatures {
 		b.WriteString(" " + f[0] + " |")
 	}
-	b.WriteString("\n|---|" + strings.Repeat("---|", len(Features)) + "\n")
+	b.WriteString("\n|---|" + strings.Repeat("---|", len(matrixFeatures)) + "\n")
 	for _, fault := range faults {
 		b.WriteString("| " + fault + " |")
-		for _, f := range Features {
+		for _, f := range matrixFeatures {
 			fmt.Fprintf(&b, " %d |", m[[2]string{f[0], fault}])
 		}
 		b.WriteString("\n")
 	}
 	b.WriteString("\n")
-	for _, f := range Features {
+	for _, f := range matrixFeatures {
 		fmt.Fprintf(&b, "- **%s**: %s\n", f[0], f[1])
 	}
 	return b.String()

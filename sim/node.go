@@ -33,11 +33,11 @@ type node struct {
 	desc *model.Node // as it registers
 
 	procs map[string]*proc // by the driver's id; the driver's and shims' memory
-	disk  *Disk
+	disk  *disk
 	sick  float64 // chance that a start fails
 	slow  time.Duration
 
-	power Machine
+	power machine
 	gate  *coldstart.Gate
 
 	life         *engine.Life // of the agent
@@ -95,15 +95,15 @@ func (n *node) startAgent() {
 	described.ReportsFrom = n.reports.From()
 	n.desc = &described
 	n.rota, n.session = clisession.Rota{}, nil
-	ids := slices.Sorted(maps.Keys(n.disk.Allocs))
+	ids := slices.Sorted(maps.Keys(n.disk.allocs))
 	for _, id := range ids {
-		n.newRunner(n.disk.Allocs[id])
+		n.newRunner(n.disk.allocs[id])
 	}
 	for _, id := range ids {
 		n.precede(n.runners[id])
 	}
 	for _, id := range ids {
-		n.runners[id].restore(n.disk.Tasks[id])
+		n.runners[id].restore(n.disk.tasks[id])
 	}
 	for _, id := range slices.Sorted(maps.Keys(n.procs)) {
 		p := n.procs[id]
@@ -134,7 +134,7 @@ func (n *node) killAgent() {
 	n.life.End()
 	ss := n.session
 	n.life, n.session, n.runners, n.strays = nil, nil, nil, nil
-	n.disk.Crash()
+	n.disk.crash()
 	for _, p := range n.procs {
 		p.watch = nil
 	}
@@ -154,7 +154,7 @@ func (n *node) reboot() {
 		n.ended(p)
 	}
 	n.procs = map[string]*proc{}
-	n.power.Off()
+	n.power.powerOff()
 }
 
 // connect tries the next server.
@@ -372,7 +372,7 @@ func (n *node) admit(a *msg.AssignedAlloc) *runner {
 		n.w.Fail("%s refuses an assignment: %v", n.name, err)
 	case verdict == alloc.Update:
 		r.assigned = a
-		n.disk.PutAlloc(a)
+		n.disk.putAlloc(a)
 		r.core.Adopt(a)
 		r.settle()
 	case verdict == alloc.Start:
@@ -393,7 +393,7 @@ func (n *node) adoptStrays(r *runner) {
 	records := map[string]*diskRecord{}
 	for _, p := range found {
 		if p.kept {
-			records[p.task] = &diskRecord{ID: p.id, Handle: p.id, Status: task.Status{Phase: task.Running, Started: true, StartedAt: p.started}}
+			records[p.task] = &diskRecord{id: p.id, handle: p.id, status: task.Status{Phase: task.Running, Started: true, StartedAt: p.started}}
 			continue
 		}
 		n.w.checks.excuse(p.alloc)
@@ -404,7 +404,7 @@ func (n *node) adoptStrays(r *runner) {
 		t, _ := r.core.Task(i)
 		known := r.assigned.Alloc.TaskStates[t.Name]
 		if records[t.Name] == nil && known != nil && known.State == model.TaskDead {
-			records[t.Name] = Ended(known)
+			records[t.Name] = endedRecord(known)
 		}
 	}
 	r.restored = records
@@ -420,7 +420,7 @@ func (n *node) unassign(id string) {
 	r.known = true
 	if stop := alloc.Unassigned(r.assigned); stop != nil {
 		r.assigned = stop
-		n.disk.PutAlloc(stop)
+		n.disk.putAlloc(stop)
 		r.settle()
 	}
 	r.maybeRemove()
@@ -440,6 +440,6 @@ func (n *node) exit(p *proc, code int) {
 }
 
 // newDisk is an empty disk.
-func (n *node) newDisk() *Disk {
-	return NewDisk(func(f func()) { n.life.After(n.w.Between(0, 100*time.Millisecond), f) })
+func (n *node) newDisk() *disk {
+	return newDisk(func(f func()) { n.life.After(n.w.Between(0, 100*time.Millisecond), f) })
 }

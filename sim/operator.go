@@ -1,14 +1,3 @@
-// This file has an operator of a simulated cluster close nodes, open them and
-// drain them, and steer deployments.
-//
-// Contract: each call is one thing, carried until somebody knows how it ended; then
-// next is called.
-//
-// Example:
-//
-//	o := Operator{Engine: engine, Write: write}
-//	o.Toggle(node, next)
-
 package sim
 
 import (
@@ -17,23 +6,23 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sim/engine"
 )
 
-// Operator acts.
-type Operator struct {
-	Engine *engine.Engine
-	// Write carries a write to the leader, again and again with one request id, until
-	// somebody knows how it ended.
-	Write func(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error))
+// operator drains nodes, sets their eligibility and steers deployments. Each action calls next when
+// its outcome is known.
+type operator struct {
+	engine *engine.Engine
+	write  writeFunc
 }
 
-// Toggle closes a node for new work, or opens it; or begins to drain it.
-func (o Operator) Toggle(node string, next func()) {
-	dice := o.Engine
+// toggleNode makes a node eligible or ineligible, or drains it, at random.
+func (o operator) toggleNode(node string, next func()) {
+	dice := o.engine
 	if !dice.Chance(0.4) {
-		o.Open(node, next)
+		o.openNode(node, next)
 		return
 	}
 	if dice.Chance(0.5) {
@@ -45,13 +34,13 @@ func (o Operator) Toggle(node string, next func()) {
 	o.drain(node, spec, next)
 }
 
-// Open calls off the drain of a node, if there is one, and opens it.
-func (o Operator) Open(node string, next func()) {
+// openNode cancels a node's drain and makes the node eligible.
+func (o operator) openNode(node string, next func()) {
 	o.drain(node, nil, func() { o.setEligibility(node, model.NodeEligible, next) })
 }
 
-func (o Operator) setEligibility(node, to string, next func()) {
-	o.Write(func(ctx context.Context, at rpc.Caller, rid string) error {
+func (o operator) setEligibility(node, to string, next func()) {
+	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
 		r := &msg.NodeEligibilityRequest{NodeID: node, Eligibility: to}
 		r.RequestID = rid
 		_, err := msg.NodeEligibility.Call(ctx, at, r)
@@ -59,11 +48,92 @@ func (o Operator) setEligibility(node, to string, next func()) {
 	}, func(error) { next() })
 }
 
-func (o Operator) drain(node string, spec *model.DrainSpec, next func()) {
-	o.Write(func(ctx context.Context, at rpc.Caller, rid string) error {
+func (o operator) drain(node string, spec *model.DrainSpec, next func()) {
+	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
 		r := &msg.NodeDrainRequest{NodeID: node, Spec: spec, MarkEligible: spec == nil}
 		r.RequestID = rid
 		_, err := msg.NodeDrain.Call(ctx, at, r)
+		return err
+	}, func(error) { next() })
+}
+
+// steerDeployment promotes, pauses, resumes or fails a job's deployment, or reverts the job, at random. It
+// ignores refusals.
+func (o operator) steerDeployment(snap *state.Snapshot, job string, next func()) {
+	dice := o.engine
+	var active *model.Deployment
+	for d := range snap.DeploymentsByJob(model.DefaultNamespace, job) {
+		if d.Active() {
+			active = d
+		}
+	}
+	switch {
+	case active == nil || dice.Chance(0.2):
+		o.revert(snap, job, next)
+	case active.Status == model.DeploymentPaused:
+		o.set(active.ID, model.DeploymentRunning, next)
+	case dice.Chance(0.5):
+		o.promote(active.ID, next)
+	case dice.Chance(0.6):
+		o.set(active.ID, model.DeploymentPaused, next)
+	default:
+		o.set(active.ID, model.DeploymentFailed, next)
+	}
+}
+
+// resumeDeployments resumes or promotes every deployment that waits for an operator, and then calls done.
+func (o operator) resumeDeployments(snap *state.Snapshot, done func()) {
+	left := 1
+	over := func() {
+		if left--; left == 0 {
+			done()
+		}
+	}
+	for d := range snap.Deployments(state.Range{}) {
+		switch {
+		case d.Status == model.DeploymentPaused:
+			left++
+			o.set(d.ID, model.DeploymentRunning, over)
+		case d.Active() && len(d.UnpromotedGroups()) > 0:
+			left++
+			o.promote(d.ID, over)
+		}
+	}
+	over()
+}
+
+func (o operator) set(id, status string, next func()) {
+	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
+		r := &msg.DeploymentStatusRequest{DeploymentID: id, Status: status}
+		r.RequestID = rid
+		_, err := msg.DeploymentStatus.Call(ctx, at, r)
+		return err
+	}, func(error) { next() })
+}
+
+func (o operator) promote(id string, next func()) {
+	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
+		r := &msg.DeploymentPromoteRequest{DeploymentID: id, All: true}
+		r.RequestID = rid
+		_, err := msg.DeploymentPromote.Call(ctx, at, r)
+		return err
+	}, func(error) { next() })
+}
+
+func (o operator) revert(snap *state.Snapshot, job string, next func()) {
+	var versions []uint64
+	for v := range snap.JobVersions(model.DefaultNamespace, job) {
+		versions = append(versions, v.Version)
+	}
+	if len(versions) == 0 {
+		next()
+		return
+	}
+	version := versions[o.engine.Rand.IntN(len(versions))]
+	o.write(func(ctx context.Context, at rpc.Caller, rid string) error {
+		r := &msg.JobRevertRequest{JobID: job, Version: version}
+		r.RequestID = rid
+		_, err := msg.JobRevert.Call(ctx, at, r)
 		return err
 	}, func(error) { next() })
 }

@@ -12,13 +12,13 @@ import (
 // Run runs one seed. The error says which promise was broken, and when.
 func Run(cfg Config) (Report, error) {
 	w := &world{Engine: engine.New(cfg.Seed, cfg.Trace), cfg: cfg}
-	w.harm, w.report.Matrix = NewHarm(w.Engine, w.kinds()), Matrix{}
-	w.report.Faults = w.harm.Count
+	w.injector, w.report.Matrix = newInjector(w, w.kinds()), Matrix{}
+	w.report.Faults = w.injector.count
 	w.checks.begin(w)
 	w.build()
 	err := w.Loop()
 	w.report.Events, w.report.Launches, w.report.Preempted, w.report.After = w.Events, w.checks.Launches(), w.checks.Preempted, w.checks.After
-	w.report.Admitted, w.report.Refused = w.checks.Admitted(), w.tenants.Refused()
+	w.report.Admitted, w.report.Refused = w.checks.Admitted(), w.tenants.refused
 	w.report.Counts = w.checks.Counts()
 	w.report.Counts[waitedAfterBoot] = w.checks.waited
 	w.report.Virtual = w.Now.Sub(engine.Epoch)
@@ -53,24 +53,24 @@ func (w *world) build() {
 	for i, jobs := range [][]string{{"s1", "s2", "b1"}, {"s3", "y1", "z1", "b2"}} {
 		name := fmt.Sprintf("u%d", i+1)
 		u := newAuthor(w.Engine, authorConfig{
-			Name: name, Jobs: jobs, Write: w.writes(name), State: w.truth, Mark: markKey,
-			Node: func() string { return w.pickNode().id }, Over: func() bool { return w.calm },
+			name: name, jobs: jobs, write: w.writes(name), state: w.truth, mark: markKey,
+			node: func() string { return w.pickNode().id }, over: func() bool { return w.calm },
 		})
 		w.users = append(w.users, u)
-		u.Begin()
+		u.begin()
 	}
-	w.launches = NewLaunch(w.Engine, LaunchConfig{
-		Write: w.writes("launcher"), State: w.truth, Clock: w.leaderClock, Launched: w.checks.Launched, Mark: markKey,
+	w.launches = newLaunchUser(w.Engine, launchConfig{
+		write: w.writes("launcher"), state: w.truth, clock: w.leaderClock, launched: w.checks.Launched, mark: markKey,
 	})
-	w.tenants = NewTenant(w.Engine, w.writes("tenant"), markKey)
+	w.tenants = newTenantUser(w.Engine, w.writes("tenant"), markKey)
 	w.After(0, w.ledger.beat)
 	w.After(0, w.listen)
-	w.harm.Until(w.Now.Add(w.Between(20*time.Second, 90*time.Second)), w.settleDown)
+	w.injector.run(w.Now.Add(w.Between(20*time.Second, 90*time.Second)), w.settleDown)
 	if w.Chance(0.4) {
-		w.launches.Begin()
+		w.launches.begin()
 	}
 	if w.Chance(0.5) {
-		w.tenants.Begin()
+		w.tenants.begin()
 	}
 }
 

@@ -58,14 +58,14 @@ func (r *runner) order() alloc.Order {
 
 // launch begins a new allocation, with what was found of it.
 func (r *runner) launch() {
-	r.n.disk.PutAlloc(r.assigned)
+	r.n.disk.putAlloc(r.assigned)
 	for i, in := range r.tasks {
 		t, _ := r.core.Task(i)
-		in.rec.ID = r.newID(t.Name)
+		in.rec.id = r.newID(t.Name)
 		if rec := r.restored[t.Name]; rec != nil {
 			in.rec = *rec
 		}
-		r.n.disk.PutTask(r.id, t.Name, in.rec, true)
+		r.n.disk.putTask(r.id, t.Name, in.rec, true)
 	}
 	if r.restored != nil {
 		r.restore(r.restored)
@@ -84,11 +84,11 @@ func (r *runner) restore(records map[string]*diskRecord) {
 			continue
 		}
 		in.rec = *rec
-		r.core.Resume(i, rec.Status)
+		r.core.Resume(i, rec.status)
 		switch {
-		case !rec.Status.Alive():
-			delete(r.n.procs, rec.Handle)
-		case rec.Handle != "":
+		case !rec.status.Alive():
+			delete(r.n.procs, rec.handle)
+		case rec.handle != "":
 			r.retake(i, in)
 		default:
 			r.unclear(i, in)
@@ -101,7 +101,7 @@ func (r *runner) restore(records map[string]*diskRecord) {
 // retake follows a process that was running.
 func (r *runner) retake(i int, in *instance) {
 	_, s := r.core.Task(i)
-	p := r.n.procs[in.rec.Handle]
+	p := r.n.procs[in.rec.handle]
 	if s.Phase == task.Starting {
 		s.Phase, s.Started, s.StartedAt = task.Running, true, r.n.w.Now
 		r.core.Resume(i, s)
@@ -131,7 +131,7 @@ func (r *runner) unclear(i int, in *instance) {
 	_, s := r.core.Task(i)
 	s.Phase = task.Starting
 	r.core.Resume(i, s)
-	id := in.rec.ID
+	id := in.rec.id
 	r.n.w.checks.excuse(r.id)
 	r.n.life.After(r.n.w.Between(time.Millisecond, 10*time.Millisecond), func() {
 		if p := r.n.procs[id]; p != nil {
@@ -182,8 +182,8 @@ func (r *runner) carry(e alloc.Effect) {
 	if e.Before.Up() && !now.Up() || e.Seen == task.Vanished {
 		r.dispose(e.Task, in)
 	} else {
-		in.rec.Status = now
-		r.n.disk.PutTask(r.id, t.Name, in.rec, false)
+		in.rec.status = now
+		r.n.disk.putTask(r.id, t.Name, in.rec, false)
 	}
 	switch e.Action.Verb {
 	case task.VerbStart:
@@ -203,10 +203,10 @@ func (r *runner) carry(e alloc.Effect) {
 // dispose follows the end of a process: kept on disk, then forgotten.
 func (r *runner) dispose(i int, in *instance) {
 	t, now := r.core.Task(i)
-	in.rec.Status = now
+	in.rec.status = now
 	p := in.proc
 	in.proc = nil
-	r.n.disk.PutTask(r.id, t.Name, in.rec, true)
+	r.n.disk.putTask(r.id, t.Name, in.rec, true)
 	if p == nil {
 		return
 	}
@@ -214,9 +214,9 @@ func (r *runner) dispose(i int, in *instance) {
 	r.n.life.After(r.n.w.Between(time.Millisecond, 20*time.Millisecond), func() {
 		delete(r.n.procs, p.id)
 		in.gone = true
-		if in.rec.Handle == p.id {
-			in.rec.Handle = ""
-			r.n.disk.PutTask(r.id, t.Name, in.rec, false)
+		if in.rec.handle == p.id {
+			in.rec.handle = ""
+			r.n.disk.putTask(r.id, t.Name, in.rec, false)
 		}
 		r.settle()
 	})
@@ -227,7 +227,7 @@ func (r *runner) start(i int, in *instance) {
 	in.cancel, in.wait = false, true
 	t, s := r.core.Task(i)
 	if s.Started || s.Restarts > 0 || r.haveRun {
-		in.rec.ID, in.rec.Handle = r.newID(t.Name), ""
+		in.rec.id, in.rec.handle = r.newID(t.Name), ""
 	}
 	r.tryStart(i, in)
 }
@@ -249,7 +249,7 @@ func (r *runner) tryStart(i int, in *instance) {
 	}
 	in.wait = false
 	t, _ := r.core.Task(i)
-	r.n.disk.PutTask(r.id, t.Name, in.rec, true)
+	r.n.disk.putTask(r.id, t.Name, in.rec, true)
 	r.n.life.After(w.Between(5*time.Millisecond, 40*time.Millisecond), func() { r.spawn(i, in) })
 }
 
@@ -274,7 +274,7 @@ func (r *runner) spawn(i int, in *instance) {
 		r.see(i, task.Observed{Kind: task.StartFailed, Err: "the driver is sick", Recoverable: w.Chance(0.8)})
 		return
 	}
-	p := &proc{id: in.rec.ID, alloc: r.id, task: t.Name, started: w.Now, ports: r.assigned.Alloc.AllocatedResources.Shared.Ports}
+	p := &proc{id: in.rec.id, alloc: r.id, task: t.Name, started: w.Now, ports: r.assigned.Alloc.AllocatedResources.Shared.Ports}
 	w.checks.started(n, r, p)
 	n.procs[p.id] = p
 	if after, code, ends := workload.Behaviour(t); ends {
@@ -286,8 +286,8 @@ func (r *runner) spawn(i int, in *instance) {
 	}
 	n.life.After(w.Between(500*time.Microsecond, 5*time.Millisecond), func() {
 		p.kept = true
-		in.rec.Handle, in.gone = p.id, false
-		n.disk.PutTask(r.id, t.Name, in.rec, true)
+		in.rec.handle, in.gone = p.id, false
+		n.disk.putTask(r.id, t.Name, in.rec, true)
 		r.n.life.After(0, func() {
 			r.follow(i, in, p)
 			r.see(i, task.Observed{Kind: task.Started, At: w.Now})
@@ -362,7 +362,7 @@ func (r *runner) maybeRemove() {
 	r.n.life.After(keepEnded, func() {
 		if r.n.runners[r.id] == r {
 			delete(r.n.runners, r.id)
-			r.n.disk.Drop(r.id)
+			r.n.disk.drop(r.id)
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 const matrixHead = `# Features and faults
 
 How often the simulator saw a feature of the orchestrator at work while a fault was on, or less than five seconds after
-(package sim/matrix; written by make matrix). With all of it, every checker of the simulator was content.
+(sim/matrix.go; written by make matrix). With all of it, every checker of the simulator was content.
 
 `
 
@@ -111,11 +111,11 @@ func TestSeeds(t *testing.T) {
 	if n >= 60 && failures == 0 && (total.Admitted < n || total.Refused < n) {
 		t.Errorf("%d jobs were admitted into quotas, %d refused: the check is idle", total.Admitted, total.Refused)
 	}
-	if empty := total.Matrix.Empty(FaultNames()); n >= 1000 && len(empty) > 0 {
+	if empty := total.Matrix.empty(FaultNames()); n >= 1000 && len(empty) > 0 {
 		t.Errorf("never seen together: %v", empty)
 	}
 	if *matrixFlag != "" {
-		text := fmt.Sprintf("%s%d seeds from %d on.\n\n%s", matrixHead, n, *fromFlag, total.Matrix.Markdown(FaultNames()))
+		text := fmt.Sprintf("%s%d seeds from %d on.\n\n%s", matrixHead, n, *fromFlag, total.Matrix.markdown(FaultNames()))
 		if err := os.WriteFile(*matrixFlag, []byte(text), 0o600); err != nil {
 			t.Error(err)
 		}
@@ -155,7 +155,7 @@ func (r *Report) add(o Report) {
 	for k, n := range o.Counts {
 		r.Counts[k] += n
 	}
-	r.Matrix.Join(o.Matrix)
+	r.Matrix.join(o.Matrix)
 }
 
 func (r *Report) faults() int {
@@ -179,19 +179,19 @@ func TestMatrix(t *testing.T) {
 			rows[strings.TrimSpace(cells[0])] = cells[1:]
 		}
 	}
-	for i, f := range Features {
+	for i, f := range matrixFeatures {
 		if head := rows[""]; i >= len(head) || strings.TrimSpace(head[i]) != f[0] {
 			t.Fatalf("the columns are %q, not those of matrix.Features: run make matrix", head)
 		}
 	}
 	for _, fault := range FaultNames() {
-		if len(rows[fault]) != len(Features) {
+		if len(rows[fault]) != len(matrixFeatures) {
 			t.Errorf("fault %q has %d cells: run make matrix", fault, len(rows[fault]))
 			continue
 		}
 		for i, cell := range rows[fault] {
 			if n, err := strconv.Atoi(strings.TrimSpace(cell)); err != nil || n == 0 {
-				t.Errorf("%s x %s: %q", Features[i][0], fault, cell)
+				t.Errorf("%s x %s: %q", matrixFeatures[i][0], fault, cell)
 			}
 		}
 	}

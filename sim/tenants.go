@@ -1,15 +1,3 @@
-// This file has users of a simulated cluster share it: they register jobs in
-// namespaces, and change rules, quotas and node pools meanwhile.
-//
-// Contract: Begin while there are faults, End once when they are over; Busy until the end
-// of the last write is known. Refusals are part of it; whether they were right is for
-// package watch to say.
-//
-// Example:
-//
-//	u := NewTenant(engine, write, "mark")
-//	u.Begin()
-
 package sim
 
 import (
@@ -25,57 +13,50 @@ import (
 	"github.com/steppe-project/steppe/sim/workload"
 )
 
-// Write carries a write to the leader, again and again with one request id, until
-// somebody knows how it ended.
-type Write func(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error))
-
-// TenantUser is the user.
-type TenantUser struct {
+// tenantUser registers jobs in namespaces while it changes their rules, quotas and node pools.
+// Refusals are expected. Package watch checks that they were right.
+type tenantUser struct {
 	*engine.Engine
-	write   Write
+	write   writeFunc
 	mark    string
 	n       int
-	settled int // of what there is at first
+	settled int // how many of initialTenants exist
 	over    bool
 	open    bool
-	refused int
+	refused int // jobs that exceeded a quota
 }
 
-// NewTenant makes a user whose versions of jobs carry marks under a meta key.
-func NewTenant(e *engine.Engine, write Write, mark string) *TenantUser {
-	return &TenantUser{Engine: e, write: write, mark: mark}
+// newTenantUser returns a user that marks its job versions under the meta key mark.
+func newTenantUser(e *engine.Engine, write writeFunc, mark string) *tenantUser {
+	return &tenantUser{Engine: e, write: write, mark: mark}
 }
 
-// Begin has the user act until End.
-func (u *TenantUser) Begin() { u.After(u.Between(0, 2*time.Second), u.act) }
+// begin starts the user, which acts until end is called.
+func (u *tenantUser) begin() { u.After(u.Between(0, 2*time.Second), u.act) }
 
-// End ends it.
-func (u *TenantUser) End() { u.over = true }
+func (u *tenantUser) end() { u.over = true }
 
-// Busy tells whether a write is on its way.
-func (u *TenantUser) Busy() bool { return u.open }
-
-// Refused is how many jobs a quota had no room for.
-func (u *TenantUser) Refused() int { return u.refused }
+// busymove tells whether a write is on its way.
+func (u *tenantUser) busymove() bool { return u.open }
 
 var (
-	spaces     = []string{"team", "lab", "lab", "shop"}
-	quotas     = []string{"", "small", "small", "small", "large", "large"}
-	pools      = []string{"", "", "default", workload.SidePool, workload.SidePool, "all"}
-	tenantJobs = []string{"s7", "s8", "b7", "b8", parent}
+	tenantNamespaces = []string{"team", "lab", "lab", "shop"}
+	tenantQuotas     = []string{"", "small", "small", "small", "large", "large"}
+	tenantPools      = []string{"", "", "default", workload.SidePool, workload.SidePool, "all"}
+	tenantJobs       = []string{"s7", "s8", "b7", "b8", tenantTemplate}
 )
 
-// parent is a job that is dispatched.
-const parent = "d7"
+// tenantTemplate is the tenants' parameterized job.
+const tenantTemplate = "d7"
 
-func one[T any](u *TenantUser, of []T) T { return of[u.Rand.IntN(len(of))] }
+func pickOne[T any](u *tenantUser, of []T) T { return of[u.Rand.IntN(len(of))] }
 
-// act does one thing and goes on when it has ended.
-func (u *TenantUser) act() {
+// act makes one random write, and schedules the next when the outcome is known.
+func (u *tenantUser) act() {
 	if u.over {
 		return
 	}
-	if u.settled < len(first) {
+	if u.settled < len(initialTenants) {
 		u.settle()
 		return
 	}
@@ -83,14 +64,14 @@ func (u *TenantUser) act() {
 	case roll < 50:
 		u.register()
 	case roll < 60:
-		ns := one(u, spaces)
+		ns := pickOne(u, tenantNamespaces)
 		u.do(func(ctx context.Context, to rpc.Caller, o msg.WriteOptions) error {
 			o.Namespace = ns
-			_, err := msg.JobDispatch.Call(ctx, to, &msg.JobDispatchRequest{WriteOptions: o, JobID: parent})
+			_, err := msg.JobDispatch.Call(ctx, to, &msg.JobDispatchRequest{WriteOptions: o, JobID: tenantTemplate})
 			return err
 		})
 	case roll < 68:
-		id, ns, purge := one(u, tenantJobs), one(u, spaces), u.Chance(0.5)
+		id, ns, purge := pickOne(u, tenantJobs), pickOne(u, tenantNamespaces), u.Chance(0.5)
 		u.do(func(ctx context.Context, to rpc.Caller, o msg.WriteOptions) error {
 			o.Namespace = ns
 			_, err := msg.JobDeregister.Call(ctx, to, &msg.JobDeregisterRequest{WriteOptions: o, JobID: id, Purge: purge})
@@ -110,7 +91,7 @@ func (u *TenantUser) act() {
 		})
 	case roll < 94:
 		p := &model.NodePool{Name: workload.SidePool, SchedulerConfiguration: &model.NodePoolSchedulerConfiguration{
-			SchedulerAlgorithm: one(u, []string{"", model.AlgorithmBinpack, model.AlgorithmSpread}),
+			SchedulerAlgorithm: pickOne(u, []string{"", model.AlgorithmBinpack, model.AlgorithmSpread}),
 		}}
 		u.do(func(ctx context.Context, to rpc.Caller, o msg.WriteOptions) error {
 			_, err := msg.NodePoolUpsert.Call(ctx, to, &msg.NodePoolUpsertRequest{WriteOptions: o, Pool: p})
@@ -121,12 +102,12 @@ func (u *TenantUser) act() {
 	}
 }
 
-// first are the quotas, and the namespaces that have them, with which it begins.
-var first = []struct{ quota, namespace string }{{quota: "small"}, {quota: "large"}, {"small", "team"}, {"small", "lab"}, {"large", "shop"}}
+// initialTenants are the quotas and namespaces that the user creates first.
+var initialTenants = []struct{ quota, namespace string }{{quota: "small"}, {quota: "large"}, {"small", "team"}, {"small", "lab"}, {"large", "shop"}}
 
-// settle makes the next of what there is at first, as soon as the cluster has the level.
-func (u *TenantUser) settle() {
-	f := first[u.settled]
+// settle creates the next of initialTenants. It is retried until the feature level allows it.
+func (u *tenantUser) settle() {
+	f := initialTenants[u.settled]
 	u.open = true
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		o := msg.WriteOptions{RequestID: rid}
@@ -146,10 +127,10 @@ func (u *TenantUser) settle() {
 }
 
 // register writes a version of a job that carries a mark of its own.
-func (u *TenantUser) register() {
+func (u *tenantUser) register() {
 	u.n++
-	job := workload.Job(u.Rand, one(u, tenantJobs), map[string]string{u.mark: fmt.Sprintf("tenant-%d", u.n)})
-	job.Namespace, job.NodePool = one(u, spaces), one(u, pools)
+	job := workload.Job(u.Rand, pickOne(u, tenantJobs), map[string]string{u.mark: fmt.Sprintf("tenant-%d", u.n)})
+	job.Namespace, job.NodePool = pickOne(u, tenantNamespaces), pickOne(u, tenantPools)
 	u.open = true
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		r := &msg.JobRegisterRequest{Job: job}
@@ -164,8 +145,8 @@ func (u *TenantUser) register() {
 	})
 }
 
-func (u *TenantUser) namespace() *tenancy.Namespace {
-	n := &tenancy.Namespace{Name: one(u, spaces), Quota: one(u, quotas)}
+func (u *tenantUser) namespace() *tenancy.Namespace {
+	n := &tenancy.Namespace{Name: pickOne(u, tenantNamespaces), Quota: pickOne(u, tenantQuotas)}
 	switch u.Rand.IntN(5) {
 	case 0:
 		n.NodePoolConfiguration = &tenancy.NodePoolRules{Allowed: [][]string{{}, {"s*"}, {"all"}}[u.Rand.IntN(3)]}
@@ -180,15 +161,15 @@ func (u *TenantUser) namespace() *tenancy.Namespace {
 	return n
 }
 
-func (u *TenantUser) quota() *tenancy.Quota {
-	return &tenancy.Quota{Name: quotas[1+u.Rand.IntN(len(quotas)-1)], Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{
+func (u *tenantUser) quota() *tenancy.Quota {
+	return &tenancy.Quota{Name: tenantQuotas[1+u.Rand.IntN(len(tenantQuotas)-1)], Limits: []*tenancy.Limit{{RegionLimit: &tenancy.Resources{
 		MemoryMB: 500 * u.Rand.IntN(10), Count: u.Rand.IntN(10),
 	}}}}
 }
 
 // remove deletes a namespace, a quota or the pool, if that is possible.
-func (u *TenantUser) remove() {
-	method, name := msg.NamespaceDelete, one(u, spaces)
+func (u *tenantUser) remove() {
+	method, name := msg.NamespaceDelete, pickOne(u, tenantNamespaces)
 	switch u.Rand.IntN(3) {
 	case 0:
 		method, name = msg.QuotaDelete, "large"
@@ -201,15 +182,15 @@ func (u *TenantUser) remove() {
 	})
 }
 
-// do writes something whose refusal is as good.
-func (u *TenantUser) do(call func(ctx context.Context, to rpc.Caller, o msg.WriteOptions) error) {
+// do makes a write and ignores a refusal.
+func (u *tenantUser) do(call func(ctx context.Context, to rpc.Caller, o msg.WriteOptions) error) {
 	u.open = true
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		return call(ctx, to, msg.WriteOptions{RequestID: rid})
 	}, func(error) { u.next() })
 }
 
-func (u *TenantUser) next() {
+func (u *tenantUser) next() {
 	u.open = false
 	u.After(u.Between(100*time.Millisecond, 2*time.Second), u.act)
 }

@@ -14,9 +14,12 @@ const markKey = "mark"
 // truth is the newest committed state.
 func (w *world) truth() *state.Snapshot { return w.checks.Snapshot() }
 
-// writes is how a user writes: each write is carried to any server, again and again with
-// the same request id, until somebody knows how it ended.
-func (w *world) writes(name string) func(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error)) {
+// writeFunc sends a write to the leader. It retries with the same request id until the outcome is
+// known.
+type writeFunc func(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error))
+
+// writes returns a user's writeFunc. Each attempt goes to a random server.
+func (w *world) writes(name string) writeFunc {
 	return func(handle func(ctx context.Context, to rpc.Caller, rid string) error, done func(error)) {
 		w.report.Writes++
 		rid := w.ID()

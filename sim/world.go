@@ -46,9 +46,9 @@ type world struct {
 	servers  []*server
 	nodes    []*node
 	users    []*author
-	launches *LaunchUser // of jobs that launch others
-	tenants  *TenantUser // of namespaces and quotas
-	harm     *Harm
+	launches *launchUser // of jobs that launch others
+	tenants  *tenantUser // of namespaces and quotas
+	injector *injector
 	calm     bool // faults are over
 	stepped  bool // a clock was set: the cluster's may have gone an hour ahead
 	checks   checks
