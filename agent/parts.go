@@ -13,14 +13,14 @@ import (
 type part struct {
 	name string
 	run  func(ctx context.Context) error
-	// early parts are told to end at once, and not in their turn: their waits overlap.
+	// early parts are cancelled as soon as shutdown begins, so that their waits overlap.
 	early  bool
 	cancel context.CancelFunc
 	done   chan struct{}
 	err    error
 }
 
-// slowStop is when the log says that a part takes its time to end.
+// slowStop is how long a part may take to stop before that is logged.
 const slowStop = 5 * time.Second
 
 // runParts runs all until ctx ends or one of them does, and returns why.

@@ -21,7 +21,7 @@
 //
 // Example:
 //
-//	set := alloc.NewSet(alloc.Deps{DB: store, Drivers: drivers, Reports: queue, ...})
+//	set := NewSet(Deps{DB: store, Drivers: drivers, Reports: queue, ...})
 //	go set.Run(ctx)
 //	err := set.Apply(ctx, assignment)
 package alloc

@@ -29,7 +29,7 @@ type Set struct {
 	// strays are tasks found beside a lost state file, until the servers say
 	// whether they should run.
 	strays map[string]*stray
-	allegiance
+	owner
 	// closed: StopAll was called, and nothing new is taken in.
 	closed bool
 	wg     sync.WaitGroup
@@ -303,7 +303,7 @@ func (s *Set) All() []*Runner {
 func (s *Set) Fenced() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.speaks != s.cluster {
+	if s.connected != s.cluster {
 		return false // theirs is none of these allocations'
 	}
 	for _, r := range s.runners {

@@ -1,0 +1,64 @@
+package alloc
+
+import (
+	"github.com/steppe-project/steppe/agent/client/db"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+)
+
+// owner is the cluster whose assignments this node obeys. A newly founded cluster does not
+// know the running allocations, and may yet be restored from a snapshot. So they keep running until
+// it assigns work to the node. stop_on_client_after still applies, because their own cluster may
+// exist and replace them.
+type owner struct {
+	cluster   string // the cluster that assigned the running allocations; "" if it had no id
+	connected string // the cluster of the current session
+	held      bool   // allocations keep running under foreign servers
+}
+
+// foreign records which cluster sent an assignment, and tells whether it differs from the owner.
+func (s *Set) foreign(a *msg.NodeAssign) bool {
+	if a.Full {
+		s.connected = a.Cluster
+	}
+	return s.cluster != "" && s.connected != s.cluster
+}
+
+// busy tells whether an allocation may be running on the node.
+func (s *Set) busy() bool {
+	for _, r := range s.runners {
+		if r.EndedAt().IsZero() {
+			return true
+		}
+	}
+	return len(s.strays) > 0
+}
+
+// hold keeps the allocations running under foreign servers, and warns once.
+func (s *Set) hold(a *msg.NodeAssign) {
+	if s.held {
+		return
+	}
+	s.held = true
+	s.deps.Foreign(true)
+	for _, r := range s.runners {
+		r.post(event{task: -1}) // its time without contact did not begin just now
+	}
+	s.deps.Logger.Warn("the servers are of another cluster than the one that this node works for, and know none of its allocations: these run on until the new cluster places work here",
+		"cluster", s.connected, "before", s.cluster, "index", a.Index,
+		"remedy", "restore a snapshot of the earlier cluster, with steppe operator snapshot restore; if it is gone for good, run a job on this node and they end")
+}
+
+// follow makes the connected cluster the owner. It tells whether allocations missing from a must
+// stop. That holds for a full set, and for the first work from a new cluster.
+func (s *Set) follow(a *msg.NodeAssign) (full bool, ops []db.Op) {
+	full = a.Full || s.held
+	if s.held {
+		s.held = false
+		s.deps.Foreign(false)
+	}
+	if s.connected == s.cluster {
+		return full, nil
+	}
+	s.cluster = s.connected
+	return full, []db.Op{db.PutCluster(s.cluster)}
+}
