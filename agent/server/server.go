@@ -36,7 +36,6 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
 	"github.com/steppe-project/steppe/agent/server/control"
@@ -194,7 +193,6 @@ func withDefaults(c control.GCConfig) control.GCConfig {
 func (s *Server) register() {
 	srv, d := s.deps.RPC, s.deps
 	admit.New(admit.Config{Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, Now: d.Now, Seen: s.lease.Seen}).Register(srv)
-	whatif.NewForecast(whatif.ForecastConfig{Source: s.worlds, Proposer: d.Host, Now: d.Now, Register: s.registerIn, Contact: s.contact}).Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 	}).Register(srv)
@@ -212,12 +210,7 @@ func (s *Server) register() {
 	coldstart.New(coldstart.Config{Store: d.Store, Heard: s.lease.Renewed, Now: d.Now}).Register(srv)
 }
 
-// registerIn is production's admission in a forecast's world.
-func (s *Server) registerIn(ctx context.Context, w *whatif.World, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
-	return s.deskIn(w).JobRegister(ctx, r)
-}
-
-// admitIn are all of its handlers.
+// admitIn returns the admission handlers, bound to a forecast's world.
 func (s *Server) admitIn(w *whatif.World) rpc.Caller {
 	srv := rpc.NewServer(rpc.Config{Logger: s.deps.Logger})
 	s.deskIn(w).Register(srv)

@@ -1,13 +1,3 @@
-// This file gives a cluster the settings that its configuration files start
-// it with: a pure component.
-//
-// Contract: only settings that nobody has set are replaced, once; what needs a
-// feature level waits for it.
-//
-// Example:
-//
-//	c := NewDefaults(DefaultSettings{Autopilot: &autopilot})
-
 package control
 
 import (
@@ -19,13 +9,15 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// DefaultSettings are what the configuration says; nil leaves the defaults.
+// DefaultSettings are the settings from the agent's configuration. A nil field keeps the built-in
+// default.
 type DefaultSettings struct {
 	Autopilot *model.AutopilotConfiguration
 	Scheduler *model.SchedulerConfiguration
 }
 
-// Defaults is the component.
+// Defaults gives a new cluster the settings from the agent's configuration. It replaces only
+// settings that were never written. A setting that needs a feature level waits for it.
 type Defaults struct{ settings DefaultSettings }
 
 // NewDefaults makes the component.
@@ -59,7 +51,7 @@ func (i *Defaults) Step(_ time.Time, snap *state.Snapshot) ([]fsm.Command, time.
 	}
 	if now := snap.SchedulerConfig(); i.settings.Scheduler != nil && now.ModifyIndex == state.SeedIndex {
 		next := *i.settings.Scheduler
-		next.MassLoss, next.Rebalance = now.MassLoss, now.Rebalance // files do not say them
+		next.MassLoss, next.Rebalance = now.MassLoss, now.Rebalance // agent files cannot set these
 		if next.CreateIndex, next.ModifyIndex = now.CreateIndex, now.ModifyIndex; next != *now {
 			propose(&fsm.SchedulerConfig{Config: &next, CAS: true, Index: now.ModifyIndex})
 		}

@@ -1,27 +1,3 @@
-// This file has jobs looked at again when what they depend on has become ready,
-// or a disruption budget that was in their way can spare something again, and stopped jobs
-// when what depended on the rest has ended: a pure component.
-//
-//	db healthy ──► the blocked evaluation of web, which waits for it, is due
-//	web ended ───► the evaluation that waits to stop db is due
-//	web healthy ─► so is what wants to update, drain or displace another instance of it
-//
-// Contract and invariants:
-//
-//   - What waits is known from the state: a blocked evaluation says of which group, the
-//     job on what. Reset finds all of them, so a new leader goes on where the last was.
-//   - A change costs a look only at the jobs that wait for the one that it is about.
-//   - An evaluation is woken when a group of it does not wait any more, not before: what
-//     is half ready wakes nobody. For a budget it is woken once by each instance that
-//     has become available, or is not any more, since its decision.
-//
-// Example:
-//
-//	c := NewDependencies()
-//	c.Reset(snap)
-//	c.Observe(changes)
-//	cmds, wake := c.Step(now, snap)
-
 package control
 
 import (
@@ -39,25 +15,28 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// dependencyMaxEvals bounds the evaluations of one command, so that it stays far below the size
-// limit of a log entry.
-const dependencyMaxEvals = 1024
+// jobKey names a job.
+type jobKey = model.NamespacedID
 
-// key names a job.
-type key = model.NamespacedID
-
-// Dependencies is the component. Its methods must not be called concurrently.
+// Dependencies wakes evaluations that wait for a dependency or a disruption budget:
+//
+//   - When db becomes healthy, it wakes the blocked evaluation of web, which depends on db.
+//   - When web has ended, it wakes the evaluation that waits to stop db.
+//   - When an instance's availability changes, it wakes the evaluations that its budget blocks.
+//
+// A partly met dependency wakes nothing. A change to a job costs only a check of the jobs that wait
+// for it.
 type Dependencies struct {
-	// waiting are the evaluations that wait, with their jobs, by id.
-	waiting map[string]key
-	byJob   map[key]map[string]bool
-	// on are the jobs that a waiting job depends on, of those whose evaluation was read;
-	// for are the jobs that wait for one.
-	on    map[key][]key
-	of    map[key]map[key]bool
-	dirty map[key]bool
-	// due is when time alone may let a waiting job go on.
-	due map[key]time.Time
+	// waiting maps the id of each waiting evaluation to its job.
+	waiting map[string]jobKey
+	byJob   map[jobKey]map[string]bool
+	// targets maps a waiting job to the jobs that it waits for, and is filled on demand. waiters is the
+	// reverse.
+	targets map[jobKey][]jobKey
+	waiters map[jobKey]map[jobKey]bool
+	dirty   map[jobKey]bool
+	// due is when the passing of time alone may end a job's wait.
+	due map[jobKey]time.Time
 }
 
 // NewDependencies makes the component.
@@ -69,8 +48,8 @@ func NewDependencies() *Dependencies {
 
 func (w *Dependencies) clear() {
 	*w = Dependencies{
-		waiting: map[string]key{}, byJob: map[key]map[string]bool{}, on: map[key][]key{}, of: map[key]map[key]bool{},
-		dirty: map[key]bool{}, due: map[key]time.Time{},
+		waiting: map[string]jobKey{}, byJob: map[jobKey]map[string]bool{}, targets: map[jobKey][]jobKey{}, waiters: map[jobKey]map[jobKey]bool{},
+		dirty: map[jobKey]bool{}, due: map[jobKey]time.Time{},
 	}
 }
 
@@ -104,28 +83,28 @@ func (w *Dependencies) Observe(changes []state.Change) {
 			after, _ := changes[i].After.(*model.Evaluation)
 			w.note(changes[i].Key, after)
 		case *model.Job:
-			w.touch(key{ID: row.ID, Namespace: row.Namespace})
+			w.touch(jobKey{ID: row.ID, Namespace: row.Namespace})
 		case *model.Allocation:
-			w.touch(key{ID: row.JobID, Namespace: row.Namespace})
+			w.touch(jobKey{ID: row.JobID, Namespace: row.Namespace})
 		}
 	}
 }
 
-// waits tells whether an evaluation waits for what its job depends on, or for the end of
-// what depends on it.
-func waits(e *model.Evaluation) bool {
+// evalWaits tells whether an evaluation waits for a dependency, a budget, or the end of dependent
+// groups.
+func evalWaits(e *model.Evaluation) bool {
 	switch e.Status {
 	case model.EvalBlocked:
-		return readiness.Waits(e) || len(kept(e)) > 0
+		return readiness.Waits(e) || len(blockingBudgets(e)) > 0
 	case model.EvalPending:
 		return e.StatusDescription == reconcile.DescNeeded && !e.WaitUntil.IsZero()
 	}
 	return false
 }
 
-// kept are the jobs whose budgets are in the way of a blocked evaluation.
-func kept(e *model.Evaluation) []key {
-	var out []key
+// blockingBudgets returns the jobs whose budgets block an evaluation.
+func blockingBudgets(e *model.Evaluation) []jobKey {
+	var out []jobKey
 	for _, m := range e.FailedTGAllocs {
 		if m != nil {
 			out = append(out, m.Kept...)
@@ -134,10 +113,10 @@ func kept(e *model.Evaluation) []key {
 	return out
 }
 
-// note takes in an evaluation as it is now; nil when it is gone.
+// note records an evaluation's current state. e is nil if it was deleted.
 func (w *Dependencies) note(id string, e *model.Evaluation) {
-	if e != nil && waits(e) {
-		k := key{ID: e.JobID, Namespace: e.Namespace}
+	if e != nil && evalWaits(e) {
+		k := jobKey{ID: e.JobID, Namespace: e.Namespace}
 		w.waiting[id] = k
 		if w.byJob[k] == nil {
 			w.byJob[k] = map[string]bool{}
@@ -159,30 +138,30 @@ func (w *Dependencies) note(id string, e *model.Evaluation) {
 	}
 }
 
-// forget drops what is known of the jobs that k depends on.
-func (w *Dependencies) forget(k key) {
-	for _, t := range w.on[k] {
-		if delete(w.of[t], k); len(w.of[t]) == 0 {
-			delete(w.of, t)
+// forget drops the targets of k.
+func (w *Dependencies) forget(k jobKey) {
+	for _, t := range w.targets[k] {
+		if delete(w.waiters[t], k); len(w.waiters[t]) == 0 {
+			delete(w.waiters, t)
 		}
 	}
-	delete(w.on, k)
+	delete(w.targets, k)
 }
 
-// touch notes a change of a job, or of what it runs.
-func (w *Dependencies) touch(k key) {
-	for d := range w.of[k] {
+// touch marks the jobs that wait for k as dirty.
+func (w *Dependencies) touch(k jobKey) {
+	for d := range w.waiters[k] {
 		w.dirty[d] = true
 	}
 }
 
-// learn reads what a waiting job depends on; the job itself is always part of it.
-func (w *Dependencies) learn(k key, job *model.Job, snap *state.Snapshot) {
+// findTargets finds the targets of a waiting job. They always include the job itself.
+func (w *Dependencies) findTargets(k jobKey, job *model.Job, snap *state.Snapshot) {
 	w.forget(k)
-	targets := []key{k}
+	targets := []jobKey{k}
 	for id := range w.byJob[k] {
 		if e := snap.Eval(id); e != nil {
-			targets = append(targets, kept(e)...)
+			targets = append(targets, blockingBudgets(e)...)
 		}
 	}
 	slices.SortFunc(targets[1:], proposal.CompareJobs)
@@ -196,12 +175,12 @@ func (w *Dependencies) learn(k key, job *model.Job, snap *state.Snapshot) {
 			}
 		}
 	}
-	w.on[k] = targets
+	w.targets[k] = targets
 	for _, t := range targets {
-		if w.of[t] == nil {
-			w.of[t] = map[key]bool{}
+		if w.waiters[t] == nil {
+			w.waiters[t] = map[jobKey]bool{}
 		}
-		w.of[t][k] = true
+		w.waiters[t][k] = true
 	}
 }
 
@@ -214,35 +193,33 @@ func (w *Dependencies) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command,
 	}
 	var evals []*model.Evaluation
 	for _, k := range proposal.SortedJobs(w.dirty) {
-		woken := w.look(k, now, snap)
+		woken := w.wakeEvals(k, now, snap)
 		if len(woken) == 0 {
 			delete(w.dirty, k) // else it stays until its evaluation is seen to be due
 		}
 		evals = append(evals, woken...)
 	}
 	var cmds []fsm.Command
-	for list := range slices.Chunk(evals, dependencyMaxEvals) {
+	for list := range slices.Chunk(evals, maxEvals) {
 		cmds = append(cmds, proposal.Of(&fsm.UpsertEvals{Evals: list}))
 	}
 	return cmds, w.next()
 }
 
-// next is when to step again though nothing is observed.
+// next returns the earliest due time, or zero.
 func (w *Dependencies) next() time.Time {
-	var at time.Time
-	for _, t := range w.due {
-		if at.IsZero() || t.Before(at) {
-			at = t
-		}
+	var next alarm
+	for _, at := range w.due {
+		next.wakeAt(at)
 	}
-	return at
+	return next.wake
 }
 
-// look returns the evaluations of a job that need not wait any more, made due.
-func (w *Dependencies) look(k key, now time.Time, snap *state.Snapshot) []*model.Evaluation {
+// wakeEvals returns pending copies of the job's evaluations whose wait is over.
+func (w *Dependencies) wakeEvals(k jobKey, now time.Time, snap *state.Snapshot) []*model.Evaluation {
 	job := snap.Job(k.Namespace, k.ID)
-	if w.on[k] == nil {
-		w.learn(k, job, snap)
+	if w.targets[k] == nil {
+		w.findTargets(k, job, snap)
 	}
 	delete(w.due, k)
 	basis := &fleet.Basis{Snapshot: snap}
@@ -252,7 +229,7 @@ func (w *Dependencies) look(k key, now time.Time, snap *state.Snapshot) []*model
 		e := snap.Eval(id)
 		switch {
 		case e == nil:
-		case e.Status == model.EvalBlocked && (over(e, waits) || w.spares(k, e, budgets, snap)), e.Status == model.EvalPending && e.WaitUntil.After(now) && ended(snap, k):
+		case e.Status == model.EvalBlocked && (dependenciesMet(e, waits) || w.budgetChanged(k, e, budgets, snap)), e.Status == model.EvalPending && e.WaitUntil.After(now) && groupEndedUnseen(snap, k):
 			c := *e
 			c.Status, c.StatusDescription, c.ModifyTime = model.EvalPending, "", now.UnixNano()
 			c.Attempts, c.WaitUntil = 0, time.Time{}
@@ -265,16 +242,16 @@ func (w *Dependencies) look(k key, now time.Time, snap *state.Snapshot) []*model
 	return out
 }
 
-// dueAt has a job looked at no later than at; zero for never.
-func (w *Dependencies) dueAt(k key, at time.Time) {
+// dueAt schedules a check of the job no later than at. Zero schedules none.
+func (w *Dependencies) dueAt(k jobKey, at time.Time) {
 	if !at.IsZero() && (w.due[k].IsZero() || at.Before(w.due[k])) {
 		w.due[k] = at
 	}
 }
 
-// spares tells whether a budget that was in the way of a blocked evaluation may spare more
-// than that has seen: its own group's anything at all, another job's something new.
-func (w *Dependencies) spares(k key, e *model.Evaluation, budgets *disruption.Ledger, snap *state.Snapshot) bool {
+// budgetChanged tells whether a budget that blocked the evaluation may allow more now. For the group's own
+// budget any room is enough. Another job's budget must have changed since the decision.
+func (w *Dependencies) budgetChanged(k jobKey, e *model.Evaluation, budgets *disruption.Ledger, snap *state.Snapshot) bool {
 	for group, m := range e.FailedTGAllocs {
 		if m == nil {
 			continue
@@ -299,15 +276,15 @@ func (w *Dependencies) spares(k key, e *model.Evaluation, budgets *disruption.Le
 	return false
 }
 
-// over tells whether a group of a blocked evaluation does not wait any more for what it
-// depends on. Its own budget's word is one of its waits.
-func over(e *model.Evaluation, waits map[string]*readiness.Wait) bool {
+// dependenciesMet tells whether a group of a blocked evaluation has stopped waiting for its dependencies. The
+// entry of Waits that stands for its own budget does not count.
+func dependenciesMet(e *model.Evaluation, waits map[string]*readiness.Wait) bool {
 	for group, m := range e.FailedTGAllocs {
-		if m == nil || waits[group] != nil && !begun(e, group, waits[group]) {
+		if m == nil || waits[group] != nil && !groupHasBegun(e, group, waits[group]) {
 			continue
 		}
 		words := len(m.Waits)
-		if slices.Contains(m.Kept, key{ID: e.JobID, Namespace: e.Namespace}) {
+		if slices.Contains(m.Kept, jobKey{ID: e.JobID, Namespace: e.Namespace}) {
 			words--
 		}
 		if words > 0 {
@@ -317,16 +294,16 @@ func over(e *model.Evaluation, waits map[string]*readiness.Wait) bool {
 	return false
 }
 
-// begun tells whether a group of which nothing lived when an evaluation was decided has
-// begun since, by what was replaced of it: what is new waits no more, only updates do.
-func begun(e *model.Evaluation, group string, now *readiness.Wait) bool {
+// groupHasBegun tells whether a group had no live instance at the decision, and has since got a
+// replacement. Its new instances then need not wait. Only its updates do.
+func groupHasBegun(e *model.Evaluation, group string, now *readiness.Wait) bool {
 	m := e.FailedTGAllocs[group]
 	return now.Kind == reconcile.ToUpdate && e.QueuedAllocations[group] > 0 && m.NodePool == ""
 }
 
-// ended tells whether a group of a stopped job has ended whose end was not seen by any
-// decision: another one may be stopped.
-func ended(snap *state.Snapshot, k key) bool {
+// groupEndedUnseen tells whether a group of a stopped job has ended since the last decision. The next group
+// may then be stopped.
+func groupEndedUnseen(snap *state.Snapshot, k jobKey) bool {
 	newest := map[string]uint64{} // by group: the last change; 0 for one that has not ended
 	for a := range snap.AllocsByJob(k.Namespace, k.ID) {
 		switch last, known := newest[a.TaskGroup]; {

@@ -28,7 +28,7 @@ type dependencyScene struct {
 	n    int
 }
 
-const node = "11111111-1111-1111-1111-111111111111"
+const dependencyNode = "11111111-1111-1111-1111-111111111111"
 
 func newDependencyScene(t *testing.T) *dependencyScene {
 	s := &dependencyScene{Log: memlog.New(), t: t}
@@ -36,7 +36,7 @@ func newDependencyScene(t *testing.T) *dependencyScene {
 	s.Log.Now = func() time.Time { return s.now }
 	s.Must(&fsm.FeatureLevel{Level: feature.Newest})
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
-		ID: node, Name: "n1", Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady, SchedulingEligibility: model.NodeEligible,
+		ID: dependencyNode, Name: "n1", Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady, SchedulingEligibility: model.NodeEligible,
 		Attributes: map[string]string{"driver.mock_driver": "1"}, Drivers: map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: 100_000}, Disk: model.NodeDiskResources{DiskMB: 1 << 20},
@@ -126,7 +126,7 @@ func (s *dependencyScene) report(job, group, status string) {
 		}
 		ups = append(ups, &model.AllocUpdate{ID: a.ID, ClientStatus: status, TaskStates: map[string]*model.TaskState{"t": state}})
 	}
-	s.Must(&fsm.UpdateAllocs{NodeID: node, Updates: ups})
+	s.Must(&fsm.UpdateAllocs{NodeID: dependencyNode, Updates: ups})
 }
 
 // step returns the jobs that are looked at again, and in how long the next look is due.
@@ -231,7 +231,7 @@ func TestDependencyPurged(t *testing.T) {
 	s.Must(&fsm.DeregisterJob{Namespace: model.DefaultNamespace, ID: "web", Purge: true})
 	s.expect("its evaluation is let go", "web")
 	s.expect("nothing is left")
-	if n := len(s.c.on) + len(s.c.of) + len(s.c.waiting) + len(s.c.byJob) + len(s.c.dirty) + len(s.c.due); n > 0 {
+	if n := len(s.c.targets) + len(s.c.waiters) + len(s.c.waiting) + len(s.c.byJob) + len(s.c.dirty) + len(s.c.due); n > 0 {
 		t.Errorf("%+v is remembered", s.c)
 	}
 }
@@ -300,7 +300,7 @@ func (s *dependencyScene) start(job string) {
 			ups = append(ups, &model.AllocUpdate{ID: a.ID, ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now}}})
 		}
 	}
-	s.Must(&fsm.UpdateAllocs{NodeID: node, Updates: ups})
+	s.Must(&fsm.UpdateAllocs{NodeID: dependencyNode, Updates: ups})
 }
 
 // What a disruption budget holds goes on when instances are healthy again, whoever leads, and
@@ -347,7 +347,7 @@ func TestDependencyBudget(t *testing.T) {
 			// One is not missed any more: it may give way.
 			for a := range s.Store.Snapshot().AllocsByJob(model.DefaultNamespace, "web") {
 				if !a.Terminal() {
-					s.Must(&fsm.UpdateAllocs{NodeID: node, Updates: []*model.AllocUpdate{{ID: a.ID, ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskPending}}}}})
+					s.Must(&fsm.UpdateAllocs{NodeID: dependencyNode, Updates: []*model.AllocUpdate{{ID: a.ID, ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"t": {State: model.TaskPending}}}}})
 					break
 				}
 			}
@@ -369,12 +369,12 @@ func TestBegun(t *testing.T) {
 		FailedTGAllocs:    map[string]*model.AllocationMetric{"web": {Waits: []string{"waits until db is healthy"}}},
 	}
 	for kind, want := range map[reconcile.Wait]bool{reconcile.ToStart: false, reconcile.ToUpdate: true} {
-		if got := over(e, map[string]*readiness.Wait{"web": {Kind: kind}}); got != want {
+		if got := dependenciesMet(e, map[string]*readiness.Wait{"web": {Kind: kind}}); got != want {
 			t.Errorf("kind %d: over %t", kind, got)
 		}
 	}
 	e.FailedTGAllocs["web"].NodePool = model.DefaultNodePool // it was tried, and has no room
-	if over(e, map[string]*readiness.Wait{"web": {Kind: reconcile.ToUpdate}}) {
+	if dependenciesMet(e, map[string]*readiness.Wait{"web": {Kind: reconcile.ToUpdate}}) {
 		t.Error("it is looked at again without a change")
 	}
 }

@@ -1,31 +1,3 @@
-// This file leads the updates of services and system jobs to their end: a pure component.
-//
-//	health changed ──► an evaluation, that the scheduler makes the next step
-//	canaries healthy ──► promoted, where auto_promote says so
-//	all instances new and healthy ──► successful, and the version stable
-//	unhealthy, or no progress within progress_deadline ──► failed, and back to the
-//	                               newest stable version where auto_revert says so
-//	the job has another version, or is stopped ──► cancelled
-//
-// Contract and invariants:
-//
-//   - Every deployment ends: progress_deadline runs as long as it is neither paused nor
-//     waits for an operator's promotion of healthy canaries, and begins anew with each
-//     instance that becomes healthy.
-//   - An end is decided on a deployment as it is in the state: if its counts change
-//     before, it is decided anew.
-//   - Whether an allocation is healthy is its node's word; of nodes whose agents say
-//     nothing of health (see model.ReportsHealth), what they say of its tasks counts.
-//   - A node that takes no new work keeps what it runs of a system job: that has no part in
-//     the deployment, and the scheduler looks again when there is such a node.
-//   - Everything follows from the state: a new leader goes on where the last one was.
-//
-// Example:
-//
-//	c := NewDeployments()
-//	c.Reset(snap)
-//	cmds, wake := c.Step(now, snap)
-
 package control
 
 import (
@@ -43,24 +15,36 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// Deployments is the component.
+// Deployments drives each deployment to its end:
+//
+//   - When health changes, it creates an evaluation for the next step.
+//   - When the canaries are healthy, it promotes them if auto_promote is set.
+//   - When all instances are new and healthy, the deployment succeeds and the version is stable.
+//   - When progress_deadline passes, the deployment fails and auto_revert applies. Without a
+//     deadline, one unhealthy allocation fails it.
+//   - When the job is stopped or gets a new version, the deployment is cancelled.
+//
+// Each healthy instance restarts the deadline. The deadline does not apply while the deployment is
+// paused, or healthy canaries wait for an operator.
+//
+// An ineligible node keeps its old instance of a system job, and takes no part in the deployment.
 type Deployments struct {
-	active map[string]bool
-	says   map[string]string // what nodes say of health, of those that do not say all
-	spoken map[string]time.Time
-	closed uint64 // the index of the newest change of a node that takes no new work
+	active      map[string]bool
+	healthAttrs map[string]string // model.AttrHealth of the nodes that do not report health for all jobs
+	derivedAt   map[string]time.Time
+	closed      uint64 // the index of the newest change of a node that takes no new work
 }
 
 // NewDeployments makes the component.
 func NewDeployments() *Deployments {
-	return &Deployments{active: make(map[string]bool), says: make(map[string]string), spoken: make(map[string]time.Time)}
+	return &Deployments{active: make(map[string]bool), healthAttrs: make(map[string]string), derivedAt: make(map[string]time.Time)}
 }
 
 // Name implements loop.Component.
 func (w *Deployments) Name() string { return "deployments" }
 
-// Reads implements loop.Component: counts are in the deployments, and what was looked at
-// in the evaluations.
+// Reads implements loop.Component. Allocations are not needed, because deployments hold the
+// counters.
 func (w *Deployments) Reads() []state.Table {
 	return []state.Table{state.TableDeployments, state.TableEvals, state.TableNodes}
 }
@@ -68,10 +52,10 @@ func (w *Deployments) Reads() []state.Table {
 // Reset implements loop.Component.
 func (w *Deployments) Reset(snap *state.Snapshot) {
 	clear(w.active)
-	clear(w.says)
-	clear(w.spoken)
+	clear(w.healthAttrs)
+	clear(w.derivedAt)
 	for n := range snap.Nodes(state.Range{}) {
-		w.hear(n.ID, n, n.ModifyIndex)
+		w.noteNode(n.ID, n, n.ModifyIndex)
 	}
 	for d := range snap.Deployments(state.Range{}) {
 		w.note(d.ID, d)
@@ -87,26 +71,26 @@ func (w *Deployments) Observe(changes []state.Change) {
 			w.note(changes[i].Key, d)
 		case state.TableNodes:
 			n, _ := changes[i].After.(*model.Node)
-			w.hear(changes[i].Key, n, changes[i].Index)
+			w.noteNode(changes[i].Key, n, changes[i].Index)
 		}
 	}
 }
 
-// hear notes what a node's agent says of health, and whether it takes new work.
-func (w *Deployments) hear(id string, n *model.Node, index uint64) {
+// noteNode records whether a node's agent reports health, and whether the node takes new work.
+func (w *Deployments) noteNode(id string, n *model.Node, index uint64) {
 	if n != nil && !n.Ready() {
 		w.closed = max(w.closed, index)
 	}
 	if n != nil && n.Attributes[model.AttrHealth] != model.HealthOfAllJobs {
-		w.says[id] = n.Attributes[model.AttrHealth]
+		w.healthAttrs[id] = n.Attributes[model.AttrHealth]
 	} else {
-		delete(w.says, id)
+		delete(w.healthAttrs, id)
 	}
 }
 
-// mute tells whether the agent of a node says nothing of the health of a job's instances.
-func (w *Deployments) mute(node string, job *model.Job) bool {
-	says, some := w.says[node]
+// reportsNoHealth tells whether a node's agent is too old to report the health of the job's allocations.
+func (w *Deployments) reportsNoHealth(node string, job *model.Job) bool {
+	says, some := w.healthAttrs[node]
 	return some && !model.ReportsHealth(says, job)
 }
 
@@ -115,7 +99,7 @@ func (w *Deployments) note(id string, d *model.Deployment) {
 		w.active[id] = true
 	} else {
 		delete(w.active, id)
-		delete(w.spoken, id)
+		delete(w.derivedAt, id)
 	}
 }
 
@@ -136,7 +120,7 @@ type deploymentPass struct {
 	snap *state.Snapshot
 	*Deployments
 	cmds []fsm.Command
-	wake time.Time
+	alarm
 }
 
 func (p *deploymentPass) deployment(d *model.Deployment) {
@@ -148,33 +132,33 @@ func (p *deploymentPass) deployment(d *model.Deployment) {
 		p.end(d, model.DeploymentCancelled, model.DeploymentDescStopped)
 	case d.Status == model.DeploymentPaused:
 	default:
-		if !p.speak(d, job) {
+		if !p.deriveHealth(d, job) {
 			p.running(d, job)
 		}
 	}
 }
 
 const (
-	// maxWords bounds the allocations that one command speaks of.
-	maxWords = 1024
-	// betweenWords is the least time between two looks at all of a deployment's
-	// allocations for those that nobody else speaks of.
-	betweenWords = time.Second
+	// maxVerdicts bounds the allocations in one AllocHealth command.
+	maxVerdicts = 1024
+	// deriveHealthInterval is the least time between two runs of deriveHealth on a deployment.
+	deriveHealthInterval = time.Second
 )
 
-// speak says for nodes that do not how their allocations do, and tells whether it did.
-func (p *deploymentPass) speak(d *model.Deployment, job *model.Job) bool {
-	if len(p.says) == 0 {
+// deriveHealth judges allocations by their task states, on nodes that report no health. It tells whether
+// it added a command.
+func (p *deploymentPass) deriveHealth(d *model.Deployment, job *model.Job) bool {
+	if len(p.healthAttrs) == 0 {
 		return false
 	}
-	if next := p.spoken[d.ID].Add(betweenWords); p.now.Before(next) {
+	if next := p.derivedAt[d.ID].Add(deriveHealthInterval); p.now.Before(next) {
 		p.wakeAt(next)
 		return false
 	}
-	p.spoken[d.ID] = p.now
+	p.derivedAt[d.ID] = p.now
 	c := &fsm.AllocHealth{ID: d.ID}
 	for a := range p.snap.AllocsByDeployment(d.ID) {
-		if a.Terminal() || a.Healthy() || a.Unhealthy() || !p.mute(a.NodeID, job) || len(c.Healthy)+len(c.Unhealthy) >= maxWords {
+		if a.Terminal() || a.Healthy() || a.Unhealthy() || !p.reportsNoHealth(a.NodeID, job) || len(c.Healthy)+len(c.Unhealthy) >= maxVerdicts {
 			continue
 		}
 		g := reconcile.Find(job, a.TaskGroup)
@@ -202,7 +186,7 @@ func (p *deploymentPass) speak(d *model.Deployment, job *model.Job) bool {
 	return true
 }
 
-// running looks at a deployment that goes on.
+// running decides the next step of a running deployment.
 func (p *deploymentPass) running(d *model.Deployment, job *model.Job) {
 	complete := d.OrdinalsComplete(job, p.snap.AllocsByJob(d.Namespace, d.JobID))
 	if why := p.failure(d, complete); why != "" {
@@ -217,17 +201,16 @@ func (p *deploymentPass) running(d *model.Deployment, job *model.Job) {
 	for _, s := range d.TaskGroups {
 		done, rolled = done && s.Done(), rolled && s.RolledOut()
 	}
-	if done && !p.older(d, job) && complete {
+	if done && !p.hasOutdated(d, job) && complete {
 		p.end(d, model.DeploymentSuccessful, model.DeploymentDescSuccessful)
 		return
 	}
-	if (done || !rolled) && p.unseen(d) {
+	if (done || !rolled) && p.needsEval(d) {
 		p.cmds = append(p.cmds, proposal.Of(&fsm.UpsertEvals{Evals: []*model.Evaluation{p.eval(d)}}))
 	}
 }
 
-// failure is why a deployment has failed, "" if it has not; complete tells that of its
-// stateful groups all ordinals are there that it brings.
+// failure returns why a deployment has failed, or "". complete is the result of OrdinalsComplete.
 func (p *deploymentPass) failure(d *model.Deployment, complete bool) string {
 	waits := p.waits(d)
 	for _, name := range d.GroupNames() {
@@ -237,10 +220,10 @@ func (p *deploymentPass) failure(d *model.Deployment, complete bool) string {
 			if s.UnhealthyAllocs > 0 {
 				return model.DeploymentDescUnhealthy
 			}
-		case s.Done() && complete && !d.Idle() || s.NeedsPromotion() && p.ripe(s):
+		case s.Done() && complete && !d.Idle() || s.NeedsPromotion() && p.canariesHealthy(s):
 		case waits[name] != nil: // its turn comes after what it depends on
 		case !p.now.Before(by):
-			if by = p.setBack(d, name, s); !p.now.Before(by) {
+			if by = p.deadlineAfterLoss(d, name, s); !p.now.Before(by) {
 				return model.DeploymentDescDeadline
 			}
 			p.wakeAt(by)
@@ -251,7 +234,7 @@ func (p *deploymentPass) failure(d *model.Deployment, complete bool) string {
 	return ""
 }
 
-// waits are the groups of a deployment that wait for what they depend on.
+// waits returns the deployment's groups that wait for dependencies.
 func (p *deploymentPass) waits(d *model.Deployment) map[string]*readiness.Wait {
 	job := p.snap.Job(d.Namespace, d.JobID)
 	if !job.HasDependencies() {
@@ -260,8 +243,8 @@ func (p *deploymentPass) waits(d *model.Deployment) map[string]*readiness.Wait {
 	return readiness.Of(&fleet.Basis{Snapshot: p.snap}, job, p.now)
 }
 
-// deadline is until when a group has to make progress. One that had to wait has its time
-// from the last change of what it waited for, or from its own first instance.
+// deadline returns when a group must have made progress. With dependencies, the time starts no
+// earlier than their last change or the group's first placement.
 func (p *deploymentPass) deadline(d *model.Deployment, name string, s *model.DeploymentState) time.Time {
 	job := p.snap.Job(d.Namespace, d.JobID)
 	g := reconcile.Find(job, name)
@@ -284,9 +267,9 @@ func (p *deploymentPass) deadline(d *model.Deployment, name string, s *model.Dep
 	return s.RequireProgressBy
 }
 
-// setBack is until when a group has to make progress that has lost healthy instances: since the
-// last of them went, however long all was well before.
-func (p *deploymentPass) setBack(d *model.Deployment, name string, s *model.DeploymentState) time.Time {
+// deadlineAfterLoss returns the deadline of a group that has lost healthy instances. It counts from the
+// latest loss.
+func (p *deploymentPass) deadlineAfterLoss(d *model.Deployment, name string, s *model.DeploymentState) time.Time {
 	var last time.Time
 	for a := range p.snap.AllocsByDeployment(d.ID) {
 		if a.TaskGroup != name || !a.Healthy() || !a.Terminal() && a.ClientStatus != model.ClientUnknown {
@@ -299,19 +282,13 @@ func (p *deploymentPass) setBack(d *model.Deployment, name string, s *model.Depl
 	return last.Add(s.ProgressDeadline)
 }
 
-// wakeAt has the next step come no later than at.
-func (p *deploymentPass) wakeAt(at time.Time) {
-	if p.wake.IsZero() || at.Before(p.wake) {
-		p.wake = at
-	}
-}
-
-// ripe tells whether the canaries of a group can be promoted.
-func (p *deploymentPass) ripe(s *model.DeploymentState) bool {
+// canariesHealthy tells whether the canaries of a group can be promoted.
+func (p *deploymentPass) canariesHealthy(s *model.DeploymentState) bool {
 	return s.HealthyCanaries(p.snap.Alloc) >= s.DesiredCanaries
 }
 
-// promotable are the groups that promote themselves, when all of them can.
+// promotable returns the unpromoted groups with auto_promote, once the canaries of all of them are
+// healthy.
 func (p *deploymentPass) promotable(d *model.Deployment) []string {
 	var groups []string
 	for _, name := range d.UnpromotedGroups() {
@@ -319,7 +296,7 @@ func (p *deploymentPass) promotable(d *model.Deployment) []string {
 		if !s.AutoPromote {
 			continue
 		}
-		if !p.ripe(s) {
+		if !p.canariesHealthy(s) {
 			return nil
 		}
 		groups = append(groups, name)
@@ -327,11 +304,10 @@ func (p *deploymentPass) promotable(d *model.Deployment) []string {
 	return groups
 }
 
-// older tells whether an instance of another version is still to run that the deployment
-// is to replace. What is unknown has been replaced where all are healthy, and is stopped
-// when it is heard of; of a system job it may be back and not healthy, before the scheduler
-// has counted its node.
-func (p *deploymentPass) older(d *model.Deployment, job *model.Job) bool {
+// hasOutdated tells whether the deployment still has to replace a live allocation. Unknown allocations do
+// not count: they are stopped when they reconnect. For a system job, a new allocation that is not
+// healthy counts too. Its node may be back before the scheduler has counted it.
+func (p *deploymentPass) hasOutdated(d *model.Deployment, job *model.Job) bool {
 	system := job.Type == model.JobTypeSystem
 	for a := range p.snap.AllocsByJob(d.Namespace, d.JobID) {
 		switch {
@@ -353,8 +329,8 @@ func (p *deploymentPass) takesWork(node string) bool {
 	return n != nil && n.Ready()
 }
 
-// unseen tells whether the scheduler has yet to look at what has changed.
-func (p *deploymentPass) unseen(d *model.Deployment) bool {
+// needsEval tells whether the newest change has neither been evaluated nor has an evaluation due.
+func (p *deploymentPass) needsEval(d *model.Deployment) bool {
 	newest := d.HealthIndex
 	if job := p.snap.Job(d.Namespace, d.JobID); job != nil && job.Type == model.JobTypeSystem {
 		newest = max(newest, p.closed)
@@ -363,14 +339,15 @@ func (p *deploymentPass) unseen(d *model.Deployment) bool {
 		return false
 	}
 	for e := range p.snap.EvalsByJob(d.Namespace, d.JobID) {
-		if e.SnapshotIndex >= newest || e.Status == model.EvalPending && !e.WaitUntil.After(p.now) {
+		if e.SnapshotIndex >= newest || evalDue(e, p.now) {
 			return false
 		}
 	}
 	return true
 }
 
-// end ends a deployment as it is now.
+// end proposes a terminal status. The command applies only if the deployment has not changed
+// meanwhile.
 func (p *deploymentPass) end(d *model.Deployment, status, why string) {
 	c := &fsm.DeploymentStatus{ID: d.ID, Status: status, Description: why}
 	if status == model.DeploymentFailed {
@@ -380,7 +357,7 @@ func (p *deploymentPass) end(d *model.Deployment, status, why string) {
 	p.cmds = append(p.cmds, proposal.Of(c))
 }
 
-// eval has the scheduler look at a deployment's job.
+// eval returns a new evaluation of the deployment's job.
 func (p *deploymentPass) eval(d *model.Deployment) *model.Evaluation {
 	id := proposal.ID("deployment", d.ID, strconv.FormatUint(p.snap.Index(), 10))
 	of := model.NamespacedID{Namespace: d.Namespace, ID: d.JobID}

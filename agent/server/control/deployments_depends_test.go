@@ -79,10 +79,10 @@ func TestUpdatesInOrder(t *testing.T) {
 	for range 30 {
 		old := false
 		for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
-			old = old || a.TaskGroup == "db" && version(a) == "two" && a.Healthy()
+			old = old || a.TaskGroup == "db" && allocVersion(a) == "two" && a.Healthy()
 		}
 		for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
-			if a.TaskGroup == "web" && version(a) == "two" && !old {
+			if a.TaskGroup == "web" && allocVersion(a) == "two" && !old {
 				t.Fatal("web is updated before db")
 			}
 		}

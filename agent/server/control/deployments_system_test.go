@@ -38,19 +38,19 @@ func (s *deploymentStage) status(node, status string) {
 	s.look()
 }
 
-// quick has no time between steps.
-func quick(u *model.UpdateStrategy) { u.Stagger = 0 }
+// noStagger has no time between steps.
+func noStagger(u *model.UpdateStrategy) { u.Stagger = 0 }
 
 // A system job is updated node by node, also where agents say nothing of its health.
 func TestSystemRolling(t *testing.T) {
 	for _, word := range []string{model.HealthOfAllJobs, "1", ""} {
 		s := newSystemStage(t, word)
-		s.run("one", 1, quick)
+		s.run("one", 1, noStagger)
 		s.want("running", "one=3")
 		s.pass(6 * time.Second)
 		s.want("successful", "one=3")
 		s.least = 3
-		s.run("two", 1, quick)
+		s.run("two", 1, noStagger)
 		s.want("running", "one=2 two=1")
 		s.look()
 		s.want("running", "one=2 two=1")
@@ -77,7 +77,7 @@ func TestSystemRolling(t *testing.T) {
 // nothing up.
 func TestSystemNodesComeAndGo(t *testing.T) {
 	s := newSystemStage(t, model.HealthOfAllJobs)
-	s.run("one", 1, quick)
+	s.run("one", 1, noStagger)
 	s.pass(6 * time.Second)
 	s.run("two", 1, func(u *model.UpdateStrategy) { u.Stagger, u.Canary = 0, 2 })
 	s.want("running", "one=2 two*=1")
@@ -97,7 +97,7 @@ func TestSystemNodesComeAndGo(t *testing.T) {
 	ids := map[string]string{}
 	for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
 		if !a.Terminal() {
-			ids[version(a)] = a.NodeID
+			ids[allocVersion(a)] = a.NodeID
 		}
 	}
 	s.Must(&fsm.NodeEligibility{NodeID: ids["one"], Eligibility: model.NodeIneligible})
@@ -113,13 +113,13 @@ func TestSystemNodesComeAndGo(t *testing.T) {
 // beside that.
 func TestSystemNodeCloses(t *testing.T) {
 	s := newSystemStage(t, model.HealthOfAllJobs)
-	s.run("one", 1, quick)
+	s.run("one", 1, noStagger)
 	s.pass(6 * time.Second)
 	s.run("two", 1, func(u *model.UpdateStrategy) { u.Stagger, u.MaxParallel = time.Minute, 2 })
 	s.pass(10 * time.Second)
 	s.want("running", "one=1 two=2")
 	for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
-		if !a.Terminal() && version(a) == "one" {
+		if !a.Terminal() && allocVersion(a) == "one" {
 			s.Must(&fsm.NodeEligibility{NodeID: a.NodeID, Eligibility: model.NodeIneligible})
 		}
 	}
@@ -141,7 +141,7 @@ func TestSystemAutoRevert(t *testing.T) {
 	if d := s.newest(); d.JobVersion != 2 || s.least != 2 {
 		t.Errorf("version %d, at least %d were healthy", d.JobVersion, s.least)
 	}
-	s.run("two", 1, quick)
+	s.run("two", 1, noStagger)
 	for _, id := range s.ids() {
 		s.status(id, model.NodeStatusDown)
 	}
@@ -213,7 +213,7 @@ func TestSystemBefore(t *testing.T) {
 func TestSystemProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := newSystemStage(t, rapid.SampledFrom([]string{model.HealthOfAllJobs, "1"}).Draw(rt, "word"))
-		s.run("one", 1, quick)
+		s.run("one", 1, noStagger)
 		s.pass(7 * time.Second)
 		nodes, parallel := 3, 1
 		for range rapid.IntRange(1, 8).Draw(rt, "acts") {

@@ -110,7 +110,7 @@ func (s *deploymentStage) run(version string, count int, change func(u *model.Up
 	s.settle()
 }
 
-func version(a *model.Allocation) string { return a.Job.TaskGroups[0].Tasks[0].Env["V"] }
+func allocVersion(a *model.Allocation) string { return a.Job.TaskGroups[0].Tasks[0].Env["V"] }
 
 // settle does what there is to do without time passing.
 func (s *deploymentStage) settle() {
@@ -170,9 +170,9 @@ func (s *deploymentStage) nodes() {
 		case a.ClientStatus == model.ClientPending:
 			up.ClientStatus = model.ClientRunning
 			up.TaskStates = map[string]*model.TaskState{"t": {State: model.TaskRunning, StartedAt: s.now}}
-		case version(a) == "bad":
+		case allocVersion(a) == "bad":
 			up.ClientStatus = model.ClientFailed
-		case model.ReportsHealth(s.word, a.Job) && a.DeploymentID != "" && !a.Healthy() && runs && version(a) != "slow" && !s.now.Before(started.Add(healthyAfter)):
+		case model.ReportsHealth(s.word, a.Job) && a.DeploymentID != "" && !a.Healthy() && runs && allocVersion(a) != "slow" && !s.now.Before(started.Add(healthyAfter)):
 			yes := true
 			up.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: &yes, Timestamp: s.now, ModifyIndex: a.AllocModifyIndex}
 		default:
@@ -220,7 +220,7 @@ func (s *deploymentStage) what() string {
 		if a.Terminal() {
 			continue
 		}
-		key := version(a)
+		key := allocVersion(a)
 		if a.IsCanary() {
 			key += "*"
 		}
@@ -477,7 +477,7 @@ func TestLostWhileHeld(t *testing.T) {
 	s.pass(6 * time.Second)
 	yes := true
 	for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
-		if version(a) == "one" {
+		if allocVersion(a) == "one" {
 			s.Must(&fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: a.ID, Transition: model.DesiredTransition{Migrate: &yes}}}, Evals: []*model.Evaluation{{
 				ID: uuid.NewString(), Namespace: "default", JobID: "web", Type: "service", Status: model.EvalPending, TriggeredBy: model.TriggerAllocStop,
 			}}})
@@ -673,7 +673,7 @@ func TestCanaryMoves(t *testing.T) {
 	s.want("running", "one=3 two*=1")
 	yes := true
 	for a := range s.Store.Snapshot().AllocsByJob("default", "web") {
-		if version(a) == "two" {
+		if allocVersion(a) == "two" {
 			s.Must(&fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: a.ID, Transition: model.DesiredTransition{Migrate: &yes}}}, Evals: []*model.Evaluation{{
 				ID: uuid.NewString(), Namespace: "default", JobID: "web", Type: "service", Status: model.EvalPending, TriggeredBy: model.TriggerAllocStop,
 			}}})

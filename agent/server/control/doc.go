@@ -1,6 +1,8 @@
-// Package control holds the leader's control loops, one to a file. Each is a
-// loop.Component: it observes changes of the state, and its Step returns commands.
+// Package control holds the leader's control loops, one to a file. Each is a loop.Component: it
+// observes changes of the state, and its Step returns commands. A Step has no clock and does no
+// I/O, so the simulator and whatif run the same code. Reset rebuilds a loop from the state, so a
+// new leader continues where the last one stopped.
 //
-// A Step has no clock and does no I/O, so the simulator and whatif run the same code.
-// No loop calls another: they meet in the state.
+// No loop uses another's declarations: loops meet only in the state. Common helpers are in
+// shared.go.
 package control

@@ -1,27 +1,3 @@
-// This file empties nodes that are to be drained: a pure component.
-//
-//	NodeDrain ──► services leave, a few of a group at a time    (migrate block)
-//	              batch jobs end by themselves
-//	                 │ deadline: whatever is left is stopped
-//	              system jobs leave last, unless they are to stay
-//	                 │
-//	              nothing runs there ──► complete
-//
-// Contract and invariants:
-//
-//   - A service instance is stopped when it has another place, and not before,
-//     until the deadline. Of a group no more than migrate.max_parallel fewer than its
-//     count are healthy because of drains, however many nodes are drained at once.
-//   - A drain is complete when every task has ended, as its node says: not when the
-//     servers want it, and not while the node is down, where nobody knows.
-//   - Everything follows from the state: a new leader goes on where the last one was.
-//
-// Example:
-//
-//	c := NewDrainer()
-//	c.Reset(snap)
-//	cmds, wake := c.Step(now, snap)
-
 package control
 
 import (
@@ -43,7 +19,16 @@ import (
 // the size limit of a log entry.
 const maxTransitions = 1024
 
-// Drainer is the component.
+// Drainer empties draining nodes. Services migrate a few at a time, batch jobs finish, and system
+// jobs leave last. At the deadline all remaining allocations are stopped.
+//
+// Invariants:
+//
+//   - Before the deadline, a service instance stops only once its replacement is placed.
+//   - Drains take at most migrate.max_parallel healthy instances from a group, however many nodes
+//     drain at once.
+//   - A drain completes only when the node reports that every task has ended. It never completes
+//     while the node is down.
 type Drainer struct {
 	draining map[string]bool
 }
@@ -102,13 +87,6 @@ func (d *Drainer) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time
 	return p.commands(), p.wake
 }
 
-// groupKey names a group of a job.
-type groupKey struct{ namespace, job, group string }
-
-func (k groupKey) compare(o groupKey) int {
-	return cmp.Or(cmp.Compare(k.namespace, o.namespace), cmp.Compare(k.job, o.job), cmp.Compare(k.group, o.group))
-}
-
 // drainPass is one step.
 type drainPass struct {
 	now    time.Time
@@ -117,20 +95,13 @@ type drainPass struct {
 	moves  []fsm.AllocTransition
 	evals  map[model.NamespacedID]*model.Evaluation
 	done   []fsm.Command
-	wake   time.Time
+	alarm
 }
 
-// wakeAt has the next step come no later than at.
-func (p *drainPass) wakeAt(at time.Time) {
-	if p.wake.IsZero() || at.Before(p.wake) {
-		p.wake = at
-	}
-}
-
-// node looks at what is still on a node.
+// node decides on the allocations that remain on a draining node.
 func (p *drainPass) node(n *model.Node) {
 	if n.Status == model.NodeStatusDown {
-		return // what ran there is being replaced; whether it has ended, nobody knows
+		return // its allocations are being replaced, but may still run
 	}
 	strategy := n.DrainStrategy
 	forced := strategy.Forced(p.now)
@@ -143,7 +114,7 @@ func (p *drainPass) node(n *model.Node) {
 		if a.ClientTerminal() {
 			continue
 		}
-		if perNode(a) {
+		if isSystemAlloc(a) {
 			system = append(system, a)
 			continue
 		}
@@ -163,7 +134,7 @@ func (p *drainPass) node(n *model.Node) {
 	}
 }
 
-func perNode(a *model.Allocation) bool {
+func isSystemAlloc(a *model.Allocation) bool {
 	return a.Job != nil && (a.Job.Type == model.JobTypeSystem || a.Job.Type == model.JobTypeSysbatch)
 }
 
@@ -180,8 +151,8 @@ func (p *drainPass) alloc(a *model.Allocation, forced bool) {
 	}
 }
 
-// move has an allocation leave. One that already was to leave is looked at again
-// when its time is over, unless somebody is about to.
+// move marks an allocation for migration. One that is already marked gets another evaluation once
+// the drain is forced, unless one is due.
 func (p *drainPass) move(a *model.Allocation, forced bool) {
 	if a.ServerTerminal() {
 		return
@@ -189,20 +160,10 @@ func (p *drainPass) move(a *model.Allocation, forced bool) {
 	if !a.Migrating() {
 		yes := true
 		p.moves = append(p.moves, fsm.AllocTransition{ID: a.ID, Transition: model.DesiredTransition{Migrate: &yes}})
-	} else if !forced || p.looked(a) {
+	} else if !forced || hasEvalDue(p.snap, a, p.now) {
 		return
 	}
 	p.evaluate(a)
-}
-
-// looked tells whether an evaluation of an allocation's job is under way.
-func (p *drainPass) looked(a *model.Allocation) bool {
-	for e := range p.snap.EvalsByJob(a.Namespace, a.JobID) {
-		if e.Status == model.EvalPending && !e.WaitUntil.After(p.now) {
-			return true
-		}
-	}
-	return false
 }
 
 func (p *drainPass) evaluate(a *model.Allocation) {
@@ -216,8 +177,7 @@ func (p *drainPass) evaluate(a *model.Allocation) {
 	p.evals[key] = e
 }
 
-// group has as many of a group's instances leave as its migrate block lets be away
-// at once.
+// group migrates as many of the candidates as the group's migrate block allows.
 func (p *drainPass) group(key groupKey, candidates []*model.Allocation) {
 	job := p.snap.Job(key.namespace, key.job)
 	g := reconcile.Find(job, key.group)
@@ -236,7 +196,7 @@ func (p *drainPass) group(key groupKey, candidates []*model.Allocation) {
 	}
 }
 
-// commands are what the pass has found.
+// commands turns the pass's decisions into commands.
 func (p *drainPass) commands() []fsm.Command {
 	var cmds []fsm.Command
 	var evals []*model.Evaluation

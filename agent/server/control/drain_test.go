@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
@@ -41,11 +40,9 @@ func newDrainStage(t testing.TB) *drainStage {
 	return s
 }
 
-func drainID(i int) string { return uuid.NewSHA1(uuid.Nil, fmt.Append(nil, i)).String() }
-
 func (s *drainStage) node(i int, memory int64) {
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
-		ID: drainID(i), Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
+		ID: testID(i), Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
 		Attributes: map[string]string{"driver.mock_driver": "1"}, Drivers: map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 100_000}, Memory: model.NodeMemoryResources{MemoryMB: memory}, Disk: model.NodeDiskResources{DiskMB: 1 << 20},
@@ -159,11 +156,11 @@ func (s *drainStage) pass(d time.Duration, check func()) {
 }
 
 func (s *drainStage) drain(i int, spec model.DrainSpec) {
-	s.Must(&fsm.NodeDrain{NodeID: drainID(i), Spec: &spec})
+	s.Must(&fsm.NodeDrain{NodeID: testID(i), Spec: &spec})
 }
 
 func (s *drainStage) status(i int) string {
-	n := s.Store.Snapshot().Node(drainID(i))
+	n := s.Store.Snapshot().Node(testID(i))
 	if n.LastDrain == nil {
 		return ""
 	}
@@ -173,7 +170,7 @@ func (s *drainStage) status(i int) string {
 // on are the jobs of what runs on a node, by how many.
 func (s *drainStage) on(i int) map[string]int {
 	out := map[string]int{}
-	for a := range s.Store.Snapshot().AllocsByNode(drainID(i)) {
+	for a := range s.Store.Snapshot().AllocsByNode(testID(i)) {
 		if !a.ClientTerminal() {
 			out[a.JobID]++
 		}
@@ -203,7 +200,7 @@ func (s *drainStage) healthy(job string) (n int) {
 
 // left are the ids of a job's instances that a node has still.
 func (s *drainStage) left(i int, job string) (ids []string) {
-	for a := range s.Store.Snapshot().AllocsByNode(drainID(i)) {
+	for a := range s.Store.Snapshot().AllocsByNode(testID(i)) {
 		if !a.ClientTerminal() && a.JobID == job {
 			ids = append(ids, a.ID)
 		}
@@ -312,10 +309,10 @@ func TestCallOffAndBatch(t *testing.T) {
 		t.Errorf("with room for one: %v are left, %d run", on, s.running("web"))
 	}
 	before := s.left(0, "web")
-	s.Must(&fsm.NodeDrain{NodeID: drainID(0), MarkEligible: true})
+	s.Must(&fsm.NodeDrain{NodeID: testID(0), MarkEligible: true})
 	s.node(2, 500)
 	s.pass(30*time.Second, nil)
-	if on := s.on(0); !slices.Equal(s.left(0, "web"), before) || on["calc"] != 1 || s.status(0) != model.DrainStatusCanceled || !s.Store.Snapshot().Node(drainID(0)).Ready() {
+	if on := s.on(0); !slices.Equal(s.left(0, "web"), before) || on["calc"] != 1 || s.status(0) != model.DrainStatusCanceled || !s.Store.Snapshot().Node(testID(0)).Ready() {
 		t.Errorf("called off: %v are left, %s", on, s.status(0))
 	}
 	s.drain(0, model.DrainSpec{Deadline: -1})
@@ -332,7 +329,7 @@ func TestDownIsNotComplete(t *testing.T) {
 	s.node(1, 500)
 	s.job("web", model.JobTypeService, 2, 2)
 	s.pass(10*time.Second, nil)
-	s.Must(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: drainID(0), Status: model.NodeStatusDown}}})
+	s.Must(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: testID(0), Status: model.NodeStatusDown}}})
 	s.drain(0, model.DrainSpec{Deadline: time.Second})
 	s.pass(10*time.Second, nil)
 	if s.status(0) != model.DrainStatusDraining {
@@ -350,11 +347,11 @@ func TestLateCompletion(t *testing.T) {
 	s := newDrainStage(t)
 	s.node(0, 500)
 	s.drain(0, model.DrainSpec{})
-	started := s.Store.Snapshot().Node(drainID(0)).DrainStrategy.StartedAt
-	s.Must(&fsm.NodeDrain{NodeID: drainID(0)})
+	started := s.Store.Snapshot().Node(testID(0)).DrainStrategy.StartedAt
+	s.Must(&fsm.NodeDrain{NodeID: testID(0)})
 	s.now = s.now.Add(time.Second)
 	s.drain(0, model.DrainSpec{})
-	s.Must(&fsm.NodeDrain{NodeID: drainID(0), Complete: true, StartedAt: started})
+	s.Must(&fsm.NodeDrain{NodeID: testID(0), Complete: true, StartedAt: started})
 	if s.status(0) != model.DrainStatusDraining {
 		t.Errorf("%s", s.status(0))
 	}

@@ -1,25 +1,12 @@
-// This file removes what is over and old from the state: a pure component, and
-// the handler that does it at once.
-//
-// Contract and invariants:
-//
-//   - Nothing that is referenced by something living goes: an evaluation stays
-//     while one of its allocations does, an allocation until both sides have
-//     ended it and it is no longer needed to know what not to run again, a job
-//     while anything of it goes on, a node while anything may run on it.
-//   - Thresholds count from the last change. Forced collection has none.
-//   - The state machine checks again what is chosen here.
-//
-// Example:
-//
-//	c := NewCollector(DefaultGC())
-//	cmds, wake := c.Step(now, snap)
-
 package control
 
 import (
+	"context"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -31,7 +18,7 @@ import (
 // milliseconds only.
 const maxCollect = 4096
 
-// GCConfig holds the ages at which things go.
+// GCConfig holds the ages at which rows are collected. An age counts from the row's last change.
 type GCConfig struct {
 	// Interval between collections; default 5 m.
 	Interval time.Duration
@@ -47,7 +34,7 @@ type GCConfig struct {
 	Deployment time.Duration
 }
 
-// DefaultGC are the usual ages.
+// DefaultGC returns the default ages.
 func DefaultGC() GCConfig {
 	return GCConfig{
 		Interval: 5 * time.Minute, Eval: time.Hour, BatchEval: 24 * time.Hour, Job: 4 * time.Hour,
@@ -55,7 +42,14 @@ func DefaultGC() GCConfig {
 	}
 }
 
-// Collector is the component.
+// Collector removes old terminal rows from the state. It keeps:
+//
+//   - an evaluation while one of its allocations stays;
+//   - an allocation until it has ended on its node and the scheduler no longer needs it;
+//   - a job while it has a live evaluation or allocation;
+//   - a node while an allocation may run on it.
+//
+// The state machine checks the choices again when it applies them.
 type Collector struct {
 	cfg  GCConfig
 	next time.Time
@@ -67,8 +61,8 @@ func NewCollector(cfg GCConfig) *Collector { return &Collector{cfg: cfg} }
 // Name implements loop.Component.
 func (c *Collector) Name() string { return "gc" }
 
-// Reads implements loop.Component: time alone brings work, so it only names a
-// table that hardly changes.
+// Reads implements loop.Component. The collector runs on a timer, so it names a table that rarely
+// changes.
 func (c *Collector) Reads() []state.Table { return []state.Table{state.TableNamespaces} }
 
 // Reset implements loop.Component. A new leader waits an interval, since there
@@ -87,12 +81,12 @@ func (c *Collector) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, ti
 		return nil, c.next
 	}
 	c.next = now.Add(c.cfg.Interval)
-	return Collect(snap, now, c.cfg), c.next
+	return collectGarbage(snap, now, c.cfg), c.next
 }
 
-// Collect returns the commands that remove what is over and older than cfg says.
-func Collect(snap *state.Snapshot, now time.Time, cfg GCConfig) []fsm.Command {
-	s := &sweep{snap: snap, now: now, cfg: cfg, gone: make(map[string]bool), names: make(map[model.NamespacedID]map[string]*model.Allocation)}
+// collectGarbage returns the commands that remove terminal rows older than cfg allows.
+func collectGarbage(snap *state.Snapshot, now time.Time, cfg GCConfig) []fsm.Command {
+	s := &gcPass{snap: snap, now: now, cfg: cfg, gone: make(map[string]bool), names: make(map[model.NamespacedID]map[string]*model.Allocation)}
 	s.jobs()
 	s.evals()
 	s.deployments()
@@ -101,8 +95,8 @@ func Collect(snap *state.Snapshot, now time.Time, cfg GCConfig) []fsm.Command {
 	return s.cmds
 }
 
-// sweep is one collection.
-type sweep struct {
+// gcPass is one collection.
+type gcPass struct {
 	snap *state.Snapshot
 	now  time.Time
 	cfg  GCConfig
@@ -110,18 +104,18 @@ type sweep struct {
 	size int
 	cmds []fsm.Command
 	gone map[string]bool // ids of allocations chosen already
-	// names are the newest allocations of the jobs that were looked at, by name.
+	// names caches, for each job, the newest allocation by instanceKey.
 	names map[model.NamespacedID]map[string]*model.Allocation
 }
 
 // count closes the command when it is full.
-func (s *sweep) count(n int) {
+func (s *gcPass) count(n int) {
 	if s.size += n; s.size >= maxCollect {
 		s.flush()
 	}
 }
 
-func (s *sweep) flush() {
+func (s *gcPass) flush() {
 	if s.size > 0 {
 		next := s.next
 		s.cmds = append(s.cmds, proposal.Of(&next))
@@ -130,13 +124,13 @@ func (s *sweep) flush() {
 }
 
 // old tells whether a time (unix ns) is past an age.
-func (s *sweep) old(unixNano int64, age time.Duration) bool {
+func (s *gcPass) old(unixNano int64, age time.Duration) bool {
 	return s.now.Sub(time.Unix(0, unixNano)) >= age
 }
 
-// jobs chooses jobs that are over, each with all of its evaluations and
-// allocations: they go together or not at all.
-func (s *sweep) jobs() {
+// jobs chooses dead jobs. A job is collected with all its evaluations and allocations, or not at
+// all.
+func (s *gcPass) jobs() {
 	for job := range s.snap.Jobs(state.Range{}) {
 		batch := job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch
 		if job.Status != model.JobStatusDead || !job.Stop && (!batch || job.IsTemplate()) {
@@ -146,7 +140,7 @@ func (s *sweep) jobs() {
 	}
 }
 
-func (s *sweep) job(job *model.Job) {
+func (s *gcPass) job(job *model.Job) {
 	last := job.SubmitTime
 	var evals, allocs []string
 	for e := range s.snap.EvalsByJob(job.Namespace, job.ID) {
@@ -175,8 +169,8 @@ func (s *sweep) job(job *model.Job) {
 	s.count(1 + len(evals) + len(allocs))
 }
 
-// evals chooses evaluations that are over with all of their allocations.
-func (s *sweep) evals() {
+// evals chooses old terminal evaluations and their dispensable allocations.
+func (s *gcPass) evals() {
 	for e := range s.snap.Evals(state.Range{}) {
 		age := s.cfg.Eval
 		if e.Type == model.JobTypeBatch || e.Type == model.JobTypeSysbatch {
@@ -192,7 +186,7 @@ func (s *sweep) evals() {
 		var allocs []string
 		keep := false
 		for a := range s.snap.AllocsByEval(e.ID) {
-			if !s.gone[a.ID] && !(Dispensable(a, job) && !s.missing(a, job) && s.old(a.ModifyTime, age)) {
+			if !s.gone[a.ID] && !(allocDispensable(a, job) && !s.awaitsReplacement(a, job) && s.old(a.ModifyTime, age)) {
 				keep = true
 				continue
 			}
@@ -210,10 +204,10 @@ func (s *sweep) evals() {
 	}
 }
 
-// missing tells whether an allocation is the newest of a name that is to be filled again:
-// which version that is depends on it, so that its job has to be decided on as before. Of a
-// system job that is one of a node that is known. (What a sysbatch job did on a node is done.)
-func (s *sweep) missing(a *model.Allocation, job *model.Job) bool {
+// awaitsReplacement tells whether an allocation is the newest of an instance that has yet to be replaced. The
+// scheduler needs it to choose the replacement's job version. For a system job this holds only
+// while the node exists, and for a sysbatch job never.
+func (s *gcPass) awaitsReplacement(a *model.Allocation, job *model.Job) bool {
 	if job == nil || job.Stop || job.Type == model.JobTypeSysbatch || job.Type == model.JobTypeSystem && s.snap.Node(a.NodeID) == nil ||
 		a.Job == nil || a.Job.CreateIndex != job.CreateIndex || a.NextAllocation != "" ||
 		a.ClientStatus != model.ClientLost && !reconcile.Awaited(a) {
@@ -227,26 +221,26 @@ func (s *sweep) missing(a *model.Allocation, job *model.Job) bool {
 	if !known {
 		newest = make(map[string]*model.Allocation)
 		for b := range s.snap.AllocsByJob(job.Namespace, job.ID) {
-			if n := newest[gcPlace(b)]; n == nil || b.CreateIndex > n.CreateIndex || b.CreateIndex == n.CreateIndex && b.ID > n.ID {
-				newest[gcPlace(b)] = b
+			if n := newest[instanceKey(b)]; n == nil || b.CreateIndex > n.CreateIndex || b.CreateIndex == n.CreateIndex && b.ID > n.ID {
+				newest[instanceKey(b)] = b
 			}
 		}
 		s.names[id] = newest
 	}
-	return newest[gcPlace(a)].ID == a.ID
+	return newest[instanceKey(a)].ID == a.ID
 }
 
-// gcPlace is what one instance at a time has: a name, or of a system job one on a node.
-func gcPlace(a *model.Allocation) string {
+// instanceKey identifies an allocation's instance: by name, and for a system job also by node.
+func instanceKey(a *model.Allocation) string {
 	if a.Job != nil && a.Job.Type == model.JobTypeSystem {
 		return a.Name + a.NodeID
 	}
 	return a.Name
 }
 
-// Dispensable tells whether nobody needs an allocation any more; job is its job
-// as it is now, nil when that is gone.
-func Dispensable(a *model.Allocation, job *model.Job) bool {
+// allocDispensable tells whether the scheduler no longer needs an allocation. job is the current
+// version, or nil if it was purged.
+func allocDispensable(a *model.Allocation, job *model.Job) bool {
 	switch {
 	case !a.ClientTerminal():
 		return false
@@ -255,19 +249,18 @@ func Dispensable(a *model.Allocation, job *model.Job) bool {
 	case a.NextAllocation != "":
 		return true // replaced; its history went along
 	}
-	// What failed may yet be replaced, and what is complete must not run again.
+	// A failed allocation may yet be replaced, and a complete one must not run again.
 	return job.Stop
 }
 
-// deployments chooses deployments that are over and have no allocations left, and are
-// not those of their jobs' present versions.
-func (s *sweep) deployments() {
+// deployments chooses ended deployments that have no allocations left.
+func (s *gcPass) deployments() {
 	for d := range s.snap.Deployments(state.Range{}) {
 		if d.Status == model.DeploymentRunning || d.Status == model.DeploymentPaused || !s.old(d.ModifyTime, s.cfg.Deployment) {
 			continue
 		}
-		// How the present version of a job was rolled out is looked at whenever it is
-		// reconciled: one that failed must not begin again. It goes with the job.
+		// The current version's deployment stays as long as the job. Without it the scheduler would begin a
+		// failed deployment again.
 		keep := d.IsOf(s.snap.Job(d.Namespace, d.JobID))
 		for a := range s.snap.AllocsByDeployment(d.ID) {
 			keep = keep || !s.gone[a.ID]
@@ -280,7 +273,7 @@ func (s *sweep) deployments() {
 }
 
 // nodes chooses nodes that have been down for long and have nothing on them.
-func (s *sweep) nodes() {
+func (s *gcPass) nodes() {
 	for n := range s.snap.Nodes(state.Range{}) {
 		if n.Status != model.NodeStatusDown || !s.old(n.StatusUpdatedAt*int64(time.Second), s.cfg.Node) {
 			continue
@@ -294,4 +287,53 @@ func (s *sweep) nodes() {
 			s.count(1)
 		}
 	}
+}
+
+// maxGCCommands bounds the commands of one proposal of a forced collection.
+const maxGCCommands = 16
+
+// GCHandlers answers the calls for immediate collection.
+type GCHandlers struct {
+	store    *state.Store
+	proposer loop.Proposer
+	now      func() time.Time
+}
+
+// NewGCHandlers makes the handlers.
+func NewGCHandlers(store *state.Store, proposer loop.Proposer, now func() time.Time) *GCHandlers {
+	return &GCHandlers{store: store, proposer: proposer, now: now}
+}
+
+// Register adds the handlers to srv.
+func (d *GCHandlers) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.SystemGC, d.collect)
+	rpc.Handle(srv, msg.SystemReconcile, d.reconcile)
+}
+
+// collect collects garbage of any age.
+func (d *GCHandlers) collect(ctx context.Context, _ *msg.SystemGCRequest) (*msg.WriteMeta, error) {
+	snap := d.store.Snapshot()
+	index := snap.Index()
+	cmds := collectGarbage(snap, d.now(), GCConfig{})
+	for len(cmds) > 0 {
+		n := min(len(cmds), maxGCCommands)
+		outcomes, err := d.proposer.Propose(ctx, cmds[:n]...)
+		if err != nil {
+			return nil, err
+		}
+		for _, o := range outcomes {
+			if o.Err != nil {
+				return nil, o.Err
+			}
+			index = o.Index
+		}
+		cmds = cmds[n:]
+	}
+	return &msg.WriteMeta{Index: index}, nil
+}
+
+// reconcile has nothing to do: the state machine keeps summaries exact with
+// every change, so there is none to correct.
+func (d *GCHandlers) reconcile(context.Context, *msg.SystemGCRequest) (*msg.WriteMeta, error) {
+	return &msg.WriteMeta{Index: d.store.Snapshot().Index()}, nil
 }

@@ -48,7 +48,7 @@ func (w *gcWorld) report(allocID, status string) {
 
 func (w *gcWorld) collect(now time.Time, cfg GCConfig) {
 	w.t.Helper()
-	for _, c := range Collect(w.Store.Snapshot(), now, cfg) {
+	for _, c := range collectGarbage(w.Store.Snapshot(), now, cfg) {
 		outcomes, err := w.Propose(w.t.Context(), c)
 		if err != nil || outcomes[0].Err != nil {
 			w.t.Fatal(err, outcomes)
@@ -75,7 +75,7 @@ func (w *gcWorld) left() []string {
 	return out
 }
 
-func newWorld(t *testing.T) *gcWorld {
+func newGCWorld(t *testing.T) *gcWorld {
 	w := &gcWorld{memlog.New(), t}
 	w.Must(&fsm.RegisterNode{Node: &model.Node{ID: "n1", Status: model.NodeStatusReady}})
 	w.Must(&fsm.RegisterNode{Node: &model.Node{ID: "n2", Status: model.NodeStatusDown}})
@@ -119,7 +119,7 @@ func TestCollect(t *testing.T) {
 		"job ending", "job half", "job live", "node n1",
 	}
 	t.Run("young things stay", func(t *testing.T) {
-		w := newWorld(t)
+		w := newGCWorld(t)
 		before := w.left()
 		w.collect(w.Now().Add(59*time.Minute), DefaultGC())
 		if got := w.left(); !slices.Equal(got, before) {
@@ -127,7 +127,7 @@ func TestCollect(t *testing.T) {
 		}
 	})
 	t.Run("by age", func(t *testing.T) {
-		w := newWorld(t)
+		w := newGCWorld(t)
 		w.collect(w.Now().Add(61*time.Minute), DefaultGC())
 		if got := w.left(); slices.Contains(got, "alloc live-stopped") || !slices.Contains(got, "job done") {
 			t.Errorf("after an hour: %v", got)
@@ -138,7 +138,7 @@ func TestCollect(t *testing.T) {
 		}
 	})
 	t.Run("forced", func(t *testing.T) {
-		w := newWorld(t)
+		w := newGCWorld(t)
 		w.collect(w.Now(), GCConfig{})
 		if got := w.left(); !slices.Equal(got, needed) {
 			t.Errorf("left %v\nwant %v", got, needed)
@@ -152,7 +152,7 @@ func TestCollect(t *testing.T) {
 }
 
 func TestInterval(t *testing.T) {
-	w := newWorld(t)
+	w := newGCWorld(t)
 	c := NewCollector(DefaultGC())
 	snap := w.Store.Snapshot()
 	c.Reset(snap)
@@ -186,7 +186,7 @@ func TestDeployments(t *testing.T) {
 	}
 	snap := w.Store.Snapshot()
 	later := w.Now().Add(1000 * time.Hour)
-	for _, cmd := range Collect(snap, later, DefaultGC()) {
+	for _, cmd := range collectGarbage(snap, later, DefaultGC()) {
 		if out, err := w.Propose(t.Context(), cmd); err != nil || out[0].Err != nil {
 			t.Fatal(err, out)
 		}
@@ -210,7 +210,7 @@ func TestMissingStays(t *testing.T) {
 }
 
 func missingStays(t *testing.T, kind string) {
-	w := newWorld(t)
+	w := newGCWorld(t)
 	j := w.job("web", kind)
 	w.place(j, "lost")
 	w.Must(&fsm.ApplyPlan{Plan: &model.Plan{

@@ -1,22 +1,3 @@
-// This file drops versions of jobs that nobody wants to go back to: a pure
-// component.
-//
-// Contract and invariants:
-//
-//   - A job is looked at when it gets a version, so that never more than the configured
-//     number is there for longer than an entry takes; all jobs are when leadership begins
-//     and once an interval, for those that have become too old.
-//   - What is always kept (see model/history) the state machine keeps, too, whatever is
-//     asked for here.
-//   - Before the feature level that brings this, the state machine itself keeps
-//     model.DefaultKeptVersions versions, and nothing is done.
-//
-// Example:
-//
-//	c := NewHistory(HistoryConfig{Limits: limits})
-//	c.Observe(changes)
-//	cmds, wake := c.Step(now, snap)
-
 package control
 
 import (
@@ -30,19 +11,24 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// maxDrop bounds the versions that one command drops, so that applying it takes
+// maxDroppedVersions bounds the versions that one command drops, so that applying it takes
 // milliseconds only.
-const maxDrop = 1024
+const maxDroppedVersions = 1024
 
 // HistoryConfig is what an operator sets.
 type HistoryConfig struct {
-	// Interval is between two looks at all jobs; default 5 m.
+	// Interval is the time between checks of all jobs; default 5 m.
 	Interval time.Duration
 	// Limits of each job; Versions is model.DefaultKeptVersions by default.
 	Limits model.HistoryLimits
 }
 
-// History is the component.
+// History drops the job versions that exceed the limits. It checks a job when it gets a new
+// version. It checks all jobs when leadership begins and once an interval, to find versions that
+// have aged.
+//
+// The state machine never drops a pinned version (model.VersionPinned), whatever is proposed. Below
+// feature.History this loop is idle, and the state machine keeps model.DefaultKeptVersions.
 type History struct {
 	cfg  HistoryConfig
 	next time.Time // of the next look at all jobs
@@ -98,24 +84,24 @@ func (k *History) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time
 		drop = append(drop, k.excess(snap, id, now)...)
 	}
 	clear(k.jobs)
-	for some := range slices.Chunk(drop, maxDrop) {
+	for some := range slices.Chunk(drop, maxDroppedVersions) {
 		cmds = append(cmds, proposal.Of(&fsm.Collect{Versions: some}))
 	}
 	return cmds, k.next
 }
 
-// excess are the versions of a job that go.
+// excess returns the job's versions to drop.
 func (k *History) excess(snap *state.Snapshot, id model.NamespacedID, now time.Time) []model.VersionRef {
 	versions := slices.Collect(snap.JobVersions(id.Namespace, id.ID))
 	var out []model.VersionRef
-	for _, v := range model.ExcessVersions(versions, func(v *model.Job) int64 { return VersionSize(snap, v) }, now, k.cfg.Limits) {
+	for _, v := range model.ExcessVersions(versions, func(v *model.Job) int64 { return versionSize(snap, v) }, now, k.cfg.Limits) {
 		out = append(out, model.VersionRef{Namespace: v.Namespace, JobID: v.ID, Version: v.Version})
 	}
 	return out
 }
 
-// VersionSize is what a version takes in a snapshot on disk, in bytes: encoded, with its text.
-func VersionSize(snap *state.Snapshot, v *model.Job) int64 {
+// versionSize returns the bytes that a version and its source take in a snapshot.
+func versionSize(snap *state.Snapshot, v *model.Job) int64 {
 	size := int64(0)
 	if b, err := v.MarshalMsg(nil); err == nil {
 		size = int64(len(b))

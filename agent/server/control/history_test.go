@@ -21,7 +21,7 @@ type historyWorld struct {
 	keep *History
 }
 
-func start(t *testing.T, cfg HistoryConfig, level feature.Level) *historyWorld {
+func newHistoryWorld(t *testing.T, cfg HistoryConfig, level feature.Level) *historyWorld {
 	w := &historyWorld{Log: memlog.New(), t: t, keep: NewHistory(cfg)}
 	w.Must(&fsm.FeatureLevel{Level: level})
 	w.keep.Reset(w.Store.Snapshot())
@@ -32,7 +32,7 @@ func start(t *testing.T, cfg HistoryConfig, level feature.Level) *historyWorld {
 func (w *historyWorld) version(id string, n, size int) {
 	w.t.Helper()
 	j := model.NewJob(model.JobTypeService)
-	j.ID, j.Name, j.SubmitTime = id, id, base.Add(time.Duration(n)*time.Minute).UnixNano()
+	j.ID, j.Name, j.SubmitTime = id, id, historyEpoch.Add(time.Duration(n)*time.Minute).UnixNano()
 	j.Meta = map[string]string{"n": fmt.Sprint(n), "text": string(make([]byte, size))}
 	g := model.NewTaskGroup(j)
 	g.Name = "g"
@@ -82,14 +82,14 @@ func (w *historyWorld) want(id string, versions ...uint64) {
 	}
 }
 
-var base = time.Unix(1_700_000_000, 0)
+var historyEpoch = time.Unix(1_700_000_000, 0)
 
 func TestByNumber(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 2}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 2}}, feature.Newest)
 	for n := range 5 {
 		w.version("web", n, 1)
 		w.version("api", n, 1)
-		w.step(base.Add(time.Duration(n) * time.Minute))
+		w.step(historyEpoch.Add(time.Duration(n) * time.Minute))
 	}
 	w.want("web", 4, 3)
 	w.want("api", 4, 3)
@@ -97,17 +97,17 @@ func TestByNumber(t *testing.T) {
 
 // TestMoreThanUsual: as many are kept as the operator wants.
 func TestMoreThanUsual(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9}}, feature.Newest)
 	for n := range 12 {
 		w.version("web", n, 1)
 	}
-	w.step(base)
+	w.step(historyEpoch)
 	w.want("web", 11, 10, 9, 8, 7, 6, 5, 4, 3)
 }
 
 // TestMost: the state machine keeps no more than there may be, also when no leader looks.
 func TestMost(t *testing.T) {
-	w := start(t, HistoryConfig{}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{}, feature.Newest)
 	for n := range model.MaxKeptVersions + 5 {
 		w.version("web", n, 1)
 	}
@@ -117,13 +117,13 @@ func TestMost(t *testing.T) {
 }
 
 func TestByAge(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Age: 3 * time.Minute}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Age: 3 * time.Minute}}, feature.Newest)
 	for n := range 5 {
 		w.version("web", n, 1)
 	}
-	wake := w.step(base.Add(4 * time.Minute))
+	wake := w.step(historyEpoch.Add(4 * time.Minute))
 	w.want("web", 4, 3, 2, 1, 0) // version 0 was replaced three minutes ago
-	if !wake.Equal(base.Add(9 * time.Minute)) {
+	if !wake.Equal(historyEpoch.Add(9 * time.Minute)) {
 		t.Fatalf("it looks again at %v", wake)
 	}
 	w.step(wake)
@@ -131,25 +131,25 @@ func TestByAge(t *testing.T) {
 }
 
 func TestByBytes(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Bytes: 10_000}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 9, Bytes: 10_000}}, feature.Newest)
 	for n, size := range []int{100, 100, 2000, 4000, 2000} {
 		w.version("web", n, size)
 	}
-	w.step(base)
+	w.step(historyEpoch)
 	w.want("web", 4, 3)
 	w.version("web", 5, 100_000) // the present one is kept, however large
-	w.step(base)
+	w.step(historyEpoch)
 	w.want("web", 5)
 }
 
 // TestKept: a tag and the last stable version outlast all limits.
 func TestKept(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 1, Age: time.Second, Bytes: 1}}, feature.Newest)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 1, Age: time.Second, Bytes: 1}}, feature.Newest)
 	w.version("web", 0, 1)
 	w.Must(&fsm.TagVersion{Namespace: "default", ID: "web", Name: "first"})
 	w.version("web", 1, 1)
 	w.version("web", 2, 1)
-	w.step(base.Add(time.Hour))
+	w.step(historyEpoch.Add(time.Hour))
 	w.want("web", 2, 0)
 	out, err := w.Propose(t.Context(), proposal.Of(&fsm.Collect{Versions: []model.VersionRef{{Namespace: "default", JobID: "web", Version: 0}, {Namespace: "default", JobID: "web", Version: 2}}}))
 	if err != nil || len(out[0].Value.(*fsm.Collected).Kept) != 2 {
@@ -160,11 +160,11 @@ func TestKept(t *testing.T) {
 
 // TestOlderServers: before all servers know of it, the state machine does what it did.
 func TestOlderServers(t *testing.T) {
-	w := start(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 2}}, feature.History-1)
+	w := newHistoryWorld(t, HistoryConfig{Limits: model.HistoryLimits{Versions: 2}}, feature.History-1)
 	for n := range 8 {
 		w.version("web", n, 1)
 	}
-	w.step(base)
+	w.step(historyEpoch)
 	if got := len(w.versions("web")); got != model.DefaultKeptVersions {
 		t.Fatalf("%d versions", got)
 	}

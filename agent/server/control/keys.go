@@ -1,13 +1,3 @@
-// This file gives a new cluster its identity and its first signing key: a
-// pure component whose dice are thrown outside.
-//
-// Contract: what exists is never replaced; the first leader's proposals count.
-//
-// Example:
-//
-//	material, err := GenerateKey()
-//	c := NewKeys(material)
-
 package control
 
 import (
@@ -21,7 +11,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// KeyMaterial is what chance has to provide.
+// KeyMaterial is the random input of Keys. It is generated outside, so that Step stays
+// deterministic.
 type KeyMaterial struct {
 	ClusterID string
 	KeyID     string
@@ -29,7 +20,7 @@ type KeyMaterial struct {
 	Public, Private []byte
 }
 
-// GenerateKey throws the dice.
+// GenerateKey returns new random ids and a new key pair.
 func GenerateKey() (KeyMaterial, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -43,7 +34,7 @@ func (m KeyMaterial) Key(now time.Time) *model.SigningKey {
 	return &model.SigningKey{KeyID: m.KeyID, Algorithm: "EdDSA", Public: m.Public, Private: m.Private, State: "active", CreateTime: now.UnixNano()}
 }
 
-// Keys is the component.
+// Keys gives a new cluster its id and its first signing key. It never replaces existing ones.
 type Keys struct{ material KeyMaterial }
 
 // NewKeys makes the component; material is used if the cluster has none.

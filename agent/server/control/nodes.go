@@ -1,29 +1,3 @@
-// This file has system jobs looked at when nodes come or change, and jobs of
-// which something was placed on a node that is down, or waited for one that is back: a pure
-// component. (What a lost
-// node ran is evaluated with its loss, and blocked evaluations wake by themselves.)
-//
-// Contract and invariants:
-//
-//   - When a node becomes ready, or a ready one changes in what constraints and
-//     resources can ask for, every system and sysbatch job that may run in its
-//     pool gets one evaluation, however many nodes changed at once.
-//   - What is on a node that is down has its job looked at on a state that has both. A
-//     plan that was on its way when the node was given up comes too late for the
-//     evaluations that were made with the loss.
-//   - When a node is back, jobs that wait for a time because of what it ran are looked at
-//     at once: they need not wait until it would surely have ended.
-//   - When leadership begins, a job whose newest evaluation is older than the
-//     newest change of a ready node gets one, too: the change may have come when
-//     nobody watched.
-//
-// Example:
-//
-//	c := NewNodeEvals()
-//	c.Reset(snap)
-//	c.Observe(changes)
-//	cmds, _ := c.Step(now, snap)
-
 package control
 
 import (
@@ -40,16 +14,21 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// nodeMaxEvals bounds the evaluations of one command, so that it stays far below
-// the size limit of a log entry.
-const nodeMaxEvals = 1024
-
-// NodeEvals is the component.
+// NodeEvals creates the evaluations that changes of nodes require:
+//
+//   - When a node becomes ready or its placement attributes change, each system and sysbatch job of
+//     its pool gets one. Simultaneous changes share that evaluation.
+//   - When an allocation is placed on a down node, its job gets one. The plan was in flight when
+//     the node was lost, so the evaluations for the loss did not see it.
+//   - When a node returns, jobs that wait out a timeout for its allocations get one at once.
+//   - When leadership begins, jobs get one for node changes that no leader observed.
+//
+// Package liveness creates the evaluations for the loss itself.
 type NodeEvals struct {
 	// pools are those whose nodes changed, with the newest change's index.
 	pools map[string]uint64
-	// down are the nodes that are, late those that went down or came back and may have
-	// something whose job was not looked at since.
+	// down holds the nodes that are down. late holds nodes that went down or returned, and whose
+	// allocations may still need an evaluation.
 	down, late map[string]bool
 }
 
@@ -99,7 +78,7 @@ func (c *NodeEvals) Observe(changes []state.Change) {
 		}
 		before, _ := changes[i].Before.(*model.Node)
 		after, _ := changes[i].After.(*model.Node)
-		if after != nil && after.Ready() && (before == nil || !before.Ready() || differs(before, after)) {
+		if after != nil && after.Ready() && (before == nil || !before.Ready() || placementDiffers(before, after)) {
 			c.note(after, changes[i].Index)
 		}
 	}
@@ -117,15 +96,15 @@ func (c *NodeEvals) follow(id string, n *model.Node) {
 	}
 }
 
-// differs tells whether a ready node changed in what a placement looks at.
-func differs(a, b *model.Node) bool {
+// placementDiffers tells whether a node changed in a way that affects placement.
+func placementDiffers(a, b *model.Node) bool {
 	return a.ComputedClass != b.ComputedClass || a.NodePool != b.NodePool ||
 		!reflect.DeepEqual(a.NodeResources, b.NodeResources) ||
 		!reflect.DeepEqual(a.ReservedResources, b.ReservedResources)
 }
 
-// Step implements loop.Component. A job that was evaluated after the change
-// needs nothing; so the pools can stay noted until that has happened.
+// Step implements loop.Component. Pools stay marked until all their jobs have an evaluation, so a
+// failed proposal is repeated.
 func (c *NodeEvals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	evals := append(c.forLate(now, snap), c.forPools(now, snap)...)
 	if len(evals) == 0 {
@@ -133,14 +112,14 @@ func (c *NodeEvals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, ti
 	}
 	var cmds []fsm.Command
 	for len(evals) > 0 {
-		n := min(len(evals), nodeMaxEvals)
+		n := min(len(evals), maxEvals)
 		cmds = append(cmds, proposal.Of(&fsm.UpsertEvals{Evals: evals[:n]}))
 		evals = evals[n:]
 	}
 	return cmds, time.Time{}
 }
 
-// forPools are evaluations of the system jobs that have not seen their pools' changes.
+// forPools returns evaluations for system jobs that have not seen their pool's changes.
 func (c *NodeEvals) forPools(now time.Time, snap *state.Snapshot) []*model.Evaluation {
 	if len(c.pools) == 0 {
 		return nil
@@ -157,8 +136,7 @@ func (c *NodeEvals) forPools(now time.Time, snap *state.Snapshot) []*model.Evalu
 	return evals
 }
 
-// forLate are evaluations of jobs of which something is on a node that is down, or is back
-// and was waited for, and nobody has looked since both were known.
+// forLate returns evaluations for jobs with an allocation on a late node that needs a decision.
 func (c *NodeEvals) forLate(now time.Time, snap *state.Snapshot) []*model.Evaluation {
 	var evals []*model.Evaluation
 	seen := make(map[model.NamespacedID]bool)
@@ -167,12 +145,12 @@ func (c *NodeEvals) forLate(now time.Time, snap *state.Snapshot) []*model.Evalua
 		open := false
 		for a := range snap.AllocsByNode(id) {
 			key := model.NamespacedID{Namespace: a.Namespace, ID: a.JobID}
-			if n == nil || seen[key] || !unsettled(snap, n, a) {
+			if n == nil || seen[key] || !needsDecision(snap, n, a) {
 				continue
 			}
 			job := cmp.Or(snap.Job(a.Namespace, a.JobID), a.Job)
 			at := max(a.CreateIndex, n.ModifyIndex)
-			if job == nil || lookedAt(snap, a, at) {
+			if job == nil || decidedSince(snap, a, at) {
 				continue
 			}
 			open, seen[key] = true, true
@@ -185,17 +163,17 @@ func (c *NodeEvals) forLate(now time.Time, snap *state.Snapshot) []*model.Evalua
 	return evals
 }
 
-// unsettled tells whether an allocation needs a decision: one on a node that is down is lost, also
-// when it was to stop; one on a node that is back may be waited for.
-func unsettled(snap *state.Snapshot, n *model.Node, a *model.Allocation) bool {
+// needsDecision tells whether the scheduler must look at an allocation. On a down node it must be
+// marked lost, even if it was stopping. On a returned node an evaluation may be waiting for it.
+func needsDecision(snap *state.Snapshot, n *model.Node, a *model.Allocation) bool {
 	if n.Status == model.NodeStatusDown {
 		return !a.ClientTerminal()
 	}
-	return !a.Terminal() && awaited(snap, a)
+	return !a.Terminal() && followupPending(snap, a)
 }
 
-// awaited tells whether an evaluation waits for a time because of an allocation.
-func awaited(snap *state.Snapshot, a *model.Allocation) bool {
+// followupPending tells whether the allocation's follow-up evaluation is pending.
+func followupPending(snap *state.Snapshot, a *model.Allocation) bool {
 	if a.FollowupEvalID == "" {
 		return false
 	}
@@ -203,9 +181,9 @@ func awaited(snap *state.Snapshot, a *model.Allocation) bool {
 	return e != nil && e.Status == model.EvalPending
 }
 
-// lookedAt tells whether a decision on an allocation's job was made on the state at an
-// index, or is about to be.
-func lookedAt(snap *state.Snapshot, a *model.Allocation, at uint64) bool {
+// decidedSince tells whether the allocation's job was decided on a state at or after an index, or is
+// about to be.
+func decidedSince(snap *state.Snapshot, a *model.Allocation, at uint64) bool {
 	for e := range snap.EvalsByJob(a.Namespace, a.JobID) {
 		if e.SnapshotIndex >= at || e.Status == model.EvalPending && e.WaitUntil.IsZero() && e.ModifyIndex >= at {
 			return true
@@ -226,8 +204,8 @@ func (c *NodeEvals) changedFor(job *model.Job) uint64 {
 	return newest
 }
 
-// evaluatedSince tells whether an evaluation was created after the change, or is
-// still to be worked on, on a state that will contain it.
+// evaluatedSince tells whether an evaluation of the job has seen the change at an index, or will
+// see it.
 func evaluatedSince(snap *state.Snapshot, job *model.Job, at uint64) bool {
 	for e := range snap.EvalsByJob(job.Namespace, job.ID) {
 		if e.CreateIndex > at || e.SnapshotIndex >= at {

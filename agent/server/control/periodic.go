@@ -1,30 +1,3 @@
-// This file launches periodic jobs when their schedules say so: a pure component.
-//
-//	         Grace
-//	   ┌──────┴──────┐
-//	───┬──────┬──────┬──────────┬──► cluster time
-//	 missed  late   now        next
-//
-// Contract and invariants:
-//
-//   - What was decided last, of which schedule, is in the state (state.Launches), and
-//     the state machine takes each slot once, in order, of the schedule that is in
-//     force. So whatever becomes of a proposal, of this leader or of its clock, no slot
-//     is launched twice, and none after its job was stopped or given another schedule.
-//   - A slot is launched as soon as somebody leads and its time has come. One that is
-//     late by Grace at most is launched all the same, each of them: a change of
-//     leaders loses none.
-//   - Older ones were missed. With catch_up = "last" the newest of them is launched if
-//     no later one is due; with "skip" none is.
-//   - Whether a child still runs, and a slot is skipped for it, is for the state machine
-//     to decide: here it may be seen too late.
-//
-// Example:
-//
-//	c := NewLauncher()
-//	c.Reset(snap)
-//	cmds, wake := c.Step(now, snap)
-
 package control
 
 import (
@@ -40,23 +13,32 @@ import (
 	"github.com/steppe-project/steppe/model/cron"
 )
 
-// LaunchGrace is how late a slot may be and still count as launched in time: several times
+// launchGrace is how late a slot may be and still count as launched in time: several times
 // what it takes to elect a leader.
-const LaunchGrace = time.Minute
+const launchGrace = time.Minute
 
 const (
-	// maxLaunches bounds one proposal; what is left follows it.
+	// maxLaunches bounds the launches of one step.
 	maxLaunches = 256
-	// maxWait is the longest sleep: a clock that is set ahead is noticed within it.
-	maxWait = 10 * time.Second
+	// maxLaunchSleep is the longest sleep, so that a clock set ahead is noticed soon.
+	maxLaunchSleep = 10 * time.Second
 )
 
-// Launcher is the component.
+// Launcher launches periodic jobs on schedule.
+//
+// Invariants:
+//
+//   - The state machine accepts each slot once, in order, and only for the schedule in force
+//     (state.Launches). So no retry, election or clock change launches a slot twice.
+//   - Every slot that is at most launchGrace late is launched, so an election loses none.
+//   - Older slots are missed. With catch_up = "last" the newest of them is launched, unless a later
+//     slot is due.
+//   - The state machine decides on prohibit_overlap, because this loop may see a child too late.
 type Launcher struct {
 	jobs map[string]*timetable // by key, of the jobs whose schedule is in force
 }
 
-// timetable is one job's.
+// timetable tracks the schedule of one job.
 type timetable struct {
 	key      string
 	job      *model.Job
@@ -92,7 +74,7 @@ func (l *Launcher) Observe(changes []state.Change) {
 	}
 }
 
-// note takes in what a job is now, nil for none.
+// note records a job's current version. job is nil if it was purged.
 func (l *Launcher) note(key string, job *model.Job) {
 	if job == nil || job.Periodic == nil || job.Stop || !job.Periodic.Enabled {
 		delete(l.jobs, key)
@@ -104,7 +86,7 @@ func (l *Launcher) note(key string, job *model.Job) {
 	}
 	schedule, err := cron.Of(job.Periodic)
 	if err != nil {
-		delete(l.jobs, key) // admission has read it; only a zone that this machine does not know is left
+		delete(l.jobs, key) // admission parsed the schedule, so this machine lacks its time zone
 		return
 	}
 	l.jobs[key] = &timetable{key: key, job: job, schedule: schedule}
@@ -113,9 +95,9 @@ func (l *Launcher) note(key string, job *model.Job) {
 // Step implements loop.Component.
 func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	var due []*timetable
-	wake := now.Add(maxWait)
+	wake := now.Add(maxLaunchSleep)
 	for _, t := range l.jobs {
-		t.look(snap)
+		t.findNext(snap)
 		switch {
 		case t.next.IsZero():
 		case !t.next.After(now):
@@ -146,9 +128,9 @@ func (l *Launcher) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 	return cmds, wake
 }
 
-// look finds the first slot that is not decided on. A job that has changed and was not
-// observed yet is left alone: its row would be of another schedule.
-func (t *timetable) look(snap *state.Snapshot) {
+// findNext finds the first undecided slot. It skips a job whose change has not been observed yet,
+// because the row would belong to another schedule.
+func (t *timetable) findNext(snap *state.Snapshot) {
 	if job := snap.Job(t.job.Namespace, t.job.ID); job == nil || job.JobModifyIndex != t.job.JobModifyIndex {
 		t.row, t.next = nil, time.Time{}
 		return
@@ -165,7 +147,7 @@ func (t *timetable) look(snap *state.Snapshot) {
 
 // due are the slots to launch now.
 func (t *timetable) due(now time.Time) []time.Time {
-	decided, late := time.Unix(t.row.Slot, 0), now.Add(-LaunchGrace)
+	decided, late := time.Unix(t.row.Slot, 0), now.Add(-launchGrace)
 	if !decided.Before(late) {
 		return t.schedule.Slots(decided, now, maxLaunches)
 	}

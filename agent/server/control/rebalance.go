@@ -1,26 +1,3 @@
-// This file has running services move to better nodes, a few at a time: a pure
-// component.
-//
-//	look at some jobs ──better places?──► ask instances to move ──► evaluation
-//	      ▲                                                            │
-//	      └── as many a minute as the configuration says ◄── moved, or called off
-//
-// Contract and invariants:
-//
-//   - It only asks: the scheduler decides again, and leaves where it is what has no better
-//     place by then. Such an instance is called off.
-//   - No more than MaxMoves instances of the whole cluster move in any minute, and no more
-//     are on their way; of a group no more than its migrate block lets leave.
-//   - Nothing moves while nodes are drained, held by the brake or were just lost.
-//   - What is under way follows from the allocations: a new leader goes on from there.
-//   - Off, it holds no view of the fleet and looks at nothing.
-//
-// Example:
-//
-//	c := NewRebalancer(nil)
-//	c.Reset(snap)
-//	cmds, wake := c.Step(now, snap)
-
 package control
 
 import (
@@ -44,26 +21,33 @@ import (
 )
 
 const (
-	// pace is how often jobs are looked at: with the bounds below a hundredth of a core, and on
-	// a cluster of 10,000 nodes, where a group takes 5 ms, 20 groups at a time.
-	pace = 10 * time.Second
-	// maxScores and maxInstances bound one look: groups times nodes, and instances.
-	// mostOfGroup is what it sees of a group.
-	maxScores    = 200_000
-	maxInstances = 2000
-	mostOfGroup  = 250
-	// patience is how long a move is under way at most: what took its place may never do
-	// well, and others must not wait for that for ever.
-	patience = 10 * time.Minute
+	// rebalanceInterval is the time between passes. With the bounds below, rebalancing takes 1% of a core: on 10,000
+	// nodes a pass covers 20 groups at 5 ms each.
+	rebalanceInterval = 10 * time.Second
+	// These bound one pass: groups times nodes, instances, and instances of one group.
+	maxPassScores     = 200_000
+	maxPassInstances  = 2000
+	maxGroupInstances = 250
+	// moveTimeout is how long a move counts as under way at most. A replacement that never starts must not
+	// block other moves for ever.
+	moveTimeout = 10 * time.Minute
 )
 
-// Rebalancer is the component.
+// Rebalancer asks running services to move to better nodes, a few at a time.
+//
+// Invariants:
+//
+//   - The scheduler makes the final decision. If it finds no better node, the request is withdrawn.
+//   - At most MaxMoves instances of the cluster move in a minute, or are moving at once. Each group
+//     also keeps to its migrate block.
+//   - Nothing moves while nodes drain, are held by the brake, or were just lost.
+//   - While rebalancing is disabled, the loop keeps no view of the fleet.
 type Rebalancer struct {
 	moved func()
 	asked map[string]bool // allocations that were asked to move, as long as they count
 	fleet *place.Fleet    // nil while it is off
 	last  model.NamespacedID
-	turn  int       // how often all jobs were looked at
+	turn  int       // completed rounds over all jobs
 	next  time.Time // when to look again
 }
 
@@ -125,11 +109,11 @@ func (r *Rebalancer) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, t
 	if snap.FeatureLevel() < feature.Rebalancing || !set.Enabled && len(r.asked) == 0 {
 		return nil, time.Time{}
 	}
-	if now.Before(r.next) && !r.next.After(now.Add(pace)) {
+	if now.Before(r.next) && !r.next.After(now.Add(rebalanceInterval)) {
 		return nil, r.next
 	}
-	r.next = now.Add(pace)
-	l := &look{Rebalancer: r, now: now, snap: snap, evals: make(map[model.NamespacedID]*model.Evaluation)}
+	r.next = now.Add(rebalanceInterval)
+	l := &rebalancePass{Rebalancer: r, now: now, snap: snap, evals: make(map[model.NamespacedID]*model.Evaluation)}
 	l.room = set.MaxMoves - l.underWay()
 	if set.Enabled && l.room > 0 && rebalance.Unrest(snap.Nodes(state.Range{}), config, now) == "" {
 		l.jobs()
@@ -137,8 +121,8 @@ func (r *Rebalancer) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, t
 	return l.commands(), r.next
 }
 
-// look is one step that does something.
-type look struct {
+// rebalancePass is one step.
+type rebalancePass struct {
 	*Rebalancer
 	now   time.Time
 	snap  *state.Snapshot
@@ -147,9 +131,9 @@ type look struct {
 	evals map[model.NamespacedID]*model.Evaluation
 }
 
-// underWay counts the instances that move, or have moved within a minute, and calls off
-// those that were not moved.
-func (l *look) underWay() int {
+// underWay counts the moves that use up MaxMoves, and withdraws the requests that the scheduler
+// declined.
+func (l *rebalancePass) underWay() int {
 	n := 0
 	for _, id := range slices.Sorted(maps.Keys(l.asked)) {
 		a := l.snap.Alloc(id)
@@ -172,9 +156,9 @@ func (l *look) underWay() int {
 	return n
 }
 
-// counts tells whether an instance that moved still counts: it did within a minute, or
-// what took its place does not do well yet.
-func (l *look) counts(a *model.Allocation) bool {
+// counts tells whether a move still uses up MaxMoves: it is less than a minute old, or its
+// replacement has not started.
+func (l *rebalancePass) counts(a *model.Allocation) bool {
 	next := l.snap.Alloc(a.NextAllocation)
 	if next == nil {
 		return false
@@ -183,27 +167,25 @@ func (l *look) counts(a *model.Allocation) bool {
 	if age < time.Minute {
 		return true
 	}
-	if age > patience || next.Terminal() {
+	if age > moveTimeout || next.Terminal() {
 		return false
 	}
 	_, runs := reconcile.StartedAt(next)
 	return !runs
 }
 
-// callOff lets an instance stay for which no better place was found, once that was decided.
-// If its node is drained by now, the drain asks anew.
-func (l *look) callOff(a *model.Allocation) {
-	for e := range l.snap.EvalsByJob(a.Namespace, a.JobID) {
-		if e.Status == model.EvalPending && !e.WaitUntil.After(l.now) {
-			return
-		}
+// callOff withdraws the request to move once the job has no evaluation due. If the node is draining
+// by now, the drain asks again.
+func (l *rebalancePass) callOff(a *model.Allocation) {
+	if hasEvalDue(l.snap, a, l.now) {
+		return
 	}
 	no := false
 	l.moves = append(l.moves, fsm.AllocTransition{ID: a.ID, Transition: model.DesiredTransition{Migrate: &no}})
 }
 
-// jobs goes on where the last look ended, until it has seen enough, or everything once.
-func (l *look) jobs() {
+// jobs continues the search where the last pass ended, up to the bounds or the last job.
+func (l *rebalancePass) jobs() {
 	if l.fleet == nil {
 		l.fleet = fleet.Of(l.snap)
 	}
@@ -211,14 +193,14 @@ func (l *look) jobs() {
 	s := rebalance.NewSearch(basis, func(j *model.Job) sched.Env {
 		return basis.Env(&model.Evaluation{ID: model.TriggerRebalance, Namespace: j.Namespace, JobID: j.ID}, l.now)
 	}, l.now)
-	s.Most, s.Turn = mostOfGroup, l.turn
+	s.Most, s.Turn = maxGroupInstances, l.turn
 	began := l.last
 	for job := range l.snap.Jobs(state.Range{From: state.Key{Namespace: began.Namespace, ID: began.ID}}) {
 		id := model.NamespacedID{Namespace: job.Namespace, ID: job.ID}
 		if id == began {
 			continue
 		}
-		if l.room <= 0 || s.Groups*l.fleet.Len() >= maxScores || s.Instances >= maxInstances {
+		if l.room <= 0 || s.Groups*l.fleet.Len() >= maxPassScores || s.Instances >= maxPassInstances {
 			return
 		}
 		l.last = id
@@ -228,8 +210,8 @@ func (l *look) jobs() {
 	l.turn++
 }
 
-// job asks instances of a job to move: of each group those that may leave.
-func (l *look) job(job *model.Job, moves []rebalance.Move) {
+// job requests those of a job's moves that its groups can spare.
+func (l *rebalancePass) job(job *model.Job, moves []rebalance.Move) {
 	for _, g := range job.TaskGroups {
 		var candidates []*model.Allocation
 		for i := range moves {
@@ -250,14 +232,14 @@ func (l *look) job(job *model.Job, moves []rebalance.Move) {
 	}
 }
 
-func (l *look) evaluate(job *model.Job) {
+func (l *rebalancePass) evaluate(job *model.Job) {
 	key := model.NamespacedID{Namespace: job.Namespace, ID: job.ID}
 	id := proposal.ID(model.TriggerRebalance, job.Namespace, job.ID, strconv.FormatUint(l.snap.Index(), 10))
 	l.evals[key] = proposal.Eval(id, model.TriggerRebalance, key, job, l.now)
 }
 
-// commands are one decision.
-func (l *look) commands() []fsm.Command {
+// commands turns the pass's decisions into one command.
+func (l *rebalancePass) commands() []fsm.Command {
 	if len(l.moves) == 0 {
 		return nil
 	}

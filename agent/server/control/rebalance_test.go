@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
@@ -52,11 +51,9 @@ func (s *rebalanceStage) elect() {
 	s.c.Reset(snap)
 }
 
-func rebalanceID(i int) string { return uuid.NewSHA1(uuid.Nil, fmt.Append(nil, i)).String() }
-
 func (s *rebalanceStage) node(i int) {
 	s.Must(&fsm.RegisterNode{Node: &model.Node{
-		ID: rebalanceID(i), Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
+		ID: testID(i), Name: fmt.Sprint("n", i), Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady,
 		Attributes: map[string]string{"driver.mock_driver": "1"}, Drivers: map[string]*model.DriverInfo{"mock_driver": {Detected: true, Healthy: true}},
 		NodeResources: &model.NodeResources{
 			Cpu: model.NodeCpuResources{CpuShares: 4000}, Memory: model.NodeMemoryResources{MemoryMB: 4000}, Disk: model.NodeDiskResources{DiskMB: 1 << 20},
@@ -137,7 +134,7 @@ func (s *rebalanceStage) pass(d time.Duration, check func()) {
 func (s *rebalanceStage) on(nodes int) (out []int) {
 	for i := range nodes {
 		n := 0
-		for a := range s.Store.Snapshot().AllocsByNode(rebalanceID(i)) {
+		for a := range s.Store.Snapshot().AllocsByNode(testID(i)) {
 			if !a.Terminal() {
 				n++
 			}
@@ -202,7 +199,7 @@ func TestCalledOff(t *testing.T) {
 	s.pass(time.Minute, nil)
 	yes := true
 	var asked string
-	for a := range s.Store.Snapshot().AllocsByNode(rebalanceID(0)) {
+	for a := range s.Store.Snapshot().AllocsByNode(testID(0)) {
 		asked = a.ID
 	}
 	s.Must(&fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: asked, Transition: model.DesiredTransition{Migrate: &yes, Rebalance: &yes}}}})
@@ -220,13 +217,13 @@ func TestNothingMovesInUnrest(t *testing.T) {
 	s.job("web", 8, 8, nil)
 	s.pass(time.Minute, nil)
 	s.node(1)
-	s.Must(&fsm.NodeDrain{NodeID: rebalanceID(1), Spec: &model.DrainSpec{}})
+	s.Must(&fsm.NodeDrain{NodeID: testID(1), Spec: &model.DrainSpec{}})
 	s.node(2)
 	s.pass(5*time.Minute, nil)
 	if n := len(s.moves()); n != 0 {
 		t.Errorf("%d moved beside a drain", n)
 	}
-	s.Must(&fsm.NodeDrain{NodeID: rebalanceID(1), Complete: true, StartedAt: s.Store.Snapshot().Node(rebalanceID(1)).DrainStrategy.StartedAt})
+	s.Must(&fsm.NodeDrain{NodeID: testID(1), Complete: true, StartedAt: s.Store.Snapshot().Node(testID(1)).DrainStrategy.StartedAt})
 	s.pass(5*time.Minute, nil)
 	if on := s.on(3); on[2] < 3 {
 		t.Errorf("after it %v", on)

@@ -1,25 +1,3 @@
-// This file has jobs with stateful groups looked at when something has changed
-// that an ordinal may wait for: a pure component.
-//
-//	an instance started, became healthy, or ended ──► an evaluation of its job
-//	a node was lost, or is back                    ──► one of each that has something there
-//
-// Contract and invariants:
-//
-//   - Of a job with stateful groups, a decision is made on a state that has the newest
-//     news of its instances, or is about to be.
-//   - As many changes as there are at once make one evaluation of a job.
-//   - When leadership begins, all jobs with stateful groups are looked at of which an
-//     allocation has changed since their newest decision. (Those that were purged have
-//     evaluations that wait for a time.)
-//
-// Example:
-//
-//	c := NewOrdinals()
-//	c.Reset(snap)
-//	c.Observe(changes)
-//	cmds, _ := c.Step(now, snap)
-
 package control
 
 import (
@@ -35,31 +13,29 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// ordinalMaxEvals bounds the evaluations of one command, so that it stays far below the size
-// limit of a log entry.
-const ordinalMaxEvals = 1024
-
-// Ordinals is the component.
+// Ordinals evaluates a stateful job after a change that an ordinal may wait for. That is when an
+// instance starts, becomes healthy or ends, or its node is lost or returns. Simultaneous changes
+// share one evaluation.
+//
+// When leadership begins, it evaluates the jobs whose allocations changed after their last
+// decision. Purged jobs rely on their delayed evaluations instead.
 type Ordinals struct {
-	jobs  map[model.NamespacedID]noted // those with news
-	nodes map[string]uint64            // those that were lost or came back, and when
-	// older are groups with news of an instance of a version in which they are not stateful,
-	// and when: in the newest one they may be.
-	older map[group]uint64
+	jobs  map[model.NamespacedID]ordinalChange // jobs with changes to evaluate
+	nodes map[string]uint64                    // the index at which a node's status changed
+	// older holds the index of changes to allocations that are not stateful. Their group may be
+	// stateful in the job's newest version.
+	older map[groupKey]uint64
 }
 
-// group names a group of a job.
-type group struct{ namespace, job, name string }
-
-// noted is how new the news of a job is, and whether some is of a stateful instance.
-type noted struct {
+// ordinalChange is the index of a job's newest change, and whether any change was to a stateful allocation.
+type ordinalChange struct {
 	index    uint64
 	stateful bool
 }
 
 // NewOrdinals makes the component.
 func NewOrdinals() *Ordinals {
-	return &Ordinals{jobs: make(map[model.NamespacedID]noted), nodes: make(map[string]uint64), older: make(map[group]uint64)}
+	return &Ordinals{jobs: make(map[model.NamespacedID]ordinalChange), nodes: make(map[string]uint64), older: make(map[groupKey]uint64)}
 }
 
 // Name implements loop.Component.
@@ -90,7 +66,7 @@ func (c *Ordinals) Reset(snap *state.Snapshot) {
 
 func (c *Ordinals) note(a *model.Allocation, index uint64) {
 	key := model.NamespacedID{Namespace: a.Namespace, ID: a.JobID}
-	c.jobs[key] = noted{max(c.jobs[key].index, index), c.jobs[key].stateful || a.IsStateful()}
+	c.jobs[key] = ordinalChange{max(c.jobs[key].index, index), c.jobs[key].stateful || a.IsStateful()}
 }
 
 // Observe implements loop.Component.
@@ -100,14 +76,14 @@ func (c *Ordinals) Observe(changes []state.Change) {
 		case *model.Allocation:
 			before, _ := changes[i].Before.(*model.Allocation)
 			switch {
-			case before == nil || !news(before, after):
+			case before == nil || !affectsOrdinals(before, after):
 				// nobody waits for it
 			case after.Job != nil && after.Job.Type != model.JobTypeService: // the job may be a service now
-				c.older[group{after.Namespace, after.JobID, after.TaskGroup}] = changes[i].Index
+				c.older[groupKey{after.Namespace, after.JobID, after.TaskGroup}] = changes[i].Index
 			case after.IsStateful() || after.ClientTerminal():
 				c.note(after, changes[i].Index)
 			default:
-				c.older[group{after.Namespace, after.JobID, after.TaskGroup}] = changes[i].Index
+				c.older[groupKey{after.Namespace, after.JobID, after.TaskGroup}] = changes[i].Index
 			}
 		case *model.Node:
 			if before, _ := changes[i].Before.(*model.Node); before == nil || before.Status != after.Status {
@@ -117,23 +93,22 @@ func (c *Ordinals) Observe(changes []state.Change) {
 	}
 }
 
-// news tells whether a change of a service's allocation is one that others may wait for.
-// It may be of a version in which its group is not stateful: what takes its place may be,
-// or what waits for it.
-func news(before, after *model.Allocation) bool {
+// affectsOrdinals tells whether an ordinal may be waiting for this change of an allocation. The allocation
+// need not be stateful itself, because its successor may be.
+func affectsOrdinals(before, after *model.Allocation) bool {
 	if before.ClientTerminal() != after.ClientTerminal() {
 		return true
 	}
 	return !after.ClientTerminal() &&
 		(before.ClientStatus != after.ClientStatus || before.Healthy() != after.Healthy() ||
-			before.Unhealthy() != after.Unhealthy() || !maps.EqualFunc(before.TaskStates, after.TaskStates, sameState))
+			before.Unhealthy() != after.Unhealthy() || !maps.EqualFunc(before.TaskStates, after.TaskStates, sameTaskState))
 }
 
-func sameState(a, b *model.TaskState) bool {
+func sameTaskState(a, b *model.TaskState) bool {
 	return a == b || a != nil && b != nil && a.State == b.State && a.StartedAt.Equal(b.StartedAt) && a.Failed == b.Failed
 }
 
-// Step implements loop.Component. A job stays noted until a decision has seen the news.
+// Step implements loop.Component. A job stays marked until a decision has seen its newest change.
 func (c *Ordinals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
 		for a := range snap.AllocsByNode(id) {
@@ -144,14 +119,14 @@ func (c *Ordinals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 	}
 	clear(c.nodes)
 	for g, at := range c.older {
-		if key := (model.NamespacedID{Namespace: g.namespace, ID: g.job}); snap.Job(g.namespace, g.job).Stateful(g.name) != nil {
-			c.jobs[key] = noted{max(c.jobs[key].index, at), c.jobs[key].stateful}
+		if key := (model.NamespacedID{Namespace: g.namespace, ID: g.job}); snap.Job(g.namespace, g.job).Stateful(g.group) != nil {
+			c.jobs[key] = ordinalChange{max(c.jobs[key].index, at), c.jobs[key].stateful}
 		}
 	}
 	clear(c.older)
 	var evals []*model.Evaluation
 	for _, key := range proposal.SortedJobs(c.jobs) {
-		job, at := concerned(snap, key, c.jobs[key].stateful), c.jobs[key].index
+		job, at := statefulJob(snap, key, c.jobs[key].stateful), c.jobs[key].index
 		if job == nil {
 			delete(c.jobs, key)
 			continue
@@ -159,12 +134,12 @@ func (c *Ordinals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 		seen, soon := false, false
 		for e := range snap.EvalsByJob(key.Namespace, key.ID) {
 			seen = seen || e.SnapshotIndex >= at
-			soon = soon || e.Status == model.EvalPending && !e.WaitUntil.After(now)
+			soon = soon || evalDue(e, now)
 		}
 		switch {
 		case seen && !soon:
 			delete(c.jobs, key)
-		case !soon && len(evals) < ordinalMaxEvals:
+		case !soon && len(evals) < maxEvals:
 			evals = append(evals, newOrdinalEval(now, job, at))
 		}
 	}
@@ -174,9 +149,9 @@ func (c *Ordinals) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, tim
 	return []fsm.Command{proposal.Of(&fsm.UpsertEvals{Evals: evals})}, time.Time{}
 }
 
-// concerned is a job with stateful groups, or one of which something stateful is still
-// to end; else nil.
-func concerned(snap *state.Snapshot, key model.NamespacedID, had bool) *model.Job {
+// statefulJob returns the job if it has a stateful group, or a stateful allocation that has not
+// ended. Otherwise it returns nil.
+func statefulJob(snap *state.Snapshot, key model.NamespacedID, had bool) *model.Job {
 	job := snap.Job(key.Namespace, key.ID)
 	if job.HasStatefulGroup() {
 		return job

@@ -87,10 +87,10 @@ func (s *stage) find(sel *insight.Selection) ([]*model.Node, error) {
 		}
 	}
 	if sel.Node != "" {
-		return one(sel.Node, out)
+		return pickNode(sel.Node, out)
 	}
 	if len(out) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "no node is selected by %s", words(sel))
+		return nil, model.Errorf(model.CodeNotFound, "no node is selected by %s", selectionText(sel))
 	}
 	return out, nil
 }
@@ -104,9 +104,9 @@ func (s *stage) selects(sel *insight.Selection, n *model.Node) bool {
 	return !slices.ContainsFunc(sel.Rules, func(r *model.Constraint) bool { return !place.Meets(r, n, s.Region) })
 }
 
-// one finds the node that is meant: by its name or whole id, else by a beginning of
+// pickNode finds the node that is meant: by its name or whole id, else by a beginning of
 // its id that no other has.
-func one(name string, found []*model.Node) ([]*model.Node, error) {
+func pickNode(name string, found []*model.Node) ([]*model.Node, error) {
 	for _, n := range found {
 		if n.ID == name {
 			return []*model.Node{n}, nil
@@ -128,7 +128,7 @@ func one(name string, found []*model.Node) ([]*model.Node, error) {
 	return nil, model.Errorf(model.CodeInvalid, "%q is more than one node: %s", name, strings.Join(names, ", "))
 }
 
-func words(sel *insight.Selection) string {
+func selectionText(sel *insight.Selection) string {
 	var list []string
 	for _, f := range [][2]string{{"node", sel.Node}, {"datacenter", sel.Datacenter}, {"pool", sel.Pool}, {"class", sel.Class}} {
 		if f[1] != "" {
@@ -141,7 +141,7 @@ func words(sel *insight.Selection) string {
 	return strings.Join(list, " and ")
 }
 
-func ref(n *model.Node) *insight.NodeRef {
+func nodeRef(n *model.Node) *insight.NodeRef {
 	return &insight.NodeRef{ID: n.ID, Name: n.Name, Datacenter: n.Datacenter, Pool: n.NodePool, Class: n.NodeClass}
 }
 
@@ -158,7 +158,7 @@ func (s *stage) add(ctx context.Context, part, count int, like *model.Node) erro
 		n.Events, n.CreateIndex, n.ModifyIndex = nil, 0, 0
 		n.ComputedClass = class.Computed(&n)
 		cmds = append(cmds, proposal.Of(&fsm.RegisterNode{Node: &n}))
-		s.answer.Added = append(s.answer.Added, ref(&n))
+		s.answer.Added = append(s.answer.Added, nodeRef(&n))
 	}
 	return s.propose(ctx, cmds...)
 }
@@ -256,7 +256,7 @@ func (s *stage) drain(ctx context.Context, d *insight.Draining, nodes []*model.N
 		if err != nil {
 			return err
 		}
-		s.answer.Drained = append(s.answer.Drained, ref(n))
+		s.answer.Drained = append(s.answer.Drained, nodeRef(n))
 	}
 	return nil
 }
@@ -272,7 +272,7 @@ func (s *stage) lose(lost map[string]*model.Node) {
 			continue
 		}
 		s.dead[n.ID] = true
-		s.answer.Lost = append(s.answer.Lost, ref(n))
+		s.answer.Lost = append(s.answer.Lost, nodeRef(n))
 		if n.Status == model.NodeStatusDown {
 			s.answer.Warnings = append(s.answer.Warnings, fmt.Sprintf("node %s is down already", n.Name))
 		}

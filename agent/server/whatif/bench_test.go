@@ -38,9 +38,6 @@ func newLarge(b testing.TB, nodes, jobs, count int) *large {
 	srv := rpc.NewServer(rpc.Config{Logger: quiet})
 	admit.New(admit.Config{Store: l.Store, Proposer: l.Log, Region: model.DefaultRegion, Now: l.Now}).Register(srv)
 	whatif.New(whatif.Config{Source: l.source, Proposer: l.Log, Now: l.Now, Admit: admitIn, Region: model.DefaultRegion}).Register(srv)
-	whatif.NewForecast(whatif.ForecastConfig{Source: l.source, Proposer: l.Log, Now: l.Now, Register: func(ctx context.Context, w *whatif.World, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
-		return msg.JobRegister.Call(ctx, admitIn(w), r)
-	}}).Register(srv)
 	l.call = srv.Caller()
 	for i := range nodes {
 		l.Must(&fsm.RegisterNode{Node: machine(i)})

@@ -11,14 +11,14 @@ import (
 // maxBroken bounds the disruption budgets that an answer names.
 const maxBroken = 20
 
-// budgeted names a group of a job.
-type budgeted struct{ namespace, job, group string }
+// groupKey names a group of a job.
+type groupKey struct{ namespace, job, group string }
 
 // breaks warns of disruption budgets that were kept in the beginning and are not when a plan
 // is carried out: by a loss, or by a drain that is forced.
 func (s *stage) breaks(basis *fleet.Basis, plan *model.Plan) {
 	now := disruption.NewLedger(basis, s.w.Now())
-	var order []budgeted
+	var order []groupKey
 	for _, stop := range plan.Stops {
 		a := basis.Alloc(stop.ID)
 		if a == nil {
@@ -27,7 +27,7 @@ func (s *stage) breaks(basis *fleet.Basis, plan *model.Plan) {
 		if !stop.KeepDesired {
 			now.Take(a)
 		}
-		order = append(order, budgeted{a.Namespace, a.JobID, a.TaskGroup})
+		order = append(order, groupKey{a.Namespace, a.JobID, a.TaskGroup})
 	}
 	for _, id := range order {
 		b := now.Of(id.namespace, id.job, id.group)

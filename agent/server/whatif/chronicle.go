@@ -22,7 +22,7 @@ type chronicle struct {
 	waits   map[string]time.Duration                                  // by trigger: when its last evaluation changed something
 	last    time.Duration                                             // when something changed last
 	moments map[insight.Moment]int                                    // with how many nodes
-	broken  map[budgeted]bool                                         // groups of which fewer are available than their budgets keep
+	broken  map[groupKey]bool                                         // groups of which fewer are available than their budgets keep
 	lacks   map[model.NamespacedID]map[string]*model.AllocationMetric // what the last decision on a job could not place, by group
 	failed  map[model.NamespacedID]map[string]*model.AllocationMetric // the same when the job's deployment failed
 	held    bool                                                      // the brake engaged
@@ -34,7 +34,7 @@ type chronicle struct {
 
 func (c *chronicle) open(s *stage) {
 	c.taken, c.touched = make(map[string]time.Duration), make(map[model.NamespacedID]bool)
-	c.broken = make(map[budgeted]bool)
+	c.broken = make(map[groupKey]bool)
 	c.lacks, c.failed = make(map[model.NamespacedID]map[string]*model.AllocationMetric), make(map[model.NamespacedID]map[string]*model.AllocationMetric)
 	c.waits, c.moments = make(map[string]time.Duration), make(map[insight.Moment]int)
 	_, c.sub = s.w.Store.Subscribe(state.TableNodes, state.TableDeployments)
@@ -79,7 +79,7 @@ func (c *chronicle) fails(s *stage, before, after *model.Deployment) {
 		return
 	}
 	id := model.NamespacedID{Namespace: after.Namespace, ID: after.JobID}
-	if s.before.Deployment(after.ID) != nil && len(blocked(s.before, id)) > 0 {
+	if s.before.Deployment(after.ID) != nil && len(blockedGroups(s.before, id)) > 0 {
 		return // as it would without what was asked
 	}
 	c.touched[id], c.failed[id] = true, c.lacks[id]
@@ -89,7 +89,7 @@ func (c *chronicle) fails(s *stage, before, after *model.Deployment) {
 
 // follow notes what becomes of nodes and deployments.
 func (c *chronicle) follow(s *stage) error {
-	changes, err := poll(c.sub)
+	changes, err := pollChanges(c.sub)
 	now := s.now()
 	for i := range changes {
 		if changes[i].Table == state.TableDeployments {
@@ -127,7 +127,7 @@ func (c *chronicle) follow(s *stage) error {
 func (c *chronicle) course(s *stage) {
 	a := s.answer
 	for m, n := range c.moments {
-		a.Moments = append(a.Moments, &insight.Moment{At: m.At, What: fmt.Sprintf("%s: %s", counted(n, "node"), m.What)})
+		a.Moments = append(a.Moments, &insight.Moment{At: m.At, What: fmt.Sprintf("%s: %s", countText(n, "node"), m.What)})
 	}
 	slices.SortFunc(a.Moments, func(x, y *insight.Moment) int { return cmp.Or(cmp.Compare(x.At, y.At), cmp.Compare(x.What, y.What)) })
 	a.Moments = a.Moments[:min(len(a.Moments), maxMoments)]
@@ -158,7 +158,7 @@ func (c *chronicle) course(s *stage) {
 	a.MadeOf = append(a.MadeOf, fmt.Sprintf("%s for an instance to start and %s for one to end: assumed", StartTime, StopTime))
 }
 
-func counted(n int, what string) string {
+func countText(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}

@@ -32,7 +32,7 @@ func (s *stage) conclude(ctx context.Context) error {
 	a.After = fullness(after.Fleet())
 	live := 0
 	for x := range s.before.Allocs(state.Range{}) {
-		if !gone(x) {
+		if !allocGone(x) {
 			live++
 		}
 	}
@@ -47,8 +47,8 @@ func (s *stage) conclude(ctx context.Context) error {
 	return s.advise(after)
 }
 
-// change is what becomes of the instances of one job.
-type change struct {
+// jobChange is what becomes of the instances of one job.
+type jobChange struct {
 	*stage
 	id            model.NamespacedID
 	job           *model.Job // in the end; nil: gone
@@ -60,8 +60,8 @@ type change struct {
 
 // job compares the instances of a job.
 func (s *stage) job(id model.NamespacedID, end *fleet.Basis) {
-	c := &change{stage: s, id: id, job: end.Job(id.Namespace, id.ID), heirs: make(map[string][]*model.Allocation), groups: make(map[string]*insight.Outcome)}
-	c.before, c.after = living(s.before, id), living(end, id)
+	c := &jobChange{stage: s, id: id, job: end.Job(id.Namespace, id.ID), heirs: make(map[string][]*model.Allocation), groups: make(map[string]*insight.Outcome)}
+	c.before, c.after = liveAllocs(s.before, id), liveAllocs(end, id)
 	for _, list := range [][]*model.Allocation{c.before, c.after} {
 		for _, a := range list {
 			c.system = a.Job != nil && (a.Job.Type == model.JobTypeSystem || a.Job.Type == model.JobTypeSysbatch)
@@ -96,11 +96,13 @@ func (s *stage) job(id model.NamespacedID, end *fleet.Basis) {
 	}
 }
 
-// gone tells whether an instance has ended, is to, or is one that nobody hears of.
-func gone(a *model.Allocation) bool { return a.Terminal() || a.ClientStatus == model.ClientUnknown }
+// allocGone tells whether an instance has ended, is to, or is one that nobody hears of.
+func allocGone(a *model.Allocation) bool {
+	return a.Terminal() || a.ClientStatus == model.ClientUnknown
+}
 
-func living(b *fleet.Basis, id model.NamespacedID) []*model.Allocation {
-	list := slices.DeleteFunc(b.AllocsByJob(id.Namespace, id.ID), gone)
+func liveAllocs(b *fleet.Basis, id model.NamespacedID) []*model.Allocation {
+	list := slices.DeleteFunc(b.AllocsByJob(id.Namespace, id.ID), allocGone)
 	slices.SortFunc(list, func(a, b *model.Allocation) int {
 		return cmp.Or(strings.Compare(a.TaskGroup, b.TaskGroup), cmp.Compare(a.Index(), b.Index()), strings.Compare(a.NodeName, b.NodeName), strings.Compare(a.ID, b.ID))
 	})
@@ -108,14 +110,14 @@ func living(b *fleet.Basis, id model.NamespacedID) []*model.Allocation {
 }
 
 // key is what an instance and its successor have in common.
-func (c *change) key(a *model.Allocation) string {
+func (c *jobChange) key(a *model.Allocation) string {
 	if c.system {
 		return a.TaskGroup + "/" + a.NodeID
 	}
 	return a.Name
 }
 
-func (c *change) group(name string) *insight.Outcome {
+func (c *jobChange) group(name string) *insight.Outcome {
 	g := c.groups[name]
 	if g == nil {
 		g = &insight.Outcome{Namespace: c.id.Namespace, JobID: c.id.ID, Group: name}
@@ -130,10 +132,10 @@ func (c *change) group(name string) *insight.Outcome {
 }
 
 // fate tells what becomes of an instance.
-func (c *change) fate(a, end *model.Allocation) {
+func (c *jobChange) fate(a, end *model.Allocation) {
 	f := &insight.Fate{AllocID: a.ID, NodeID: a.NodeID, NodeName: a.NodeName, After: c.taken[a.ID]}
 	g := c.group(a.TaskGroup)
-	if end != nil && !gone(end) {
+	if end != nil && !allocGone(end) {
 		g.Stay++ // perhaps brought to a newer version in place
 		return
 	}
@@ -157,7 +159,7 @@ func (c *change) fate(a, end *model.Allocation) {
 }
 
 // wanted tells whether an instance of that name is still wanted.
-func (c *change) wanted(a *model.Allocation) bool {
+func (c *jobChange) wanted(a *model.Allocation) bool {
 	if c.job == nil || c.job.Stop || c.system {
 		return false
 	}
@@ -166,7 +168,7 @@ func (c *change) wanted(a *model.Allocation) bool {
 }
 
 // tell adds a fate to the answer.
-func (c *change) tell(f *insight.Fate, a *model.Allocation) {
+func (c *jobChange) tell(f *insight.Fate, a *model.Allocation) {
 	f.Name, f.Namespace, f.JobID, f.Group = a.Name, a.Namespace, a.JobID, a.TaskGroup
 	g := c.group(a.TaskGroup)
 	switch f.What {
@@ -185,15 +187,15 @@ func (c *change) tell(f *insight.Fate, a *model.Allocation) {
 }
 
 // pending says what of the job waits in the end, and why, and what did before.
-func (c *change) pending(end *fleet.Basis) {
-	for name, m := range blocked(c.stage.before, c.id) {
+func (c *jobChange) pending(end *fleet.Basis) {
+	for name, m := range blockedGroups(c.stage.before, c.id) {
 		c.group(name).Waited = 1 + m.CoalescedFailures
 	}
 	missing := maps.Clone(c.failed[c.id])
 	if missing == nil {
 		missing = make(map[string]*model.AllocationMetric)
 	}
-	maps.Copy(missing, blocked(end, c.id))
+	maps.Copy(missing, blockedGroups(end, c.id))
 	for name, m := range missing {
 		g := c.group(name)
 		g.Why = m
@@ -207,8 +209,8 @@ func (c *change) pending(end *fleet.Basis) {
 	}
 }
 
-// blocked are the groups of a job that wait for a place, also while they are tried again.
-func blocked(b *fleet.Basis, id model.NamespacedID) map[string]*model.AllocationMetric {
+// blockedGroups are the groups of a job that wait for a place, also while they are tried again.
+func blockedGroups(b *fleet.Basis, id model.NamespacedID) map[string]*model.AllocationMetric {
 	out := make(map[string]*model.AllocationMetric)
 	for _, e := range b.EvalsByJob(id.Namespace, id.ID) {
 		if e.Status == model.EvalBlocked || e.Status == model.EvalPending {
@@ -285,9 +287,9 @@ func fullness(f *place.Fleet) []*insight.Fullness {
 		used := place.Amounts{CPU: r.Total.CPU - r.Free.CPU, Memory: r.Total.Memory - r.Free.Memory, Disk: r.Total.Disk - r.Free.Disk}
 		x.total.CPU, x.total.Memory, x.total.Disk = x.total.CPU+r.Total.CPU, x.total.Memory+r.Total.Memory, x.total.Disk+r.Total.Disk
 		x.used.CPU, x.used.Memory, x.used.Disk = x.used.CPU+used.CPU, x.used.Memory+used.Memory, x.used.Disk+used.Disk
-		worst(&x.CPU, r.Node.Name, used.CPU, r.Total.CPU)
-		worst(&x.Memory, r.Node.Name, used.Memory, r.Total.Memory)
-		worst(&x.Disk, r.Node.Name, used.Disk, r.Total.Disk)
+		noteFullest(&x.CPU, r.Node.Name, used.CPU, r.Total.CPU)
+		noteFullest(&x.Memory, r.Node.Name, used.Memory, r.Total.Memory)
+		noteFullest(&x.Disk, r.Node.Name, used.Disk, r.Total.Disk)
 	})
 	out := []*insight.Fullness{}
 	for _, x := range sums {
@@ -300,7 +302,7 @@ func fullness(f *place.Fleet) []*insight.Fullness {
 	return out
 }
 
-func worst(f *insight.Fill, name string, used, total int64) {
+func noteFullest(f *insight.Fill, name string, used, total int64) {
 	if p := percent(used, total); f.On == "" || p > f.Worst || p == f.Worst && name < f.On {
 		f.Worst, f.On = p, name
 	}

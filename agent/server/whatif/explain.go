@@ -1,6 +1,7 @@
 package whatif
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -14,8 +15,8 @@ import (
 	"github.com/steppe-project/steppe/sched/advice"
 )
 
-// explain tells why instances are where they are, or nowhere.
-func (d *ForecastHandlers) explain(ctx context.Context, r *msg.ExplainRequest) (*msg.ExplainResponse, error) {
+// explain tells why instances were placed on their nodes, or could not be placed.
+func (d *Handlers) explain(ctx context.Context, r *msg.ExplainRequest) (*msg.ExplainResponse, error) {
 	basis, meta, leave, err := d.enter(ctx, r.Stale)
 	if err != nil {
 		return nil, err
@@ -35,9 +36,9 @@ func (d *ForecastHandlers) explain(ctx context.Context, r *msg.ExplainRequest) (
 	return resp, err
 }
 
-// enter waits for its turn and returns the newest state, with stale this server's, and what
-// is to be said of it. Whoever entered calls leave.
-func (d *ForecastHandlers) enter(ctx context.Context, stale bool) (basis *fleet.Basis, meta msg.QueryMeta, leave func(), err error) {
+// enter waits for a free turn, and returns the newest state with its query meta. With stale, this
+// server's state is enough. The caller must call leave.
+func (d *Handlers) enter(ctx context.Context, stale bool) (basis *fleet.Basis, meta msg.QueryMeta, leave func(), err error) {
 	if !stale {
 		if _, err := d.cfg.Proposer.ReadIndex(ctx); err != nil {
 			return nil, meta, nil, err
@@ -50,19 +51,15 @@ func (d *ForecastHandlers) enter(ctx context.Context, stale bool) (basis *fleet.
 		leave()
 		return nil, meta, nil, err
 	}
-	meta = msg.QueryMeta{Index: max(1, basis.Index()), KnownLeader: true}
-	if d.cfg.Contact != nil {
-		meta.KnownLeader, meta.LastContact = d.cfg.Contact()
-	}
-	return basis, meta, leave, nil
+	return basis, d.queryMeta(basis.Index()), leave, nil
 }
 
-// env is what a decision on a job is given now.
-func (d *ForecastHandlers) env(basis *fleet.Basis, namespace, job string) sched.Env {
+// env returns the environment for deciding on a job now.
+func (d *Handlers) env(basis *fleet.Basis, namespace, job string) sched.Env {
 	return basis.Env(&model.Evaluation{ID: "explain", Namespace: namespace, JobID: job}, d.cfg.Now())
 }
 
-func (d *ForecastHandlers) explainJob(basis *fleet.Basis, namespace, id string) (*insight.Explanation, error) {
+func (d *Handlers) explainJob(basis *fleet.Basis, namespace, id string) (*insight.Explanation, error) {
 	e := advice.Explain(basis, namespace, id, d.env(basis, namespace, id))
 	if e == nil {
 		return nil, model.Errorf(model.CodeNotFound, "job %q not found in namespace %q", id, namespace)
@@ -70,9 +67,9 @@ func (d *ForecastHandlers) explainJob(basis *fleet.Basis, namespace, id string) 
 	return e, nil
 }
 
-// explainAlloc is about one instance: its group alone, and why it is where it is. One
-// of an older version of the job, or of one that is gone, is explained by what it runs.
-func (d *ForecastHandlers) explainAlloc(basis *fleet.Basis, id string) (*insight.Explanation, error) {
+// explainAlloc explains one allocation and its group. It uses the job version that the allocation
+// runs, even if that is old or purged.
+func (d *Handlers) explainAlloc(basis *fleet.Basis, id string) (*insight.Explanation, error) {
 	a := basis.Alloc(id)
 	if a == nil {
 		return nil, model.Errorf(model.CodeNotFound, "allocation %q not found", id)
@@ -92,23 +89,13 @@ func (d *ForecastHandlers) explainAlloc(basis *fleet.Basis, id string) (*insight
 		e.Groups[0].Chosen = []*insight.Choice{c}
 	}
 	if a.Terminal() {
-		e.Notes = append(e.Notes, fmt.Sprintf("the allocation has ended, or is to end (%s, desired: %s): %s", a.ClientStatus, a.DesiredStatus, or(a.DesiredDescription, a.ClientDescription)))
+		e.Notes = append(e.Notes, fmt.Sprintf("the allocation has ended, or is to end (%s, desired: %s): %s", a.ClientStatus, a.DesiredStatus, cmp.Or(a.DesiredDescription, a.ClientDescription, "no reason was noted")))
 	}
 	return e, nil
 }
 
-func or(a, b string) string {
-	switch {
-	case a != "":
-		return a
-	case b != "":
-		return b
-	}
-	return "no reason was noted"
-}
-
-// explainEval is about the job of an evaluation, with what the evaluation noted.
-func (d *ForecastHandlers) explainEval(basis *fleet.Basis, id string) (*insight.Explanation, error) {
+// explainEval explains an evaluation's job, and adds the failures that the evaluation recorded.
+func (d *Handlers) explainEval(basis *fleet.Basis, id string) (*insight.Explanation, error) {
 	eval := basis.Eval(id)
 	if eval == nil {
 		return nil, model.Errorf(model.CodeNotFound, "evaluation %q not found", id)
@@ -129,8 +116,8 @@ func (d *ForecastHandlers) explainEval(basis *fleet.Basis, id string) (*insight.
 	return e, nil
 }
 
-// advise replaces what a plan says would help by what was tried on the world: for all
-// that is missing, not for one instance more.
+// advise replaces the plan's remedies with ones tested on the world. These make room for all
+// missing instances, not just one.
 func (w *World) advise(ctx context.Context, job *model.Job, plan *model.Plan) error {
 	if len(plan.Eval.FailedTGAllocs) == 0 {
 		return nil
@@ -152,9 +139,9 @@ func (w *World) advise(ctx context.Context, job *model.Job, plan *model.Plan) er
 	return nil
 }
 
-// stuck adds to a plan what a failed deployment keeps from being placed: the scheduler has
-// nothing to do there, and that alone would read as if all were well.
-func (w *World) stuck(ctx context.Context, job *model.Job, resp *msg.JobPlanResponse) error {
+// addStuck adds the placements that a failed deployment blocks. The scheduler plans nothing for them,
+// which would look like success.
+func (w *World) addStuck(ctx context.Context, job *model.Job, resp *msg.JobPlanResponse) error {
 	basis, err := w.Basis(ctx)
 	if err != nil {
 		return err

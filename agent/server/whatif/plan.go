@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
-	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -15,42 +13,9 @@ import (
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
-// Proposer is the part of consensus.Proposer that forecasts need: they begin with
-// everything that was acknowledged.
-type Proposer interface {
-	ReadIndex(ctx context.Context) (uint64, error)
-}
-
-// Register has production's admission register a job in a world.
-type Register func(ctx context.Context, w *World, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error)
-
-// ForecastConfig is what a Desk needs. All fields but Contact are required.
-type ForecastConfig struct {
-	Source   *Source
-	Proposer Proposer
-	Now      func() time.Time
-	Register Register
-	// Contact tells whether a leader is known, and when this server, if it does not
-	// lead, heard from it. nil: it leads.
-	Contact func() (known bool, ago time.Duration)
-}
-
-// ForecastHandlers holds the handlers.
-type ForecastHandlers struct{ cfg ForecastConfig }
-
-// NewForecast makes the handlers.
-func NewForecast(cfg ForecastConfig) *ForecastHandlers { return &ForecastHandlers{cfg} }
-
-// Register adds the handlers to srv.
-func (d *ForecastHandlers) Register(srv *rpc.Server) {
-	rpc.Handle(srv, msg.JobPlan, d.jobPlan)
-	rpc.Handle(srv, msg.Explain, d.explain)
-	rpc.Handle(srv, msg.Rebalance, d.rebalance)
-}
-
 // jobPlan tells what registering a job would do: it is registered in a fork, and the
 // scheduler decides there.
-func (d *ForecastHandlers) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (*msg.JobPlanResponse, error) {
+func (d *Handlers) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (*msg.JobPlanResponse, error) {
 	if r.Job == nil {
 		return nil, model.Errorf(model.CodeInvalid, "missing job to plan")
 	}
@@ -63,14 +28,14 @@ func (d *ForecastHandlers) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (
 	}
 	defer w.Close()
 	before := w.Store.Snapshot()
-	out, err := d.cfg.Register(ctx, w, &msg.JobRegisterRequest{
+	out, err := msg.JobRegister.Call(ctx, d.cfg.Admit(w), &msg.JobRegisterRequest{
 		WriteOptions: msg.WriteOptions{Namespace: r.Job.Namespace}, Job: r.Job,
 		PreserveCounts: r.PreserveCounts, PreserveResources: r.PreserveResources, KeepScaled: r.KeepScaled,
 	})
 	if err != nil {
 		return nil, err
 	}
-	job := planned(w.Store.Snapshot(), r.Job)
+	job := registeredJob(w.Store.Snapshot(), r.Job)
 	now := before.Job(job.Namespace, job.ID)
 	resp := &msg.JobPlanResponse{WriteMeta: msg.WriteMeta{Index: before.Index()}, Warnings: out.Warnings, Notes: out.Notes}
 	if now != nil {
@@ -90,13 +55,13 @@ func (d *ForecastHandlers) jobPlan(ctx context.Context, r *msg.JobPlanRequest) (
 	if err := w.advise(ctx, job, plan); err != nil {
 		return nil, err
 	}
-	d.tell(resp, w.Store.Snapshot(), plan)
-	resp.Replaced = replaced(before, job, plan)
-	return resp, w.stuck(ctx, job, resp)
+	d.describePlan(resp, w.Store.Snapshot(), plan)
+	resp.Replaced = replacedAllocs(before, job, plan)
+	return resp, w.addStuck(ctx, job, resp)
 }
 
-// planned is the job as it was registered: canonical, in its namespace.
-func planned(snap *state.Snapshot, asked *model.Job) *model.Job {
+// registeredJob returns the canonical job that admission stored.
+func registeredJob(snap *state.Snapshot, asked *model.Job) *model.Job {
 	namespace := asked.Namespace
 	if namespace == "" {
 		namespace = model.DefaultNamespace
@@ -108,8 +73,9 @@ func planned(snap *state.Snapshot, asked *model.Job) *model.Job {
 	return snap.Job(namespace, id)
 }
 
-// tell puts a plan into words that do not depend on ids which only the real one has.
-func (d *ForecastHandlers) tell(resp *msg.JobPlanResponse, snap *state.Snapshot, plan *model.Plan) {
+// describePlan copies a plan into the response. It omits the ids of new allocations, which a real run would
+// not repeat.
+func (d *Handlers) describePlan(resp *msg.JobPlanResponse, snap *state.Snapshot, plan *model.Plan) {
 	resp.Annotations, resp.FailedTGAllocs = plan.Annotations, plan.Eval.FailedTGAllocs
 	resp.CreatedEvals = append([]*model.Evaluation{plan.Eval}, plan.NewEvals...)
 	if resp.Diff != nil && plan.Annotations != nil {
@@ -134,9 +100,9 @@ func (d *ForecastHandlers) tell(resp *msg.JobPlanResponse, snap *state.Snapshot,
 	}
 }
 
-// replaced lists the instances that the whole update replaces. The plan is only its first
+// replacedAllocs lists the instances that the whole update replaces. The plan is only its first
 // step, and counts the others as ignored.
-func replaced(snap *state.Snapshot, job *model.Job, plan *model.Plan) []*msg.PlannedStop {
+func replacedAllocs(snap *state.Snapshot, job *model.Job, plan *model.Plan) []*msg.PlannedStop {
 	decided := map[string]bool{} // by the first step; true: replaced
 	rolls := map[string]bool{}   // groups of which the first step replaces an instance
 	for _, s := range plan.Stops {

@@ -163,18 +163,18 @@ func happened(before, after *state.Snapshot, names map[string]string) map[string
 	out := map[string]end{}
 	taken := map[string]bool{}
 	for a := range before.Allocs(state.Range{}) {
-		if gone(a) {
+		if allocGone(a) {
 			continue
 		}
 		taken[a.ID] = true
 		now, job := after.Alloc(a.ID), after.Job(a.Namespace, a.JobID)
-		if now != nil && !gone(now) {
+		if now != nil && !allocGone(now) {
 			out[a.ID] = end{"stays", a.NodeID}
 			continue
 		}
 		system := a.Job.Type == model.JobTypeSystem
 		for b := range after.AllocsByJob(a.Namespace, a.JobID) {
-			if before.Alloc(b.ID) != nil || gone(b) || b.Name != a.Name || system && b.NodeID != a.NodeID {
+			if before.Alloc(b.ID) != nil || allocGone(b) || b.Name != a.Name || system && b.NodeID != a.NodeID {
 				continue
 			}
 			taken[b.ID] = true
@@ -195,7 +195,7 @@ func happened(before, after *state.Snapshot, names map[string]string) map[string
 		}
 	}
 	for b := range after.Allocs(state.Range{}) {
-		if !gone(b) && !taken[b.ID] {
+		if !allocGone(b) && !taken[b.ID] {
 			key := b.Name
 			if b.Job.Type == model.JobTypeSystem {
 				key += b.NodeID
@@ -249,5 +249,7 @@ func (s *tally) compare(before, after *state.Snapshot, a *insight.Answer) []stri
 	return wrong
 }
 
-// gone tells whether an instance has ended, is to, or is one that nobody hears of.
-func gone(a *model.Allocation) bool { return a.Terminal() || a.ClientStatus == model.ClientUnknown }
+// allocGone tells whether an instance has ended, is to, or is one that nobody hears of.
+func allocGone(a *model.Allocation) bool {
+	return a.Terminal() || a.ClientStatus == model.ClientUnknown
+}

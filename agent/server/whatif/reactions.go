@@ -91,7 +91,7 @@ func (r *reactions) next() time.Time {
 
 // react sends the reports that are due.
 func (r *reactions) react(ctx context.Context, s *stage) (bool, error) {
-	changes, err := poll(r.sub)
+	changes, err := pollChanges(r.sub)
 	if err != nil {
 		return false, err
 	}
@@ -163,15 +163,15 @@ func (s *stage) report(req *msg.NodeReportRequest, snap *state.Snapshot, id stri
 	if n == nil {
 		return
 	}
-	up := &model.AllocUpdate{ID: id, ClientStatus: model.ClientRunning, TaskStates: states(a, s.w.Now(), end)}
+	up := &model.AllocUpdate{ID: id, ClientStatus: model.ClientRunning, TaskStates: taskStates(a, s.w.Now(), end)}
 	if end {
 		up.ClientStatus = model.ClientComplete
 	}
 	req.Nodes = append(req.Nodes, &msg.NodeUpdateAllocsRequest{NodeID: n.ID, SecretID: n.SecretID, Updates: []*model.AllocUpdate{up}})
 }
 
-// states are those of an allocation's tasks when all have started, or have ended.
-func states(a *model.Allocation, now time.Time, end bool) map[string]*model.TaskState {
+// taskStates are those of an allocation's tasks when all have started, or have ended.
+func taskStates(a *model.Allocation, now time.Time, end bool) map[string]*model.TaskState {
 	out := make(map[string]*model.TaskState)
 	g := reconcile.Find(a.Job, a.TaskGroup)
 	if g == nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/steppe-project/steppe/sched/rebalance"
 )
 
-// rebalance tells what would move to better nodes, whether that is enabled or not.
-func (d *ForecastHandlers) rebalance(ctx context.Context, r *msg.RebalanceRequest) (*msg.RebalanceResponse, error) {
+// rebalance tells which instances would move to better nodes, even if rebalancing is disabled.
+func (d *Handlers) rebalance(ctx context.Context, r *msg.RebalanceRequest) (*msg.RebalanceResponse, error) {
 	basis, meta, leave, err := d.enter(ctx, r.Stale)
 	if err != nil {
 		return nil, err
@@ -27,8 +27,8 @@ func (d *ForecastHandlers) rebalance(ctx context.Context, r *msg.RebalanceReques
 	return resp, nil
 }
 
-// Rebalance is what would move on a state; less than that once ctx has ended. On 10,000 nodes a
-// thousand groups take seconds.
+// Rebalance lists the moves for a state. The list is incomplete if ctx ends. A thousand groups on
+// 10,000 nodes take seconds.
 func Rebalance(ctx context.Context, basis *fleet.Basis, now time.Time) *insight.Rebalancing {
 	config := basis.SchedulerConfig()
 	set := config.Rebalance.WithDefaults()
@@ -48,16 +48,16 @@ func Rebalance(ctx context.Context, basis *fleet.Basis, now time.Time) *insight.
 		Takes: time.Duration(max(0, len(moves)-1)/set.MaxMoves) * time.Minute,
 	}
 	for i := range moves[:min(len(moves), insight.MaxMovesTold)] {
-		out.Moves = append(out.Moves, told(basis, &moves[i]))
+		out.Moves = append(out.Moves, moveOf(basis, &moves[i]))
 	}
 	return out
 }
 
-func told(basis *fleet.Basis, m *rebalance.Move) *insight.Move {
+func moveOf(basis *fleet.Basis, m *rebalance.Move) *insight.Move {
 	a := m.Alloc
 	out := &insight.Move{
 		Namespace: a.Namespace, JobID: a.JobID, Group: a.TaskGroup, AllocID: a.ID, Name: a.Name,
-		From: named(basis, a.NodeID), To: named(basis, m.To), After: m.After.NormScore, Unfit: m.Before == nil, Gain: m.Gain(), Reason: m.Reason(),
+		From: nodeRefByID(basis, a.NodeID), To: nodeRefByID(basis, m.To), After: m.After.NormScore, Unfit: m.Before == nil, Gain: m.Gain(), Reason: m.Reason(),
 	}
 	if m.Before != nil {
 		out.Before = m.Before.NormScore
@@ -65,10 +65,9 @@ func told(basis *fleet.Basis, m *rebalance.Move) *insight.Move {
 	return out
 }
 
-func named(basis *fleet.Basis, id string) *insight.NodeRef {
-	ref := &insight.NodeRef{ID: id}
+func nodeRefByID(basis *fleet.Basis, id string) *insight.NodeRef {
 	if n := basis.Node(id); n != nil {
-		ref.Name, ref.Datacenter, ref.Pool, ref.Class = n.Name, n.Datacenter, n.NodePool, n.NodeClass
+		return nodeRef(n)
 	}
-	return ref
+	return &insight.NodeRef{ID: id}
 }

@@ -10,16 +10,14 @@ import (
 )
 
 const (
-	// idle is how long a view of the fleet is kept that nobody asks: it holds the state
-	// as it was when it was last asked.
-	idle = time.Minute
-	// maxWorlds bounds the forecasts that are made at once: each takes a core, which the
-	// server has other uses for.
+	// viewIdleTime is how long an unused view of the fleet is kept. The view pins an old snapshot in memory.
+	viewIdleTime = time.Minute
+	// maxWorlds bounds concurrent forecasts, because each takes a core.
 	maxWorlds = 2
 )
 
-// Source makes worlds of a store. The view of the fleet, which reads the whole state,
-// is made once and kept current while there are questions. For concurrent use.
+// Source forks worlds from a store. Building the view of the fleet reads the whole state, so
+// consecutive questions share one. It is safe for concurrent use.
 type Source struct {
 	store *state.Store
 	room  chan struct{}
@@ -35,14 +33,14 @@ func NewSource(store *state.Store) *Source {
 	return &Source{store: store, room: make(chan struct{}, maxWorlds)}
 }
 
-// Basis is the state as it is, with its fleet.
+// Basis returns the current state with its fleet.
 func (s *Source) Basis(ctx context.Context) (*fleet.Basis, error) {
 	s.mu.Lock()
 	if s.view == nil {
 		s.view = fleet.New(s.store)
-		s.timer = time.AfterFunc(idle, func() { s.drop(idle) })
+		s.timer = time.AfterFunc(viewIdleTime, func() { s.drop(viewIdleTime) })
 	} else {
-		s.timer.Reset(idle)
+		s.timer.Reset(viewIdleTime)
 	}
 	s.asked = time.Now()
 	view := s.view
@@ -50,7 +48,7 @@ func (s *Source) Basis(ctx context.Context) (*fleet.Basis, error) {
 	return view.At(ctx, 0)
 }
 
-// drop forgets the view if nobody asked for so long.
+// drop closes the view if it has been unused for that long.
 func (s *Source) drop(after time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

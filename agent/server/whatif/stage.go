@@ -55,27 +55,27 @@ type looper struct {
 	wake  time.Time
 }
 
-// lost is the word of gossip.
-type lost map[string]bool
+// lostMembers is the word of gossip.
+type lostMembers map[string]bool
 
 // Dead implements liveness.Members.
-func (l lost) Dead(id string) bool { return l[id] }
+func (l lostMembers) Dead(id string) bool { return l[id] }
 
-// watched is liveness with the leases of all that live renewed for good.
-type watched struct {
+// renewedLiveness is liveness with the leases of all that live renewed for good.
+type renewedLiveness struct {
 	*liveness.Liveness
 	dead map[string]bool
 	snap *state.Snapshot
 }
 
 // Reset implements loop.Component.
-func (c *watched) Reset(snap *state.Snapshot) {
+func (c *renewedLiveness) Reset(snap *state.Snapshot) {
 	c.Liveness.Reset(snap)
 	c.snap = snap
 }
 
 // Step implements loop.Component.
-func (c *watched) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
+func (c *renewedLiveness) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
 	cmds, wake := c.Liveness.Step(now, snap)
 	if c.snap == nil {
 		return cmds, wake
@@ -97,7 +97,7 @@ func (s *stage) open() {
 	s.queue = broker.New()
 	list := []loop.Component{s.queue, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals()}
 	if len(s.dead) > 0 {
-		list = append(list, &watched{Liveness: liveness.New(s.LeaseTTL, lost(s.dead)), dead: s.dead})
+		list = append(list, &renewedLiveness{Liveness: liveness.New(s.LeaseTTL, lostMembers(s.dead)), dead: s.dead})
 	}
 	for _, c := range list {
 		snap, sub := s.w.Store.Subscribe(c.Reads()...)
@@ -176,7 +176,7 @@ func (s *stage) move(ctx context.Context) (bool, error) {
 
 // step has a component see what has changed, and decide.
 func (s *stage) step(ctx context.Context, l *looper) (bool, error) {
-	changes, err := poll(l.sub)
+	changes, err := pollChanges(l.sub)
 	if err != nil {
 		return false, err
 	}
@@ -193,8 +193,8 @@ func (s *stage) step(ctx context.Context, l *looper) (bool, error) {
 	return true, s.propose(ctx, cmds...)
 }
 
-// poll is all that has changed.
-func poll(sub *state.Subscription) ([]state.Change, error) {
+// pollChanges is all that has changed.
+func pollChanges(sub *state.Subscription) ([]state.Change, error) {
 	var all []state.Change
 	for {
 		changes, err := sub.Poll()

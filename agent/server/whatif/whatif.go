@@ -1,6 +1,6 @@
-// Package whatif answers questions that begin with "what if": it lets what is asked
-// about happen in a fork of the state, has production's components, scheduler and
-// verifier act on it by a clock of their own, and tells in what the end differs.
+// Package whatif answers questions about scheduling without changing the cluster: job plans,
+// explanations, rebalancing previews and what-if questions. For the last it applies the changes to
+// a fork of the state, runs the leader's components on a virtual clock, and reports the difference.
 //
 //	question ──► admission ──┐                          nodes, as they should react
 //	                         ▼                          (start, stop) │
@@ -8,22 +8,15 @@
 //	          ▲                                                        │
 //	          └──────────── changes; else the clock moves ◄────────────┘
 //
-// Contract and invariants:
+// Invariants:
 //
-//   - Nothing is written but the fork.
-//   - What is decided is decided by the code that would do it: there is no second
-//     implementation of liveness, its brake, drains, rescheduling or placement.
-//   - Only the nodes are made up: those that are not lost start what they are given
-//     after StartTime and end what they should after StopTime; nothing fails, and
-//     batch tasks go on. Jobs that launch others do not.
-//   - The work is bounded (maxDecisions, Horizon); what was not looked at is said. So is
-//     that so many nodes are lost that they are given up at once here, where the brake
-//     would give up one after the other.
-//
-// Example:
-//
-//	desk := whatif.New(whatif.Config{Source: source, Proposer: host, Now: host.Now, Admit: admitIn, Region: "global"})
-//	desk.Register(srv)
+//   - Only the fork is written.
+//   - Production code makes every decision. Liveness, drains and placement have no second
+//     implementation.
+//   - Only the nodes are simulated. They start allocations after StartTime and stop them after
+//     StopTime. No task fails, batch tasks keep running, and periodic jobs launch nothing.
+//   - The work is bounded (maxDecisions, Horizon), and the answer says what was left out. It also
+//     says when a mass loss was applied at once instead of at the brake's pace.
 package whatif
 
 import (
@@ -38,11 +31,11 @@ import (
 )
 
 const (
-	// StartTime is from the placement of an instance until its node says that it runs.
+	// StartTime is how long a simulated node takes to start an allocation.
 	StartTime = time.Second
-	// StopTime is from the wish that an instance ends until its node says that it has.
+	// StopTime is how long a simulated node takes to stop one.
 	StopTime = time.Second
-	// defaultHorizon and maxHorizon bound how far is looked ahead.
+	// defaultHorizon and maxHorizon bound how far a forecast looks ahead.
 	defaultHorizon = 24 * time.Hour
 	maxHorizon     = 30 * 24 * time.Hour
 	// maxDecisions and minDecisions bound the evaluations that are decided, workRows the
@@ -59,31 +52,50 @@ const (
 	maxAdded = 20_000
 )
 
-// Config is what a Desk needs. Contact, and LeaseTTL, may be left out.
+// IndexReader is the part of consensus.Proposer that makes a forecast see every acknowledged write.
+type IndexReader interface {
+	ReadIndex(ctx context.Context) (uint64, error)
+}
+
+// Config is what Handlers need. Contact and LeaseTTL are optional.
 type Config struct {
 	Source   *Source
-	Proposer Proposer
+	Proposer IndexReader
 	Now      func() time.Time
-	// Admit are production's handlers of writes, on a world.
+	// Admit returns the admission handlers, bound to a world.
 	Admit func(w *World) rpc.Caller
 	// Region is this cluster's, LeaseTTL what leases last (0: the default).
 	Region   string
 	LeaseTTL time.Duration
-	// Contact tells whether a leader is known, and when this server, if it does not
-	// lead, heard from it. nil: it leads.
+	// Contact tells whether a leader is known, and how long ago this server heard from it. nil means
+	// that this server leads.
 	Contact func() (known bool, ago time.Duration)
 }
 
-// Desk holds the handler.
-type Desk struct{ cfg Config }
+// Handlers answers the package's RPC methods.
+type Handlers struct{ cfg Config }
 
-// New makes the handler.
-func New(cfg Config) *Desk { return &Desk{cfg} }
+// New makes the handlers.
+func New(cfg Config) *Handlers { return &Handlers{cfg} }
 
-// Register adds the handler to srv.
-func (d *Desk) Register(srv *rpc.Server) { rpc.Handle(srv, msg.WhatIf, d.whatIf) }
+// Register adds the handlers to srv.
+func (d *Handlers) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.JobPlan, d.jobPlan)
+	rpc.Handle(srv, msg.Explain, d.explain)
+	rpc.Handle(srv, msg.Rebalance, d.rebalance)
+	rpc.Handle(srv, msg.WhatIf, d.whatIf)
+}
 
-func (d *Desk) whatIf(ctx context.Context, r *msg.WhatIfRequest) (*msg.WhatIfResponse, error) {
+// queryMeta describes an answer that was computed on the state at index.
+func (d *Handlers) queryMeta(index uint64) msg.QueryMeta {
+	meta := msg.QueryMeta{Index: max(1, index), KnownLeader: true}
+	if d.cfg.Contact != nil {
+		meta.KnownLeader, meta.LastContact = d.cfg.Contact()
+	}
+	return meta
+}
+
+func (d *Handlers) whatIf(ctx context.Context, r *msg.WhatIfRequest) (*msg.WhatIfResponse, error) {
 	if !r.Stale {
 		if _, err := d.cfg.Proposer.ReadIndex(ctx); err != nil {
 			return nil, err
@@ -98,15 +110,11 @@ func (d *Desk) whatIf(ctx context.Context, r *msg.WhatIfRequest) (*msg.WhatIfRes
 	if err != nil {
 		return nil, err
 	}
-	resp := &msg.WhatIfResponse{QueryMeta: msg.QueryMeta{Index: max(1, answer.Index), KnownLeader: true}, Answer: answer}
-	if d.cfg.Contact != nil {
-		resp.KnownLeader, resp.LastContact = d.cfg.Contact()
-	}
-	return resp, nil
+	return &msg.WhatIfResponse{QueryMeta: d.queryMeta(answer.Index), Answer: answer}, nil
 }
 
-// check refuses a question that asks nothing, or too much.
-func check(q *insight.Question) error {
+// checkQuestion refuses a question that asks nothing, or too much.
+func checkQuestion(q *insight.Question) error {
 	if q == nil {
 		return model.Errorf(model.CodeInvalid, "missing question")
 	}
@@ -136,15 +144,15 @@ func check(q *insight.Question) error {
 type Params struct {
 	// Admit takes the writes of the question: production's handlers, on the world.
 	Admit rpc.Caller
-	// Namespace is of jobs that name none.
+	// Namespace is the default for jobs that name none.
 	Namespace string
 	Region    string
 	LeaseTTL  time.Duration // 0: production's default
 }
 
-// Ask has what is asked about happen in a world, and tells what follows from it.
+// Ask applies the question's changes to a world, and reports their consequences.
 func Ask(ctx context.Context, w *World, p Params, q *insight.Question) (*insight.Answer, error) {
-	if err := check(q); err != nil {
+	if err := checkQuestion(q); err != nil {
 		return nil, err
 	}
 	if p.LeaseTTL == 0 {

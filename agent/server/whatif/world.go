@@ -1,23 +1,3 @@
-// This file answers what would happen: it has production's admission,
-// scheduler and state machine act on a fork of the live state.
-//
-//	live state ──Fork──► World ──Propose──► fsm        nothing is written to the log
-//	                       └───Decide────► scheduler
-//
-// Contract and invariants:
-//
-//   - Nothing that happens in a World is seen outside of it.
-//   - There is no second implementation: what is predicted comes from the code that
-//     would do it, on the state as it is.
-//   - A World belongs to one goroutine. Its clock stands unless it is set.
-//
-// Example:
-//
-//	w, err := NewSource(store).World(ctx, now)
-//	defer w.Close()
-//	out, err := admit.New(admit.Config{Store: w.Store, Proposer: w, ...}).JobRegister(ctx, request)
-//	plan, err := w.Decide(ctx, out.EvalID)
-
 package whatif
 
 import (
@@ -31,8 +11,9 @@ import (
 	"github.com/steppe-project/steppe/sched"
 )
 
-// World is a fork of the state with all that acts on it. It implements the
-// Proposer that writes need.
+// World is a fork of the state with its own state machine and clock. Admission uses it as a
+// Proposer, and nothing reaches the log or the live state. A World belongs to one goroutine. Its
+// clock moves only by Set.
 type World struct {
 	// Store is the fork.
 	Store *state.Store
@@ -65,7 +46,7 @@ func (w *World) Set(now time.Time) {
 	}
 }
 
-// Basis is what decisions in this world are made on.
+// Basis returns the world's current state with its fleet.
 func (w *World) Basis(ctx context.Context) (*fleet.Basis, error) { return w.view.At(ctx, 0) }
 
 // ReadIndex is the index of the newest entry: nobody else writes.
@@ -81,8 +62,7 @@ func (w *World) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome
 	}), nil
 }
 
-// Decide has the scheduler decide on an evaluation, with what it does to each group
-// counted. The plan is not applied.
+// Decide runs the scheduler on an evaluation, and returns the annotated plan without applying it.
 func (w *World) Decide(ctx context.Context, evalID string) (*model.Plan, error) {
 	basis, err := w.view.At(ctx, 0)
 	if err != nil {

@@ -35,8 +35,10 @@ func newStage(t testing.TB) *forecastStage {
 	s := &forecastStage{Log: memlog.New()}
 	srv := rpc.NewServer(rpc.Config{Logger: slog.New(slog.NewTextHandler(io.Discard, nil))})
 	admit.New(admit.Config{Store: s.Store, Proposer: s.Log, Region: model.DefaultRegion, Now: s.Now}).Register(srv)
-	NewForecast(ForecastConfig{Source: NewSource(s.Store), Proposer: s.Log, Now: s.Now, Register: func(ctx context.Context, w *World, r *msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
-		return admit.New(admit.Config{Store: w.Store, Proposer: w, Region: model.DefaultRegion, Now: w.Now}).JobRegister(ctx, r)
+	New(Config{Source: NewSource(s.Store), Proposer: s.Log, Now: s.Now, Admit: func(w *World) rpc.Caller {
+		fork := rpc.NewServer(rpc.Config{Logger: slog.New(slog.DiscardHandler)})
+		admit.New(admit.Config{Store: w.Store, Proposer: w, Region: model.DefaultRegion, Now: w.Now}).Register(fork)
+		return fork.Caller()
 	}}).Register(srv)
 	s.call, s.view = srv.Caller(), fleet.New(s.Store)
 	t.Cleanup(s.view.Close)

@@ -1,0 +1,45 @@
+package control
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+// maxEvals bounds the evaluations of one command, so that it stays far below the size limit
+// of a log entry.
+const maxEvals = 1024
+
+// groupKey names a group of a job.
+type groupKey struct{ namespace, job, group string }
+
+func (k groupKey) compare(o groupKey) int {
+	return cmp.Or(cmp.Compare(k.namespace, o.namespace), cmp.Compare(k.job, o.job), cmp.Compare(k.group, o.group))
+}
+
+// alarm collects the time of a loop's next step. Zero means that only a change wakes the loop.
+type alarm struct{ wake time.Time }
+
+// wakeAt schedules the next step no later than at.
+func (a *alarm) wakeAt(at time.Time) {
+	if a.wake.IsZero() || at.Before(a.wake) {
+		a.wake = at
+	}
+}
+
+// evalDue tells whether an evaluation is pending and not delayed.
+func evalDue(e *model.Evaluation, now time.Time) bool {
+	return e.Status == model.EvalPending && !e.WaitUntil.After(now)
+}
+
+// hasEvalDue tells whether the scheduler is about to look at an allocation's job.
+func hasEvalDue(snap *state.Snapshot, a *model.Allocation, now time.Time) bool {
+	for e := range snap.EvalsByJob(a.Namespace, a.JobID) {
+		if evalDue(e, now) {
+			return true
+		}
+	}
+	return false
+}
