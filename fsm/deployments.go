@@ -61,7 +61,7 @@ func (c *DeploymentStatus) apply(x *tx) (result, error) {
 	case model.DeploymentRunning:
 		next.StatusDescription = next.Describe()
 		for _, s := range next.TaskGroups {
-			s.Progressed(x.now())
+			s.ResetDeadline(x.now())
 		}
 	case model.DeploymentSuccessful:
 		x.settled(next)
@@ -206,7 +206,7 @@ func (c *PromoteDeployment) apply(x *tx) (result, error) {
 			return nil, model.Errorf(model.CodeInvalid, "group %q of deployment %s cannot be promoted: %d of %d canaries are healthy", name, c.ID, n, s.DesiredCanaries)
 		}
 		s.Promoted = true
-		s.Progressed(x.now())
+		s.ResetDeadline(x.now())
 		x.promote(s)
 	}
 	next.StatusDescription, next.HealthIndex = next.Describe(), x.index
@@ -313,7 +313,7 @@ func (t *tally) count(before, after *model.Allocation) {
 		return
 	}
 	if d := t.row(after.DeploymentID); d != nil {
-		d.Count(before, after, t.now(), t.index)
+		d.CountAlloc(before, after, t.now(), t.index)
 	}
 }
 

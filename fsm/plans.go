@@ -47,7 +47,7 @@ func (c *ApplyPlan) apply(x *tx) (result, error) {
 	if c.Plan == nil || c.Plan.EvalID == "" {
 		return nil, model.Errorf(model.CodeInvalid, "a plan needs an evaluation")
 	}
-	if err := c.Plan.Late(x.Eval(c.Plan.EvalID), x.FeatureLevel() >= feature.Again); err != nil {
+	if err := c.Plan.CheckCurrent(x.Eval(c.Plan.EvalID), x.FeatureLevel() >= feature.Again); err != nil {
 		return nil, err
 	}
 	p := &planApply{tx: x, plan: c.Plan, tally: &tally{tx: x}, out: &model.PlanResult{Index: x.index}}
@@ -56,7 +56,7 @@ func (c *ApplyPlan) apply(x *tx) (result, error) {
 		p.versions = append(p.versions, x.Job(c.Plan.Namespace, c.Plan.JobID))
 	}
 	p.putDeployment()
-	p.refused = p.plan.Refused(p.fault, p.FeatureLevel() >= feature.Yields)
+	p.refused = p.plan.RefusedPlacements(p.fault, p.FeatureLevel() >= feature.Yields)
 	for _, g := range c.Plan.Groups {
 		if g == nil {
 			return nil, model.Errorf(model.CodeInvalid, "plan of evaluation %s has an empty group", c.Plan.EvalID)
@@ -275,7 +275,7 @@ func (p *planApply) stop(s *model.PlanStop) {
 	default:
 		next.DesiredStatus, next.DesiredDescription, next.PreemptedByAllocation = model.DesiredEvict, s.Description, s.PreemptedBy
 	}
-	if s.ClientStatus != "" && model.ClientStatusCanAdvance(now.ClientStatus, s.ClientStatus) && s.Stands(now, p.Node(now.NodeID)) {
+	if s.ClientStatus != "" && model.ClientStatusCanAdvance(now.ClientStatus, s.ClientStatus) && s.StillHolds(now, p.Node(now.NodeID)) {
 		next.ClientStatus, next.ClientDescription, next.UnknownSince = s.ClientStatus, s.Description, s.Since
 	}
 	if s.FollowupEvalID != "" {

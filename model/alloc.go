@@ -263,3 +263,25 @@ type NodeScoreMeta struct {
 	Scores    map[string]float64
 	NormScore float64
 }
+
+// Migrating tells whether the allocation was asked to move to another node.
+func (a *Allocation) Migrating() bool {
+	return a.DesiredTransition.Migrate != nil && *a.DesiredTransition.Migrate
+}
+
+// MergeTransition overlays now with the fields that next sets. Setting Migrate also replaces
+// Rebalance, which is the reason for the migration.
+func MergeTransition(now, next DesiredTransition) DesiredTransition {
+	for _, f := range []struct{ to, from **bool }{
+		{&now.Migrate, &next.Migrate}, {&now.Reschedule, &next.Reschedule}, {&now.ForceReschedule, &next.ForceReschedule},
+		{&now.NoShutdownDelay, &next.NoShutdownDelay}, {&now.MigrateDisablePlacement, &next.MigrateDisablePlacement},
+	} {
+		if *f.from != nil {
+			*f.to = *f.from
+		}
+	}
+	if next.Migrate != nil {
+		now.Rebalance = next.Rebalance
+	}
+	return now
+}

@@ -1,20 +1,6 @@
-// This file is the course of what is said of allocations: it only moves forward.
-// It is part of the model: pure.
-//
-//	pending ─► running ⇄ unknown
-//	      └─────┴───┴─► complete | failed | lost
-//
-// Contract: a final status stays. That one is unknown is the servers' word, which a plan
-// brings; all else its node reports, and that it is lost both may say.
-//
-// Example:
-//
-//	if ClientStatusCanAdvance(alloc.ClientStatus, report.ClientStatus) { ... }
-
 package model
 
-// clientStatuses are the known client statuses with their step: observed status only moves to
-// the same or a later step.
+// clientStatuses ranks the known client statuses. A status never moves to an earlier step.
 var clientStatuses = map[string]struct {
 	name string // one string for all allocations
 	step int
@@ -27,10 +13,15 @@ var clientStatuses = map[string]struct {
 	ClientLost:     {ClientLost, 2},
 }
 
-// InternClientStatus is a status as one string for all allocations; "" for one that is not known.
+// InternClientStatus returns the copy of a status that all allocations share, or "" for an invalid
+// status.
 func InternClientStatus(s string) string { return clientStatuses[s].name }
 
-// ClientStatusCanAdvance tells whether an allocation may go from one client status to another.
+// ClientStatusCanAdvance tells whether an allocation may go from one client status to another. A
+// terminal status never changes.
+//
+//	pending ─► running ⇄ unknown
+//	      └─────┴───┴─► complete | failed | lost
 func ClientStatusCanAdvance(from, to string) bool {
 	next, ok := clientStatuses[to]
 	if !ok {
@@ -40,7 +31,8 @@ func ClientStatusCanAdvance(from, to string) bool {
 	return next.step > now || next.step == now && (now < 2 || from == to)
 }
 
-// ClientStatusReportable is Forward for what a node reports.
+// ClientStatusReportable tells whether a node may report this change of status. Only the servers
+// mark an allocation unknown, with a plan.
 func ClientStatusReportable(from, to string) bool {
 	return to != ClientUnknown && ClientStatusCanAdvance(from, to)
 }

@@ -1,21 +1,10 @@
-// This file holds the limits of the settings by which servers are looked after. It is
-// part of the model: pure.
-//
-// Contract: Check refuses only what cannot be meant: with it no server would ever be healthy,
-// or all always, or none would ever vote. The agent's configuration, which imports nothing, has
-// the same limits (agent/config).
-//
-// Example:
-//
-//	if err := Check(&config); err != nil { return err }
-
 package model
 
 import (
 	"time"
 )
 
-// Limits of model.AutopilotConfiguration.
+// Limits of AutopilotConfiguration.
 const (
 	MinLastContact   = 10 * time.Millisecond
 	MaxLastContact   = 24 * time.Hour
@@ -24,7 +13,8 @@ const (
 	MaxMinQuorum     = 50
 )
 
-// Check refuses settings that cannot be meant, with what may be set.
+// Check refuses settings outside the limits, and names the allowed range. The limits exclude only
+// nonsense, such as settings under which no server is ever healthy.
 func (c *AutopilotConfiguration) Check() error {
 	switch {
 	case c.LastContactThreshold < MinLastContact || c.LastContactThreshold > MaxLastContact:

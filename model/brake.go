@@ -4,8 +4,8 @@ import (
 	"time"
 )
 
-// Defaults of model.MassLossConfig, for the brake on replacing what nodes ran
-// that vanish together.
+// Defaults of MassLossConfig. The brake slows the replacement of allocations when many nodes vanish
+// together.
 const (
 	BrakeThreshold = 0.3
 	BrakeMinNodes  = 3
@@ -13,19 +13,19 @@ const (
 	BrakeRate = 6
 )
 
-// releasedFor is how long a release holds: what vanished with the others may come to notice
-// later.
-const releasedFor = 10 * time.Minute
+// brakeReleaseTime is how long a release of the brake lasts. The leader may notice some of the vanished
+// nodes only later.
+const brakeReleaseTime = 10 * time.Minute
 
-// BrakeReleasedUntil is until when the last release of the brake counts; zero when there was none.
+// BrakeReleasedUntil returns when the last release of the brake expires, or zero if there was none.
 func BrakeReleasedUntil(m MassLossConfig) time.Time {
 	if m.ReleasedAt == 0 {
 		return time.Time{}
 	}
-	return time.Unix(0, m.ReleasedAt).Add(releasedFor)
+	return time.Unix(0, m.ReleasedAt).Add(brakeReleaseTime)
 }
 
-// BrakeSettings are m with its defaults.
+// BrakeSettings returns m with its defaults filled in.
 func BrakeSettings(m MassLossConfig) MassLossConfig {
 	if m.Threshold <= 0 {
 		m.Threshold = BrakeThreshold
@@ -39,8 +39,8 @@ func BrakeSettings(m MassLossConfig) MassLossConfig {
 	return m
 }
 
-// IsMassLoss tells whether so many of all nodes are enough to put the brake on. m
-// has its defaults.
+// IsMassLoss tells whether enough nodes have vanished to engage the brake. m must come from
+// BrakeSettings.
 func IsMassLoss(m MassLossConfig, vanished, all int) bool {
 	return vanished >= m.MinNodes && float64(vanished) >= m.Threshold*float64(all)
 }

@@ -1,16 +1,3 @@
-// This file is the block in which a group says how many of its instances have to stay
-// available, whoever wants some to leave: drains, updates, preemption, rebalancing. It is part
-// of the model: pure data and rules. What counts as available is in sched/disruption.
-//
-// Contract: exactly one of the two attributes is set: a number of instances, or a share of
-// the group's count in percent. Shares are rounded up, both of them, as a Kubernetes
-// PodDisruptionBudget does.
-//
-// Example:
-//
-//	b := &Budget{MaxUnavailable: "25%"}
-//	b.Keeps(10) // 7
-
 package model
 
 import (
@@ -18,14 +5,18 @@ import (
 	"strings"
 )
 
-// Budget is the disruption_budget block.
+// Budget is the disruption_budget block. It says how many instances of a group must stay available
+// during drains, updates, preemption and rebalancing. Package sched/disruption defines "available".
+//
+// Exactly one field is set, to a number of instances or a percentage of the count. Percentages
+// round up in both fields, as in a Kubernetes PodDisruptionBudget.
 type Budget struct {
 	MaxUnavailable string // "1" or "25%"
 	MinAvailable   string
 }
 
-// Keeps is how many of a group of count instances have to stay available: more than count
-// if it asks for that. A budget with a fault keeps nothing.
+// Keeps returns how many of count instances must stay available. The result may exceed count. An
+// invalid budget keeps none.
 func (b *Budget) Keeps(count int) int {
 	if b == nil || count <= 0 {
 		return 0
@@ -41,7 +32,8 @@ func (b *Budget) Keeps(count int) int {
 	return max(0, count-n)
 }
 
-// budgetAmount is what a text means of a count; false when it means nothing.
+// budgetAmount converts "3" or "25%" of count to a number of instances. It returns false for
+// invalid text.
 func budgetAmount(text string, count int) (int, bool) {
 	digits, share := strings.CutSuffix(text, "%")
 	n, err := strconv.ParseUint(digits, 10, 31)
@@ -54,10 +46,10 @@ func budgetAmount(text string, count int) (int, bool) {
 	return int(n), true
 }
 
-// AttrProblem is a fault; Attr is "" for one of the whole block.
+// AttrProblem is a validation error within a block. Attr is "" if it concerns the whole block.
 type AttrProblem struct{ Attr, Message, Hint string }
 
-// Problems finds what is wrong with a budget by itself.
+// Problems validates the budget without regard to its group.
 func (b *Budget) Problems() []AttrProblem {
 	const hint = `a number of instances, such as 1, or a share of count, such as "25%"`
 	switch {

@@ -40,8 +40,8 @@ type MassLossConfig struct {
 	ReleasedAt int64   // unix ns of its last release
 }
 
-// RebalanceConfig has running services moved to better nodes. 0 means the default, of
-// model/rebalance.
+// RebalanceConfig has running services moved to better nodes. A zero field means the default;
+// see WithDefaults.
 type RebalanceConfig struct {
 	Enabled  bool
 	MaxMoves int     // a minute, and under way at once

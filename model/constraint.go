@@ -1,13 +1,3 @@
-// This file is the language in which constraint and affinity blocks speak of a
-// node: "${attr.kernel.name} = linux". It is part of the model: pure rules.
-//
-// Invariants: an operator is known here or nowhere; what Fault lets pass, the
-// scheduler's compiler of rules understands.
-//
-// Example:
-//
-//	fault, hint := ConstraintFault("${attr.os.version}", OperatorVersion, ">= 22.04")
-
 package model
 
 import (
@@ -17,7 +7,7 @@ import (
 	"strings"
 )
 
-// Operators besides =, ==, is, !=, not, <, <=, >, >=.
+// Operators of constraints and affinities, besides =, ==, is, !=, not, <, <=, >, >=.
 const (
 	OperatorRegexp           = "regexp"
 	OperatorVersion          = "version"
@@ -32,8 +22,8 @@ const (
 )
 
 var (
-	versions = regexp.MustCompile(`^\s*(?:=|!=|>=|<=|>|<|~>)?\s*v?\d+(?:\.\d+)*(?:-[0-9A-Za-z.~-]+)?(?:\+[0-9A-Za-z.~-]+)?\s*$`)
-	semvers  = regexp.MustCompile(`^\s*(?:=|!=|>=|<=|>|<)?\s*v?\d+(?:\.\d+){0,2}(?:-[0-9A-Za-z.-]+)?(?:\+[0-9A-Za-z.-]+)?\s*$`)
+	versionPattern = regexp.MustCompile(`^\s*(?:=|!=|>=|<=|>|<|~>)?\s*v?\d+(?:\.\d+)*(?:-[0-9A-Za-z.~-]+)?(?:\+[0-9A-Za-z.~-]+)?\s*$`)
+	semverPattern  = regexp.MustCompile(`^\s*(?:=|!=|>=|<=|>|<)?\s*v?\d+(?:\.\d+){0,2}(?:-[0-9A-Za-z.-]+)?(?:\+[0-9A-Za-z.-]+)?\s*$`)
 )
 
 // IsDistinctOperator tells whether an operator compares instances with one another instead
@@ -42,9 +32,10 @@ func IsDistinctOperator(operator string) bool {
 	return operator == OperatorDistinctHosts || operator == OperatorDistinctProperty
 }
 
-// ConstraintFault tells what is wrong with a comparison, and what to write; "" for nothing.
-// A right side that is known only on the node is not looked into.
-func ConstraintFault(left, operator, right string) (fault, hint string) {
+// ConstraintProblem validates a comparison such as "${attr.kernel.name} = linux", and returns "" if
+// it is valid. The scheduler must be able to compile every comparison that passes. A right side
+// with "${" is not checked, because its value depends on the node.
+func ConstraintProblem(left, operator, right string) (fault, hint string) {
 	switch operator {
 	case OperatorDistinctHosts:
 		if _, err := strconv.ParseBool(right); err != nil && right != "" {
@@ -60,9 +51,9 @@ func ConstraintFault(left, operator, right string) (fault, hint string) {
 			return fmt.Sprintf("%.40q is not a regular expression: %v", right, err), ""
 		}
 	case OperatorVersion:
-		fault, hint = versionFault(versions, right)
+		fault, hint = versionProblem(versionPattern, right)
 	case OperatorSemver:
-		fault, hint = versionFault(semvers, right)
+		fault, hint = versionProblem(semverPattern, right)
 	case OperatorSetContains, OperatorSetContainsAll, OperatorSetContainsAny:
 		if right == "" {
 			return operator + " needs a value", ""
@@ -81,7 +72,7 @@ func ConstraintFault(left, operator, right string) (fault, hint string) {
 	return fault, hint
 }
 
-func versionFault(form *regexp.Regexp, list string) (fault, hint string) {
+func versionProblem(form *regexp.Regexp, list string) (fault, hint string) {
 	for r := range strings.SplitSeq(list, ",") {
 		if !form.MatchString(r) && !strings.Contains(list, "${") {
 			return fmt.Sprintf("%.40q is not a version constraint", list), `such as ">= 1.2, < 2.0"`

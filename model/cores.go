@@ -1,15 +1,3 @@
-// This file is how lists of processor cores are written down, and how nodes tell on
-// which memory (NUMA) node each of theirs is. It is part of the model: pure data and rules.
-//
-//	numa.node.count = 2
-//	numa.node0.cores = 0-7      a core reaches the memory of its own node fastest
-//	numa.node1.cores = 8-15
-//
-// Example:
-//
-//	attributes := NUMAAttributes(map[uint32][]uint16{0: {0, 1}, 1: {2, 3}})
-//	apart, known := NUMANodes(attributes) // [[0 1] [2 3]], true
-
 package model
 
 import (
@@ -20,24 +8,24 @@ import (
 	"strings"
 )
 
-// What a task may ask of the memory nodes of its cores.
+// NUMA affinities of a task's cores.
 const (
 	NUMANone    = "none"
-	NUMAPrefer  = "prefer"  // one, if a node that is chosen has so many free on one
-	NUMARequire = "require" // one
+	NUMAPrefer  = "prefer"  // all on one NUMA node, if the chosen machine has enough free there
+	NUMARequire = "require" // all on one NUMA node
 )
 
-// NUMAAffinities are all of them.
+// NUMAAffinities lists the valid affinities.
 func NUMAAffinities() []string { return []string{NUMANone, NUMAPrefer, NUMARequire} }
 
-// Attributes of nodes.
+// Node attributes that describe the NUMA topology.
 const (
-	attrCount  = "numa.node.count"
-	attrPrefix = "numa.node"
-	attrSuffix = ".cores"
+	numaCountAttr  = "numa.node.count"
+	numaAttrPrefix = "numa.node"
+	numaAttrSuffix = ".cores"
 )
 
-// maxListedCores bounds a list of cores: more than any machine has.
+// maxListedCores bounds core ids, far above those of any machine.
 const maxListedCores = 1 << 13
 
 // ParseCores reads a list of numbers and ranges, "0-3,8".
@@ -61,7 +49,7 @@ func ParseCores(text string) ([]uint16, error) {
 	return slices.Compact(out), nil
 }
 
-// FormatCores writes a sorted list as Parse reads it.
+// FormatCores writes a sorted list as ParseCores reads it.
 func FormatCores(list []uint16) string {
 	var b strings.Builder
 	for i := 0; i < len(list); {
@@ -82,20 +70,24 @@ func FormatCores(list []uint16) string {
 	return b.String()
 }
 
-// NUMAAttributes are what a node says of its memory nodes, each with its sorted cores.
+// NUMAAttributes encodes the sorted cores of each NUMA node as node attributes:
+//
+//	numa.node.count = 2
+//	numa.node0.cores = 0-7      a core reaches the memory of its own node fastest
+//	numa.node1.cores = 8-15
 func NUMAAttributes(byNode map[uint32][]uint16) map[string]string {
-	out := map[string]string{attrCount: strconv.Itoa(len(byNode))}
+	out := map[string]string{numaCountAttr: strconv.Itoa(len(byNode))}
 	for id, list := range byNode {
-		out[attrPrefix+strconv.FormatUint(uint64(id), 10)+attrSuffix] = FormatCores(list)
+		out[numaAttrPrefix+strconv.FormatUint(uint64(id), 10)+numaAttrSuffix] = FormatCores(list)
 	}
 	return out
 }
 
-// NUMANodes are a node's cores by memory node, in the order of their ids; nil when there is one
-// only. known is false when the node has several and does not tell which cores are on which,
-// as agents of earlier versions do.
+// NUMANodes decodes NUMAAttributes into the cores of each NUMA node, ordered by id. It returns nil
+// for a machine with one NUMA node. known is false if the machine has several, but its agent is too
+// old to list their cores.
 func NUMANodes(attributes map[string]string) (apart [][]uint16, known bool) {
-	if n, err := strconv.Atoi(attributes[attrCount]); err != nil || n <= 1 {
+	if n, err := strconv.Atoi(attributes[numaCountAttr]); err != nil || n <= 1 {
 		return nil, true
 	}
 	type one struct {
@@ -104,10 +96,10 @@ func NUMANodes(attributes map[string]string) (apart [][]uint16, known bool) {
 	}
 	var nodes []one
 	for name, text := range attributes {
-		if !strings.HasPrefix(name, attrPrefix) || !strings.HasSuffix(name, attrSuffix) {
+		if !strings.HasPrefix(name, numaAttrPrefix) || !strings.HasSuffix(name, numaAttrSuffix) {
 			continue
 		}
-		id, err := strconv.ParseUint(name[len(attrPrefix):len(name)-len(attrSuffix)], 10, 32)
+		id, err := strconv.ParseUint(name[len(numaAttrPrefix):len(name)-len(numaAttrSuffix)], 10, 32)
 		list, wrong := ParseCores(text)
 		if err == nil && wrong == nil {
 			nodes = append(nodes, one{id, list})

@@ -1,39 +1,241 @@
-// This file is the block in which a group says what it comes after. It is part of
-// the model: pure data. What follows from it is in model/precedence (which jobs may be
-// registered) and sched/readiness (which groups wait).
-//
-// Example:
-//
-//	d := &Dependency{Name: "db", Condition: ConditionHealthy}
-
 package model
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
 
 // Conditions of a dependency.
 const (
-	// ConditionStarted: as many instances as the group's count run or, of a batch job, have run.
+	// ConditionStarted requires count running instances. Finished instances of a batch job count too.
 	ConditionStarted = "started"
-	// ConditionHealthy: as many do well. It is what a dependency that says nothing asks for.
+	// ConditionHealthy requires count healthy instances. It is the default.
 	ConditionHealthy = "healthy"
-	// ConditionCompleted: all instances of a batch job have done their work.
+	// ConditionCompleted requires that all instances of a batch job have completed.
 	ConditionCompleted = "completed"
 )
 
-// DependencyConditions are all of them.
+// DependencyConditions lists the valid conditions.
 func DependencyConditions() []string {
 	return []string{ConditionStarted, ConditionHealthy, ConditionCompleted}
 }
 
-// Dependency is something that has to be there before the instances of a group are
-// started for the first time: a group of the same job, or groups of another one.
+// Dependency is the depends_on block. It names a group of the same job, or groups of another job,
+// that must meet a condition before a group first starts. Package sched/readiness decides which
+// groups wait.
+//
+//	web ──depends_on──► db          web is started after db, updated after db, and
+//	                                stopped before db
 type Dependency struct {
-	Name      string // the block's label: a group of the same job; with Job a name for people
-	Job       string // "": the same
+	Name      string // the block's label: a group of this job, or any name if Job is set
+	Job       string // "": this job
 	Namespace string // of Job; "": that of the job it is written in
 	Group     string // of Job; "": all of its groups
-	Condition string // "": Healthy
+	Condition string // "": ConditionHealthy
 }
 
-// Asks is the condition, the default written out.
+// Asks returns the condition, or the default if none is set.
 func (d *Dependency) Asks() string { return cmp.Or(d.Condition, ConditionHealthy) }
+
+// MaxReachedGroups bounds the groups that CheckDependencyCycle visits, so that it takes
+// milliseconds.
+const MaxReachedGroups = 10_000
+
+// GroupKey names a group.
+type GroupKey struct{ Namespace, Job, Group string }
+
+// HasDependencies tells whether the job or one of its groups has a depends_on block.
+func (j *Job) HasDependencies() bool {
+	return j != nil && (len(j.DependsOn) > 0 || slices.ContainsFunc(j.TaskGroups, func(g *TaskGroup) bool { return len(g.DependsOn) > 0 }))
+}
+
+// DependenciesOf returns a group's dependencies: first the job's, then its own.
+func (j *Job) DependenciesOf(g *TaskGroup) []*Dependency {
+	return slices.Concat(j.DependsOn, g.DependsOn)
+}
+
+// DependencyTarget returns the job that d points to.
+func (j *Job) DependencyTarget(d *Dependency) NamespacedID {
+	return NamespacedID{Namespace: cmp.Or(d.Namespace, j.Namespace), ID: cmp.Or(d.Job, j.ID)}
+}
+
+// IsLocalDependency tells whether d points to a group of j itself.
+func (j *Job) IsLocalDependency(d *Dependency) bool {
+	return j.DependencyTarget(d) == NamespacedID{Namespace: j.Namespace, ID: j.ID}
+}
+
+// GroupName returns the group that d points to, or "" for all groups of the target job.
+func (d *Dependency) GroupName() string {
+	if d.Job == "" {
+		return d.Name
+	}
+	return d.Group
+}
+
+// DependencyText names the target of d for users: "group db", "group db of job postgres".
+func (j *Job) DependencyText(d *Dependency) string {
+	id, group := j.DependencyTarget(d), d.GroupName()
+	if group != "" && j.IsLocalDependency(d) {
+		return "group " + group
+	}
+	name := "job " + id.ID
+	if id.Namespace != j.Namespace {
+		name += " in namespace " + id.Namespace
+	}
+	if group != "" {
+		name = "group " + group + " of " + name
+	}
+	return name
+}
+
+// DependencyGroups returns the groups that d selects, in job order. The receiver is the job that d
+// points to.
+func (j *Job) DependencyGroups(d *Dependency) []*TaskGroup {
+	name := d.GroupName()
+	var out []*TaskGroup
+	for _, g := range j.TaskGroups {
+		if name == "" || g.Name == name {
+			out = append(out, g)
+		}
+	}
+	return out
+}
+
+// GroupsBefore returns the groups of j that group depends on, directly or indirectly, each with its
+// required condition. If two paths reach a group, the shorter one sets the condition.
+func (j *Job) GroupsBefore(group string) map[string]string {
+	out := make(map[string]string)
+	for next := []string{group}; len(next) > 0; {
+		g := j.Group(next[0])
+		next = next[1:]
+		if g == nil {
+			continue
+		}
+		for _, d := range j.DependenciesOf(g) {
+			if !j.IsLocalDependency(d) {
+				continue
+			}
+			for _, t := range j.DependencyGroups(d) {
+				if out[t.Name] == "" {
+					out[t.Name] = d.Asks()
+					next = append(next, t.Name)
+				}
+			}
+		}
+	}
+	return out
+}
+
+// Dependents names up to limit groups of other jobs that depend on j.
+func (j *Job) Dependents(others func(yield func(*Job) bool), limit int) []string {
+	var out []string
+	id := NamespacedID{Namespace: j.Namespace, ID: j.ID}
+	for o := range others {
+		if o.Stop || o.Namespace == j.Namespace && o.ID == j.ID || !o.HasDependencies() {
+			continue
+		}
+		for _, g := range o.TaskGroups {
+			on := func(d *Dependency) bool { return o.DependencyTarget(d) == id }
+			if len(out) < limit && slices.ContainsFunc(o.DependenciesOf(g), on) {
+				out = append(out, GroupKey{o.Namespace, o.ID, g.Name}.text(j))
+			}
+		}
+	}
+	return out
+}
+
+// CheckDependencyCycle refuses a job whose dependencies lead into a cycle. lookup returns nil for a
+// job that does not exist. Such a job is checked when it is registered.
+func (j *Job) CheckDependencyCycle(lookup func(namespace, id string) *Job) error {
+	if !j.HasDependencies() {
+		return nil // no cycle can pass through j
+	}
+	s := &cycleSearch{start: j, lookup: lookup, state: make(map[GroupKey]visitState)}
+	for _, g := range j.TaskGroups {
+		if s.from(GroupKey{j.Namespace, j.ID, g.Name}); s.cycle != nil {
+			return Errorf(CodeInvalid, "job %q would wait for itself: %s; take one of these dependencies away", j.ID, s.words())
+		}
+	}
+	if len(s.state) > MaxReachedGroups {
+		return Errorf(CodeInvalid, "job %q depends, over others, on more than %d groups, too many to be sure that none waits for itself", j.ID, MaxReachedGroups)
+	}
+	return nil
+}
+
+// visitState is how far a cycleSearch has got with a group.
+type visitState uint8
+
+const (
+	visitOpen visitState = iota + 1 // on the current path
+	visitDone                       // leads to no cycle
+)
+
+// cycleSearch follows dependencies depth first.
+type cycleSearch struct {
+	start  *Job
+	lookup func(namespace, id string) *Job
+	state  map[GroupKey]visitState
+	way    []GroupKey
+	cycle  []GroupKey
+}
+
+func (s *cycleSearch) job(namespace, id string) *Job {
+	if namespace == s.start.Namespace && id == s.start.ID {
+		return s.start
+	}
+	return s.lookup(namespace, id)
+}
+
+func (s *cycleSearch) from(k GroupKey) {
+	if s.state[k] == visitOpen {
+		s.cycle = append(slices.Clone(s.way[slices.Index(s.way, k):]), k)
+	}
+	if s.state[k] != 0 || s.cycle != nil || len(s.state) > MaxReachedGroups {
+		return
+	}
+	s.state[k] = visitOpen
+	s.way = append(s.way, k)
+	if j := s.job(k.Namespace, k.Job); j != nil {
+		if g := j.Group(k.Group); g != nil {
+			s.along(j, g)
+		}
+	}
+	s.way = s.way[:len(s.way)-1]
+	s.state[k] = visitDone
+}
+
+// along visits every group that g depends on.
+func (s *cycleSearch) along(j *Job, g *TaskGroup) {
+	for _, d := range j.DependenciesOf(g) {
+		id := j.DependencyTarget(d)
+		target := s.job(id.Namespace, id.ID)
+		if target == nil {
+			continue
+		}
+		for _, t := range target.DependencyGroups(d) {
+			if s.from(GroupKey{id.Namespace, id.ID, t.Name}); s.cycle != nil {
+				return
+			}
+		}
+	}
+}
+
+func (s *cycleSearch) words() string {
+	names := make([]string, len(s.cycle))
+	for i, k := range s.cycle {
+		names[i] = k.text(s.start)
+	}
+	return strings.Join(names, " → ")
+}
+
+// text names a group as seen from a job: web, postgres.db, other/postgres.db.
+func (k GroupKey) text(from *Job) string {
+	switch {
+	case k.Namespace != from.Namespace:
+		return k.Namespace + "/" + k.Job + "." + k.Group
+	case k.Job != from.ID:
+		return k.Job + "." + k.Group
+	}
+	return k.Group
+}

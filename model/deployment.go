@@ -1,6 +1,12 @@
 package model
 
-import "time"
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/model/feature"
+)
 
 // Deployment statuses.
 const (
@@ -11,7 +17,15 @@ const (
 	DeploymentCancelled  = "cancelled"
 )
 
-// Deployment is the roll-out of one job version, gated by health.
+// Deployment is the roll-out of one version of a service or system job, gated by health.
+//
+//	            ┌─ paused ◄─► running ─┐
+//	created ────┤                      ├─► successful | failed | cancelled
+//	            └──────────────────────┘
+//
+// A job has at most one active deployment, which belongs to its newest version. A group with
+// canaries waits for promotion, which makes them ordinary instances. The canaries of a system job
+// replace instances instead of running beside them.
 type Deployment struct {
 	ID                 string
 	Namespace          string
@@ -45,4 +59,203 @@ type DeploymentState struct {
 	HealthyAllocs     int
 	UnhealthyAllocs   int
 	LiveAllocs        int `json:"-"` // placed, and to run
+}
+
+// DeploymentLevel returns the feature level from which the job's updates are deployments.
+func (j *Job) DeploymentLevel() feature.Level {
+	if j.Type == JobTypeSystem {
+		return feature.SystemDeployments
+	}
+	return feature.Deployments
+}
+
+// AttrHealth is the node attribute that says for which jobs the agent reports allocation health:
+// "1" for services, HealthOfAllJobs for all. For older agents the leader derives health from task
+// states.
+const (
+	AttrHealth      = "steppe.health"
+	HealthOfAllJobs = "2"
+)
+
+// ReportsHealth tells whether an agent reports the health of the job's allocations. attr is its
+// node's AttrHealth.
+func ReportsHealth(attr string, job *Job) bool {
+	return attr == HealthOfAllJobs || attr != "" && job.Type != JobTypeSystem
+}
+
+// Values of Deployment.StatusDescription.
+const (
+	DeploymentDescRunning        = "Deployment is running"
+	DeploymentDescNeedsPromotion = "Deployment is running, and waits for its canaries to be promoted"
+	DeploymentDescPaused         = "Deployment is paused"
+	DeploymentDescSuccessful     = "Deployment completed: all instances are of the new version, and healthy"
+	DeploymentDescNewer          = "Cancelled because the job has a newer version"
+	DeploymentDescStopped        = "Cancelled because the job is stopped"
+	DeploymentDescUnhealthy      = "Failed because of an unhealthy allocation"
+	DeploymentDescDeadline       = "Failed because a group made no progress within progress_deadline"
+	DeploymentDescOperator       = "Failed because an operator said so"
+)
+
+// DeploymentStrategy returns the update block that governs a group's deployments, or nil if it has
+// no deployments. With max_parallel = 0 all instances are replaced at once, without one.
+func (j *Job) DeploymentStrategy(g *TaskGroup) *UpdateStrategy {
+	if j.Type != JobTypeService && j.Type != JobTypeSystem {
+		return nil
+	}
+	u := g.Update
+	if u == nil {
+		u = j.Update
+	}
+	if u == nil || u.MaxParallel <= 0 {
+		return nil
+	}
+	return u
+}
+
+// NeedsDeployment tells whether the job uses an update setting that works only with deployments.
+func (j *Job) NeedsDeployment() bool {
+	usual := NewUpdateStrategy()
+	for _, g := range j.TaskGroups {
+		if g == nil {
+			continue
+		}
+		u := j.DeploymentStrategy(g)
+		if u == nil {
+			continue
+		}
+		if u.Canary > 0 || u.AutoRevert || u.AutoPromote || u.HealthCheck == HealthCheckManual ||
+			u.HealthyDeadline != usual.HealthyDeadline || u.ProgressDeadline != usual.ProgressDeadline {
+			return true
+		}
+	}
+	return false
+}
+
+// HealthCheckManual is the health_check with which an operator sets health.
+const HealthCheckManual = "manual"
+
+// NewDeployment returns the deployment for a job version, or nil if no group takes part. waits
+// tells which groups begin with canaries.
+func NewDeployment(id string, job *Job, now time.Time, waits func(g *TaskGroup) bool) *Deployment {
+	d := &Deployment{
+		ID: id, Namespace: job.Namespace, JobID: job.ID, JobVersion: job.Version, JobModifyIndex: job.ModifyIndex,
+		JobSpecModifyIndex: job.JobModifyIndex, JobCreateIndex: job.CreateIndex, Status: DeploymentRunning,
+		TaskGroups: make(map[string]*DeploymentState), CreateTime: now.UnixNano(), ModifyTime: now.UnixNano(),
+	}
+	for _, g := range job.TaskGroups {
+		u := job.DeploymentStrategy(g)
+		if u == nil || g.Count <= 0 {
+			continue
+		}
+		s := &DeploymentState{
+			AutoRevert: u.AutoRevert, AutoPromote: u.AutoPromote, ProgressDeadline: u.ProgressDeadline, DesiredTotal: g.Count,
+		}
+		if u.Canary > 0 && waits(g) {
+			s.DesiredCanaries = min(u.Canary, g.Count)
+		}
+		if job.Type == JobTypeSystem && s.ProgressDeadline > 0 {
+			s.ProgressDeadline += u.Stagger // each step may wait out the stagger
+		}
+		s.ResetDeadline(now)
+		d.TaskGroups[g.Name] = s
+	}
+	if len(d.TaskGroups) == 0 {
+		return nil
+	}
+	d.StatusDescription = d.Describe()
+	return d
+}
+
+// ResetDeadline restarts the group's progress_deadline.
+func (s *DeploymentState) ResetDeadline(now time.Time) {
+	s.RequireProgressBy = time.Time{}
+	if s.ProgressDeadline > 0 {
+		s.RequireProgressBy = now.Add(s.ProgressDeadline).UTC()
+	}
+}
+
+// Active tells whether a deployment has not ended.
+func (d *Deployment) Active() bool {
+	return d != nil && (d.Status == DeploymentRunning || d.Status == DeploymentPaused)
+}
+
+// IsOf tells whether the deployment belongs to this version of the job.
+func (d *Deployment) IsOf(job *Job) bool {
+	return d != nil && job != nil && d.JobVersion == job.Version && d.JobCreateIndex == job.CreateIndex
+}
+
+// NeedsPromotion tells whether a group has canaries that are not promoted.
+func (s *DeploymentState) NeedsPromotion() bool { return s.DesiredCanaries > 0 && !s.Promoted }
+
+// GroupNames returns the sorted names of the deployment's groups.
+func (d *Deployment) GroupNames() []string { return slices.Sorted(maps.Keys(d.TaskGroups)) }
+
+// UnpromotedGroups are the groups that wait for a promotion.
+func (d *Deployment) UnpromotedGroups() []string {
+	return slices.DeleteFunc(d.GroupNames(), func(g string) bool { return !d.TaskGroups[g].NeedsPromotion() })
+}
+
+// Describe returns the StatusDescription of an active deployment.
+func (d *Deployment) Describe() string {
+	switch {
+	case d.Status == DeploymentPaused:
+		return DeploymentDescPaused
+	case len(d.UnpromotedGroups()) > 0:
+		return DeploymentDescNeedsPromotion
+	}
+	return DeploymentDescRunning
+}
+
+// Copy returns a deep copy.
+func (d *Deployment) Copy() *Deployment {
+	next := *d
+	next.TaskGroups = make(map[string]*DeploymentState, len(d.TaskGroups))
+	for name, s := range d.TaskGroups {
+		own := *s
+		own.PlacedCanaries = slices.Clone(s.PlacedCanaries)
+		next.TaskGroups[name] = &own
+	}
+	return &next
+}
+
+// Healthy tells whether the allocation was judged healthy and is not unknown. Before the first
+// verdict it is neither Healthy nor Unhealthy.
+func (a *Allocation) Healthy() bool {
+	return hasHealthVerdict(a) && *a.DeploymentStatus.Healthy && a.ClientStatus != ClientUnknown
+}
+
+// Unhealthy tells whether the allocation was judged unhealthy.
+func (a *Allocation) Unhealthy() bool { return hasHealthVerdict(a) && !*a.DeploymentStatus.Healthy }
+
+func hasHealthVerdict(a *Allocation) bool {
+	return a.DeploymentStatus != nil && a.DeploymentStatus.Healthy != nil
+}
+
+// IsCanary tells whether an allocation is a canary that was not promoted.
+func (a *Allocation) IsCanary() bool { return a.DeploymentStatus != nil && a.DeploymentStatus.Canary }
+
+// HealthyCanaries counts the group's canaries that are healthy and not terminal.
+func (s *DeploymentState) HealthyCanaries(alloc func(id string) *Allocation) int {
+	n := 0
+	for _, id := range s.PlacedCanaries {
+		if a := alloc(id); a != nil && !a.Terminal() && a.Healthy() {
+			n++
+		}
+	}
+	return n
+}
+
+// RolledOut tells whether the group needs no promotion and all its new instances are placed.
+func (s *DeploymentState) RolledOut() bool {
+	return !s.NeedsPromotion() && s.LiveAllocs >= s.DesiredTotal
+}
+
+// Done tells whether the group needs no promotion and all its new instances are healthy.
+func (s *DeploymentState) Done() bool {
+	return !s.NeedsPromotion() && s.HealthyAllocs >= s.DesiredTotal
+}
+
+// AutoReverts tells whether the job is reverted when the deployment fails.
+func (d *Deployment) AutoReverts() bool {
+	return slices.ContainsFunc(d.GroupNames(), func(g string) bool { return d.TaskGroups[g].AutoRevert })
 }

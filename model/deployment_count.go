@@ -4,13 +4,13 @@ import (
 	"time"
 )
 
-// WithHealth is an allocation's part in its deployment with that word on its health.
+// WithHealth returns a new deployment status for the allocation, with the given health.
 func (a *Allocation) WithHealth(healthy bool, at time.Time, index uint64) *AllocDeploymentStatus {
 	return &AllocDeploymentStatus{Healthy: &healthy, Timestamp: at, Canary: a.IsCanary(), ModifyIndex: index}
 }
 
-// MergeHealth takes a node's word on health; whether the allocation is a canary
-// is the servers'. It is for what was before feature level Deployments.
+// MergeHealth takes health from a node's report and keeps the canary flag, which the servers own.
+// From feature.Deployments on, HealthAfterReport applies instead.
 func MergeHealth(now, report *AllocDeploymentStatus, index uint64) *AllocDeploymentStatus {
 	next := *report
 	next.ModifyIndex = index
@@ -18,10 +18,10 @@ func MergeHealth(now, report *AllocDeploymentStatus, index uint64) *AllocDeploym
 	return &next
 }
 
-// HealthAfterReport is an allocation's part in its deployment after a report with a client status (and
-// report nil: the node says nothing of health). The first word counts; but what fails is
-// not healthy, whatever was said. A report of what the node knew before the allocation
-// was in this deployment says nothing of it.
+// HealthAfterReport returns the allocation's deployment status after its node has reported a client
+// status. report is nil if the node reported no health. The first verdict stands, except that a
+// failed allocation always becomes unhealthy. A verdict from before the allocation joined this
+// deployment is ignored.
 //
 //	nothing ─► healthy ─(fails)─► unhealthy
 //	      └──────────────────────────┘
@@ -43,10 +43,10 @@ func (a *Allocation) HealthAfterReport(status string, report *AllocDeploymentSta
 	return a.WithHealth(*report.Healthy, report.Timestamp, index)
 }
 
-// weight is what an allocation counts in its deployment.
-type weight struct{ live, healthy, unhealthy int }
+// allocTally is what one allocation adds to its deployment's counters.
+type allocTally struct{ live, healthy, unhealthy int }
 
-func weigh(a *Allocation) (w weight) {
+func tallyOf(a *Allocation) (w allocTally) {
 	if !a.Terminal() && a.ClientStatus != ClientUnknown {
 		w.live++
 		if a.Healthy() {
@@ -59,33 +59,33 @@ func weigh(a *Allocation) (w weight) {
 	return w
 }
 
-// joined tells whether an allocation is new in its deployment.
-func joined(before, after *Allocation) bool {
+// joinedDeployment tells whether an allocation is new in its deployment.
+func joinedDeployment(before, after *Allocation) bool {
 	return before == nil || before.DeploymentID != after.DeploymentID
 }
 
-// CountsInDeployment tells whether a change of an allocation (before is nil for one that is placed)
-// changes what its deployment counts.
+// CountsInDeployment tells whether a change of an allocation affects its deployment's counters.
+// before is nil for a new allocation.
 func CountsInDeployment(before, after *Allocation) bool {
-	return after.DeploymentID != "" && (joined(before, after) || weigh(before) != weigh(after))
+	return after.DeploymentID != "" && (joinedDeployment(before, after) || tallyOf(before) != tallyOf(after))
 }
 
-// Count counts a change of an allocation in its deployment, which may be changed.
-func (d *Deployment) Count(before, after *Allocation, now time.Time, index uint64) {
+// CountAlloc updates the counters for a change of an allocation. It modifies d.
+func (d *Deployment) CountAlloc(before, after *Allocation, now time.Time, index uint64) {
 	s := d.TaskGroups[after.TaskGroup]
 	if s == nil {
 		return
 	}
-	var was weight
-	is, fresh := weigh(after), joined(before, after)
+	var was allocTally
+	is, fresh := tallyOf(after), joinedDeployment(before, after)
 	if !fresh {
-		was = weigh(before)
+		was = tallyOf(before)
 	}
 	s.LiveAllocs += is.live - was.live
 	s.HealthyAllocs += is.healthy - was.healthy
 	s.UnhealthyAllocs += is.unhealthy - was.unhealthy
 	if is.healthy > was.healthy {
-		s.Progressed(now)
+		s.ResetDeadline(now)
 	}
 	if !fresh {
 		d.HealthIndex = index
@@ -97,7 +97,7 @@ func (d *Deployment) Count(before, after *Allocation, now time.Time, index uint6
 	}
 }
 
-// UsesDeployment tells whether a plan brings a deployment, or old versions beside the new one.
+// UsesDeployment tells whether the plan carries a deployment, or places an older job version.
 func (p *Plan) UsesDeployment() bool {
 	if p.Deployment != nil {
 		return true
@@ -108,4 +108,57 @@ func (p *Plan) UsesDeployment() bool {
 		}
 	}
 	return false
+}
+
+// SetSize sizes a system job's group to the number of nodes that take part, and caps the requested
+// canaries at that number. It tells whether anything changed. The scheduler counts the nodes at
+// every decision.
+func (s *DeploymentState) SetSize(nodes, canary int) bool {
+	canaries := s.DesiredCanaries
+	if s.NeedsPromotion() {
+		canaries = max(1, min(canary, nodes))
+	}
+	news := s.DesiredTotal != nodes || s.DesiredCanaries != canaries
+	s.DesiredTotal, s.DesiredCanaries = nodes, canaries
+	return news
+}
+
+// ResizeDeployment copies the group sizes from a plan's deployment to d, for system jobs only. row
+// returns the writable copy of d, and is called only if a size differs. No feature gate is needed:
+// system jobs have no deployments below feature.SystemDeployments.
+func ResizeDeployment(d, plan *Deployment, job *Job, row func(id string) *Deployment) {
+	if job.Type != JobTypeSystem {
+		return
+	}
+	for name, s := range d.TaskGroups {
+		p := plan.TaskGroups[name]
+		if p == nil || p.DesiredTotal == s.DesiredTotal && (!s.NeedsPromotion() || p.DesiredCanaries == s.DesiredCanaries) {
+			continue
+		}
+		next := row(d.ID).TaskGroups[name]
+		if next.DesiredTotal = p.DesiredTotal; next.NeedsPromotion() {
+			next.DesiredCanaries = p.DesiredCanaries
+		}
+	}
+}
+
+// HasNoNodes tells whether no node takes part in a system job's deployment.
+func (d *Deployment) HasNoNodes() bool {
+	for _, s := range d.TaskGroups {
+		if s.DesiredTotal > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// NoneHealthy tells whether the deployment has no healthy allocation. Such a deployment is not successful,
+// even if no node is left to run it.
+func (d *Deployment) NoneHealthy() bool {
+	for _, s := range d.TaskGroups {
+		if s.HealthyAllocs > 0 {
+			return false
+		}
+	}
+	return true
 }

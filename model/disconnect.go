@@ -1,18 +1,3 @@
-// This file is what a group says of its instances when their node is lost: their
-// disconnect block, in both of its spellings. It is part of the model: pure data and rules.
-//
-//	              ┌─ node back, reports ──► running, or ended; of two of a name one stays
-//	running ─down─► unknown
-//	              └─ lost_after is over, or the node is removed ──► lost
-//
-// Contract: an instance is unknown only by a decision of the servers and only while its
-// node is down, or back and has not reported yet; its node's report ends that. It holds
-// its resources on its node. What the newest version of the job says counts.
-//
-// Example:
-//
-//	if p := DisconnectPolicy(g); p.Keeps() { /* its instances become unknown, not lost */ }
-
 package model
 
 import (
@@ -21,26 +6,34 @@ import (
 	"time"
 )
 
-// Which instance of a name goes on when one is back and its replacement runs.
+// Values of disconnect.reconcile. They choose between an allocation that has reconnected and its
+// replacement.
 const (
-	ReconcileBestScore       = "best_score"       // whose node the scheduler would choose
-	ReconcileLongestRunning  = "longest_running"  // which has run for longer
+	ReconcileBestScore       = "best_score"       // the one whose node scores higher
+	ReconcileLongestRunning  = "longest_running"  // the one that has run longer
 	ReconcileKeepOriginal    = "keep_original"    // the one that is back
 	ReconcileKeepReplacement = "keep_replacement" // the one that took its place
 )
 
-// AttrUnknown is the attribute of nodes whose agents report again what is unknown. What others
-// run is lost with them: nobody would ever hear of it.
+// AttrUnknown marks nodes whose agents report unknown allocations again after reconnecting.
+// Allocations on other nodes become lost instead, because they would stay unknown for ever.
 const AttrUnknown = "steppe.unknown"
 
-// DisconnectPolicy is what a group asks for.
+// DisconnectPolicy says what happens to a group's allocations when their node goes down. The policy
+// of the newest job version applies.
+//
+//	              ┌─ node back, reports ──► running, or ended; of two of a name one stays
+//	running ─down─► unknown
+//	              └─ lost_after is over, or the node is removed ──► lost
+//
+// Only the servers mark an allocation unknown. It keeps its resources on the node meanwhile.
 type DisconnectPolicy struct {
 	LostAfter time.Duration // how long instances may be unknown; 0 without Replace: without an end
-	Replace   bool          // they are replaced while they are
+	Replace   bool          // unknown instances get replacements
 	Reconcile string
 }
 
-// DisconnectPolicy is a group's policy.
+// DisconnectPolicy merges the group's disconnect block, its older attributes and the defaults.
 func (g *TaskGroup) DisconnectPolicy() DisconnectPolicy {
 	p := DisconnectPolicy{Replace: true, Reconcile: ReconcileBestScore}
 	if g == nil {
@@ -59,8 +52,8 @@ func (g *TaskGroup) DisconnectPolicy() DisconnectPolicy {
 // Keeps tells whether instances become unknown when their node is lost.
 func (p DisconnectPolicy) Keeps() bool { return p.LostAfter > 0 || !p.Replace }
 
-// UsesDisconnect tells whether a group of a job asks for any of it: servers before it would refuse
-// the job, or not act on it.
+// UsesDisconnect tells whether a group has a policy other than the default, which needs
+// feature.Unknown.
 func (j *Job) UsesDisconnect() bool {
 	return slices.ContainsFunc(j.TaskGroups, func(g *TaskGroup) bool {
 		p := g.DisconnectPolicy()
@@ -68,20 +61,20 @@ func (j *Job) UsesDisconnect() bool {
 	})
 }
 
-// MarksUnknown tells whether a plan makes something unknown.
+// MarksUnknown tells whether the plan marks an allocation unknown.
 func (p *Plan) MarksUnknown() bool {
 	return slices.ContainsFunc(p.Stops, func(s *PlanStop) bool { return s != nil && s.ClientStatus == ClientUnknown })
 }
 
-// Stands tells whether what a plan says of an allocation's status still holds: it is
-// unknown only while its node is down, and while the servers want it. What was told to
-// give way meanwhile is lost, when its job is looked at for that.
-func (s *PlanStop) Stands(a *Allocation, node *Node) bool {
+// StillHolds tells whether the stop's client status is still valid when the plan is applied. An
+// allocation becomes unknown only if its node is still down and the servers have not stopped it. An
+// allocation that was preempted meanwhile becomes lost at its job's next evaluation.
+func (s *PlanStop) StillHolds(a *Allocation, node *Node) bool {
 	return s.ClientStatus != ClientUnknown || nodeDown(node) && !a.ServerTerminal()
 }
 
-// OriginalIsBack tells whether what a placement of a plan is to replace is not to be replaced after
-// all: it is unknown, or was to be, and its node is back.
+// OriginalIsBack tells whether the replacement of previous has become needless. That is so if its
+// node is up again, and previous is unknown or this plan would mark it so.
 func (p *Plan) OriginalIsBack(previous *Allocation, node func(id string) *Node) bool {
 	if previous == nil {
 		return false
@@ -94,8 +87,8 @@ func (p *Plan) OriginalIsBack(previous *Allocation, node func(id string) *Node) 
 	})
 }
 
-// LostInText says of an instance that is unknown since a time (unix ns) how long it may be: "in 5m0s" or,
-// if nobody gives it up, "never".
+// LostInText tells users when an unknown allocation becomes lost: "in 5m0s", or never. since is its
+// UnknownSince.
 func (g *TaskGroup) LostInText(since int64, now time.Time) string {
 	p := g.DisconnectPolicy()
 	if p.LostAfter <= 0 {
@@ -106,8 +99,9 @@ func (g *TaskGroup) LostInText(since int64, now time.Time) string {
 
 func nodeDown(n *Node) bool { return n != nil && n.Status == NodeStatusDown }
 
-// ClearUnknown ends that an allocation was unknown, in next, by a report on it. What waited for
-// its return is not of it any more; one that runs is not replaced, whatever is beside it.
+// ClearUnknown updates next when a report arrives for an allocation that was unknown. It drops the
+// link to the evaluation that waited for lost_after. An allocation that still runs also loses the
+// link to its replacement.
 func ClearUnknown(was, next *Allocation) {
 	if was.ClientStatus != ClientUnknown {
 		return
@@ -118,8 +112,8 @@ func ClearUnknown(was, next *Allocation) {
 	}
 }
 
-// Reconnects tells whether a report is on an allocation that was unknown, so that somebody has
-// to look at its job.
+// Reconnects tells whether a report ends the allocation's unknown status. Its job then needs an
+// evaluation.
 func (was *Allocation) Reconnects(up *AllocUpdate) bool {
 	return was.ClientStatus == ClientUnknown && up.ClientStatus != ClientPending
 }

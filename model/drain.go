@@ -1,34 +1,18 @@
-// This file holds the rules of draining a node that servers and clients go by. It
-// is part of the model: pure.
-//
-// Contract: a drain is forced from its deadline on, for good; one without a deadline
-// never is.
-//
-// Example:
-//
-//	if Forced(node.DrainStrategy, now) { ... }
-
 package model
 
 import (
 	"time"
 )
 
-// Statuses of model.DrainMetadata.
+// Statuses of DrainMetadata.
 const (
 	DrainStatusDraining = "draining"
 	DrainStatusComplete = "complete"
 	DrainStatusCanceled = "canceled"
 )
 
-// Forced tells whether the time to leave by itself is over: what is still there is
-// stopped whether it has a place elsewhere or not.
+// Forced tells whether the drain's deadline has passed. The remaining allocations are then stopped
+// even without a replacement. A negative deadline forces at once, and zero never does.
 func (d *DrainStrategy) Forced(now time.Time) bool {
 	return d.Deadline < 0 || d.Deadline > 0 && !now.Before(d.ForceDeadline)
-}
-
-// Migrating tells whether somebody asked for an allocation to go on elsewhere: a drain, or an
-// operator.
-func (a *Allocation) Migrating() bool {
-	return a.DesiredTransition.Migrate != nil && *a.DesiredTransition.Migrate
 }

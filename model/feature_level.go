@@ -1,12 +1,3 @@
-// This file says which feature level a job needs: who proposes one asks before, and
-// apply refuses it on all servers alike. It is part of the model: pure rules.
-//
-// Invariant: a job that asks for nothing new needs feature.Base.
-//
-// Example:
-//
-//	if FeatureLevel(job) > snap.FeatureLevel() { /* not before all servers understand it */ }
-
 package model
 
 import (
@@ -16,7 +7,8 @@ import (
 	"github.com/steppe-project/steppe/model/feature"
 )
 
-// FeatureLevel is the level that came with all that a job asks for: Base for most.
+// FeatureLevel returns the lowest feature level that supports the job: feature.Base for most. The
+// leader checks it before proposing, and every server checks it again in apply.
 func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
@@ -60,23 +52,21 @@ func asksNetwork(g *TaskGroup) bool {
 	}) || slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && t.Resources != nil && len(t.Resources.Networks) > 0 })
 }
 
-// asksNUMA tells whether a task of a group asks on which memory node its cores are.
+// asksNUMA tells whether a task of the group has a NUMA affinity.
 func asksNUMA(g *TaskGroup) bool {
 	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool {
 		return t != nil && t.Resources != nil && t.Resources.NUMA != nil && cmp.Or(t.Resources.NUMA.Affinity, NUMANone) != NUMANone
 	})
 }
 
-// asksDevices tells whether a task of a group asks for devices: older servers would place
-// it without.
+// asksDevices tells whether a task of the group asks for devices.
 func asksDevices(g *TaskGroup) bool {
 	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool {
 		return t != nil && t.Resources != nil && len(t.Resources.Devices) > 0
 	})
 }
 
-// FeatureLevel is SystemDeployments for a plan that names an instance whose version others run, Unknown for a plan that makes something unknown, Gangs for a plan that places a gang, Preemption for one that has others give
-// way, and Deployments for one that brings one, or old versions beside the new one.
+// FeatureLevel returns the lowest feature level at which the plan can be applied.
 func (p *Plan) FeatureLevel() feature.Level {
 	switch {
 	case p == nil:
@@ -95,7 +85,7 @@ func (p *Plan) FeatureLevel() feature.Level {
 	return feature.Base
 }
 
-// FeatureLevel is Seats with what older leaders would not act on.
+// FeatureLevel returns the lowest feature level that supports these settings.
 func (c *AutopilotConfiguration) FeatureLevel() feature.Level {
 	if c != nil && (c.EnableRedundancyZones || c.EnableCustomUpgrades) {
 		return feature.Seats
@@ -103,7 +93,7 @@ func (c *AutopilotConfiguration) FeatureLevel() feature.Level {
 	return feature.Base
 }
 
-// FeatureLevel is Rebalancing once that was set.
+// FeatureLevel returns the lowest feature level that supports these settings.
 func (c *SchedulerConfiguration) FeatureLevel() feature.Level {
 	if c != nil && c.NodeLimitForFeasibilityChecks != 0 {
 		return feature.Counts
@@ -114,7 +104,7 @@ func (c *SchedulerConfiguration) FeatureLevel() feature.Level {
 	return feature.Base
 }
 
-// FeatureLevel is Rebalancing for one that says whether an allocation has to move.
+// FeatureLevel returns the lowest feature level that supports the transition.
 func (t *DesiredTransition) FeatureLevel() feature.Level {
 	if t.Rebalance != nil {
 		return feature.Rebalancing

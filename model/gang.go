@@ -1,38 +1,8 @@
-// This file holds the rules of gangs: groups of which all instances run, or none.
-// It is part of the model: pure data and rules.
-//
-//	nothing ──all fit──► whole ──loses some──► partial ──all that is missing fits──► whole
-//	   ▲                                          │
-//	   └──── the rest is stopped: max_partial ────┘
-//
-// Contract: what is missing of a gang is placed together, in one plan, or not at all.
-// One that has lost instances may go on without them for max_partial; then the rest is
-// stopped, and all wait together. One that has lost an instance for good (its attempts
-// to reschedule are used up, or its time is over) is stopped at once and stays so.
-// What has completed of a batch counts as there.
-//
-// Example:
-//
-//	if c := Gang(job, "train"); c != nil { /* all or none */ }
-
 package model
 
 import (
 	"fmt"
 )
-
-// Gang is the gang block of a job's group; nil when it is none.
-func (j *Job) Gang(group string) *GangConfig {
-	if j == nil {
-		return nil
-	}
-	for _, g := range j.TaskGroups {
-		if g.Name == group {
-			return g.Gang
-		}
-	}
-	return nil
-}
 
 // GangFitsText says how many instances of a gang fit.
 func GangFitsText(count, fit int) string {
@@ -44,7 +14,7 @@ func GangWaitsText(group string, there, size int) string {
 	return fmt.Sprintf("gang %q has %d of %d instances: the rest is stopped if it is not whole by then", group, there, size)
 }
 
-// GangProblems finds what is wrong with a group's gang block.
+// GangProblems validates a group's gang block.
 func (j *Job) GangProblems(g *TaskGroup) []AttrProblem {
 	if g.Gang == nil {
 		return nil

@@ -153,7 +153,10 @@ type SpreadTarget struct {
 	Percent uint8
 }
 
-// GangConfig makes a group one of which all instances run, or none; see package gang.
+// GangConfig makes a group run all of its instances or none. Missing instances are placed in one
+// plan or not at all. After a loss the others keep running for MaxPartial, and are then stopped.
+// If the lost instance cannot be rescheduled, they are stopped at once and for good. Completed
+// instances of a batch job count as present.
 type GangConfig struct {
 	MaxPartial time.Duration // how long it may run with fewer than count after losses; 0: not at all
 }
@@ -179,7 +182,10 @@ type MigrateStrategy struct {
 	HealthyDeadline time.Duration
 }
 
-// StatefulConfig makes a group's instances ordinals with a name of their own; see package stateful.
+// StatefulConfig makes each instance of a group an ordinal that never runs twice. The ordinal is
+// the index in the allocation's name. It is placed again only when its last allocation has surely
+// ended: the node has reported that, TaskGroup.GoneAfter has passed, or the node was purged.
+// In an ordered group, an ordinal starts when all lower ones are healthy.
 type StatefulConfig struct {
 	Ordered   bool // one at a time: 0..N-1, and stopped and updated N-1..0
 	Partition int  // updates replace only ordinals from here on
@@ -364,4 +370,31 @@ type JobChildrenSummary struct {
 type NamespacedID struct {
 	ID        string
 	Namespace string
+}
+
+// Group returns the group of that name, or nil. j may be nil.
+func (j *Job) Group(name string) *TaskGroup {
+	if j == nil {
+		return nil
+	}
+	for _, g := range j.TaskGroups {
+		if g != nil && g.Name == name {
+			return g
+		}
+	}
+	return nil
+}
+
+// CheckModifyIndex refuses a write unless index is the job's JobModifyIndex. Index 0 requires that
+// the job does not exist, that is, j is nil.
+func (j *Job) CheckModifyIndex(index uint64) error {
+	switch {
+	case index == 0 && j != nil:
+		return Errorf(CodeConflict, "Enforcing job modify index 0: job already exists")
+	case index != 0 && j == nil:
+		return Errorf(CodeConflict, "Enforcing job modify index %d: job does not exist", index)
+	case j != nil && j.JobModifyIndex != index:
+		return Errorf(CodeConflict, "Enforcing job modify index %d: job exists with conflicting job modify index: %d", index, j.JobModifyIndex)
+	}
+	return nil
 }

@@ -2,18 +2,18 @@ package model
 
 import (
 	"iter"
+	"time"
 )
 
 const (
-	// MaxTagged is how many versions of a job may have a tag: they are kept beyond the
-	// number that others are kept to.
-	MaxTagged = 32
+	// MaxTaggedVersions bounds a job's tagged versions, because HistoryLimits never drops them.
+	MaxTaggedVersions = 32
 	// MaxTagBytes bounds a tag's name, and MaxTagTextBytes its description.
 	MaxTagBytes     = 128
 	MaxTagTextBytes = 1024
 )
 
-// CheckRevert tells why a job cannot go back to a version; to is nil when that is not
+// CheckRevert tells why a job cannot be reverted to a version. to is nil if that version is not
 // kept.
 func CheckRevert(now, to *Job, version uint64) error {
 	switch {
@@ -27,14 +27,14 @@ func CheckRevert(now, to *Job, version uint64) error {
 	return nil
 }
 
-// TagLookup is what there is of a tag among a job's versions.
+// TagLookup is the result of LookupTag.
 type TagLookup struct {
 	Named  *Job // the version that has it; nil for none
 	Wanted *Job // the version that is to have it; nil for none
 	Tagged int  // how many have one
 }
 
-// LookupTag looks for a tag, and for the version that is to have it.
+// LookupTag finds the version that has a tag, and the version that is to get it.
 func LookupTag(versions iter.Seq[*Job], name string, version uint64) TagLookup {
 	var t TagLookup
 	for v := range versions {
@@ -60,8 +60,87 @@ func (t TagLookup) Check(job *Job, version uint64, tag *JobVersionTag) error {
 		return Errorf(CodeNotFound, "job %q has no version %d (any more)", job.ID, version)
 	case t.Named != nil && t.Named.Version != version:
 		return Errorf(CodeConflict, "version %d of job %q has the tag %q: unset it there first", t.Named.Version, job.ID, tag.Name)
-	case t.Wanted.VersionTag == nil && t.Tagged >= MaxTagged:
+	case t.Wanted.VersionTag == nil && t.Tagged >= MaxTaggedVersions:
 		return Errorf(CodeConflict, "job %q has %d tagged versions, and more are not kept: unset one first", job.ID, t.Tagged)
 	}
 	return nil
+}
+
+// StableBefore returns the newest stable version older than j, or nil. versions must be newest
+// first.
+func (j *Job) StableBefore(versions iter.Seq[*Job]) *Job {
+	for v := range versions {
+		if v.Stable && v.Version < j.Version && !v.Stop {
+			return v
+		}
+	}
+	return nil
+}
+
+const (
+	// DefaultKeptVersions is how many versions of a job are kept by default.
+	DefaultKeptVersions = 6
+	// MaxKeptVersions caps a job's versions whatever is configured; pinned versions are exempt. Without
+	// it, a job submitted every second could fill memory before the leader prunes it.
+	MaxKeptVersions = 64
+)
+
+// HistoryLimits bounds the kept versions of a job. A zero field means no limit.
+type HistoryLimits struct {
+	// Versions includes the current version, and is at most MaxKeptVersions.
+	Versions int
+	// Age is how long a version is kept after a newer one replaced it.
+	Age time.Duration
+	// Bytes is the total size of a job's versions, including their source files.
+	Bytes int64
+}
+
+// VersionRef names a version of a job.
+type VersionRef struct {
+	Namespace string
+	JobID     string
+	Version   uint64
+}
+
+// ExcessVersions returns the versions that exceed the limits. versions must be newest first. Pinned
+// versions count towards the limits, but are never returned. size is called only if bytes are
+// limited.
+func ExcessVersions(versions []*Job, size func(*Job) int64, now time.Time, l HistoryLimits) []*Job {
+	var out []*Job
+	kept, bytes := 0, int64(0)
+	for i, v := range versions {
+		length := int64(0)
+		if l.Bytes > 0 {
+			length = size(v)
+		}
+		if !VersionPinned(versions, i) && (l.Versions > 0 && kept >= l.Versions || versionTooOld(versions, i, now, l.Age) || l.Bytes > 0 && bytes+length > l.Bytes) {
+			out = append(out, v)
+			continue
+		}
+		kept, bytes = kept+1, bytes+length
+	}
+	return out
+}
+
+// VersionPinned tells whether versions[i] is kept whatever the limits. That holds for the current
+// version, tagged versions and the newest stable one, which auto_revert needs. versions must be
+// newest first.
+func VersionPinned(versions []*Job, i int) bool {
+	if i == 0 || versions[i].VersionTag != nil {
+		return true
+	}
+	if !versions[i].Stable {
+		return false
+	}
+	for _, newer := range versions[:i] {
+		if newer.Stable {
+			return false
+		}
+	}
+	return true
+}
+
+// versionTooOld tells whether the i-th version was replaced longer ago than age.
+func versionTooOld(versions []*Job, i int, now time.Time, age time.Duration) bool {
+	return age > 0 && i > 0 && now.Sub(time.Unix(0, versions[i-1].SubmitTime)) > age
 }

@@ -1,20 +1,7 @@
-// This file holds the rules of jobs that are templates: a parameterized job is
-// launched by dispatches, a periodic one by its schedule, and both only ever run as
-// their children. It is part of the model: pure data and rules.
-//
-// Invariants: a child's specification follows from its parent's at the launch, and
-// from what the dispatch brought; later versions of the parent do not change it. A
-// child is no template itself.
-//
-// Example:
-//
-//	if err := CheckDispatch(parent, payload, meta); err == nil {
-//		child := DispatchedChild(parent, id, payload, meta)
-//	}
-
 package model
 
 import (
+	"cmp"
 	"maps"
 	"reflect"
 	"slices"
@@ -24,26 +11,26 @@ import (
 
 // Limits of a dispatch.
 const (
-	// MaxPayloadBytes is as much as fits into the log beside other work, and is what
-	// users of Nomad rely on; larger input belongs into a store that the task reads.
+	// MaxPayloadBytes keeps log entries small, and equals the limit that Nomad's users know. Larger
+	// input belongs in a store that the task reads.
 	MaxPayloadBytes = 16 << 10
 	// MaxDispatchMetaBytes bounds keys and values together: they become environment variables,
 	// each of which the kernel limits to 128 KiB.
 	MaxDispatchMetaBytes = 64 << 10
-	// MaxIdempotencyTokenBytes and MaxPrefixBytes bound the idempotency token and the prefix of the
-	// child's id, which are in every list of jobs.
+	// MaxIdempotencyTokenBytes and MaxDispatchPrefixBytes bound the idempotency token and the prefix of
+	// the child's id. Both appear in every list of jobs.
 	MaxIdempotencyTokenBytes = 256
 	MaxDispatchPrefixBytes   = 64
 )
 
-// What a parameterized job says of payloads.
+// Values of parameterized.payload.
 const (
 	PayloadOptional  = "optional"
 	PayloadRequired  = "required"
 	PayloadForbidden = "forbidden"
 )
 
-// What a periodic job says of the launches that nobody was there for.
+// Values of periodic.catch_up, which decides on missed launches.
 const (
 	// CatchUpLast launches the newest one that was missed, late.
 	CatchUpLast = "last"
@@ -51,14 +38,15 @@ const (
 	CatchUpSkip = "skip"
 )
 
-// IsTemplate tells whether a job itself has no instances, only children.
+// IsTemplate tells whether the job is periodic or parameterized. A template runs only through its
+// children. A child is no template, and later versions of its parent do not change it.
 func (j *Job) IsTemplate() bool { return j.Periodic != nil || j.IsParameterized() }
 
-// IsParameterized tells whether a job is there to be dispatched.
+// IsParameterized tells whether the job is a template for dispatches.
 func (j *Job) IsParameterized() bool { return j.ParameterizedJob != nil && !j.Dispatched }
 
-// DispatchID is the id of a child that is dispatched at a time (unix s). random tells
-// it from others of the second; prefix, which may be empty, is the user's.
+// DispatchID returns the id of a child dispatched at a time (unix s). random separates children of
+// the same second. prefix is the user's, and may be empty.
 func DispatchID(parent, prefix string, unix int64, random string) string {
 	if prefix != "" {
 		prefix += "-"
@@ -71,27 +59,27 @@ func PeriodicID(parent string, slot int64) string {
 	return parent + "/periodic-" + strconv.FormatInt(slot, 10)
 }
 
-// CheckDispatch refuses a dispatch that the parent does not allow, and names every key that
-// is at fault.
-func (parent *Job) CheckDispatch(payload []byte, meta map[string]string) error {
-	c := parent.ParameterizedJob
-	if !parent.IsParameterized() {
-		return Errorf(CodeInvalid, "job %q cannot be dispatched: it is not parameterized", parent.ID)
+// CheckDispatch refuses a payload or meta that the job does not allow. The error names the
+// offending keys.
+func (j *Job) CheckDispatch(payload []byte, meta map[string]string) error {
+	c := j.ParameterizedJob
+	if !j.IsParameterized() {
+		return Errorf(CodeInvalid, "job %q cannot be dispatched: it is not parameterized", j.ID)
 	}
 	switch {
-	case parent.Stop:
-		return Errorf(CodeInvalid, "job %q cannot be dispatched: it is stopped", parent.ID)
+	case j.Stop:
+		return Errorf(CodeInvalid, "job %q cannot be dispatched: it is stopped", j.ID)
 	case len(payload) > MaxPayloadBytes:
 		return Errorf(CodeInvalid, "the payload has %d bytes; at most %d are allowed", len(payload), MaxPayloadBytes)
 	case c.Payload == PayloadRequired && len(payload) == 0:
-		return Errorf(CodeInvalid, "job %q requires a payload", parent.ID)
+		return Errorf(CodeInvalid, "job %q requires a payload", j.ID)
 	case c.Payload == PayloadForbidden && len(payload) > 0:
-		return Errorf(CodeInvalid, "job %q forbids a payload", parent.ID)
+		return Errorf(CodeInvalid, "job %q forbids a payload", j.ID)
 	}
-	return checkMeta(parent, meta)
+	return checkDispatchMeta(j, meta)
 }
 
-func checkMeta(parent *Job, meta map[string]string) error {
+func checkDispatchMeta(parent *Job, meta map[string]string) error {
 	c := parent.ParameterizedJob
 	var missing, unknown []string
 	for _, k := range c.MetaRequired {
@@ -125,24 +113,25 @@ func checkMeta(parent *Job, meta map[string]string) error {
 	return nil
 }
 
-// DispatchedChild is the child of a dispatch. It shares what does not change with its parent.
-func (parent *Job) DispatchedChild(id string, payload []byte, meta map[string]string) *Job {
-	child := childOf(parent, id)
+// DispatchedChild returns the child job for a dispatch. It shares unchanged fields with its parent.
+func (j *Job) DispatchedChild(id string, payload []byte, meta map[string]string) *Job {
+	child := childOf(j, id)
 	child.Dispatched, child.Payload = true, payload
-	child.Meta = make(map[string]string, len(parent.Meta)+len(meta))
-	maps.Copy(child.Meta, parent.Meta)
+	child.Meta = make(map[string]string, len(j.Meta)+len(meta))
+	maps.Copy(child.Meta, j.Meta)
 	maps.Copy(child.Meta, meta)
 	return child
 }
 
-// PeriodicChild is the child of a launch. It shares what does not change with its parent.
-func (parent *Job) PeriodicChild(id string) *Job {
-	child := childOf(parent, id)
+// PeriodicChild returns the child job for a periodic launch. It shares unchanged fields with its
+// parent.
+func (j *Job) PeriodicChild(id string) *Job {
+	child := childOf(j, id)
 	child.Periodic = nil
 	return child
 }
 
-// childOf is a new job that asks for what parent does.
+// childOf returns a new job with the parent's specification.
 func childOf(parent *Job, id string) *Job {
 	child := *parent
 	child.ID, child.Name, child.ParentID = id, id, parent.ID
@@ -151,8 +140,8 @@ func childOf(parent *Job, id string) *Job {
 	return &child
 }
 
-// CheckJobUpdate refuses to turn a job into another kind: what runs, or is scheduled, of
-// the one would be nobody's.
+// CheckJobUpdate refuses to change a job between ordinary, periodic, parameterized and child. The
+// change would orphan its allocations or launches.
 func CheckJobUpdate(now, next *Job) error {
 	kind := func(j *Job) string {
 		switch {
@@ -171,23 +160,54 @@ func CheckJobUpdate(now, next *Job) error {
 	return nil
 }
 
-// CheckModifyIndex compares what the submitter of a job knew of it with what is: index is the
-// job's JobModifyIndex, 0 when it must not exist.
-func (now *Job) CheckModifyIndex(index uint64) error {
-	switch {
-	case index == 0 && now != nil:
-		return Errorf(CodeConflict, "Enforcing job modify index 0: job already exists")
-	case index != 0 && now == nil:
-		return Errorf(CodeConflict, "Enforcing job modify index %d: job does not exist", index)
-	case now != nil && now.JobModifyIndex != index:
-		return Errorf(CodeConflict, "Enforcing job modify index %d: job exists with conflicting job modify index: %d", index, now.JobModifyIndex)
-	}
-	return nil
-}
-
-// SameSchedule tells whether slots of a job's schedule were launched before it changed, and
-// the new schedule means the same ones.
+// SameSchedule tells whether the old version's schedule was in force and the new version has the
+// same slots.
 func SameSchedule(was, is *Job) bool {
 	a, b := was.Periodic, is.Periodic
 	return a != nil && b != nil && a.Enabled && !was.Stop && a.Spec == b.Spec && a.TimeZone == b.TimeZone && reflect.DeepEqual(a.Specs, b.Specs)
+}
+
+// IsChild tells whether a job is one launch of a schedule or a dispatch.
+func (j *Job) IsChild() bool {
+	return j != nil && j.ParentID != "" && !j.IsTemplate() && (j.Type == JobTypeBatch || j.Type == JobTypeSysbatch)
+}
+
+// IsFinishedChild tells whether the job is a dead child, which needs no further evaluation.
+func (j *Job) IsFinishedChild() bool { return j.IsChild() && j.Status == JobStatusDead }
+
+// ChildIsOver tells whether a child had ended before its open evaluations were made. Its status
+// does not say so, because every evaluation makes a job pending. Only a new version or
+// a forced reschedule runs such a child again.
+func (j *Job) ChildIsOver(allocs []*Allocation, evals []*Evaluation) bool {
+	end := j.JobModifyIndex + 1 // evaluations made before this index belong to the run
+	for _, a := range allocs {
+		forced := a.DesiredTransition.ForceReschedule
+		if !a.ClientTerminal() || forced != nil && *forced && a.NextAllocation == "" {
+			return false
+		}
+		end = max(end, a.ModifyIndex)
+	}
+	decided := false
+	for _, e := range slices.SortedFunc(slices.Values(evals), func(a, b *Evaluation) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) }) {
+		switch {
+		case e.Status == EvalComplete:
+			decided = decided || e.SnapshotIndex >= j.JobModifyIndex
+		case e.CreateIndex >= end && externalEval(e):
+		case !e.Terminal():
+			return false
+		default: // canceled or failed: a newer evaluation has taken over its work
+			end = max(end, e.ModifyIndex+1)
+		}
+	}
+	return decided
+}
+
+// externalEval tells whether a node or an operator caused an evaluation, rather than the job's own
+// progress.
+func externalEval(e *Evaluation) bool {
+	switch e.TriggeredBy {
+	case TriggerNodeUpdate, TriggerNodeDrain, TriggerJobRegister, TriggerAllocStop:
+		return e.PreviousEval == ""
+	}
+	return false
 }

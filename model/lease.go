@@ -1,30 +1,3 @@
-// This file is the fence between the servers and a node that they cannot
-// hear: the rules by which the node knows that its lease is over before the
-// servers replace its work. Pure: times are arguments.
-//
-//	node      sent ────────────── TTL − margin ──► over: it knows, and stops what
-//	            │                                  is to stop after so long
-//	server      └─► received ──────── TTL ───────────────► may be taken down ──► replaced
-//
-// Contract and invariants:
-//
-//   - A node counts from when it sent the newest renewal that was confirmed; the
-//     leader from when it received that renewal, which is later.
-//   - Only the word on a renewal confirms a lease, and says how long it lasts: a
-//     registration does not extend it. How long is the leader's to say, by the number
-//     of nodes; one that has just come to lead waits for the longest (Longest).
-//   - Clocks may differ in pace by MaxDrift each, and still the node's lease ends
-//     first. Neither clock may be one that is set, or stands still while the
-//     machine sleeps.
-//   - A group that its node stops after some time without a lease is replaced when
-//     its node has been down for GoneAfter, which contains the time that stopping takes.
-//
-// Example:
-//
-//	held.Sent(seq, now)            // when the renewal goes out
-//	held.Confirmed(seq, ttl)       // when the servers' word on it is back
-//	if held.Over(now) { ... }
-
 package model
 
 import (
@@ -33,41 +6,41 @@ import (
 )
 
 const (
-	// LeaseTTL is how long a lease lasts. Nodes renew three times in it (Interval), and a
-	// restarted agent is back long before, so its tasks stay; what a lost
-	// machine ran is elsewhere within ten seconds even if gossip stays silent.
+	// LeaseTTL is how long a lease lasts. A node renews three times within it (LeaseInterval). It is
+	// long enough for an agent to restart without losing its tasks. It is short enough to replace a
+	// lost node's allocations within ten seconds, even without gossip.
 	LeaseTTL = 2750 * time.Millisecond
-	// manySessions of one server are renewed less often: of each renewal's cost most
-	// is waking up for it, and a server of thousands does little else.
+	// manySessions is the number of sessions above which a server's nodes renew less often. Waking up
+	// for renewals would be most of that server's work.
 	manySessions = 1024
-	// manyNodes of a region have leases of twice the length: ten thousand would keep
-	// more than a core busy with nothing else.
+	// manyNodes is the size of a region above which leases last twice as long. The renewals of ten
+	// thousand nodes would otherwise take more than a core.
 	manyNodes = 4096
-	// MaxClockDrift is by which share a clock may run too fast or too slow. Quartz
-	// is a thousand times better, virtual machines under load are not always.
+	// MaxClockDrift is the fraction by which a clock may run fast or slow. It allows for virtual
+	// machines under load; quartz is a thousand times better.
 	MaxClockDrift = 0.05
-	// marginShare of a lease is what the node counts less than the servers. With
-	// both clocks off by MaxDrift, (1 − 1/8)/(1 − 0.05) is still below 1/(1 + 0.05).
+	// marginShare shortens the node's view of its lease by 1/8. That covers both clocks being off by
+	// MaxClockDrift: (1 − 1/8)/(1 − 0.05) < 1/(1 + 0.05).
 	marginShare = 8
-	// driftShare of a long time is added before the servers take a group for
-	// stopped: clocks that differ by minutes a day were seen, more were not.
+	// driftShare lengthens the servers' wait for stop_on_client_after by 1/128. That covers clocks that
+	// differ by minutes a day.
 	driftShare = 128
-	// maxSent bounds the renewals whose confirmation is awaited.
-	maxSent = 64
-	// ending is what it takes from the kill of a task to its end.
-	ending = time.Second
-	// told is until a node that is back has heard what it is to stop.
-	told = 2 * time.Second
+	// maxSentRenewals bounds the renewals that await confirmation.
+	maxSentRenewals = 64
+	// taskExitTime is the time allowed for a killed task to exit.
+	taskExitTime = time.Second
+	// reconnectTime is the time allowed for a reconnected node to learn which allocations to stop.
+	reconnectTime = 2 * time.Second
 )
 
-// StopNever is how long a lease has not been confirmed that never was.
-const StopNever = time.Duration(math.MaxInt64)
+// NeverConfirmed is the result of HeldLease.Silent before the first confirmation.
+const NeverConfirmed = time.Duration(math.MaxInt64)
 
-// LeaseMargin is what a node counts less than the servers.
+// LeaseMargin is how much earlier a lease ends for the node than for the servers.
 func LeaseMargin(ttl time.Duration) time.Duration { return ttl / marginShare }
 
-// LeaseInterval is how often a node renews, by how many sessions its server has: a third
-// of the lease, half of it where they are many.
+// LeaseInterval returns the time between renewals: a third of the lease, or half on a server with
+// many sessions.
 func LeaseInterval(ttl time.Duration, sessions int) time.Duration {
 	if sessions > manySessions {
 		return ttl / 2
@@ -75,7 +48,7 @@ func LeaseInterval(ttl time.Duration, sessions int) time.Duration {
 	return ttl / 3
 }
 
-// LeaseDuration is how long a lease lasts that is renewed now, in a region of so many nodes.
+// LeaseDuration returns the length of a lease in a region with that many nodes.
 func LeaseDuration(ttl time.Duration, nodes int) time.Duration {
 	if nodes > manyNodes {
 		return 2 * ttl
@@ -83,48 +56,64 @@ func LeaseDuration(ttl time.Duration, nodes int) time.Duration {
 	return ttl
 }
 
-// LongestLease is how long a lease may last that another leader confirmed, when there
-// were more nodes perhaps.
+// LongestLease returns the longest lease that a previous leader may have confirmed. The region may
+// have had more nodes then.
 func LongestLease(ttl time.Duration, nodes int) time.Duration { return LeaseDuration(ttl, 2*nodes) }
 
-// LeaseUntil is when a lease ends for the servers that was renewed at a time.
+// LeaseUntil returns when a lease ends for the servers, given when they received its renewal.
 func LeaseUntil(received time.Time, ttl time.Duration) time.Time { return received.Add(ttl) }
 
-// HeldLease is a node's own lease.
+// HeldLease is a node's view of its lease. The node must know that the lease is over before the
+// servers replace its allocations.
+//
+//	node      sent ────────────── TTL − margin ──► over: it knows, and stops what
+//	            │                                  is to stop after so long
+//	server      └─► received ──────── TTL ───────────────► may be taken down ──► replaced
+//
+// Invariants:
+//
+//   - The node counts from when it sent the newest confirmed renewal. The leader counts from when
+//     it received that renewal, which is later.
+//   - Only a confirmed renewal extends the lease. A registration does not.
+//   - The leader sets the length (LeaseDuration). A new leader waits for LongestLease.
+//   - The node's lease ends first even if each clock is off by MaxClockDrift. Both clocks must be
+//     monotonic, and keep running while the machine sleeps.
+//   - A group with stop_on_client_after is replaced only after TaskGroup.GoneAfter.
 type HeldLease struct {
-	ttl  time.Duration // of the newest confirmed renewal; 0: TTL
-	says time.Duration // how long leases last, by the session's server
-	from time.Time     // when the newest confirmed renewal was sent; zero: none was
-	sent []sending     // renewals whose confirmation is awaited, oldest first
+	ttl        time.Duration // of the newest confirmed renewal; 0: LeaseTTL
+	sessionTTL time.Duration // the lease length that the session's server announced
+	from       time.Time     // when the newest confirmed renewal was sent; zero: none was
+	sent       []sentRenewal // renewals whose confirmation is awaited, oldest first
 }
 
-type sending struct {
+type sentRenewal struct {
 	seq uint64
 	at  time.Time
 }
 
-// LeaseSince makes a lease that was last confirmed for a renewal sent at a time, for ttl
-// (0: TTL), as an earlier run of the agent knew.
-func LeaseSince(from time.Time, ttl time.Duration) HeldLease { return HeldLease{from: from, ttl: ttl} }
+// RestoreLease rebuilds the lease that an earlier run of the agent saved. from is when its last
+// confirmed renewal was sent. A ttl of 0 means LeaseTTL.
+func RestoreLease(from time.Time, ttl time.Duration) HeldLease {
+	return HeldLease{from: from, ttl: ttl}
+}
 
-// Begin forgets what was sent: a new session counts its renewals anew. ttl is
-// what its server says of leases; what was confirmed before does not last longer by it.
-func (h *HeldLease) Begin(ttl time.Duration) { h.says, h.sent = ttl, nil }
+// Begin starts a session, which numbers its renewals afresh. ttl is the lease length that its
+// server announces. It does not extend renewals that were confirmed earlier.
+func (h *HeldLease) Begin(ttl time.Duration) { h.sessionTTL, h.sent = ttl, nil }
 
 // Sent notes a renewal that goes out.
 func (h *HeldLease) Sent(seq uint64, at time.Time) {
-	h.sent = append(h.sent, sending{seq, at})
-	if len(h.sent) > maxSent {
+	h.sent = append(h.sent, sentRenewal{seq, at})
+	if len(h.sent) > maxSentRenewals {
 		h.sent = h.sent[1:]
 	}
 }
 
-// Confirmed takes in the servers' word on a renewal, and on all before it: they last
-// for ttl, or for what the session's server said if that is 0. It tells whether
-// there is a newer one now.
+// Confirmed records that the servers confirmed all renewals up to seq. They last for ttl, or for
+// the session's length if ttl is 0. It tells whether From has advanced.
 func (h *HeldLease) Confirmed(seq uint64, ttl time.Duration) bool {
 	if ttl <= 0 {
-		ttl = h.says
+		ttl = h.sessionTTL
 	}
 	later := false
 	for len(h.sent) > 0 && h.sent[0].seq <= seq {
@@ -139,10 +128,10 @@ func (h *HeldLease) Confirmed(seq uint64, ttl time.Duration) bool {
 // From is when the newest confirmed renewal was sent; zero: none was.
 func (h *HeldLease) From() time.Time { return h.from }
 
-// Silent is for how long the lease has not been confirmed.
+// Silent returns the time since the newest confirmed renewal was sent.
 func (h *HeldLease) Silent(now time.Time) time.Duration {
 	if h.from.IsZero() {
-		return StopNever
+		return NeverConfirmed
 	}
 	return max(now.Sub(h.from), 0)
 }
@@ -155,14 +144,14 @@ func (h *HeldLease) TTL() time.Duration {
 	return h.ttl
 }
 
-// Lasts is how long the node counts on a confirmed renewal.
+// Lasts returns how long the node relies on a confirmed renewal.
 func (h *HeldLease) Lasts() time.Duration { return h.TTL() - LeaseMargin(h.TTL()) }
 
 // Over tells whether the servers may take the node down from now on.
 func (h *HeldLease) Over(now time.Time) bool { return h.Silent(now) >= h.Lasts() }
 
-// StopAfter is after how long without a confirmed lease a node stops an
-// allocation of the group by itself, unless its lease lasts longer. 0 is never.
+// StopAfter returns how long a node runs the group's allocations without a confirmed lease before
+// it stops them. A longer lease takes precedence. 0 means that it never stops them.
 func (g *TaskGroup) StopAfter() time.Duration {
 	after := time.Duration(0)
 	switch {
@@ -178,8 +167,8 @@ func (g *TaskGroup) StopAfter() time.Duration {
 	return after
 }
 
-// GoneAfter is for how long a node has to be down before an allocation of the
-// group may be replaced; 0 is at once. What its poststop tasks do is not waited for.
+// GoneAfter returns how long a node must be down before the group's allocations on it may be
+// replaced. It includes the time to stop them, but not poststop tasks. 0 means at once.
 func (g *TaskGroup) GoneAfter() time.Duration {
 	after := g.StopAfter()
 	if after == 0 {
@@ -188,14 +177,13 @@ func (g *TaskGroup) GoneAfter() time.Duration {
 	return after + after/driftShare + g.StopDuration()
 }
 
-// EndAfter is for how long a node has to be back before an allocation of the group
-// may be replaced that was given up as lost: what a node stops by itself it may still
-// be stopping, told by the servers now; 0 is at once.
+// EndAfter returns how long a node must be back before the group's lost allocations on it may be
+// replaced. The node may learn only on its return that it must stop them. 0 means at once.
 func (g *TaskGroup) EndAfter() time.Duration {
 	if g.StopAfter() == 0 {
 		return 0
 	}
-	return told + g.StopDuration()
+	return reconnectTime + g.StopDuration()
 }
 
 // StopDuration is how long it takes until all but poststop tasks have ended.
@@ -210,7 +198,41 @@ func (g *TaskGroup) StopDuration() time.Duration {
 		case t.Lifecycle != nil && t.Lifecycle.Sidecar:
 			end = &sidecars
 		}
-		*end = max(*end, t.KillTimeout+ending)
+		*end = max(*end, t.KillTimeout+taskExitTime)
 	}
 	return leader + mains + sidecars
+}
+
+const (
+	// MaxRestartGrace bounds how long the servers wait for an agent that was told to end.
+	MaxRestartGrace = 24 * time.Hour
+	// AttrRestartGrace is the attribute in which the leader keeps the grace of a node that is
+	// away. Servers of every version store an attribute alike.
+	AttrRestartGrace = "unique.steppe.restart_grace"
+)
+
+// RestartGrace is how long the servers wait for a node; 0 unless it is away.
+func (n *Node) RestartGrace() time.Duration {
+	if n == nil || n.Status != NodeStatusAway {
+		return 0
+	}
+	grace, _ := time.ParseDuration(n.Attributes[AttrRestartGrace]) // 0 when there is none
+	return grace
+}
+
+// Away records the servers' promise to wait for grace, requested at sent. The lease counts as
+// renewed throughout that time. An expired lease stays expired, because the leader may have given
+// the node up.
+func (h *HeldLease) Away(sent, now time.Time, grace time.Duration) {
+	if from := sent.Add(grace - LeaseMargin(grace)); from.After(h.from) && !h.Over(now) {
+		h.from = from
+	}
+}
+
+// Back gives up the rest of that promise. The node calls it before it registers,
+// because a registration ends the wait of the servers.
+func (h *HeldLease) Back(now time.Time) {
+	if h.from.After(now) {
+		h.from = now
+	}
 }

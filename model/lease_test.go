@@ -87,7 +87,7 @@ func TestFence(t *testing.T) {
 func TestConfirmed(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
 	var h HeldLease
-	if !h.Over(at(0)) || h.Silent(at(0)) != StopNever {
+	if !h.Over(at(0)) || h.Silent(at(0)) != NeverConfirmed {
 		t.Error("a lease that was never confirmed")
 	}
 	h.Begin(4 * time.Second)
@@ -107,13 +107,13 @@ func TestConfirmed(t *testing.T) {
 	if h.Confirmed(3, 0) || !h.From().Equal(at(11)) {
 		t.Error("a confirmation without its renewal extended the lease")
 	}
-	if h = LeaseSince(at(5), 0); h.Silent(at(3)) != 0 {
+	if h = RestoreLease(at(5), 0); h.Silent(at(3)) != 0 {
 		t.Error("a clock that went back")
 	}
 	for seq := range uint64(1000) {
 		h.Sent(seq, at(int(seq)))
 	}
-	if len(h.sent) > maxSent {
+	if len(h.sent) > maxSentRenewals {
 		t.Error("unconfirmed renewals pile up")
 	}
 }
@@ -155,5 +155,23 @@ func TestInterval(t *testing.T) {
 		if got := LeaseInterval(LeaseTTL, c.sessions); got != c.want {
 			t.Errorf("%d sessions: every %v, want %v", c.sessions, got, c.want)
 		}
+	}
+}
+
+func TestAway(t *testing.T) {
+	at := func(s int64) time.Time { return time.Unix(1000+s, 0) }
+	away := RestoreLease(at(0), LeaseTTL)
+	away.Away(at(1), at(1), time.Minute)
+	if away.Silent(at(50)) != 0 || !away.Over(at(58)) {
+		t.Errorf("the lease counts from %v: it has to last through most of the grace, and end before it", away.From().Sub(at(0)))
+	}
+	away.Back(at(10))
+	if away.Over(at(11)) || !away.Over(at(13)) {
+		t.Errorf("after a registration at 10s the lease counts from %v", away.From().Sub(at(0)))
+	}
+	late := RestoreLease(at(0), LeaseTTL)
+	late.Away(at(3), at(3), time.Minute)
+	if !late.Over(at(3)) {
+		t.Error("a lease that was over lasts again")
 	}
 }

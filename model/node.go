@@ -1,6 +1,8 @@
 package model
 
-import "time"
+import (
+	"time"
+)
 
 // Node statuses.
 const (
@@ -229,4 +231,31 @@ type NodePool struct {
 type NodePoolSchedulerConfiguration struct {
 	SchedulerAlgorithm            string
 	MemoryOversubscriptionEnabled *bool
+}
+
+// Allocatable returns the node's resources less the reserved ones, in MHz, MB and MB.
+func (n *Node) Allocatable() (cpu, memory, disk int64) {
+	if r := n.NodeResources; r != nil {
+		cpu, memory, disk = r.Cpu.CpuShares, r.Memory.MemoryMB, r.Disk.DiskMB
+	}
+	if r := n.ReservedResources; r != nil {
+		// Reserved cores are another way to say reserved MHz: the larger counts.
+		cpu -= max(int64(r.Cpu.CpuShares), int64(len(r.Cpu.ReservedCpuCores))*n.CoreMHz())
+		memory -= int64(r.Memory.MemoryMB)
+		disk -= int64(r.Disk.DiskMB)
+	}
+	return max(cpu, 0), max(memory, 0), max(disk, 0)
+}
+
+// CoreMHz returns the speed of one core. It is derived from the total if the node does not report
+// it.
+func (n *Node) CoreMHz() int64 {
+	if n.NodeResources == nil {
+		return 0
+	}
+	c := n.NodeResources.Cpu
+	if c.CoreMHz > 0 || c.TotalCpuCores == 0 {
+		return c.CoreMHz
+	}
+	return c.CpuShares / int64(c.TotalCpuCores)
 }

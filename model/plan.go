@@ -1,5 +1,9 @@
 package model
 
+import (
+	"cmp"
+)
+
 // Plan is one decision of the scheduler on one job: applied as one log entry
 // with the status of its evaluation. It is compact: what the instances of a
 // group share is written once.
@@ -85,4 +89,84 @@ type PlanResult struct {
 	Index uint64
 	// RefusedNodes names nodes whose placements did not fit any more, with why.
 	RefusedNodes map[string]string
+}
+
+// CheckCurrent returns a conflict if the plan's evaluation is gone (now is nil) or terminal. With
+// supersedes, it also does so if the evaluation changed after it was handed to the worker. A plan
+// without a snapshot index always passes.
+func (plan *Plan) CheckCurrent(now *Evaluation, supersedes bool) error {
+	switch {
+	case plan.SnapshotIndex == 0:
+		return nil
+	case now == nil || now.Terminal():
+		// A restore or a purge has replaced the state that the plan was made on.
+		return Errorf(CodeConflict, "evaluation %s of the plan is gone or final", plan.EvalID)
+	case supersedes && plan.Eval != nil && plan.Eval.ModifyIndex != now.ModifyIndex:
+		// The evaluation was handed out again, and the second decision may not see this plan.
+		return Errorf(CodeConflict, "evaluation %s was changed after it was handed out", plan.EvalID)
+	}
+	return nil
+}
+
+// JobVersionFor returns the job version that a placement runs. That is job, or with
+// PlanGroup.OfPrevious the version of another allocation. It returns nil if the job has no such
+// allocation.
+func (plan *Plan) JobVersionFor(job *Job, g *PlanGroup, p *Placement, alloc func(id string) *Allocation) *Job {
+	if !g.OfPrevious {
+		return job
+	}
+	previous := alloc(cmp.Or(g.Like, p.PreviousAllocation))
+	if previous == nil || previous.JobID != plan.JobID || previous.Namespace != plan.Namespace {
+		return nil
+	}
+	return previous.Job
+}
+
+// RefusedPlacements maps the ids of placements that cannot be made to the reason. fault judges a single
+// placement. One refusal in a gang refuses the whole gang. With wide, a refused placement that
+// preempts also refuses the others on its node, because they may rely on the room that it would
+// have freed.
+func (plan *Plan) RefusedPlacements(fault func(g *PlanGroup, p *Placement) string, wide bool) map[string]string {
+	r := &planRefusals{why: make(map[string]string), nodes: make(map[string]string), gangs: make(map[string]string)}
+	eachPlacement(plan, func(g *PlanGroup, p *Placement) {
+		if why := fault(g, p); why != "" {
+			r.refuse(g, p, why)
+		}
+	})
+	for before := 0; len(r.why) > before; {
+		before = len(r.why)
+		eachPlacement(plan, func(g *PlanGroup, p *Placement) {
+			switch why := r.gangs[g.TaskGroup]; {
+			case r.why[p.ID] != "":
+			case g.Together && why != "":
+				r.refuse(g, p, why)
+			case wide && r.nodes[p.NodeID] != "":
+				r.refuse(g, p, r.nodes[p.NodeID])
+			}
+		})
+	}
+	return r.why
+}
+
+// planRefusals holds the reasons found so far, by placement, node and gang.
+type planRefusals struct{ why, nodes, gangs map[string]string }
+
+func (r *planRefusals) refuse(g *PlanGroup, p *Placement, why string) {
+	r.why[p.ID] = why
+	if len(p.Preempts) > 0 {
+		r.nodes[p.NodeID] = why
+	}
+	if g.Together {
+		r.gangs[g.TaskGroup] = why
+	}
+}
+
+func eachPlacement(plan *Plan, visit func(g *PlanGroup, p *Placement)) {
+	for _, g := range plan.Groups {
+		for i := 0; g != nil && i < len(g.Placements); i++ {
+			if p := g.Placements[i]; p != nil {
+				visit(g, p)
+			}
+		}
+	}
 }

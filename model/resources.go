@@ -158,3 +158,14 @@ type PortMapping struct {
 
 // For tells whether a task has the port: it is the group's, or its own.
 func (p *PortMapping) For(task string) bool { return p.Task == "" || p.Task == task }
+
+// KeepPorts returns the resources for an in-place update: grant, with the ports that the allocation
+// already holds. It changes neither argument.
+func KeepPorts(grant, held *AllocatedResources) *AllocatedResources {
+	if held == nil || len(held.Shared.Ports) == 0 || len(grant.Shared.Ports) > 0 {
+		return grant
+	}
+	own := *grant
+	own.Shared.Ports, own.Shared.Networks = held.Shared.Ports, held.Shared.Networks
+	return &own
+}

@@ -1,11 +1,11 @@
-// This file is what is kept of scaling actions, which counts a group may have, and
-// policies as lists show them. It is part of the model: pure data, whose JSON is the
-// public one.
-
 package model
 
-// ScalingEvent is one scaling action on a group: a change of its count, or only
-// the word of a scaler that could not or need not act. Time in unix ns.
+import (
+	"slices"
+)
+
+// ScalingEvent is one scaling action on a group: a change of its count, or only a message from an
+// autoscaler. Time is in unix ns.
 type ScalingEvent struct {
 	Count         *int64 // nil: the count was left as it is
 	PreviousCount int64
@@ -23,8 +23,8 @@ type CountOrigin struct {
 	Version uint64 // the job's first version with a scaled count
 }
 
-// RawJSON is a JSON value that is kept byte for byte: numbers in the meta data
-// of scalers are times in nanoseconds, which a float64 would round.
+// RawJSON is a JSON value that is kept byte for byte. Autoscalers put nanosecond times in their
+// meta data, which a float64 would round.
 type RawJSON []byte
 
 // MarshalJSON returns the value, null for none.
@@ -43,4 +43,83 @@ func (r *RawJSON) UnmarshalJSON(b []byte) error {
 	}
 	*r = append((*r)[:0], b...)
 	return nil
+}
+
+// CheckCount compares a count with the group's scaling bounds.
+func (g *TaskGroup) CheckCount(count int) error {
+	if count < 0 {
+		return Errorf(CodeInvalid, "scaling action count can't be negative")
+	}
+	if g.Scaling == nil || !g.Scaling.Enabled {
+		return nil
+	}
+	if int64(count) < g.Scaling.Min {
+		return Errorf(CodeInvalid, "group count was less than scaling policy minimum: %d < %d", count, g.Scaling.Min)
+	}
+	if int64(count) > g.Scaling.Max {
+		return Errorf(CodeInvalid, "group count was greater than scaling policy maximum: %d > %d", count, g.Scaling.Max)
+	}
+	return nil
+}
+
+// Counts returns the count of each group by name. j may be nil.
+func (j *Job) Counts() map[string]int {
+	counts := map[string]int{}
+	if j != nil {
+		for _, g := range j.TaskGroups {
+			counts[g.Name] = g.Count
+		}
+	}
+	return counts
+}
+
+// SettleCounts decides the counts of a job that replaces now, and which origins still hold. It
+// changes none of its arguments.
+//
+// With keep the job comes from a file: a group that repeats the count of its origin keeps the
+// scaled count, within its new bounds. Without keep every count is taken as sent, and an origin
+// holds where the count stays: a program may have read the job to change something else.
+func SettleCounts(job, now *Job, origins map[string]CountOrigin, keep bool) (*Job, map[string]CountOrigin) {
+	if len(origins) == 0 || job.Type != now.Type {
+		return job, nil
+	}
+	next, counts, held := *job, now.Counts(), map[string]CountOrigin{}
+	next.TaskGroups = slices.Clone(job.TaskGroups)
+	for i, g := range job.TaskGroups {
+		origin, scaled := origins[g.Name]
+		count, exists := counts[g.Name]
+		switch {
+		case !scaled || !exists:
+		case keep && g.Count == origin.Count:
+			group := *g
+			group.Count = g.ClampCount(count)
+			next.TaskGroups[i], held[g.Name] = &group, origin
+		case !keep && g.Count == count:
+			held[g.Name] = origin
+		}
+	}
+	return &next, held
+}
+
+// ScalingPolicyStub is a policy as lists show it.
+type ScalingPolicyStub struct {
+	ID          string
+	Enabled     bool
+	Type        string
+	Target      map[string]string // Namespace, Job, Group
+	CreateIndex uint64
+	ModifyIndex uint64
+}
+
+// Stub is a policy as lists show it.
+func (p *ScalingPolicy) Stub() *ScalingPolicyStub {
+	return &ScalingPolicyStub{ID: p.ID, Enabled: p.Enabled, Type: p.Type, Target: p.Target, CreateIndex: p.CreateIndex, ModifyIndex: p.ModifyIndex}
+}
+
+// ClampCount limits count to the group's scaling bounds.
+func (g *TaskGroup) ClampCount(count int) int {
+	if g.Scaling == nil || !g.Scaling.Enabled {
+		return count
+	}
+	return int(min(max(int64(count), g.Scaling.Min), g.Scaling.Max))
 }

@@ -1,25 +1,3 @@
-// This file holds what scheduler, state machine, leader and CLI mean by a
-// stateful group: one whose instances are ordinals, each there once at most. It is part
-// of the model: pure.
-//
-//	ordinal i   free ──► placed ──► running ──► told to stop ──► ended: free
-//	                                   │
-//	                     node lost ────┴──► held until the node has surely stopped it
-//
-// Contract and invariants:
-//
-//   - An ordinal is the index in an allocation's name. It is placed only when nothing
-//     else of its name may still run: what had it has ended, as its node says, or is on
-//     a lost node that must have stopped it (stop_on_client_after; see package lease),
-//     or on a node that an operator has purged.
-//   - Ordered groups start 0..N-1, each when all below are healthy, and stop and update
-//     N-1..0. What ends takes as long as EndWithin at most; then the next is told to.
-//   - Updates replace no ordinal below the partition.
-//
-// Example:
-//
-//	if c := Stateful(job, "db"); c != nil && c.Ordered { ... }
-
 package model
 
 import (
@@ -27,53 +5,34 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/steppe-project/steppe/model/feature"
 )
 
-// StatefulLevel is the feature level that stateful groups came with.
-const StatefulLevel = feature.Stateful
-
-// TriggerOrdinal is what evaluations are triggered by that were made because something that
-// an ordinal waited for has changed.
+// TriggerOrdinal marks evaluations caused by a change that an ordinal may wait for.
 const TriggerOrdinal = "stateful-order"
 
-// endSlack is what a node may take beyond the times that its tasks are given to end.
+// endSlack is the time allowed to a node beyond its tasks' own timeouts for stopping.
 const endSlack = 10 * time.Second
 
-// OrdinalWaitPrefix begins what evaluations say of the ordinals that wait.
+// OrdinalWaitPrefix begins the StatusDescription of an evaluation whose ordinals wait.
 const OrdinalWaitPrefix = "Stateful: "
 
-// Group is a job's group by name; nil for none.
-func (job *Job) Group(name string) *TaskGroup {
-	if job == nil {
-		return nil
-	}
-	for _, g := range job.TaskGroups {
-		if g != nil && g.Name == name {
-			return g
-		}
-	}
-	return nil
-}
-
 // Stateful is the stateful block of a job's group; nil for none.
-func (job *Job) Stateful(name string) *StatefulConfig {
-	if g := job.Group(name); g != nil {
+func (j *Job) Stateful(name string) *StatefulConfig {
+	if g := j.Group(name); g != nil {
 		return g.Stateful
 	}
 	return nil
 }
 
-// IsStateful tells whether the version of a job that an allocation runs has its group stateful.
+// IsStateful tells whether the allocation's group is stateful in the job version that it runs.
 func (a *Allocation) IsStateful() bool { return a.Job.Stateful(a.TaskGroup) != nil }
 
 // HasStatefulGroup tells whether a group of a job is stateful.
-func (job *Job) HasStatefulGroup() bool {
-	if job == nil {
+func (j *Job) HasStatefulGroup() bool {
+	if j == nil {
 		return false
 	}
-	for _, g := range job.TaskGroups {
+	for _, g := range j.TaskGroups {
 		if g != nil && g.Stateful != nil {
 			return true
 		}
@@ -81,8 +40,8 @@ func (job *Job) HasStatefulGroup() bool {
 	return false
 }
 
-// EndWithin is how long an instance may take to end once it was told to, before the
-// next one is told: its tasks' times, and what a node may take beside them.
+// EndWithin returns how long an ordered group waits for one instance to stop before it stops the
+// next.
 func (g *TaskGroup) EndWithin() time.Duration {
 	delay := time.Duration(0)
 	for _, t := range g.Tasks {
@@ -91,36 +50,36 @@ func (g *TaskGroup) EndWithin() time.Duration {
 	return g.ShutdownDelay + delay + g.StopDuration() + endSlack
 }
 
-// EndsBy is the time from which an allocation that was told to stop is not waited for.
+// EndsBy returns when the scheduler gives up waiting for a stopping allocation.
 func (a *Allocation) EndsBy(g *TaskGroup) time.Time {
 	return time.Unix(0, a.ModifyTime).UTC().Add(g.EndWithin())
 }
 
-// PartitionSpares tells whether updates of a job leave an allocation as it is: its ordinal is
-// below the partition.
-func (job *Job) PartitionSpares(a *Allocation) bool {
-	c := job.Stateful(a.TaskGroup)
+// PartitionSpares tells whether updates skip the allocation, because its ordinal is below the
+// partition.
+func (j *Job) PartitionSpares(a *Allocation) bool {
+	c := j.Stateful(a.TaskGroup)
 	return c != nil && a.Index() < c.Partition
 }
 
-// OrdinalHolder is why a plan cannot place an index, "" when it can: of a stateful group it is
-// free only when all that had it has ended, or is given up as lost by the same plan. The
-// first version is the plan's; if the job has a newer one, that has its word, too: what
-// counts is what its user was told last.
+// OrdinalHolder describes the allocation that still holds an ordinal, or returns "" if the ordinal
+// is free. It is free once all its allocations have ended, or are marked lost in stops. versions
+// holds the plan's job version, then any newer one. The rule applies if the group is stateful in
+// any of them.
 func OrdinalHolder(versions []*Job, group string, index int, allocs iter.Seq[*Allocation], stops []*PlanStop) string {
 	if !slices.ContainsFunc(versions, func(job *Job) bool { return job.Stateful(group) != nil }) {
 		return ""
 	}
 	name := AllocName(versions[0].ID, group, index)
 	for a := range allocs {
-		if a.Name == name && !a.ClientTerminal() && !givenUp(a, stops) {
+		if a.Name == name && !a.ClientTerminal() && !markedLost(a, stops) {
 			return "allocation " + a.ID + " of the stateful instance " + name + " has not ended"
 		}
 	}
 	return ""
 }
 
-func givenUp(a *Allocation, stops []*PlanStop) bool {
+func markedLost(a *Allocation, stops []*PlanStop) bool {
 	for _, s := range stops {
 		if s != nil && s.ID == a.ID && s.ClientStatus == ClientLost {
 			return true
@@ -129,8 +88,8 @@ func givenUp(a *Allocation, stops []*PlanStop) bool {
 	return false
 }
 
-// WithoutPartitioned takes out of a deployment that begins (or nil) what it does not bring: the
-// ordinals below partitions that stay at an older version. Nil when nothing is left.
+// WithoutPartitioned subtracts from a new deployment the ordinals that a partition keeps at an
+// older version. It modifies d, which may be nil. It returns nil if nothing is left to deploy.
 func (d *Deployment) WithoutPartitioned(job *Job, allocs iter.Seq[*Allocation]) *Deployment {
 	if d == nil || !job.HasStatefulGroup() {
 		return d
@@ -185,7 +144,7 @@ func (d *Deployment) OrdinalsComplete(job *Job, allocs iter.Seq[*Allocation]) bo
 	return true
 }
 
-// OrdinalWaits are the lines of an evaluation's text that say what ordinals wait for.
+// OrdinalWaits returns the reasons why ordinals wait, from the evaluation's StatusDescription.
 func (e *Evaluation) OrdinalWaits() []string {
 	text, ok := strings.CutPrefix(e.StatusDescription, OrdinalWaitPrefix)
 	if !ok {

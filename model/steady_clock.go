@@ -2,29 +2,28 @@ package model
 
 import "time"
 
-// SteadyClock is what a server knows of how the cluster's clock went while it watched:
-// that clock follows the machines' clocks, which somebody may set, and how long a
-// node has been down must not be judged by a clock that was set an hour ahead. The
-// zero value trusts the clock.
+// SteadyClock records the jumps of the cluster clock that a server has observed. That clock follows
+// the machines' clocks, which somebody may set. A jump must not count as time that a node was down.
+// The zero value trusts the clock.
 type SteadyClock struct {
 	// From is the cluster's time when the server began to watch.
 	From time.Time
-	// Jumps are where the clock went forward without as much time passing.
+	// Jumps are the moments when the clock gained more than the time that passed.
 	Jumps []ClockJump
 }
 
-// MinClockJump is what the clock gains unnoticed: By of a jump may contain as much that
-// was gained before.
+// MinClockJump is the smallest gain that is noticed. ClockJump.By may include up to that much
+// earlier drift.
 const MinClockJump = time.Second
 
-// ClockJump is one of them: to At, by By. Times between were not told, so that one less than a
-// second before it is of after it, and was cut to seconds.
+// ClockJump is a jump of the cluster clock by By, ending at At. The clock never showed the times in
+// between. So a timestamp less than a second before At was taken after the jump, and truncated to
+// seconds.
 type ClockJump struct {
 	At time.Time
 	By time.Duration
-	// Before is the last that the clock can have told before it: what is later was told
-	// after it. A server that was not there may learn of a jump long after it was made.
-	// Zero: nothing is known.
+	// Before is the latest time that the clock can have shown before the jump, or zero if unknown. It
+	// matters when a server learns of a jump long afterwards.
 	Before time.Time
 }
 

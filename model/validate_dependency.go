@@ -7,10 +7,11 @@ import (
 	"unicode"
 )
 
-// MaxDependencies bounds those of one block: each is looked at in every decision.
+// MaxDependencies bounds the depends_on blocks of a job or group. The scheduler checks each at
+// every decision.
 const MaxDependencies = 64
 
-// DependencyProblems finds what is wrong with the dependencies of a canonical job.
+// DependencyProblems validates the dependencies of a canonical job, without reading other jobs.
 func (j *Job) DependencyProblems() []Problem {
 	if !j.HasDependencies() {
 		return nil
@@ -63,7 +64,7 @@ func (c *dependencyChecker) list(p Path, g *TaskGroup, list []*Dependency) {
 	}
 }
 
-// target checks what a dependency is about.
+// target checks the job and group that a dependency points to.
 func (c *dependencyChecker) target(at Path, g *TaskGroup, d *Dependency) {
 	switch {
 	case d.Name == "":
@@ -72,7 +73,7 @@ func (c *dependencyChecker) target(at Path, g *TaskGroup, d *Dependency) {
 		c.add(at, "namespace and group say more of another job, and none is named", `job = "..."; a group of this job is named by the label alone`)
 	case d.Job == "" && g == nil:
 		c.add(at, "a dependency of the whole job is one on another job", `job = "..."; what is between groups of this job is written in the groups`)
-	case !c.job.OwnsDependency(d):
+	case !c.job.IsLocalDependency(d):
 	case g == nil || d.GroupName() == "":
 		c.add(at, "the job would wait for itself", "name another job, or write it in a group and name a group of this job")
 	default:
@@ -84,7 +85,7 @@ func (c *dependencyChecker) target(at Path, g *TaskGroup, d *Dependency) {
 func (c *dependencyChecker) own(at Path, g *TaskGroup, d *Dependency) {
 	name := d.GroupName()
 	switch {
-	case findGroup(c.job, name) == nil:
+	case c.job.Group(name) == nil:
 		var names []string
 		for _, other := range c.job.TaskGroups {
 			if other != g {
@@ -105,27 +106,27 @@ func (c *dependencyChecker) own(at Path, g *TaskGroup, d *Dependency) {
 	}
 }
 
-// ConditionProblem tells why a condition can never be met by groups of a job, and what to write; ""
-// when it can.
-func (target *Job) ConditionProblem(condition string) (message, hint string) {
-	batch := target.Type == JobTypeBatch || target.Type == JobTypeSysbatch
+// ConditionProblem tells why the job's groups can never meet a condition, and returns "" if they
+// can.
+func (j *Job) ConditionProblem(condition string) (message, hint string) {
+	batch := j.Type == JobTypeBatch || j.Type == JobTypeSysbatch
 	switch {
 	case condition == ConditionCompleted && !batch:
-		return fmt.Sprintf("a %s job does not complete", target.Type), `condition = "healthy" or "started"`
+		return fmt.Sprintf("a %s job does not complete", j.Type), `condition = "healthy" or "started"`
 	case condition == ConditionHealthy && batch:
-		return fmt.Sprintf("nothing of a %s job is ever called healthy", target.Type), `condition = "completed" or "started"`
+		return fmt.Sprintf("nothing of a %s job is ever called healthy", j.Type), `condition = "completed" or "started"`
 	}
 	return "", ""
 }
 
-// CheckConditions finds a condition on another job that this one, as lookup has it (nil: it does
-// not exist), can never meet.
+// CheckConditions refuses a dependency whose condition the target job can never meet. lookup
+// returns nil for a job that does not exist.
 func (j *Job) CheckConditions(lookup func(namespace, id string) *Job) error {
 	for _, g := range j.TaskGroups {
 		for _, d := range j.DependenciesOf(g) {
 			id := j.DependencyTarget(d)
 			target := lookup(id.Namespace, id.ID)
-			if target == nil || j.OwnsDependency(d) {
+			if target == nil || j.IsLocalDependency(d) {
 				continue
 			}
 			if message, hint := target.ConditionProblem(d.Asks()); message != "" {

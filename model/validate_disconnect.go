@@ -4,18 +4,18 @@ import (
 	"time"
 )
 
-// MaxLostAfter bounds lost_after: what is unknown for longer than a month is waited for
-// without an end, and replace = false says so.
+// MaxLostAfter bounds lost_after. A group that wants to wait longer sets replace = false alone, and
+// waits for ever.
 const MaxLostAfter = 31 * 24 * time.Hour
 
-// DisconnectProblem is something wrong with what a group asks for: at one of its attributes, within
-// its disconnect block or in the old spelling of the group.
+// DisconnectProblem is a validation error in a disconnect policy. Attr is in the disconnect block,
+// or with Old in the group itself.
 type DisconnectProblem struct {
 	Attr, Message, Hint string
 	Old                 bool
 }
 
-// DisconnectProblems finds what of a group's policy cannot be had.
+// DisconnectProblems validates the group's disconnect policy.
 func (g *TaskGroup) DisconnectProblems() []DisconnectProblem {
 	var out []DisconnectProblem
 	add := func(attr string, old bool, message, hint string) {

@@ -8,7 +8,7 @@ func (v *validator) constraints(p Path, what string, constraints []*Constraint) 
 }
 
 func (v *validator) comparison(p Path, what, left, operator, right string) {
-	fault, hint := ConstraintFault(left, operator, right)
+	fault, hint := ConstraintProblem(left, operator, right)
 	if what != "" && IsDistinctOperator(operator) {
 		fault, hint = operator+" cannot be "+what, "write it as a constraint of the group or the job"
 	}

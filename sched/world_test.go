@@ -132,7 +132,7 @@ func (w *world) setAlloc(a *model.Allocation) {
 	w.fleet.UpsertAlloc(before, a)
 	if d := w.deployed[a.JobID]; d != nil && d.ID == a.DeploymentID && model.CountsInDeployment(before, a) {
 		next := d.Copy()
-		next.Count(before, a, w.now, w.index)
+		next.CountAlloc(before, a, w.now, w.index)
 		w.deployed[a.JobID] = next
 	}
 }

@@ -16,9 +16,9 @@ func (n *node) ticks() time.Time {
 // takeUpLease begins with what an earlier agent knew of the lease.
 func (n *node) takeUpLease() {
 	n.steady, n.leased = n.w.Now, !n.disk.lease.IsZero()
-	n.held = model.LeaseSince(n.ticks(), 0)
+	n.held = model.RestoreLease(n.ticks(), 0)
 	if n.leased {
-		n.held = model.LeaseSince(n.disk.lease, 0)
+		n.held = model.RestoreLease(n.disk.lease, 0)
 	}
 }
 

@@ -328,7 +328,7 @@ func (k *checker) seats() {
 	k.autopilot()
 }
 
-// Limits of autopilot's settings, as the servers have them (model/autopilot).
+// Limits of autopilot's settings, as the servers have them (model/autopilot.go).
 const (
 	minLastContact   = 10 * time.Millisecond
 	maxLastContact   = 24 * time.Hour

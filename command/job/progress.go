@@ -204,7 +204,7 @@ func inTurn(job *model.Job, missing map[string]*model.AllocationMetric) bool {
 		if m == nil {
 			continue
 		}
-		other := func(d *model.Dependency) bool { return !job.OwnsDependency(d) }
+		other := func(d *model.Dependency) bool { return !job.IsLocalDependency(d) }
 		if len(m.Waits) == 0 || len(m.Remedies) > 0 || slices.ContainsFunc(job.DependenciesOf(g), other) {
 			return false
 		}

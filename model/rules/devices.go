@@ -45,7 +45,7 @@ func (c *checker) device(p model.Path, d *model.RequestedDevice) {
 		}
 		at := p.Index("affinity", i)
 		c.aboutDevice(at, f.LTarget, f.Operand)
-		if fault, hint := model.ConstraintFault(f.LTarget, f.Operand, f.RTarget); fault != "" {
+		if fault, hint := model.ConstraintProblem(f.LTarget, f.Operand, f.RTarget); fault != "" {
 			c.add(at, fault, hint)
 		}
 		if f.Weight == 0 || f.Weight < -100 || f.Weight > 100 {

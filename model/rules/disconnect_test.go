@@ -122,10 +122,10 @@ func TestStands(t *testing.T) {
 	s := &model.PlanStop{ClientStatus: model.ClientUnknown}
 	gone, back := &model.Node{Status: model.NodeStatusDown}, &model.Node{Status: model.NodeStatusReady}
 	wanted, evicted := &model.Allocation{DesiredStatus: model.DesiredRun}, &model.Allocation{DesiredStatus: model.DesiredEvict}
-	if !s.Stands(wanted, gone) || s.Stands(evicted, gone) || s.Stands(wanted, back) || s.Stands(wanted, nil) {
+	if !s.StillHolds(wanted, gone) || s.StillHolds(evicted, gone) || s.StillHolds(wanted, back) || s.StillHolds(wanted, nil) {
 		t.Error("unknown is what is wanted and whose node is down, and nothing else")
 	}
-	if !(&model.PlanStop{ClientStatus: model.ClientLost}).Stands(evicted, gone) {
+	if !(&model.PlanStop{ClientStatus: model.ClientLost}).StillHolds(evicted, gone) {
 		t.Error("what was told to give way is lost with its node")
 	}
 }

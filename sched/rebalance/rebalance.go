@@ -12,7 +12,7 @@
 //   - Only what does well moves, of services that are not stateful, gangs or bound to
 //     volumes, without a deployment or an evaluation under way. What a disruption budget
 //     keeps stays.
-//   - Moving ends: see Gain of model/rebalance.
+//   - Moving ends: see model.RebalanceGain.
 //   - The work of a look is bounded by who asks: job by job, Most instances of a group.
 //
 // Example:

@@ -146,7 +146,7 @@ func (c *Watch) counts(snap *state.Snapshot, d *model.Deployment) {
 
 // complete: a deployment that was successful has left nothing to do, and done something.
 func (c *Watch) complete(snap *state.Snapshot, before, d *model.Deployment, group string) {
-	if d.Idle() {
+	if d.NoneHealthy() {
 		c.fail("the deployment of %s is successful, and nothing of it is healthy", d.JobID)
 	}
 	n := 0

@@ -41,7 +41,7 @@ func TestFence(t *testing.T) {
 		"must not start":           {silent: time.Minute, phase: task.Waiting, wake: holdPause},
 		"stops":                    {silent: time.Minute, phase: task.Running, verb: task.VerbKill, event: model.EventDisconnected},
 		"gives up its start":       {silent: time.Minute, phase: task.Starting, verb: task.VerbCancel, event: model.EventDisconnected},
-		"no policy":                {plain: true, silent: model.StopNever, phase: task.Running},
+		"no policy":                {plain: true, silent: model.NeverConfirmed, phase: task.Running},
 		"the servers are obeyed":   {silent: time.Hour, phase: task.Running, stop: true, verb: task.VerbKill, wake: 0},
 		"what is dead stays so":    {silent: time.Hour, phase: task.Dead},
 		"a restart becomes an end": {silent: time.Hour, phase: task.Killing, event: model.EventDisconnected},

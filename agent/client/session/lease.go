@@ -25,7 +25,7 @@ type Lease struct {
 // ttl; zero when it never was. now is a clock that nobody sets and that goes on while
 // the machine sleeps. keep, if set, is told of every new from and its ttl.
 func NewLease(from time.Time, ttl time.Duration, now func() time.Time, keep func(time.Time, time.Duration)) *Lease {
-	return &Lease{now: now, keep: keep, held: model.LeaseSince(from, ttl)}
+	return &Lease{now: now, keep: keep, held: model.RestoreLease(from, ttl)}
 }
 
 // State is for how long the servers that the node works for have not confirmed the lease,

@@ -18,7 +18,7 @@
 //   - A server that does not confirm the lease for its whole duration is left for
 //     another one, if there is another.
 //   - The node's lease counts from when the newest confirmed renewal was sent
-//     (package lease); a registration does not extend it.
+//     (model.HeldLease); a registration does not extend it.
 //   - A changed description of the node is sent as soon as it changes.
 //
 // Example:

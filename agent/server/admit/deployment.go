@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // maxHealth bounds the allocations that an operator judges in one request.
@@ -17,7 +18,7 @@ const maxHealth = 4096
 // deployment finds what an operator's write is about.
 func (d *Desk) deployment(id string) (*state.Snapshot, *model.Deployment, error) {
 	snap := d.cfg.Store.Snapshot()
-	if err := fsm.Gate(model.DeploymentLevel, snap.FeatureLevel()); err != nil {
+	if err := fsm.Gate(feature.Deployments, snap.FeatureLevel()); err != nil {
 		return nil, nil, err
 	}
 	row := snap.Deployment(id)
@@ -131,7 +132,7 @@ func (d *Desk) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg.Job
 // versioned finds a job of which versions are written.
 func (d *Desk) versioned(namespace, id string) (*state.Snapshot, *model.Job, error) {
 	snap := d.cfg.Store.Snapshot()
-	if err := fsm.Gate(model.DeploymentLevel, snap.FeatureLevel()); err != nil {
+	if err := fsm.Gate(feature.Deployments, snap.FeatureLevel()); err != nil {
 		return nil, nil, err
 	}
 	job := snap.Job(namespace, id)

@@ -197,7 +197,7 @@ func (p *deploymentPass) running(d *model.Deployment, job *model.Job) {
 		p.cmds = append(p.cmds, proposal.Of(&fsm.PromoteDeployment{ID: d.ID, Groups: groups, Eval: p.eval(d)}))
 		return
 	}
-	done, rolled := !d.Idle(), true
+	done, rolled := !d.NoneHealthy(), true
 	for _, s := range d.TaskGroups {
 		done, rolled = done && s.Done(), rolled && s.RolledOut()
 	}
@@ -220,7 +220,7 @@ func (p *deploymentPass) failure(d *model.Deployment, complete bool) string {
 			if s.UnhealthyAllocs > 0 {
 				return model.DeploymentDescUnhealthy
 			}
-		case s.Done() && complete && !d.Idle() || s.NeedsPromotion() && p.canariesHealthy(s):
+		case s.Done() && complete && !d.NoneHealthy() || s.NeedsPromotion() && p.canariesHealthy(s):
 		case waits[name] != nil: // its turn comes after what it depends on
 		case !p.now.Before(by):
 			if by = p.deadlineAfterLoss(d, name, s); !p.now.Before(by) {

@@ -228,7 +228,7 @@ func TestEverySecond(t *testing.T) {
 
 // Safety: no slot is launched twice, before its time, before its job was there, or out of
 // the schedule, whatever leaders, clocks and lost proposals do. Liveness: when somebody
-// leads, whatever is due within Grace is launched.
+// leads, whatever is due within launchGrace is launched.
 func TestPeriodicProperties(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newPeriodicStage(t)

@@ -17,7 +17,7 @@
 //   - When leadership begins every node has a full TTL, because nobody listened
 //     meanwhile. Nobody registers again for that.
 //   - A time in which this server itself stood still counts for nobody.
-//   - A lease counts from the receipt of a renewal (package lease). From the
+//   - A lease counts from the receipt of a renewal (model.HeldLease). From the
 //     decision to take a node down to its commit no renewal of it is confirmed.
 //   - All nodes found down at once, and the evaluations of all jobs that have
 //     something on them, one each, are one command.

@@ -76,7 +76,7 @@ func (s *stage) find(sel *insight.Selection) ([]*model.Node, error) {
 		if r == nil || model.IsDistinctOperator(r.Operand) {
 			return nil, model.Errorf(model.CodeInvalid, "a rule of a selection must be a constraint on the node alone")
 		}
-		if fault, hint := model.ConstraintFault(r.LTarget, r.Operand, r.RTarget); fault != "" {
+		if fault, hint := model.ConstraintProblem(r.LTarget, r.Operand, r.RTarget); fault != "" {
 			return nil, model.Errorf(model.CodeInvalid, "rule %q: %s", place.ConstraintText(r), strings.TrimSuffix(fault+"; "+hint, "; "))
 		}
 	}

@@ -29,7 +29,7 @@ const maxTries = 512
 type Ask struct {
 	Task     string
 	Count    int
-	Affinity string // of package cores
+	Affinity string // one of model.NUMAAffinities
 }
 
 // Use is how many allocations hold a core.

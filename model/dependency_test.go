@@ -165,7 +165,7 @@ func ordered(jobs map[string]*Job) bool {
 		for k := range left {
 			j := jobs[k.Job]
 			free := true
-			for _, d := range j.DependenciesOf(findGroup(j, k.Group)) {
+			for _, d := range j.DependenciesOf(j.Group(k.Group)) {
 				for other := range left {
 					free = free && !(other.Job == d.Job && (d.Group == "" || d.Group == other.Group))
 				}

@@ -1,18 +1,3 @@
-// This file is the bound on how long the work of batch and sysbatch jobs may
-// take: max_run_duration of a group. It is part of the model: pure data and rules.
-//
-// An allocation whose first main task started so long ago is ended by its node, as
-// any stop would end it, and has failed. It is a property of the work, not of a
-// machine: nothing is started in its place, on that node or elsewhere, unless an
-// operator asks for it.
-//
-// Invariants: what a node ended for want of time says so in the state of its tasks
-// (Overran); who reschedules asks for that, and never matches the words.
-//
-// Example:
-//
-//	if Overran(a) { /* it is not replaced */ }
-
 package model
 
 import (
@@ -20,10 +5,12 @@ import (
 	"time"
 )
 
-// EventOverran is the type of the event of tasks that end for want of time.
+// EventOverran is the type of the task event for an exceeded max_run_duration.
 const EventOverran = "Max Run Duration Exceeded"
 
-// Overran tells whether an allocation was ended because it had run for too long.
+// Overran tells whether the node stopped the allocation for exceeding max_run_duration, counted
+// from the start of its first main task. Such an allocation has failed. It is rescheduled only at
+// an operator's request, because the work would take as long elsewhere.
 func (a *Allocation) Overran() bool {
 	if a.ClientStatus != ClientFailed {
 		return false
@@ -36,7 +23,8 @@ func (a *Allocation) Overran() bool {
 	return false
 }
 
-// OverranText say of an allocation, or of a task, why it was ended.
+// OverranText describes an exceeded max_run_duration to users. Code asks Allocation.Overran and
+// never matches this text.
 func OverranText(bound time.Duration) string {
 	return "ran longer than max_run_duration (" + FormatDuration(bound) + ")"
 }
@@ -53,8 +41,8 @@ func FormatDuration(d time.Duration) string {
 	return s
 }
 
-// MaxRunProblem tells what is wrong with a group's bound, and what to do; "" for nothing. A
-// bound of 0 is none.
+// MaxRunProblem validates a group's max_run_duration, and returns "" if it is valid. A duration of
+// 0 means no limit.
 func (j *Job) MaxRunProblem(g *TaskGroup) (message, hint string) {
 	switch batch := j.Type == JobTypeBatch || j.Type == JobTypeSysbatch; {
 	case g.MaxRunDuration == 0:

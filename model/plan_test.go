@@ -39,7 +39,7 @@ func TestRefused(t *testing.T) {
 		{"a gang, and what counts on its room", true, "gang-faulty", []string{"behind", "gang-1", "gang-2", "gang-faulty"}},
 		{"a gang alone", false, "gang-faulty", []string{"gang-1", "gang-2", "gang-faulty"}},
 	} {
-		got := plan.Refused(func(_ *PlanGroup, p *Placement) string {
+		got := plan.RefusedPlacements(func(_ *PlanGroup, p *Placement) string {
 			if p.ID == c.faults {
 				return "fault"
 			}
