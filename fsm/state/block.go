@@ -45,9 +45,9 @@ const (
 
 // Errors of reading. They are wrapped with where and what.
 var (
-	ErrDamaged = errors.New("snapshot is damaged")
-	ErrCut     = errors.New("snapshot is incomplete")
-	ErrNewer   = errors.New("snapshot was written by a newer version of steppe")
+	ErrSnapshotDamaged = errors.New("snapshot is damaged")
+	ErrSnapshotCut     = errors.New("snapshot is incomplete")
+	ErrSnapshotNewer   = errors.New("snapshot was written by a newer version of steppe")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -125,13 +125,13 @@ func (r *blockReader) Open() error {
 		return readError(err, "in its first bytes")
 	}
 	if string(head[:len(snapshotMagic)]) != snapshotMagic {
-		return fmt.Errorf("%w: it does not start with %q", ErrDamaged, snapshotMagic)
+		return fmt.Errorf("%w: it does not start with %q", ErrSnapshotDamaged, snapshotMagic)
 	}
 	switch f := binary.BigEndian.Uint16(head[len(snapshotMagic):]); {
 	case f > snapshotFormat:
-		return fmt.Errorf("%w: format %d, this version reads up to %d", ErrNewer, f, snapshotFormat)
+		return fmt.Errorf("%w: format %d, this version reads up to %d", ErrSnapshotNewer, f, snapshotFormat)
 	case f == 0:
-		return fmt.Errorf("%w: format 0", ErrDamaged)
+		return fmt.Errorf("%w: format 0", ErrSnapshotDamaged)
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func (r *blockReader) Open() error {
 // readError tells an end of input from another error of reading.
 func readError(err error, where string) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: it ends %s", ErrCut, where)
+		return fmt.Errorf("%w: it ends %s", ErrSnapshotCut, where)
 	}
 	return fmt.Errorf("reading a snapshot: %w", err)
 }
@@ -156,7 +156,7 @@ func (r *blockReader) Next() (section byte, payload []byte, err error) {
 	}
 	size := int64(binary.BigEndian.Uint32(head[:4]))
 	if size > maxBlockBytes {
-		return 0, nil, fmt.Errorf("%w: block %d claims %d bytes", ErrDamaged, r.number, size)
+		return 0, nil, fmt.Errorf("%w: block %d claims %d bytes", ErrSnapshotDamaged, r.number, size)
 	}
 	r.buf.Reset()
 	for size > 0 {
@@ -172,7 +172,7 @@ func (r *blockReader) Next() (section byte, payload []byte, err error) {
 	}
 	payload = r.buf.Bytes()
 	if binary.BigEndian.Uint32(check[:]) != blockSum(r.number, head[4], payload) {
-		return 0, nil, fmt.Errorf("%w: wrong checksum of block %d", ErrDamaged, r.number)
+		return 0, nil, fmt.Errorf("%w: wrong checksum of block %d", ErrSnapshotDamaged, r.number)
 	}
 	r.number++
 	return head[4], payload, nil

@@ -108,11 +108,11 @@ func runsOf(changes []Change) (runs []run, set tableSet) {
 }
 
 // tableSet is a set of tables by ordinal.
-type tableSet uint32
+type tableSet uint64
 
 func newTableSet(tables []Table) tableSet {
 	if len(tables) == 0 {
-		return 1<<tableCount - 1
+		return ^tableSet(0)
 	}
 	var set tableSet
 	for _, t := range tables {

@@ -8,7 +8,6 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/steppe-project/steppe/fsm/state/message"
-	"github.com/steppe-project/steppe/fsm/state/tree"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -37,12 +36,9 @@ func (m *Hasher) Hash(s *Snapshot) [32]byte {
 
 func (s *Snapshot) hash(h *hasher) [32]byte {
 	h.sum = sha256.New()
-	for i, t := range Tables {
-		if s.untouched(t) {
-			continue
-		}
+	for t, index := range s.tableIndexes() {
 		h.text(string(t))
-		h.number(s.changed[i])
+		h.number(index)
 	}
 	_ = eachTable(s, h) // a hasher never fails
 	var out [32]byte
@@ -52,82 +48,36 @@ func (s *Snapshot) hash(h *hasher) [32]byte {
 
 // visitor is called with every row of the store, table by table.
 type visitor interface {
-	table(t Table, rows int) error
+	section(sec *section, rows int) error
 	row(row msgp.Marshaler) error
 	alloc(a *model.Allocation) error
 }
 
-// visit runs v over one table.
-func visit[T any, P interface {
-	*T
-	msgp.Marshaler
-}](v visitor, name Table, t *tree.Tree[T]) error {
-	if err := v.table(name, t.Size()); err != nil {
-		return err
-	}
-	for row := range t.All() {
-		if err := v.row(P(row)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// eachTable runs v over all tables in canonical order: rows come after what
-// they refer to.
+// eachTable runs v over all sections in canonical order.
 func eachTable(s *Snapshot, v visitor) error {
-	steps := []func() error{
-		func() error { return visit(v, TableNamespaces, &s.namespaces.trees[byKey]) },
-		func() error { return visit(v, TableNodePools, &s.pools.trees[byKey]) },
-		func() error { return visit(v, sectionScheduler, &s.scheduler.trees[byKey]) },
-		func() error { return visit(v, sectionAutopilot, &s.autopilot.trees[byKey]) },
-		func() error { return visit(v, sectionCluster, &s.cluster.trees[byKey]) },
-		func() error { return visit(v, sectionSigning, &s.signing.trees[byKey]) },
-		func() error { return visitSome(v, sectionFeature, &s.feature.trees[byKey]) },
-		func() error { return visit(v, TableNodes, &s.nodes.trees[byKey]) },
-		func() error { return visit(v, TableJobs, &s.jobs.trees[byKey]) },
-		func() error { return visit(v, TableJobVersions, &s.versions.trees[byKey]) },
-		func() error { return visit(v, TableSubmissions, &s.submissions.trees[byKey]) },
-		func() error { return visit(v, TableJobSummary, &s.summaries.trees[byKey]) },
-		func() error { return visit(v, TableEvals, &s.evals.trees[byKey]) },
-		func() error { return visit(v, TableDeployments, &s.deployments.trees[byKey]) },
-		func() error { return visit(v, TableRequests, &s.requests.trees[byKey]) },
-		func() error { return visit(v, TableScaling, &s.scaling.trees[byKey]) },
-		func() error { return visitSome(v, TableLaunches, &s.launches.trees[byKey]) },
-		func() error { return visitSome(v, TableQuotas, &s.quotas.trees[byKey]) },
-		func() error { return visitAllocs(v, &s.allocs.trees[byKey]) },
-	}
-	for _, step := range steps {
-		if err := step(); err != nil {
+	for _, sec := range sections {
+		size := sec.size(s)
+		if size == 0 && sec.number > lastBaseSection {
+			continue
+		}
+		if err := v.section(sec, size); err != nil {
+			return err
+		}
+		if err := sec.visit(s, v); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// visitSome passes over what came with a feature level and has no rows: the snapshot
-// and the hash of such a state are those of servers that do not know the level.
-func visitSome[T any, P interface {
-	*T
-	msgp.Marshaler
-}](v visitor, name Table, t *tree.Tree[T]) error {
-	if t.Size() == 0 {
-		return nil
-	}
-	return visit[T, P](v, name, t)
-}
-
-// untouched tells whether a table that came with a feature level has never had rows.
-func (s *Snapshot) untouched(t Table) bool {
-	return (t == TableLaunches || t == TableQuotas) && s.TableIndex(t) == 0
-}
-
-func visitAllocs(v visitor, t *tree.Tree[model.Allocation]) error {
-	if err := v.table(TableAllocs, t.Size()); err != nil {
-		return err
-	}
-	for row := range t.All() {
-		if err := v.alloc(row); err != nil {
+func (sc *schema[T]) visit(s *Snapshot, v visitor) (err error) {
+	for row := range sc.tree(s, byKey).All() {
+		if a, ok := any(row).(*model.Allocation); ok {
+			err = v.alloc(a)
+		} else {
+			err = v.row(sc.codec(row))
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -154,8 +104,8 @@ func (h *hasher) text(s string) {
 	h.sum.Write([]byte(s))
 }
 
-func (h *hasher) table(t Table, rows int) error {
-	h.text(string(t))
+func (h *hasher) section(sec *section, rows int) error {
+	h.text(sec.name)
 	h.number(uint64(rows))
 	return nil
 }

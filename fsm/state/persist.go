@@ -10,46 +10,15 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// A snapshot is a sequence of blocks (package block). The first block is the
+// A snapshot is a sequence of blocks (block.go). The first block is the
 // header, the last one the end, which says how many rows there are of each section;
 // between them, rows follow one another as length (uvarint) and msgpack. A row is
 // never split.
-
-// Sections of the config table in snapshots and hash.
-const (
-	sectionScheduler Table = "config_scheduler"
-	sectionAutopilot Table = "config_autopilot"
-	sectionCluster   Table = "config_cluster"
-	sectionSigning   Table = "config_signing_keys"
-	sectionFeature   Table = "config_feature"
-)
 
 // section numbers of blocks; never reused.
 const (
 	blockHeader = 1
 	blockEnd    = 2
-)
-
-var sections = map[Table]byte{
-	TableNamespaces: 10, TableNodePools: 11, sectionScheduler: 12, sectionAutopilot: 13, sectionCluster: 14,
-	sectionSigning: 15, TableNodes: 16, TableJobs: 17, TableJobVersions: 18, TableSubmissions: 19,
-	TableJobSummary: 20, TableEvals: 21, TableDeployments: 22, TableAllocs: 23, TableRequests: 24, TableScaling: 25,
-	sectionFeature: 26, TableLaunches: 27, TableQuotas: 29,
-}
-
-var sectionTables = func() map[byte]Table {
-	m := make(map[byte]Table, len(sections))
-	for t, n := range sections {
-		m[n] = t
-	}
-	return m
-}()
-
-// Errors of a restore. They are wrapped with where and what.
-var (
-	ErrSnapshotDamaged = ErrDamaged
-	ErrSnapshotCut     = ErrCut
-	ErrSnapshotNewer   = ErrNewer
 )
 
 // WriteTo writes the snapshot in the form that Store.Restore reads, and returns
@@ -67,8 +36,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 // snapshotWriter is the visitor that writes a snapshot.
 type snapshotWriter struct {
 	out     *blockWriter
-	name    Table
-	section byte
+	open    *section
 	payload []byte
 	scratch []byte
 	allocs  *allocWriter
@@ -80,14 +48,12 @@ func (w *snapshotWriter) write(s *Snapshot) error {
 	if err := w.out.Open(); err != nil {
 		return err
 	}
-	header := snapshotHeader{Index: s.index, Changed: make(map[string]uint64, tableCount)}
+	header := snapshotHeader{Index: s.index, Changed: make(map[string]uint64)}
 	if active := s.Feature(); active != nil {
 		header.Level = int(active.Level)
 	}
-	for i, t := range Tables {
-		if !s.untouched(t) {
-			header.Changed[string(t)] = s.changed[i]
-		}
+	for t, index := range s.tableIndexes() {
+		header.Changed[string(t)] = index
 	}
 	if err := w.single(blockHeader, &header); err != nil {
 		return err
@@ -110,23 +76,23 @@ func (w *snapshotWriter) single(section byte, m msgp.Marshaler) error {
 	return w.out.Write(section, b)
 }
 
-func (w *snapshotWriter) table(t Table, _ int) error {
+func (w *snapshotWriter) section(sec *section, _ int) error {
 	if err := w.flush(); err != nil {
 		return err
 	}
-	w.name, w.section = t, sections[t]
+	w.open = sec
 	return nil
 }
 
 func (w *snapshotWriter) row(row msgp.Marshaler) error {
 	b, err := row.MarshalMsg(w.scratch[:0])
 	if err != nil {
-		return fmt.Errorf("a row of %s cannot be encoded: %w", w.name, err)
+		return fmt.Errorf("a row of %s cannot be encoded: %w", w.open.name, err)
 	}
 	w.scratch = b
 	w.payload = binary.AppendUvarint(w.payload, uint64(len(b)))
 	w.payload = append(w.payload, b...)
-	w.end.Rows[string(w.name)]++
+	w.end.Rows[w.open.name]++
 	if len(w.payload) >= blockBytes {
 		return w.flush()
 	}
@@ -145,7 +111,7 @@ func (w *snapshotWriter) flush() error {
 	if len(w.payload) == 0 {
 		return nil
 	}
-	err := w.out.Write(w.section, w.payload)
+	err := w.out.Write(w.open.number, w.payload)
 	w.payload = w.payload[:0]
 	return err
 }

@@ -178,18 +178,18 @@ func TestRestoreRefuses(t *testing.T) {
 	first := frame{blockHeader, header(&snapshotHeader{Index: 5})}
 	refuse("newer section", withBlocks(first, frame{99, []byte{1}}), ErrSnapshotNewer)
 	refuse("newer table", withBlocks(frame{blockHeader, header(&snapshotHeader{Changed: map[string]uint64{"new": 1}})}), ErrSnapshotNewer)
-	refuse("no header", withBlocks(frame{sections[TableNodes], nil}), ErrSnapshotDamaged)
-	refuse("long row", withBlocks(first, frame{sections[TableNodes], []byte{200, 1}}), ErrSnapshotDamaged)
+	refuse("no header", withBlocks(frame{nodeSchema.section, nil}), ErrSnapshotDamaged)
+	refuse("long row", withBlocks(first, frame{nodeSchema.section, []byte{200, 1}}), ErrSnapshotDamaged)
 	refuse("wrong count", withBlocks(first, frame{blockEnd, header(&snapshotEnd{Rows: map[string]uint64{"nodes": 1}})}), ErrSnapshotDamaged)
 	refuse("end unreadable", withBlocks(first, frame{blockEnd, []byte{1}}), ErrSnapshotDamaged)
-	nodes := frame{sections[TableNodes], rowsOf(node(1))}
+	nodes := frame{nodeSchema.section, rowsOf(node(1))}
 	refuse("twice", withBlocks(first, nodes, nodes), ErrSnapshotDamaged)
-	refuse("two places", withBlocks(first, nodes, frame{sections[TableJobs], nil}, frame{sections[TableNodes], rowsOf(node(2))}), ErrSnapshotDamaged)
+	refuse("two places", withBlocks(first, nodes, frame{jobSchema.section, nil}, frame{nodeSchema.section, rowsOf(node(2))}), ErrSnapshotDamaged)
 	huge := withBlocks(first)
 	huge = binary.BigEndian.AppendUint32(huge, 1<<31)
 	refuse("huge block", append(huge, 1), ErrSnapshotDamaged)
-	refuse("no version of the job", withBlocks(first, frame{sections[TableAllocs], rowsOf(&allocRecord{ID: "a", JobRef: 1})}), ErrSnapshotDamaged)
-	refuse("unknown reference", withBlocks(first, frame{sections[TableAllocs], rowsOf(&allocRecord{ID: "a", MetricsRef: 7})}), ErrSnapshotDamaged)
+	refuse("no version of the job", withBlocks(first, frame{allocSchema.section, rowsOf(&allocRecord{ID: "a", JobRef: 1})}), ErrSnapshotDamaged)
+	refuse("unknown reference", withBlocks(first, frame{allocSchema.section, rowsOf(&allocRecord{ID: "a", MetricsRef: 7})}), ErrSnapshotDamaged)
 	if err := s.Restore(bytes.NewReader(good)); err != nil || s.Snapshot().Alloc("a").Job == nil {
 		t.Fatalf("the good one: %v", err)
 	}
@@ -228,16 +228,16 @@ func FuzzRestore(f *testing.F) {
 	good := snapshotOf(f)
 	f.Add(good, byte(0), []byte(nil))
 	f.Add([]byte("STEPPE\x00\x01"), byte(16), []byte{1, 0x80})
-	for t, n := range sections {
-		f.Add([]byte(t), n, rowsOf(&allocRecord{ID: "a"}))
+	for _, sec := range sections {
+		f.Add([]byte(sec.name), sec.number, rowsOf(&allocRecord{ID: "a"}))
 	}
 	f.Fuzz(func(t *testing.T, data []byte, section byte, payload []byte) {
 		s := New()
 		checkRestored(t, s, s.Restore(bytes.NewReader(data)))
 		head, _ := (&snapshotHeader{Index: 3}).MarshalMsg(nil)
 		var rows snapshotEnd
-		if name, ok := sectionTables[section]; ok && len(payload) > 0 {
-			rows.Rows = map[string]uint64{string(name): countRows(payload)}
+		if sec := sectionOf(section); sec != nil && len(payload) > 0 {
+			rows.Rows = map[string]uint64{sec.name: countRows(payload)}
 		}
 		tail, _ := rows.MarshalMsg(nil)
 		crafted := withBlocks(frame{blockHeader, head}, frame{section, payload}, frame{blockEnd, tail})

@@ -7,12 +7,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tinylib/msgp/msgp"
-
 	"github.com/steppe-project/steppe/fsm/state/tree"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 // Restore replaces the whole state by a snapshot that WriteTo wrote. It reads
@@ -29,7 +26,6 @@ func (s *Store) Restore(r io.Reader) error {
 		in:          newBlockReader(r),
 		x:           &Txn{store: scratch, epoch: s.epoch, staleSet: make(map[jobRef]bool)},
 	}
-	l.stages = newStages(l.x)
 	if err := l.load(); err != nil {
 		return err
 	}
@@ -46,8 +42,9 @@ type loader struct {
 	understands feature.Level
 	in          *blockReader
 	x           *Txn
-	stages      map[Table]stage
-	open        Table // being read
+	open        *section // being read
+	stage       stage    // of open
+	seen        [maxSections]bool
 	rows        map[string]uint64
 }
 
@@ -57,31 +54,11 @@ type stage interface {
 	build(x *Txn)
 }
 
-func newStages(x *Txn) map[Table]stage {
-	return map[Table]stage{
-		TableNamespaces:  &rowStage[tenancy.Namespace, *tenancy.Namespace]{schema: &namespaceSchema},
-		TableNodePools:   &rowStage[model.NodePool, *model.NodePool]{schema: &poolSchema},
-		sectionScheduler: &rowStage[model.SchedulerConfiguration, *model.SchedulerConfiguration]{schema: &schedulerSchema},
-		sectionAutopilot: &rowStage[model.AutopilotConfiguration, *model.AutopilotConfiguration]{schema: &autopilotSchema},
-		sectionCluster:   &rowStage[model.ClusterMetadata, *model.ClusterMetadata]{schema: &clusterSchema},
-		sectionSigning:   &rowStage[model.SigningKey, *model.SigningKey]{schema: &signingSchema},
-		sectionFeature:   &rowStage[feature.Active, *feature.Active]{schema: &featureSchema},
-		TableNodes:       &rowStage[model.Node, *model.Node]{schema: &nodeSchema},
-		TableJobs:        &rowStage[model.Job, *model.Job]{schema: &jobSchema},
-		TableJobVersions: &rowStage[model.Job, *model.Job]{schema: &versionSchema},
-		TableSubmissions: &rowStage[Submission, *Submission]{schema: &submissionSchema},
-		TableJobSummary:  &rowStage[model.JobSummary, *model.JobSummary]{schema: &summarySchema},
-		TableEvals:       &rowStage[model.Evaluation, *model.Evaluation]{schema: &evalSchema},
-		TableDeployments: &rowStage[model.Deployment, *model.Deployment]{schema: &deploySchema},
-		TableScaling:     &rowStage[ScalingEvents, *ScalingEvents]{schema: &scalingSchema},
-		TableLaunches:    &rowStage[Launches, *Launches]{schema: &launchSchema},
-		TableQuotas:      &rowStage[tenancy.Quota, *tenancy.Quota]{schema: &quotaSchema},
-		TableRequests:    &rowStage[Request, *Request]{schema: &requestSchema},
-		TableAllocs: &allocStage{
-			rowStage: rowStage[model.Allocation, *model.Allocation]{schema: &allocSchema},
-			reader:   newAllocReader(&x.Snapshot),
-		},
+func (sc *schema[T]) stage(x *Txn) stage {
+	if allocs, ok := any(sc).(*schema[model.Allocation]); ok {
+		return &allocStage{rowStage: rowStage[model.Allocation]{schema: allocs}, reader: newAllocReader(&x.Snapshot)}
 	}
+	return &rowStage[T]{schema: sc}
 }
 
 func (l *loader) load() error {
@@ -135,29 +112,26 @@ func (l *loader) header() error {
 
 // section goes on to the table of a block. One that was left is complete.
 func (l *loader) section(number byte) error {
-	t, ok := sectionTables[number]
-	if !ok {
+	sec := sectionOf(number)
+	if sec == nil {
 		return fmt.Errorf("%w: it has a section of kind %d", ErrSnapshotNewer, number)
 	}
-	if t == l.open {
+	if sec == l.open {
 		return nil
 	}
 	l.close()
-	if l.stages[t] == nil {
-		return fmt.Errorf("%w: the rows of %s are not in one place", ErrSnapshotDamaged, t)
+	if l.seen[number] {
+		return fmt.Errorf("%w: the rows of %s are not in one place", ErrSnapshotDamaged, sec.name)
 	}
-	l.open = t
+	l.open, l.stage, l.seen[number] = sec, sec.stage(l.x), true
 	return nil
 }
 
 // close builds the table that was being read.
 func (l *loader) close() {
-	if l.open == "" {
-		return
+	if l.open != nil {
+		l.stage.build(l.x)
 	}
-	l.stages[l.open].build(l.x)
-	l.stages[l.open] = nil
-	l.open = ""
 }
 
 // end compares what was read with what was written.
@@ -174,41 +148,37 @@ func (l *loader) end(payload []byte) error {
 
 // block reads the rows of one block.
 func (l *loader) block(payload []byte) error {
-	stage := l.stages[l.open]
 	for len(payload) > 0 {
 		size, n := binary.Uvarint(payload)
 		if n <= 0 || size > uint64(len(payload)-n) {
-			return fmt.Errorf("%w: a row of %s is longer than its block", ErrSnapshotDamaged, l.open)
+			return fmt.Errorf("%w: a row of %s is longer than its block", ErrSnapshotDamaged, l.open.name)
 		}
 		row := payload[n : n+int(size)]
 		payload = payload[n+int(size):]
-		if err := stage.add(row); err != nil {
-			return fmt.Errorf("%w: row %d of %s: %w", ErrSnapshotDamaged, l.rows[string(l.open)], l.open, err)
+		if err := l.stage.add(row); err != nil {
+			return fmt.Errorf("%w: row %d of %s: %w", ErrSnapshotDamaged, l.rows[l.open.name], l.open.name, err)
 		}
-		l.rows[string(l.open)]++
+		l.rows[l.open.name]++
 	}
 	return nil
 }
 
 // rowStage is the stage of a table whose rows are written as they are.
-type rowStage[T any, P interface {
-	*T
-	msgp.Unmarshaler
-}] struct {
+type rowStage[T any] struct {
 	schema *schema[T]
 	rows   []*T
 }
 
-func (s *rowStage[T, P]) add(b []byte) error {
+func (s *rowStage[T]) add(b []byte) error {
 	row := new(T)
-	if err := decode(P(row), b); err != nil {
+	if err := decode(s.schema.codec(row), b); err != nil {
 		return err
 	}
 	return s.append(row)
 }
 
 // append adds a row, which must be beyond the last one.
-func (s *rowStage[T, P]) append(row *T) error {
+func (s *rowStage[T]) append(row *T) error {
 	if n := len(s.rows); n > 0 && s.schema.indexes[byKey].order(s.rows[n-1], row) >= 0 {
 		return fmt.Errorf("key %q does not come after key %q", s.schema.key(row), s.schema.key(s.rows[n-1]))
 	}
@@ -217,8 +187,8 @@ func (s *rowStage[T, P]) append(row *T) error {
 }
 
 // build makes all indexes of the table.
-func (s *rowStage[T, P]) build(x *Txn) {
-	tb := s.schema.content(&x.Snapshot)
+func (s *rowStage[T]) build(x *Txn) {
+	tb := s.schema.writable(x)
 	for i := range s.schema.indexes {
 		tb.trees[i] = tree.Of(sortedFor(s.rows, &s.schema.indexes[i], i == byKey), s.schema.indexes[i].by(), x.epoch)
 	}
@@ -255,7 +225,7 @@ func sortedFor[T any](rows []*T, ix *index[T], primary bool) []*T {
 
 // allocStage is the stage of the allocations, which are written as records.
 type allocStage struct {
-	rowStage[model.Allocation, *model.Allocation]
+	rowStage[model.Allocation]
 	reader *allocReader
 	record allocRecord
 }

@@ -12,14 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// maxIndexes is the largest number of indexes that a table has.
-const maxIndexes = 6
-
-// table is the current content of one table: a tree for each index, the
-// primary one first.
-type table[T any] struct {
-	trees [maxIndexes]tree.Tree[T]
-}
+// This file declares the tables. See declare for what follows from a declaration.
 
 // index orders the rows of a table; has, when set, tells which rows it holds.
 // group, when set, is the part of the order that comes before the key of the
@@ -38,7 +31,7 @@ func byID[T any](id func(*T) string) index[T] {
 	return index[T]{order: func(a, b *T) int { return strings.Compare(id(a), id(b)) }, mark: func(row *T) uint32 { return tree.Hex(id(row)) }}
 }
 
-// allocsOf has those together that are of the same thing, by its id.
+// allocsOf indexes allocations by the id of their node, evaluation or deployment.
 func allocsOf(what func(*model.Allocation) string, has func(*model.Allocation) bool) index[model.Allocation] {
 	return index[model.Allocation]{
 		order: func(a, b *model.Allocation) int { return comparePair(what(a), a.ID, what(b), b.ID) },
@@ -48,15 +41,9 @@ func allocsOf(what func(*model.Allocation) string, has func(*model.Allocation) b
 	}
 }
 
-// schema describes a table: its rows' key, its indexes (the first one orders
-// by key and is unique), and what else follows a change of a row.
-type schema[T any] struct {
-	name    Table
-	ordinal int
-	key     func(row *T) string
-	indexes []index[T]
-	content func(s *Snapshot) *table[T]
-	after   func(x *Txn, before, after *T)
+// The tallies read tables, so naming them in a declaration would be an initialization cycle.
+func init() {
+	jobSchema.after, evalSchema.after, allocSchema.after = (*Txn).tallyJob, (*Txn).tallyEval, (*Txn).tallyAlloc
 }
 
 // Positions of the indexes in their table. The primary one is 0 everywhere.
@@ -107,70 +94,75 @@ func versionKey(namespace, id string, version uint64) string {
 	return namespace + "/" + id + "/" + strconv.FormatUint(version, 10)
 }
 
-var namespaceSchema = schema[tenancy.Namespace]{
-	name: TableNamespaces, ordinal: 0,
+// TableNamespaces holds the namespaces.
+const TableNamespaces Table = "namespaces"
+
+var namespaceSchema = declare(schema[tenancy.Namespace]{
+	name: TableNamespaces, section: 10,
 	key:     func(n *tenancy.Namespace) string { return n.Name },
-	content: func(s *Snapshot) *table[tenancy.Namespace] { return &s.namespaces },
 	indexes: []index[tenancy.Namespace]{{order: func(a, b *tenancy.Namespace) int { return strings.Compare(a.Name, b.Name) }}},
-}
+})
 
-var poolSchema = schema[model.NodePool]{
-	name: TableNodePools, ordinal: 1,
+// TableNodePools holds the node pools.
+const TableNodePools Table = "node_pools"
+
+var poolSchema = declare(schema[model.NodePool]{
+	name: TableNodePools, section: 11,
 	key:     func(p *model.NodePool) string { return p.Name },
-	content: func(s *Snapshot) *table[model.NodePool] { return &s.pools },
 	indexes: []index[model.NodePool]{{order: func(a, b *model.NodePool) int { return strings.Compare(a.Name, b.Name) }}},
-}
+})
 
-// The config table holds rows of five types, each with a tree of its own.
+// TableConfig holds rows of five types, each with a schema of its own.
+const TableConfig Table = "config"
+
 var (
-	schedulerSchema = schema[model.SchedulerConfiguration]{
-		name: TableConfig, ordinal: 2,
+	schedulerSchema = declare(schema[model.SchedulerConfiguration]{
+		name: TableConfig, section: 12, part: "scheduler", permanent: true,
 		key:     func(*model.SchedulerConfiguration) string { return KeyScheduler },
-		content: func(s *Snapshot) *table[model.SchedulerConfiguration] { return &s.scheduler },
 		indexes: []index[model.SchedulerConfiguration]{{order: func(_, _ *model.SchedulerConfiguration) int { return 0 }}},
-	}
-	autopilotSchema = schema[model.AutopilotConfiguration]{
-		name: TableConfig, ordinal: 2,
+	})
+	autopilotSchema = declare(schema[model.AutopilotConfiguration]{
+		name: TableConfig, section: 13, part: "autopilot", permanent: true,
 		key:     func(*model.AutopilotConfiguration) string { return KeyAutopilot },
-		content: func(s *Snapshot) *table[model.AutopilotConfiguration] { return &s.autopilot },
 		indexes: []index[model.AutopilotConfiguration]{{order: func(_, _ *model.AutopilotConfiguration) int { return 0 }}},
-	}
-	clusterSchema = schema[model.ClusterMetadata]{
-		name: TableConfig, ordinal: 2,
+	})
+	clusterSchema = declare(schema[model.ClusterMetadata]{
+		name: TableConfig, section: 14, part: "cluster", permanent: true,
 		key:     func(*model.ClusterMetadata) string { return KeyCluster },
-		content: func(s *Snapshot) *table[model.ClusterMetadata] { return &s.cluster },
 		indexes: []index[model.ClusterMetadata]{{order: func(_, _ *model.ClusterMetadata) int { return 0 }}},
-	}
-	signingSchema = schema[model.SigningKey]{
-		name: TableConfig, ordinal: 2,
+	})
+	signingSchema = declare(schema[model.SigningKey]{
+		name: TableConfig, section: 15, part: "signing_keys",
 		key:     func(k *model.SigningKey) string { return KeySigningKey + k.KeyID },
-		content: func(s *Snapshot) *table[model.SigningKey] { return &s.signing },
 		indexes: []index[model.SigningKey]{{order: func(a, b *model.SigningKey) int { return strings.Compare(a.KeyID, b.KeyID) }}},
-	}
-	featureSchema = schema[feature.Active]{
-		name: TableConfig, ordinal: 2,
+	})
+	featureSchema = declare(schema[feature.Active]{
+		name: TableConfig, section: 26, part: "feature", permanent: true,
 		key:     func(*feature.Active) string { return KeyFeature },
-		content: func(s *Snapshot) *table[feature.Active] { return &s.feature },
 		indexes: []index[feature.Active]{{order: func(_, _ *feature.Active) int { return 0 }}},
-	}
+	})
 )
 
-var nodeSchema = schema[model.Node]{
-	name: TableNodes, ordinal: 3,
-	key:     func(n *model.Node) string { return n.ID },
-	content: func(s *Snapshot) *table[model.Node] { return &s.nodes },
+// TableNodes holds the nodes.
+const TableNodes Table = "nodes"
+
+var nodeSchema = declare(schema[model.Node]{
+	name: TableNodes, section: 16,
+	key: func(n *model.Node) string { return n.ID },
 	indexes: []index[model.Node]{
 		byID(func(n *model.Node) string { return n.ID }),
 		{order: func(a, b *model.Node) int {
 			return cmp.Or(strings.Compare(a.NodePool, b.NodePool), strings.Compare(a.ID, b.ID))
 		}},
 	},
-}
+})
 
-var jobSchema = schema[model.Job]{
-	name: TableJobs, ordinal: 4,
-	key:     func(j *model.Job) string { return JobKey(j.Namespace, j.ID) },
-	content: func(s *Snapshot) *table[model.Job] { return &s.jobs },
+// TableJobs holds the current version of each job.
+const TableJobs Table = "jobs"
+
+var jobSchema = declare(schema[model.Job]{
+	name: TableJobs, section: 17,
+	key: func(j *model.Job) string { return JobKey(j.Namespace, j.ID) },
 	indexes: []index[model.Job]{
 		{order: func(a, b *model.Job) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) }},
 		{
@@ -186,38 +178,45 @@ var jobSchema = schema[model.Job]{
 			has: func(j *model.Job) bool { return j.ParentID != "" && j.DispatchIdempotencyToken != "" },
 		},
 	},
-	after: (*Txn).tallyJob,
-}
+})
 
-var versionSchema = schema[model.Job]{
-	name: TableJobVersions, ordinal: 5,
-	key:     func(j *model.Job) string { return versionKey(j.Namespace, j.ID, j.Version) },
-	content: func(s *Snapshot) *table[model.Job] { return &s.versions },
+// TableJobVersions holds the kept versions of jobs.
+const TableJobVersions Table = "job_versions"
+
+var versionSchema = declare(schema[model.Job]{
+	name: TableJobVersions, section: 18, secondary: true,
+	key: func(j *model.Job) string { return versionKey(j.Namespace, j.ID, j.Version) },
 	indexes: []index[model.Job]{{order: func(a, b *model.Job) int {
 		return cmp.Or(comparePair(a.Namespace, a.ID, b.Namespace, b.ID), cmp.Compare(a.Version, b.Version))
 	}}},
-}
+})
 
-var submissionSchema = schema[Submission]{
-	name: TableSubmissions, ordinal: 6,
-	key:     func(s *Submission) string { return versionKey(s.Namespace, s.JobID, s.Version) },
-	content: func(s *Snapshot) *table[Submission] { return &s.submissions },
+// TableSubmissions holds the source text of job versions.
+const TableSubmissions Table = "job_submissions"
+
+var submissionSchema = declare(schema[Submission]{
+	name: TableSubmissions, section: 19,
+	key: func(s *Submission) string { return versionKey(s.Namespace, s.JobID, s.Version) },
 	indexes: []index[Submission]{{order: func(a, b *Submission) int {
 		return cmp.Or(comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID), cmp.Compare(a.Version, b.Version))
 	}}},
-}
+})
 
-var summarySchema = schema[model.JobSummary]{
-	name: TableJobSummary, ordinal: 7,
+// TableJobSummary holds the allocation counts of each job.
+const TableJobSummary Table = "job_summary"
+
+var summarySchema = declare(schema[model.JobSummary]{
+	name: TableJobSummary, section: 20,
 	key:     func(s *model.JobSummary) string { return JobKey(s.Namespace, s.JobID) },
-	content: func(s *Snapshot) *table[model.JobSummary] { return &s.summaries },
 	indexes: []index[model.JobSummary]{{order: func(a, b *model.JobSummary) int { return comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID) }}},
-}
+})
 
-var evalSchema = schema[model.Evaluation]{
-	name: TableEvals, ordinal: 8,
-	key:     func(e *model.Evaluation) string { return e.ID },
-	content: func(s *Snapshot) *table[model.Evaluation] { return &s.evals },
+// TableEvals holds the evaluations.
+const TableEvals Table = "evals"
+
+var evalSchema = declare(schema[model.Evaluation]{
+	name: TableEvals, section: 21,
+	key: func(e *model.Evaluation) string { return e.ID },
 	indexes: []index[model.Evaluation]{
 		byID(func(e *model.Evaluation) string { return e.ID }),
 		{order: compareEvalCreated},
@@ -234,17 +233,18 @@ var evalSchema = schema[model.Evaluation]{
 			has: func(e *model.Evaluation) bool { return e.Status == model.EvalBlocked },
 		},
 	},
-	after: (*Txn).tallyEval,
-}
+})
 
 func compareEvalCreated(a, b *model.Evaluation) int {
 	return compareCreated(a.CreateIndex, a.ID, b.CreateIndex, b.ID)
 }
 
-var deploySchema = schema[model.Deployment]{
-	name: TableDeployments, ordinal: 9,
-	key:     func(d *model.Deployment) string { return d.ID },
-	content: func(s *Snapshot) *table[model.Deployment] { return &s.deployments },
+// TableDeployments holds the deployments.
+const TableDeployments Table = "deployments"
+
+var deploySchema = declare(schema[model.Deployment]{
+	name: TableDeployments, section: 22,
+	key: func(d *model.Deployment) string { return d.ID },
 	indexes: []index[model.Deployment]{
 		{order: func(a, b *model.Deployment) int { return strings.Compare(a.ID, b.ID) }},
 		{order: compareDeployCreated},
@@ -252,16 +252,18 @@ var deploySchema = schema[model.Deployment]{
 			return cmp.Or(comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID), compareDeployCreated(a, b))
 		}},
 	},
-}
+})
 
 func compareDeployCreated(a, b *model.Deployment) int {
 	return compareCreated(a.CreateIndex, a.ID, b.CreateIndex, b.ID)
 }
 
-var allocSchema = schema[model.Allocation]{
-	name: TableAllocs, ordinal: 10,
-	key:     func(a *model.Allocation) string { return a.ID },
-	content: func(s *Snapshot) *table[model.Allocation] { return &s.allocs },
+// TableAllocs holds the allocations.
+const TableAllocs Table = "allocs"
+
+var allocSchema = declare(schema[model.Allocation]{
+	name: TableAllocs, section: 23,
+	key: func(a *model.Allocation) string { return a.ID },
 	indexes: []index[model.Allocation]{
 		byID(func(a *model.Allocation) string { return a.ID }),
 		{
@@ -282,36 +284,43 @@ var allocSchema = schema[model.Allocation]{
 		allocsOf(func(a *model.Allocation) string { return a.EvalID }, nil),
 		allocsOf(func(a *model.Allocation) string { return a.DeploymentID }, func(a *model.Allocation) bool { return a.DeploymentID != "" }),
 	},
-	after: (*Txn).tallyAlloc,
-}
+})
 
-var scalingSchema = schema[ScalingEvents]{
-	name: TableScaling, ordinal: 14,
+// TableScaling holds the scaling events of each job.
+const TableScaling Table = "scaling_events"
+
+var scalingSchema = declare(schema[ScalingEvents]{
+	name: TableScaling, section: 25,
 	key:     func(s *ScalingEvents) string { return JobKey(s.Namespace, s.JobID) },
-	content: func(s *Snapshot) *table[ScalingEvents] { return &s.scaling },
 	indexes: []index[ScalingEvents]{{order: func(a, b *ScalingEvents) int { return comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID) }}},
-}
+})
 
-var launchSchema = schema[Launches]{
-	name: TableLaunches, ordinal: 15,
+// TableLaunches holds the launches of periodic jobs.
+const TableLaunches Table = "launches"
+
+var launchSchema = declare(schema[Launches]{
+	name: TableLaunches, section: 27,
 	key:     func(l *Launches) string { return JobKey(l.Namespace, l.JobID) },
-	content: func(s *Snapshot) *table[Launches] { return &s.launches },
 	indexes: []index[Launches]{{order: func(a, b *Launches) int { return comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID) }}},
-}
+})
 
-var quotaSchema = schema[tenancy.Quota]{
-	name: TableQuotas, ordinal: 16,
+// TableQuotas holds the quotas.
+const TableQuotas Table = "quotas"
+
+var quotaSchema = declare(schema[tenancy.Quota]{
+	name: TableQuotas, section: 29,
 	key:     func(q *tenancy.Quota) string { return q.Name },
-	content: func(s *Snapshot) *table[tenancy.Quota] { return &s.quotas },
 	indexes: []index[tenancy.Quota]{{order: func(a, b *tenancy.Quota) int { return strings.Compare(a.Name, b.Name) }}},
-}
+})
 
-var requestSchema = schema[Request]{
-	name: TableRequests, ordinal: 11,
-	key:     func(r *Request) string { return r.ID },
-	content: func(s *Snapshot) *table[Request] { return &s.requests },
+// TableRequests holds the outcomes of commands with a request id.
+const TableRequests Table = "requests"
+
+var requestSchema = declare(schema[Request]{
+	name: TableRequests, section: 24,
+	key: func(r *Request) string { return r.ID },
 	indexes: []index[Request]{
 		{order: func(a, b *Request) int { return strings.Compare(a.ID, b.ID) }},
 		{order: func(a, b *Request) int { return compareCreated(a.Index, a.ID, b.Index, b.ID) }},
 	},
-}
+})

@@ -6,7 +6,6 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state/tree"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -18,27 +17,8 @@ import (
 // lazily; leave them at any time.
 type Snapshot struct {
 	index   uint64
-	changed [tableCount]uint64 // index of the last change, by ordinal of the table
-
-	namespaces  table[tenancy.Namespace]
-	pools       table[model.NodePool]
-	scheduler   table[model.SchedulerConfiguration]
-	autopilot   table[model.AutopilotConfiguration]
-	cluster     table[model.ClusterMetadata]
-	signing     table[model.SigningKey]
-	feature     table[feature.Active]
-	nodes       table[model.Node]
-	jobs        table[model.Job]
-	versions    table[model.Job]
-	submissions table[Submission]
-	summaries   table[model.JobSummary]
-	evals       table[model.Evaluation]
-	deployments table[model.Deployment]
-	allocs      table[model.Allocation]
-	requests    table[Request]
-	scaling     table[ScalingEvents]
-	launches    table[Launches]
-	quotas      table[tenancy.Quota]
+	changed [maxSections]uint64 // index of the last change, by ordinal of the table
+	tables  [maxSections]any    // a *table[T] by section number; nil until it is written
 }
 
 // Index is the log index that the snapshot stands at.
@@ -57,40 +37,13 @@ func (s *Snapshot) TableIndex(t Table) uint64 {
 // Count is the number of rows of a table (of config: signing keys and single
 // rows together).
 func (s *Snapshot) Count(t Table) int {
-	switch t {
-	case TableNamespaces:
-		return s.namespaces.trees[byKey].Size()
-	case TableNodePools:
-		return s.pools.trees[byKey].Size()
-	case TableConfig:
-		return s.scheduler.trees[byKey].Size() + s.autopilot.trees[byKey].Size() +
-			s.cluster.trees[byKey].Size() + s.signing.trees[byKey].Size() + s.feature.trees[byKey].Size()
-	case TableNodes:
-		return s.nodes.trees[byKey].Size()
-	case TableJobs:
-		return s.jobs.trees[byKey].Size()
-	case TableJobVersions:
-		return s.versions.trees[byKey].Size()
-	case TableSubmissions:
-		return s.submissions.trees[byKey].Size()
-	case TableJobSummary:
-		return s.summaries.trees[byKey].Size()
-	case TableEvals:
-		return s.evals.trees[byKey].Size()
-	case TableDeployments:
-		return s.deployments.trees[byKey].Size()
-	case TableAllocs:
-		return s.allocs.trees[byKey].Size()
-	case TableRequests:
-		return s.requests.trees[byKey].Size()
-	case TableScaling:
-		return s.scaling.trees[byKey].Size()
-	case TableLaunches:
-		return s.launches.trees[byKey].Size()
-	case TableQuotas:
-		return s.quotas.trees[byKey].Size()
+	n := 0
+	for _, sec := range sections {
+		if sec.table == t {
+			n += sec.size(s)
+		}
 	}
-	return 0
+	return n
 }
 
 // Range selects a part of an ordered list. The zero value is all of it.
@@ -126,43 +79,43 @@ func filter[T any](rows iter.Seq[*T], keep func(*T) bool) iter.Seq[*T] {
 
 // Namespace returns the namespace of that name.
 func (s *Snapshot) Namespace(name string) *tenancy.Namespace {
-	return s.namespaces.trees[byKey].Get(func(n *tenancy.Namespace) int { return strings.Compare(n.Name, name) })
+	return namespaceSchema.tree(s, byKey).Get(func(n *tenancy.Namespace) int { return strings.Compare(n.Name, name) })
 }
 
 // Namespaces yields the namespaces in the range by name; only Prefix, From.ID
 // and Reverse count.
 func (s *Snapshot) Namespaces(r Range) iter.Seq[*tenancy.Namespace] {
-	return scanID(&s.namespaces.trees[byKey], func(n *tenancy.Namespace) string { return n.Name }, r)
+	return scanID(namespaceSchema.tree(s, byKey), func(n *tenancy.Namespace) string { return n.Name }, r)
 }
 
 // Quota returns the quota of that name.
 func (s *Snapshot) Quota(name string) *tenancy.Quota {
-	return s.quotas.trees[byKey].Get(func(q *tenancy.Quota) int { return strings.Compare(q.Name, name) })
+	return quotaSchema.tree(s, byKey).Get(func(q *tenancy.Quota) int { return strings.Compare(q.Name, name) })
 }
 
 // Quotas yields the quotas in the range by name.
 func (s *Snapshot) Quotas(r Range) iter.Seq[*tenancy.Quota] {
-	return scanID(&s.quotas.trees[byKey], func(q *tenancy.Quota) string { return q.Name }, r)
+	return scanID(quotaSchema.tree(s, byKey), func(q *tenancy.Quota) string { return q.Name }, r)
 }
 
 // NodePool returns the pool of that name.
 func (s *Snapshot) NodePool(name string) *model.NodePool {
-	return s.pools.trees[byKey].Get(func(p *model.NodePool) int { return strings.Compare(p.Name, name) })
+	return poolSchema.tree(s, byKey).Get(func(p *model.NodePool) int { return strings.Compare(p.Name, name) })
 }
 
 // NodePools yields the pools in the range by name.
 func (s *Snapshot) NodePools(r Range) iter.Seq[*model.NodePool] {
-	return scanID(&s.pools.trees[byKey], func(p *model.NodePool) string { return p.Name }, r)
+	return scanID(poolSchema.tree(s, byKey), func(p *model.NodePool) string { return p.Name }, r)
 }
 
 // Node returns the node with that id.
 func (s *Snapshot) Node(id string) *model.Node {
-	return s.nodes.trees[byKey].Marked(tree.Hex(id), func(n *model.Node) int { return strings.Compare(n.ID, id) })
+	return nodeSchema.tree(s, byKey).Marked(tree.Hex(id), func(n *model.Node) int { return strings.Compare(n.ID, id) })
 }
 
 // Nodes yields the nodes in the range by id.
 func (s *Snapshot) Nodes(r Range) iter.Seq[*model.Node] {
-	return scanID(&s.nodes.trees[byKey], func(n *model.Node) string { return n.ID }, r)
+	return scanID(nodeSchema.tree(s, byKey), func(n *model.Node) string { return n.ID }, r)
 }
 
 // NodesByPool yields a pool's nodes by id; the pool "all" has every node.
@@ -170,7 +123,7 @@ func (s *Snapshot) NodesByPool(pool string) iter.Seq[*model.Node] {
 	if pool == model.AllNodePool {
 		return s.Nodes(Range{})
 	}
-	return s.nodes.trees[nodesByPool].Scan(func(n *model.Node) int { return strings.Compare(n.NodePool, pool) }, nil, false)
+	return nodeSchema.tree(s, nodesByPool).Scan(func(n *model.Node) int { return strings.Compare(n.NodePool, pool) }, nil, false)
 }
 
 // scanID lists a tree that is ordered by one string.

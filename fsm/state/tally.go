@@ -201,7 +201,7 @@ func (x *Txn) settleJob(ref jobRef) {
 	job, summary := x.Job(ref.namespace, ref.id), x.JobSummary(ref.namespace, ref.id)
 	if job == nil {
 		if summary != nil {
-			drop(x, &summarySchema, summary)
+			drop(x, summarySchema, summary)
 		}
 		if x.store.origin == nil && t.allocs == 0 && t.evals == 0 && t.children == (model.JobChildrenSummary{}) {
 			delete(x.store.tallies, ref)
@@ -218,13 +218,13 @@ func (x *Txn) settleJob(ref jobRef) {
 			next.CreateIndex = x.index
 		}
 		next.ModifyIndex = x.index
-		put(x, &summarySchema, next)
+		put(x, summarySchema, next)
 	}
 	if status := deriveStatus(job, t); status != job.Status {
 		next := *job
 		next.Status = status
 		next.ModifyIndex = x.index
-		put(x, &jobSchema, &next)
+		put(x, jobSchema, &next)
 	}
 }
 

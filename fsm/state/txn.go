@@ -2,10 +2,9 @@ package state
 
 import (
 	"fmt"
+	"reflect"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
-	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 // Txn is the one write transaction: the changes of one log entry. It reads its
@@ -46,56 +45,14 @@ func (x *Txn) Do(command func() error) error {
 	return err
 }
 
-// rows is a schema, whatever the type of its rows.
-type rows interface {
-	put(x *Txn, row any)
-	drop(x *Txn, row any)
-	revert(x *Txn, c Change)
-}
-
 func (sc *schema[T]) put(x *Txn, row any)     { put(x, sc, row.(*T)) }
 func (sc *schema[T]) drop(x *Txn, row any)    { drop(x, sc, row.(*T)) }
 func (sc *schema[T]) revert(x *Txn, c Change) { revert(x, sc, c) }
 
 // tableOf is the table of a row; a *model.Job's is the jobs table.
-func tableOf(row any) rows {
-	switch row.(type) {
-	case *model.Allocation:
-		return &allocSchema
-	case *model.Evaluation:
-		return &evalSchema
-	case *model.Job:
-		return &jobSchema
-	case *model.Node:
-		return &nodeSchema
-	case *model.Deployment:
-		return &deploySchema
-	case *model.JobSummary:
-		return &summarySchema
-	case *Submission:
-		return &submissionSchema
-	case *Request:
-		return &requestSchema
-	case *ScalingEvents:
-		return &scalingSchema
-	case *Launches:
-		return &launchSchema
-	case *tenancy.Quota:
-		return &quotaSchema
-	case *model.NodePool:
-		return &poolSchema
-	case *tenancy.Namespace:
-		return &namespaceSchema
-	case *model.SchedulerConfiguration:
-		return &schedulerSchema
-	case *model.AutopilotConfiguration:
-		return &autopilotSchema
-	case *model.ClusterMetadata:
-		return &clusterSchema
-	case *model.SigningKey:
-		return &signingSchema
-	case *feature.Active:
-		return &featureSchema
+func tableOf(row any) anySchema {
+	if sc := byRowType[reflect.TypeOf(row)]; sc != nil {
+		return sc
 	}
 	panic(fmt.Sprintf("state: no table has rows of type %T", row))
 }
@@ -105,31 +62,28 @@ func tableOf(row any) rows {
 func (x *Txn) Put(row any) { tableOf(row).put(x, row) }
 
 // PutVersion keeps a version of a job in the job_versions table.
-func (x *Txn) PutVersion(job *model.Job) { put(x, &versionSchema, job) }
+func (x *Txn) PutVersion(job *model.Job) { put(x, versionSchema, job) }
 
 // Delete removes the row with the same key; without one it does nothing. A
 // *model.Job is removed from the jobs table only; see DeleteVersion.
-func (x *Txn) Delete(row any) {
-	switch row.(type) {
-	case *model.SchedulerConfiguration, *model.AutopilotConfiguration, *model.ClusterMetadata, *feature.Active:
-		panic(fmt.Sprintf("state: rows of type %T cannot be deleted", row))
-	}
-	tableOf(row).drop(x, row)
-}
+func (x *Txn) Delete(row any) { tableOf(row).drop(x, row) }
 
 // DeleteVersion removes a version of a job from the job_versions table.
-func (x *Txn) DeleteVersion(job *model.Job) { drop(x, &versionSchema, job) }
+func (x *Txn) DeleteVersion(job *model.Job) { drop(x, versionSchema, job) }
 
 // put replaces or inserts a row and records the change.
 func put[T any](x *Txn, sc *schema[T], row *T) {
-	before := sc.content(&x.Snapshot).trees[byKey].Put(row, sc.indexes[byKey].by(), x.epoch)
+	before := sc.writable(x).trees[byKey].Put(row, sc.indexes[byKey].by(), x.epoch)
 	set(x, sc, before, row, byKey+1)
 	x.record(sc.name, sc.ordinal, sc.key(row), before != nil, before, row)
 }
 
 // drop removes a row and records the change.
 func drop[T any](x *Txn, sc *schema[T], row *T) {
-	before := sc.content(&x.Snapshot).trees[byKey].Row(row, sc.indexes[byKey].by())
+	if sc.permanent {
+		panic(fmt.Sprintf("state: rows of type %T cannot be deleted", row))
+	}
+	before := sc.tree(&x.Snapshot, byKey).Row(row, sc.indexes[byKey].by())
 	if before == nil {
 		return
 	}
@@ -152,7 +106,7 @@ func (x *Txn) record(name Table, ordinal int, key string, existed bool, before, 
 // set replaces before by after in the indexes of a table, the first of them from; nil
 // stands for no row.
 func set[T any](x *Txn, sc *schema[T], before, after *T, from int) {
-	tb := sc.content(&x.Snapshot)
+	tb := sc.writable(x)
 	for i := from; i < len(sc.indexes); i++ {
 		ix, t := &sc.indexes[i], &tb.trees[i]
 		was := before != nil && (ix.has == nil || ix.has(before))

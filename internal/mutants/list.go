@@ -23,11 +23,11 @@ var mutants = []mutant{
 	{"a report of an earlier run is taken in", "model/alloc.go", "(node == nil || up.Order > node.ReportsFrom)", "(node == nil || up.Order > 0)", tests("./fsm/...")},
 	{"a refused plan's evaluation is not tried again", "sched/verify/verify.go", "e.Status = model.EvalPending", "e.Status = model.EvalComplete", tests("./sched/...")},
 	{"request ids are not remembered", "fsm/fsm.go", "if seen := x.Request(c.RequestID); seen != nil {", "if seen := x.Request(c.RequestID); seen != nil && false {", simulator},
-	{"snapshots lose the requests", "fsm/state/hash.go", "func() error { return visit(v, TableRequests, &s.requests.trees[byKey]) },", "func() error { return v.table(TableRequests, 0) },", tests("./fsm/...")},
+	{"snapshots lose the requests", "fsm/state/hash.go", "if size == 0 && sec.number", "if sec.table == TableRequests || size == 0 && sec.number", tests("./fsm/...")},
 	{"plans are not verified", "agent/server/planner/planner.go", "plan, result := verify.Check(basis, plan)", "_, result := verify.Check(basis, plan)", simulator},
 	{"what came with a level is taken before", "fsm/feature.go", "if need <= have {", "if need <= have || true {", tests("./fsm/...")},
 	{"a level beyond the binary is applied", "fsm/feature.go", "err != nil || level.Level <= f.understands {", "err != nil || level.Level > 0 {", tests("./fsm/...")},
-	{"the base level leaves a trace", "fsm/state/hash.go", "if t.Size() == 0 {\n\t\treturn nil", "if t.Size() < 0 {\n\t\treturn nil", tests("./fsm/...")},
+	{"the base level leaves a trace", "fsm/state/hash.go", "if size == 0 && sec.number", "if size < 0 && sec.number", tests("./fsm/...")},
 	// Preemption.
 	{"neighbours in priority displace one another", "sched/preempt.go", "priority+PreemptionDistance <= of", "priority <= of", tests("./sched/...")},
 	{"an instance of an older version matters as much as the newest", "sched/preempt.go", "min(p.job.Priority, a.Job.Priority)", "p.job.Priority", tests("./sched")},

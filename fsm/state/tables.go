@@ -1,0 +1,170 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"reflect"
+	"slices"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/steppe-project/steppe/fsm/state/tree"
+)
+
+const (
+	// maxIndexes is the largest number of indexes that a table has.
+	maxIndexes = 6
+	// maxSections bounds section numbers and ordinals. A tableSet has a bit for each.
+	maxSections = 64
+	// lastBaseSection is the last section that every server knows. Later ones stay out of
+	// hash and snapshot until they are used, so that older servers reach the same hash.
+	lastBaseSection = 25
+)
+
+// baseTables are the tables that every server knows, in the order of the state hash.
+// The list never changes. A later table's ordinal is its section number.
+var baseTables = []Table{
+	TableNamespaces, TableNodePools, TableConfig, TableNodes, TableJobs, TableJobVersions, TableSubmissions,
+	TableJobSummary, TableEvals, TableDeployments, TableAllocs, TableRequests, "services", "variables", TableScaling,
+}
+
+// declare fills these while the package is initialized.
+var (
+	sections             []*section // in the order of hash and snapshot
+	byRowType            = map[reflect.Type]anySchema{}
+	tableNames, ordinals = baseOrdinals()
+)
+
+func baseOrdinals() (names [maxSections]Table, ordinals map[Table]int) {
+	ordinals = make(map[Table]int)
+	for i, t := range baseTables {
+		names[i], ordinals[t] = t, i
+	}
+	return names, ordinals
+}
+
+// schema describes the rows of one type in a table.
+type schema[T any] struct {
+	name    Table
+	section byte // its number in snapshots: above all others, and never reused
+	key     func(row *T) string
+	indexes []index[T] // the first orders by key and is unique
+
+	after     func(x *Txn, before, after *T) // runs after each change of a row; may be nil
+	part      string                         // tells apart the schemas of one table
+	permanent bool                           // rows cannot be deleted
+	secondary bool                           // Put and Delete take rows of this type to another table
+
+	// Set by declare.
+	ordinal int
+	codec   func(row *T) rowCodec
+	empty   table[T]
+}
+
+// rowCodec is the generated msgpack code of a row.
+type rowCodec interface {
+	msgp.Marshaler
+	msgp.Unmarshaler
+}
+
+// anySchema is a schema, whatever the type of its rows.
+type anySchema interface {
+	put(x *Txn, row any)
+	drop(x *Txn, row any)
+	revert(x *Txn, c Change)
+	size(s *Snapshot) int
+	visit(s *Snapshot, v visitor) error
+	stage(x *Txn) stage
+}
+
+// section is a schema's place in hash and snapshot.
+type section struct {
+	anySchema
+	table  Table
+	name   string
+	number byte
+}
+
+// declare adds a table to the store. Put, Delete, rollback, Count, watches, the change feed,
+// the hash, snapshots and restores all follow from it.
+func declare[T any, P interface {
+	*T
+	rowCodec
+}](sc schema[T]) *schema[T] {
+	rowType := reflect.TypeFor[*T]()
+	if sc.section <= blockEnd || sc.section >= maxSections || sectionOf(sc.section) != nil || !sc.secondary && byRowType[rowType] != nil {
+		panic(fmt.Sprintf("state: table %s needs a row type and a section number below %d of its own", sc.name, maxSections))
+	}
+	if _, known := ordinals[sc.name]; !known {
+		tableNames[sc.section], ordinals[sc.name] = sc.name, int(sc.section)
+	}
+	sc.ordinal, sc.codec = ordinals[sc.name], func(row *T) rowCodec { return P(row) }
+	if !sc.secondary {
+		byRowType[rowType] = &sc
+	}
+	sec := &section{anySchema: &sc, table: sc.name, name: string(sc.name), number: sc.section}
+	if sc.part != "" {
+		sec.name += "_" + sc.part
+	}
+	sections = append(sections, sec)
+	slices.SortFunc(sections, func(a, b *section) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a.number, b.number)) })
+	return &sc
+}
+
+// rank orders sections by table. Allocations come last, because their records refer to other rows.
+func (sec *section) rank() int {
+	if sec.table == TableAllocs {
+		return maxSections
+	}
+	return ordinals[sec.table]
+}
+
+// sectionOf returns the section with that number, or nil.
+func sectionOf(number byte) *section {
+	for _, sec := range sections {
+		if sec.number == number {
+			return sec
+		}
+	}
+	return nil
+}
+
+// tableIndexes yields the index of the last change of each table that hash and snapshot name.
+func (s *Snapshot) tableIndexes() iter.Seq2[Table, uint64] {
+	return func(yield func(Table, uint64) bool) {
+		for i, index := range s.changed {
+			if (i < len(baseTables) || index > 0) && !yield(tableNames[i], index) {
+				return
+			}
+		}
+	}
+}
+
+// table is the content of one schema: a tree for each index.
+type table[T any] struct {
+	epoch uint64 // of the transaction that may write it
+	trees [maxIndexes]tree.Tree[T]
+}
+
+func (sc *schema[T]) content(s *Snapshot) *table[T] {
+	if t, ok := s.tables[sc.section].(*table[T]); ok {
+		return t
+	}
+	return &sc.empty
+}
+
+// tree returns an index for reading.
+func (sc *schema[T]) tree(s *Snapshot, index int) *tree.Tree[T] { return &sc.content(s).trees[index] }
+
+func (sc *schema[T]) size(s *Snapshot) int { return sc.tree(s, byKey).Size() }
+
+// writable returns the transaction's own copy of the table. Snapshots share the original.
+func (sc *schema[T]) writable(x *Txn) *table[T] {
+	t := sc.content(&x.Snapshot)
+	if t.epoch != x.epoch {
+		t = &table[T]{epoch: x.epoch, trees: t.trees}
+		x.tables[sc.section] = t
+	}
+	return t
+}
