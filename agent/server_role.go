@@ -80,7 +80,7 @@ func (a *Agent) newServer() error {
 	s.host, err = consensus.Open(consensus.Config{
 		ID: a.id, Addr: a.ends.rpc.advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
 		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, understood()), CheckState: a.checkState, Now: wallClock(), Logger: a.log,
-		Adopt: a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true,
+		Adopt: a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
 	})
 	if err != nil {
 		return err

@@ -169,6 +169,8 @@ type Server struct {
 	DeploymentGC         string  `hcl:"deployment_gc_threshold,optional"` // default 1h
 	// EventBufferSize is the number of change batches kept for the event stream.
 	EventBufferSize int `hcl:"event_buffer_size,optional"`
+	// RaftLogStore chooses how the Raft log is stored.
+	RaftLogStore *RaftLogStore `hcl:"raft_logstore,block"`
 	// DiskReserveMB is how many mebibytes of the disk a server keeps taken, to be
 	// given up when the disk is full so that operators can act: 1 to 16384, at most
 	// a sixteenth of the file system is taken. Default 64.
@@ -193,6 +195,12 @@ type ServerJoin struct {
 	StartJoin     []string `hcl:"start_join,optional"`
 	RetryMax      int      `hcl:"retry_max,optional"`
 	RetryInterval string   `hcl:"retry_interval,optional"`
+}
+
+// RaftLogStore is the block server.raft_logstore.
+type RaftLogStore struct {
+	// Backend is "wal" or "boltdb". A change migrates the log at the next start. Default wal.
+	Backend string `hcl:"backend,optional"`
 }
 
 // Scheduler is the scheduler configuration a new cluster starts with.

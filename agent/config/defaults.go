@@ -51,6 +51,7 @@ func Default() *Config {
 			JobMaxPriority: 100, JobDefaultPriority: 50, DiskReserveMB: 64,
 			ServerJoin:        &ServerJoin{},
 			FeatureActivation: FeatureAutomatic,
+			RaftLogStore:      &RaftLogStore{Backend: "wal"},
 			DefaultScheduler:  &Scheduler{Algorithm: "binpack", Preemption: &Preemption{}},
 		},
 		Client: &Client{

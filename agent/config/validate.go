@@ -263,6 +263,9 @@ func (k *checker) server() (warnings []string) {
 	if len(s.RetryJoinWAN) > 0 && k.c.Ports.WAN == NoWAN {
 		k.bad("server.retry_join_wan", "ports.wan is -1, with which the region stands alone: give it a port (4649), or remove the addresses")
 	}
+	if b := s.RaftLogStore.Backend; b != "wal" && b != "boltdb" {
+		k.bad("server.raft_logstore.backend", "%q is not wal or boltdb", b)
+	}
 	if s.RaftProtocol != 3 {
 		k.bad("server.raft_protocol", "%d: only 3 exists", s.RaftProtocol)
 	}

@@ -114,6 +114,8 @@ type Config struct {
 	// Reserve is how many bytes of the disk are kept free for when it is full; see
 	// diskspace.Config. 0 = the default.
 	Reserve int64
+	// Backend is the log store; see logstore.Config.
+	Backend string
 	// SegmentBytes is the size of a file of the log; see segments.Options. 0 = the
 	// default.
 	SegmentBytes int

@@ -17,6 +17,12 @@ import (
 
 // TestFullDisk fills a small file system under the log, then makes room.
 func TestFullDisk(t *testing.T) {
+	for _, backend := range []string{"wal", "boltdb"} {
+		t.Run(backend, func(t *testing.T) { fillDisk(t, backend) })
+	}
+}
+
+func fillDisk(t *testing.T, backend string) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root to mount a small file system")
 	}
@@ -34,7 +40,7 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(mnt, "raft")
-	m := startAlone(t, dir)
+	m := startAlone(t, dir, func(c *Config) { c.Backend = backend })
 	var acked []string
 	next := func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)

@@ -6,10 +6,12 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/steppe-project/steppe/agent/consensus/logstore"
 )
 
 // keyCluster holds the cluster's name in the stable store.
-var keyCluster = []byte("cluster")
+var keyCluster = []byte(logstore.KeyCluster)
 
 // drawName is a name for a cluster that is founded: 16 hexadecimal digits.
 func drawName() string {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"syscall"
 
 	"github.com/hashicorp/go-hclog"
@@ -14,14 +13,11 @@ import (
 
 	"github.com/steppe-project/steppe/agent/consensus/checksum"
 	"github.com/steppe-project/steppe/agent/consensus/diskspace"
-	"github.com/steppe-project/steppe/agent/consensus/migrate"
+	"github.com/steppe-project/steppe/agent/consensus/logstore"
 	"github.com/steppe-project/steppe/agent/consensus/segments"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 )
-
-// logDir is the log's name below Config.Dir.
-const logDir = "log"
 
 // store is where a server keeps its log, vote and snapshots.
 type store struct {
@@ -31,7 +27,7 @@ type store struct {
 	close     func() error
 	trouble   *failStopLog
 	space     *diskspace.Space // nil in memory
-	files     *segments.Store  // nil in memory
+	files     logstore.Store   // nil in memory
 	covered   uint64           // by the newest snapshot at opening
 }
 
@@ -60,8 +56,8 @@ func openStore(cfg *Config, logger hclog.Logger, fatal func(error)) (store, erro
 
 // openDir opens or creates the store in dir.
 //
-//	raft ─► contiguousLog ─► cache ─► failStopLog ─► checksum.TailedLog ─► checksum.Log ─► segments ─► raft-wal
-//	     ─► voteStore ─► checksum.TailedVotes ────────────────────┘
+//	raft ─► contiguousLog ─► cache ─► failStopLog ─► checksum.TailedLog ─► checksum.Log ─► logstore
+//	     ─► voteStore ─► checksum.TailedVotes ─► logstore
 func openDir(cfg *Config, room *diskspace.Space, logger hclog.Logger, fatal func(error)) (store, error) {
 	snaps, covered, err := openSnapshots(cfg.Dir, room, logger, fatal)
 	if err != nil {
@@ -77,9 +73,7 @@ func openDir(cfg *Config, room *diskspace.Space, logger hclog.Logger, fatal func
 	}
 	closeAll := func() error { return errors.Join(t.Close(), files.Close()) }
 	votes := checksum.TailedVotes{StableStore: files, Tail: t}
-	if err = t.Check(files, votes, covered); err == nil {
-		err = errors.Join(undoFounding(files, votes, covered), dropCovered(files, snaps))
-	}
+	err = errors.Join(undoFounding(files, votes, covered), dropCovered(files, snaps))
 	logs := newFailStopLog(checksum.TailedLog{LogStore: checksum.Log{LogStore: files}, Tail: t}, fatal, room)
 	if err != nil {
 		return store{}, errors.Join(err, closeAll())
@@ -88,37 +82,14 @@ func openDir(cfg *Config, room *diskspace.Space, logger hclog.Logger, fatal func
 	return store{whole, voteStore{StableStore: votes, Log: logs}, snaps, closeAll, logs, room, files, covered}, nil
 }
 
-// openLog opens the log, an old file turned into segments before, and reads all of
-// it: what is damaged is found here, and not by a crash later. covered is the index of
-// the newest snapshot.
-func openLog(cfg *Config, room *diskspace.Space, t checksum.Tail, covered uint64, logger hclog.Logger) (*segments.Store, error) {
-	m := migrate.Log{Dir: cfg.Dir, To: logDir, Tail: t, Covered: covered, Bytes: cfg.SegmentBytes}
-	did, err := m.Run()
+// openLog opens and verifies the log. covered is the index of the newest snapshot.
+func openLog(cfg *Config, room *diskspace.Space, t checksum.Tail, covered uint64, logger hclog.Logger) (logstore.Store, error) {
+	c := logstore.Config{Dir: cfg.Dir, Backend: cfg.Backend, Tail: t, Covered: covered, Bytes: cmp.Or(cfg.SegmentBytes, int(logUnit(room))), Logger: logger}
+	files, err := logstore.Open(c)
 	if durable.OutOfSpace(err) && room.Full() {
-		did, err = m.Run()
+		return logstore.Open(c)
 	}
-	if err != nil {
-		return nil, err
-	}
-	if did.Took > 0 {
-		cfg.Logger.Info("the log was turned from one file into segments; versions before this one cannot read it",
-			"removed", filepath.Join(cfg.Dir, migrate.File), "first", did.First, "last", did.Last, "took", did.Took)
-	}
-	dir := filepath.Join(cfg.Dir, logDir)
-	if err := durable.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	files, err := segments.Open(dir, segments.Options{
-		Bytes: cmp.Or(cfg.SegmentBytes, int(logUnit(room))), Logger: logger,
-		Check: func(last uint64) error { return t.CheckLast(last, covered) },
-	})
-	if err != nil {
-		return nil, err
-	}
-	if err := (checksum.Log{LogStore: files}).Verify(covered); err != nil {
-		return nil, errors.Join(err, files.Close())
-	}
-	return files, nil
+	return files, err
 }
 
 // undoFounding forgets that founding a cluster had begun when it was not finished:

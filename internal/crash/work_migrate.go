@@ -3,12 +3,10 @@ package crash
 import (
 	"errors"
 
-	"github.com/steppe-project/steppe/internal/oldlog"
+	"github.com/steppe-project/steppe/agent/consensus/logstore"
 )
 
-// Migrate is a lone server that starts on the log of an earlier version, with a
-// snapshot and without, and goes on from there. Making that log is under the same
-// faults.
+// Migrate is a lone server that changes its log store to BoltDB and back, and writes to both.
 var Migrate = &Work{Name: "migrate", Run: runMigrate, Look: lookServer, Judge: judgeServer}
 
 func runMigrate(dir string, say func(string, ...any)) error {
@@ -16,19 +14,19 @@ func runMigrate(dir string, say func(string, ...any)) error {
 	if err != nil {
 		return err
 	}
-	for _, archives := range []bool{false, true} {
+	for _, backend := range []string{logstore.BoltDB, logstore.WAL} {
 		for range 4 {
 			s.put(1, 900)
 		}
-		if archives {
+		if backend == logstore.WAL { // compacts the BoltDB log
 			s.archive()
 			s.put(1, 200)
 		}
 		next := s.next
-		if err := errors.Join(s.stop(), oldlog.TurnBack(raft)); err != nil {
+		if err := s.stop(); err != nil {
 			return err
 		}
-		if s, err = startServer(raft, say); err != nil {
+		if s, err = startServer(raft, backend, say); err != nil {
 			return err
 		}
 		s.next = next

@@ -92,11 +92,11 @@ type server struct {
 }
 
 // startServer opens the log in dir and leads.
-func startServer(dir string, say func(string, ...any)) (*server, error) {
+func startServer(dir, backend string, say func(string, ...any)) (*server, error) {
 	s := &server{ledger: &ledger{}, done: make(chan error, 1), say: say}
 	var err error
 	s.Host, err = consensus.Open(consensus.Config{
-		ID: "s1", Addr: "alone", Dir: dir, SegmentBytes: segmentBytes, Machine: s.ledger, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		ID: "s1", Addr: "alone", Dir: dir, Backend: backend, SegmentBytes: segmentBytes, Machine: s.ledger, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 		Timing: consensus.Timing{Heartbeat: 100 * time.Millisecond, Election: 100 * time.Millisecond, Lease: 100 * time.Millisecond,
 			SnapshotInterval: time.Hour, TrailingEntries: 4},
 	})
@@ -185,7 +185,7 @@ func openServer(dir string, say func(string, ...any)) (d *datadir.Dir, raft stri
 	if raft, err = d.Sub("server", "raft"); err != nil {
 		return nil, "", nil, err
 	}
-	s, err = startServer(raft, say)
+	s, err = startServer(raft, "", say)
 	return d, raft, s, err
 }
 
@@ -217,7 +217,7 @@ func runServer(dir string, say func(string, ...any)) error {
 	if err := s.stop(); err != nil {
 		return err
 	}
-	if s, err = startServer(raft, say); err != nil {
+	if s, err = startServer(raft, "", say); err != nil {
 		return err
 	}
 	s.next = next

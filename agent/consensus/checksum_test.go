@@ -70,12 +70,12 @@ func TestFlippedBits(t *testing.T) {
 		at   int
 	}
 	var used []place // most of the file is free
-	entries, err := os.ReadDir(filepath.Join(dir, "good", logDir))
+	entries, err := os.ReadDir(filepath.Join(dir, "good", "log"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		data, err := os.ReadFile(filepath.Join(dir, "good", logDir, e.Name()))
+		data, err := os.ReadFile(filepath.Join(dir, "good", "log", e.Name()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +96,7 @@ func TestFlippedBits(t *testing.T) {
 	for i := range 40 {
 		flip := used[dice.IntN(len(used))]
 		bad := filepath.Join(dir, fmt.Sprint("bad", i))
-		if err := errors.Join(os.MkdirAll(filepath.Join(bad, logDir), 0o700), os.WriteFile(filepath.Join(bad, checksum.TailFile), tail, 0o600)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Join(bad, "log"), 0o700), os.WriteFile(filepath.Join(bad, checksum.TailFile), tail, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 		for name, data := range files {
@@ -104,7 +104,7 @@ func TestFlippedBits(t *testing.T) {
 			if name == flip.name {
 				data[flip.at] ^= 1 << dice.IntN(8)
 			}
-			if err := os.WriteFile(filepath.Join(bad, logDir, name), data, 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(bad, "log", name), data, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
