@@ -24,7 +24,7 @@ func (s *Store) Restore(r io.Reader) error {
 	l := &loader{
 		understands: s.understands,
 		in:          newBlockReader(r),
-		x:           &Txn{store: scratch, epoch: s.epoch, staleSet: make(map[jobRef]bool)},
+		x:           &Txn{Snapshot: Snapshot{tables: emptyTables}, store: scratch, epoch: s.epoch, staleSet: make(map[jobRef]bool)},
 	}
 	if err := l.load(); err != nil {
 		return err

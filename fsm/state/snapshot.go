@@ -18,7 +18,7 @@ import (
 type Snapshot struct {
 	index   uint64
 	changed [maxSections]uint64 // index of the last change, by ordinal of the table
-	tables  [maxSections]any    // a *table[T] by section number; nil until it is written
+	tables  [maxSections]any    // a *table[T] by section number
 }
 
 // Index is the log index that the snapshot stands at.

@@ -38,8 +38,7 @@ func New() *Store {
 	s := &Store{tallies: make(map[jobRef]*tally), understands: feature.Newest}
 	s.feed.subs = make(map[*Subscription]struct{})
 	s.watches.init()
-	s.current.Store(&Snapshot{})
-	x := s.begin(&Snapshot{index: SeedIndex})
+	x := s.begin(&Snapshot{index: SeedIndex, tables: emptyTables})
 	for _, row := range seedRows() {
 		x.Put(row)
 	}

@@ -32,6 +32,7 @@ var baseTables = []Table{
 // declare fills these while the package is initialized.
 var (
 	sections             []*section // in the order of hash and snapshot
+	emptyTables          [maxSections]any
 	byRowType            = map[reflect.Type]anySchema{}
 	tableNames, ordinals = baseOrdinals()
 )
@@ -59,7 +60,6 @@ type schema[T any] struct {
 	// Set by declare.
 	ordinal int
 	codec   func(row *T) rowCodec
-	empty   table[T]
 }
 
 // rowCodec is the generated msgpack code of a row.
@@ -103,6 +103,7 @@ func declare[T any, P interface {
 	if !sc.secondary {
 		byRowType[rowType] = &sc
 	}
+	emptyTables[sc.section] = new(table[T])
 	sec := &section{anySchema: &sc, table: sc.name, name: string(sc.name), number: sc.section}
 	if sc.part != "" {
 		sec.name += "_" + sc.part
@@ -147,21 +148,17 @@ type table[T any] struct {
 	trees [maxIndexes]tree.Tree[T]
 }
 
-func (sc *schema[T]) content(s *Snapshot) *table[T] {
-	if t, ok := s.tables[sc.section].(*table[T]); ok {
-		return t
-	}
-	return &sc.empty
+// tree returns an index for reading. It has no branch so that getters stay inlinable:
+// their sequences allocate otherwise.
+func (sc *schema[T]) tree(s *Snapshot, index int) *tree.Tree[T] {
+	return &s.tables[sc.section].(*table[T]).trees[index]
 }
-
-// tree returns an index for reading.
-func (sc *schema[T]) tree(s *Snapshot, index int) *tree.Tree[T] { return &sc.content(s).trees[index] }
 
 func (sc *schema[T]) size(s *Snapshot) int { return sc.tree(s, byKey).Size() }
 
 // writable returns the transaction's own copy of the table. Snapshots share the original.
 func (sc *schema[T]) writable(x *Txn) *table[T] {
-	t := sc.content(&x.Snapshot)
+	t := x.tables[sc.section].(*table[T])
 	if t.epoch != x.epoch {
 		t = &table[T]{epoch: x.epoch, trees: t.trees}
 		x.tables[sc.section] = t
