@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/sched/explain"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -147,7 +148,7 @@ func (s *search) together(dims []*dimension) {
 		}
 		cost += float64(by[d]) / float64(d.have)
 	}
-	if cost < costMade {
+	if cost < explain.CostMade {
 		s.add(cost, steps(nil)...)
 	}
 }

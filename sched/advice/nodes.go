@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/sched/explain"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -29,7 +30,7 @@ func (s *search) nodes() {
 				return &insight.Step{Do: insight.DoAdd, Group: s.group.Name, To: int64(k), Nodes: []string{n.ID}, Names: []string{n.Name}, Size: sizeOf(n)}
 			}
 			if k := least(s.lacking(), func(k int) bool { return s.try(step(k)) }); k > 0 {
-				best = append(best, found{costAdd + 0.02*float64(k), insight.NewRemedy(true, step(k))})
+				best = append(best, found{explain.CostAdd + 0.02*float64(k), insight.NewRemedy(true, step(k))})
 			}
 		}
 		slices.SortStableFunc(best, func(a, b found) int { return cmp.Compare(a.cost, b.cost) })
@@ -92,7 +93,7 @@ func (s *search) made() {
 		{1, times(own, s.missing)}, {s.missing, own}, {1, times(all, s.missing)}, {s.missing, all}, {s.lacking(), all},
 	} {
 		if step := s.tailored(try.nodes, try.size); s.try(step) {
-			s.add(costMade, step)
+			s.add(explain.CostMade, step)
 			return
 		}
 	}
@@ -104,11 +105,11 @@ func (s *search) made() {
 		step := s.tailored(s.missing, all)
 		step.Size.Rules = slices.DeleteFunc(step.Size.Rules, func(text string) bool { return text == r.step.What })
 		if s.try(r.step, step) {
-			s.add(costMade, r.step, step)
+			s.add(explain.CostMade, r.step, step)
 			return
 		}
 	}
-	s.list = append(s.list, found{costMade, insight.NewRemedy(false, s.tailored(s.missing, all))})
+	s.list = append(s.list, found{explain.CostMade, insight.NewRemedy(false, s.tailored(s.missing, all))})
 }
 
 // needs is what one instance of each group needs.

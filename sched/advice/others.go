@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/sched/explain"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -30,7 +31,7 @@ func (s *search) others() {
 				}
 			}
 			if s.try(&step) {
-				s.add(costWait+rank, &step)
+				s.add(explain.CostWait+rank, &step)
 			}
 			continue
 		case model.JobTypeService:
@@ -39,7 +40,7 @@ func (s *search) others() {
 			}
 		}
 		if step.Do = insight.DoStop; s.try(&step) {
-			s.add(costStop+rank, &step)
+			s.add(explain.CostStop+rank, &step)
 		}
 	}
 }
@@ -56,7 +57,7 @@ func (s *search) scale(job *model.Job, step insight.Step, rank float64) bool {
 		}
 		if by := least(g.Count, func(n int) bool { return s.try(less(n)) }); by > 0 {
 			helps = true
-			s.add(costScale+rank+float64(by)/float64(g.Count), less(by))
+			s.add(explain.CostScale+rank+float64(by)/float64(g.Count), less(by))
 		}
 	}
 	return helps

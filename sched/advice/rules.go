@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
+	"github.com/steppe-project/steppe/sched/explain"
 	"github.com/steppe-project/steppe/sched/place"
 )
 
@@ -40,7 +41,7 @@ func (s *search) constraints() {
 		if !s.try(r.step) {
 			continue
 		}
-		s.add(costConstraint, r.step)
+		s.add(explain.CostConstraint, r.step)
 		if r.c.Operand != model.OperatorDistinctProperty {
 			continue
 		}
@@ -51,7 +52,7 @@ func (s *search) constraints() {
 			return &step
 		}
 		if by := least(s.group.Count, func(n int) bool { return s.try(raise(n)) }); by > 0 {
-			s.add(costLimit, raise(by))
+			s.add(explain.CostLimit, raise(by))
 		}
 	}
 }
@@ -72,7 +73,7 @@ func (s *search) several() {
 		for k := range i {
 			// Of two constraints of a list the later goes first, so that both keep their number.
 			if pair := [][]*insight.Step{coarse[i], coarse[k]}; s.try(flat(pair)...) {
-				s.add(costMade-0.5, s.fine(pair)...)
+				s.add(explain.CostMade-0.5, s.fine(pair)...)
 				return
 			}
 		}
@@ -89,7 +90,7 @@ func (s *search) several() {
 			i++
 		}
 	}
-	s.add(costMade-0.3, s.fine(coarse)...)
+	s.add(explain.CostMade-0.3, s.fine(coarse)...)
 }
 
 func flat(list [][]*insight.Step) []*insight.Step { return slices.Concat(list...) }

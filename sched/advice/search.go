@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
+	"github.com/steppe-project/steppe/sched/explain"
 	"github.com/steppe-project/steppe/sched/place"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -20,27 +21,6 @@ const (
 	maxRuns, minRuns = 400, 16
 	workRows         = 2_000_000
 	placeRows        = 10
-)
-
-// Costs order remedies: numbers of the job by how much is lost, then what takes more
-// and more of a hand to change.
-const (
-	costReady      = 0.05 // a node is there already
-	costWait       = 0.9
-	costAvoid      = 0.92
-	costLimit      = 0.95
-	costAdd        = 1.0
-	costMemoryNode = 1.05
-	costPort       = 1.1
-	costConstraint = 1.2
-	costDevice     = 1.22 // and by how much is lost
-	costScale      = 1.25 // another job
-	costDriver     = 1.4
-	costDatacenter = 1.5
-	costPool       = 1.6
-	costCount      = 1.7 // and by how much is lost
-	costStop       = 2.8
-	costMade       = 3.0
 )
 
 // found is a remedy with its cost.
@@ -194,7 +174,7 @@ func (s *search) unready() {
 		return 0
 	}
 	nodes := s.candidates(place.NotReady, revive, rank)
-	s.prefix(nodes, costReady, func(nodes []*model.Node) *insight.Step {
+	s.prefix(nodes, explain.CostReady, func(nodes []*model.Node) *insight.Step {
 		step := &insight.Step{Do: insight.DoReady, Group: s.group.Name}
 		for _, n := range nodes {
 			step.Nodes, step.Names = append(step.Nodes, n.ID), append(step.Names, n.Name+" ("+unready(n)+")")
@@ -216,7 +196,7 @@ func unready(n *model.Node) string {
 // drivers looks at nodes that lack a driver.
 func (s *search) drivers() {
 	nodes := s.candidates(place.LacksDriver, func(n *model.Node) { equip(n, s.job, s.group.Name) }, func(*model.Node) int { return 0 })
-	s.prefix(nodes, costDriver, func(nodes []*model.Node) *insight.Step {
+	s.prefix(nodes, explain.CostDriver, func(nodes []*model.Node) *insight.Step {
 		step := &insight.Step{Do: insight.DoDriver, Group: s.group.Name, What: strings.Join(insight.LackedDrivers(s.ask.Drivers, nodes...), ", ")}
 		for _, n := range nodes {
 			step.Nodes, step.Names = append(step.Nodes, n.ID), append(step.Names, n.Name)
@@ -232,7 +212,7 @@ func (s *search) memoryNodes() {
 			continue
 		}
 		if step := (&insight.Step{Do: insight.DoMemoryNode, Group: s.group.Name, Task: t.Name}); s.try(step) {
-			s.add(costMemoryNode, step)
+			s.add(explain.CostMemoryNode, step)
 		}
 	}
 }
@@ -245,7 +225,7 @@ func (s *search) ports() {
 		}
 		step := &insight.Step{Do: insight.DoPort, Group: s.group.Name, What: p.Label, From: int64(p.Value)}
 		if s.try(step) {
-			s.add(costPort, step)
+			s.add(explain.CostPort, step)
 		}
 	}
 }
@@ -264,7 +244,7 @@ func (s *search) devices() {
 				}
 			}
 			if by := least(int(min(d.Count, math.MaxInt32)), func(n int) bool { return s.try(step(n)) }); by > 0 {
-				s.add(costDevice+float64(by)/float64(d.Count), step(by))
+				s.add(explain.CostDevice+float64(by)/float64(d.Count), step(by))
 			}
 		}
 	}
@@ -283,12 +263,12 @@ func (s *search) where() {
 	})
 	for _, dc := range sorted(dcs) {
 		if step := (&insight.Step{Do: insight.DoDatacenter, Group: s.group.Name, What: dc}); s.try(step) {
-			s.add(costDatacenter, step)
+			s.add(explain.CostDatacenter, step)
 		}
 	}
 	for _, pool := range sorted(pools) {
 		if step := (&insight.Step{Do: insight.DoPool, Group: s.group.Name, What: pool}); s.try(step) {
-			s.add(costPool, step)
+			s.add(explain.CostPool, step)
 		}
 	}
 }
@@ -324,7 +304,7 @@ func (s *search) count() {
 		less = spare
 	}
 	if less > 0 {
-		s.add(costCount+float64(less)/float64(s.group.Count), step(less))
+		s.add(explain.CostCount+float64(less)/float64(s.group.Count), step(less))
 	}
 }
 
@@ -348,6 +328,6 @@ func (s *search) avoid() {
 		}
 	})
 	if n := len(step.Nodes); n > 0 && n <= maxNodes && s.try(step) {
-		s.add(costAvoid, step)
+		s.add(explain.CostAvoid, step)
 	}
 }

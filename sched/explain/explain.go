@@ -33,18 +33,26 @@ const (
 	maxTrials = 32
 )
 
-// Costs order remedies: of a change in the job's numbers by how much is lost,
-// then what takes more and more of a hand to change.
+// Costs order the remedies of this package and of sched/advice, cheapest first. Lowering
+// a number of the job costs the share that is lost. Other changes cost by their effort.
 const (
-	costReady      = 0.05 // a node is there already
-	costMemoryNode = 1.05
-	costPort       = 1.1
-	costConstraint = 1.2
-	costDevice     = 1.25
-	costPeers      = 1.3
-	costDriver     = 1.4
-	costDatacenter = 1.5
-	costPool       = 1.6
+	CostReady      = 0.05 // a node exists already
+	CostWait       = 0.9
+	CostAvoid      = 0.92
+	CostLimit      = 0.95
+	CostAdd        = 1.0
+	CostMemoryNode = 1.05
+	CostPort       = 1.1
+	CostConstraint = 1.2
+	CostDevice     = 1.22 // advice adds the share that is lost
+	CostScale      = 1.25 // another job
+	CostPeers      = 1.3
+	CostDriver     = 1.4
+	CostDatacenter = 1.5
+	CostPool       = 1.6
+	CostCount      = 1.7 // plus the share that is lost
+	CostStop       = 2.8
+	CostMade       = 3.0 // a node made to measure
 )
 
 type remedy struct {
@@ -119,7 +127,7 @@ func (s *search) fits(a *place.Ask) (int, string) {
 func (s *search) unready() {
 	n, on, why := s.board.Unready(s.ask)
 	if n > 0 {
-		s.add(costReady, "have node %s take work again: %s%s", on.Name, why, others(n, "; so is ", "; so are "))
+		s.add(CostReady, "have node %s take work again: %s%s", on.Name, why, others(n, "; so is ", "; so are "))
 	}
 }
 
@@ -181,7 +189,7 @@ func (s *search) memoryNodes() {
 		return
 	}
 	if n, on := s.fits(apart); n > 0 {
-		s.add(costMemoryNode, "let cores be of several NUMA nodes: affinity = \"prefer\" in numa (fits on node %s)", on)
+		s.add(CostMemoryNode, "let cores be of several NUMA nodes: affinity = \"prefer\" in numa (fits on node %s)", on)
 	}
 }
 
@@ -189,10 +197,10 @@ func (s *search) ports() {
 	for i, p := range s.ask.Ports {
 		if n, on := s.fits(s.ask.WithoutPort(i)); n > 0 {
 			if p.Value == 0 {
-				s.add(costPort, "free a dynamic port, or leave out port %q (fits on node %s)", p.Label, on)
+				s.add(CostPort, "free a dynamic port, or leave out port %q (fits on node %s)", p.Label, on)
 				continue
 			}
-			s.add(costPort, "free port %d on node %s, or let port %q be dynamic", p.Value, on, p.Label)
+			s.add(CostPort, "free port %d on node %s, or let port %q be dynamic", p.Value, on, p.Label)
 		}
 	}
 }
@@ -203,9 +211,9 @@ func (s *search) devices() {
 		switch {
 		case n == 0:
 		case d.Count == 1:
-			s.add(costDevice, "let task %q do without device %s (fits on node %s)", d.Task, d.Name, on)
+			s.add(CostDevice, "let task %q do without device %s (fits on node %s)", d.Task, d.Name, on)
 		default:
-			s.add(costDevice, "let task %q ask for fewer than %d of device %s, or for none (fits on node %s)", d.Task, d.Count, d.Name, on)
+			s.add(CostDevice, "let task %q ask for fewer than %d of device %s, or for none (fits on node %s)", d.Task, d.Count, d.Name, on)
 		}
 	}
 }
@@ -213,20 +221,20 @@ func (s *search) devices() {
 func (s *search) constraints() {
 	for i, text := range s.ask.Constraints() {
 		if n, on := s.fits(s.ask.WithoutConstraint(i)); n > 0 {
-			s.add(costConstraint, "remove the constraint %s (fits on node %s%s)", text, on, others(n, " and ", " and "))
+			s.add(CostConstraint, "remove the constraint %s (fits on node %s%s)", text, on, others(n, " and ", " and "))
 		}
 	}
 	if !s.ask.LimitsPeers() {
 		return
 	}
 	if n, on := s.fits(s.ask.WithoutPeerLimits()); n > 0 {
-		s.add(costPeers, "add a client, lower count, or remove distinct_hosts and distinct_property (fits on node %s)", on)
+		s.add(CostPeers, "add a client, lower count, or remove distinct_hosts and distinct_property (fits on node %s)", on)
 	}
 }
 
 func (s *search) drivers() {
 	if n, on := s.fits(s.ask.WithoutDrivers()); n > 0 {
-		s.add(costDriver, "enable the driver %s on a client such as node %s: %s", strings.Join(s.ask.Drivers, ", "), on, insight.HowToEnable(s.ask.Drivers))
+		s.add(CostDriver, "enable the driver %s on a client such as node %s: %s", strings.Join(s.ask.Drivers, ", "), on, insight.HowToEnable(s.ask.Drivers))
 	}
 }
 
@@ -235,7 +243,7 @@ func (s *search) network() {
 		return
 	}
 	if n, on := s.fits(s.ask.WithoutNetwork()); n > 0 {
-		s.add(costDriver, "run the agent of a client such as node %s as root, in this version: the group has a network of its own", on)
+		s.add(CostDriver, "run the agent of a client such as node %s as root, in this version: the group has a network of its own", on)
 	}
 }
 
@@ -243,10 +251,10 @@ func (s *search) network() {
 func (s *search) where() {
 	list := strings.Join(s.ask.DCs, ", ")
 	if n, on := s.board.Try(s.ask.WithDatacenters("*")); n > 0 {
-		s.add(costDatacenter, "add datacenter %q to the job's datacenters (fits on node %s), or start a client in %s", on.Datacenter, on.Name, list)
+		s.add(CostDatacenter, "add datacenter %q to the job's datacenters (fits on node %s), or start a client in %s", on.Datacenter, on.Name, list)
 	}
 	if n, on := s.board.Try(s.ask.WithPool(model.AllNodePool)); n > 0 {
-		s.add(costPool, "set node_pool to %q (fits on node %s), or start a client in pool %q", on.NodePool, on.Name, s.ask.Pool)
+		s.add(CostPool, "set node_pool to %q (fits on node %s), or start a client in pool %q", on.NodePool, on.Name, s.ask.Pool)
 	}
 }
 
