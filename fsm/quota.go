@@ -1,17 +1,3 @@
-// This file reads from the state what counts against a quota. It is part of the
-// state machine: a function of a snapshot.
-//
-// Contract and invariants:
-//
-//   - Nothing is counted beside the rows: jobs, nodes, allocations. What a quota has in
-//     use is what the jobs of the namespaces that name it ask for (tenancy.Demand).
-//   - Check decides as if everything were counted exactly; it reads jobs and allocations
-//     only when the sums that the writer has at hand do not settle it.
-//
-// Example:
-//
-//	err := checkQuota(txn, quota, next, now)
-
 package fsm
 
 import (
@@ -23,6 +9,9 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
+
+// The usage of a quota is the demand (tenancy.Demand) of the jobs in its namespaces. It is
+// derived from jobs, nodes and allocations, and never stored.
 
 // quotaFacts are tenancy.Facts of a snapshot.
 type quotaFacts struct {
@@ -77,7 +66,7 @@ func (f *quotaFacts) Done(job *model.Job, group *model.TaskGroup) []int {
 	return slices.Compact(done)
 }
 
-// sameWork tells whether what ran was what the group asks for now.
+// sameWork tells whether the version that ran had the group's present tasks and inputs.
 func sameWork(ran, job *model.Job, group *model.TaskGroup) bool {
 	if ran == nil || ran.Type != job.Type || string(ran.Payload) != string(job.Payload) || !reflect.DeepEqual(ran.Meta, job.Meta) {
 		return false
@@ -90,8 +79,7 @@ func sameWork(ran, job *model.Job, group *model.TaskGroup) bool {
 	return false
 }
 
-// quotaUse is what the jobs of all namespaces with a quota ask for in a region, without one
-// job (the zero id: with all).
+// quotaUse is a quota's exact usage in a region, less one job; the zero id leaves none out.
 func quotaUse(s *state.Snapshot, quota, region string, without model.NamespacedID) tenancy.Use {
 	var use tenancy.Use
 	f := &quotaFacts{s, true}
@@ -108,8 +96,8 @@ func quotaUse(s *state.Snapshot, quota, region string, without model.NamespacedI
 	return use
 }
 
-// quotaUpperBound is what a quota would come to be used with next in the place of now, as if
-// nothing of any batch job had completed; false when that is not at hand.
+// quotaUpperBound is the usage with next in place of now, counting completed batch work too.
+// It returns false when the store has no running sums.
 func quotaUpperBound(x *state.Txn, quota *tenancy.Quota, next, now *model.Job) (tenancy.Amount, bool) {
 	f := &quotaFacts{&x.Snapshot, false}
 	var use tenancy.Use
@@ -147,9 +135,9 @@ func QuotaUsage(s *state.Snapshot, quota *tenancy.Quota) *tenancy.Usage {
 	return out
 }
 
-// checkQuota tells why a quota does not let next take the place of now (nil: there is no
-// such job), nil if it does. Of a job that launches others one child must fit into the
-// quota as it is; whether there is room is asked at its launch.
+// checkQuota returns an error if replacing the job now (nil for a new job) by next exceeds the
+// quota. It reads jobs and allocations only when the upper bound does not fit. A periodic or
+// parameterized job passes if one child fits the empty quota; each launch is checked again.
 func checkQuota(x *state.Txn, quota *tenancy.Quota, next, now *model.Job) error {
 	s := &x.Snapshot
 	if quota.Limit(next.Region) == nil || next.Stop {

@@ -1,6 +1,6 @@
 package consensus
 
-//lint:file-ignore SA1019 what raft does not read any more is free for what it does not say
+//lint:file-ignore SA1019 Raft's deprecated fields carry the recipient
 
 import (
 	"cmp"
@@ -12,10 +12,10 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// Raft sends messages to addresses, and whoever listens there answers: an emptied server would
-// vote in the name of the one that it was, and a cluster would write over the log of another
-// one. So a message says for whom it is, in a field that raft reads only when the header has
-// no address, which ours has. A pre-vote has no such field; nothing follows from one alone.
+// Raft sends messages to addresses, and any server that listens there answers. A wiped server
+// would vote under its old id, and one cluster could overwrite the log of another. So each message
+// names its recipient in a deprecated field. Raft ignores that field when the header has an
+// address. A pre-vote has no such field, but it changes no state.
 
 // raftTransport is what carries raft's messages.
 type raftTransport interface {
@@ -24,7 +24,7 @@ type raftTransport interface {
 	raft.WithClose
 }
 
-// addressedTransport is a Transport whose messages say for whom they are.
+// addressedTransport names the recipient in each message.
 type addressedTransport struct {
 	raftTransport
 	ID      raft.ServerID                 // this server
@@ -35,12 +35,12 @@ type addressedTransport struct {
 // addressMark opens the field; other versions write an address there.
 const addressMark = "for\x00"
 
-// address is for whom a message is: a server's id, and the sender's cluster ("" unknown).
+// address encodes the recipient's id and the sender's cluster ("" if unknown).
 func (t *addressedTransport) address(id raft.ServerID) []byte {
 	return []byte(addressMark + string(id) + "\x00" + t.Cluster())
 }
 
-// Astray tells why a message is none for this server.
+// Astray returns an error for a message to another server or from another cluster.
 func (t *addressedTransport) Astray(command any) error {
 	var field []byte
 	switch req := command.(type) {
@@ -65,8 +65,7 @@ func (t *addressedTransport) Astray(command any) error {
 	return nil
 }
 
-// where is a server's address: what gossip knows, for one that came back at another one, or
-// what the configuration says.
+// where prefers the address that gossip knows, because a server may restart at a new one.
 func (t *addressedTransport) where(id raft.ServerID, target raft.ServerAddress) raft.ServerAddress {
 	if t.AddrOf != nil {
 		return cmp.Or(raft.ServerAddress(t.AddrOf(string(id))), target)

@@ -1,25 +1,3 @@
-// This file keeps a server's log without gaps, and as raft has it in memory,
-// whatever a leader sends it again.
-//
-// Contract and invariants:
-//
-//   - What follows an installed snapshot stays in the log. Raft removes the whole log
-//     then, but goes on with the last index that it had.
-//   - An entry is not written unless all before it are in the log or applied: raft
-//     would panic when it applies, and so would the next start. The server ends, with
-//     its log as it was.
-//   - Raft goes on with the last index that it had also when it has cut off what another
-//     leader has other entries for, and these cannot be written, as when the disk is full:
-//     it would refuse all that follows. The server ends, and its next start knows better.
-//   - What was applied here and is not in the log any more is taken out of a leader's
-//     messages (Trim): raft would refuse them.
-//
-// Example:
-//
-//	logs := &contiguousLog{LogStore: files, Snapshots: snapshots, Covered: covered, Fatal: fatal}
-//	r, err := raft.NewRaft(conf, machine, logs, votes, snapshots, transport)
-//	logs.Use(r)
-
 package consensus
 
 import (
@@ -28,15 +6,27 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/steppe-project/steppe/model"
 )
 
-// contiguousLog is a raft.LogStore and raft.MonotonicLogStore.
+// contiguousLog keeps the log without gaps and in step with Raft's memory. It avoids four
+// traps of hashicorp/raft:
+//
+//   - After installing a snapshot, Raft deletes the whole log but keeps its old last index.
+//     So entries after the snapshot stay.
+//   - Raft panics when it applies across a gap, at every start. So an entry is written only
+//     if all earlier ones are stored or applied. Otherwise the server ends, its log unchanged.
+//   - After truncating a conflicting suffix, Raft keeps its old last index even if the new
+//     entries could not be written (full disk). It would refuse all later entries, so the
+//     server ends. The next start reads the true index.
+//   - Raft refuses a message with entries that are already compacted here. Trim removes them.
 type contiguousLog struct {
 	raft.LogStore
 	Snapshots raft.SnapshotStore
-	// Covered is what the newest snapshot had when raft began.
+	// Covered is the index of the newest snapshot at start.
 	Covered uint64
-	// Fatal is told, and must not block, why the server must end.
+	// Fatal ends the server. It must not block.
 	Fatal func(error)
 
 	raft       atomic.Pointer[raft.Raft] // nil until it runs
@@ -44,11 +34,10 @@ type contiguousLog struct {
 	installing atomic.Uint64             // where the snapshot ends that is being installed, 0 for none
 }
 
-// Use tells who writes the log.
+// Use sets the Raft that writes the log.
 func (g *contiguousLog) Use(r *raft.Raft) { g.raft.Store(r) }
 
-// Installing tells where the snapshot ends that raft is given to install, 0 when it has
-// answered.
+// Installing sets the index of the snapshot that Raft is installing; 0 when it is done.
 func (g *contiguousLog) Installing(index uint64) { g.installing.Store(index) }
 
 // applied is the last entry that was applied, or that a loaded snapshot has.
@@ -90,8 +79,7 @@ func (g *contiguousLog) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// leap prepares for an entry that does not follow the last one: what is between must
-// have been applied, and what is before is of no use any more.
+// leap empties the log for an entry that would leave a gap. The gap must have been applied.
 func (g *contiguousLog) leap(last, next uint64) error {
 	if applied := g.applied(); next > applied+1 {
 		err := fmt.Errorf("entry %d was not written: the log ends at %d, and what is applied at %d; start this server again", next, last, applied)
@@ -121,8 +109,7 @@ func (g *contiguousLog) DeleteRange(from, to uint64) error {
 	return g.LogStore.DeleteRange(from, to)
 }
 
-// Begins is the first entry that the log has, or will have when it is empty: what is
-// before was applied.
+// Begins is the log's first index, or the next one of an empty log. Earlier entries are applied.
 func (g *contiguousLog) Begins() (uint64, error) {
 	first, err := g.FirstIndex()
 	if err != nil || first > 0 {
@@ -146,8 +133,7 @@ func (g *contiguousLog) snapshotTerm(index uint64) uint64 {
 	return 0
 }
 
-// Has tells whether log and state have all that a leader's snapshot has, which ends
-// with an entry of an index and term.
+// Has tells whether log and state already cover a leader's snapshot of that index and term.
 func (g *contiguousLog) Has(index, term uint64) bool {
 	var l raft.Log
 	if err := g.GetLog(index, &l); err == nil {
@@ -160,8 +146,8 @@ func (g *contiguousLog) Has(index, term uint64) bool {
 	return ours == 0 || ours == term
 }
 
-// dropCovered removes entries that a crash left when raft had installed a snapshot:
-// those of a log that ends before it, and those of another past than the snapshot's.
+// dropCovered cleans up after a crash during the installation of a snapshot. It removes
+// the covered entries of a log that ends before the snapshot or conflicts with it.
 func dropCovered(logs raft.LogStore, snapshots raft.SnapshotStore) error {
 	list, err := snapshots.List()
 	if err != nil || len(list) == 0 {
@@ -180,4 +166,45 @@ func dropCovered(logs raft.LogStore, snapshots raft.SnapshotStore) error {
 		}
 	}
 	return logs.DeleteRange(first, min(last, newest.Index))
+}
+
+// trimApplied removes from a leader's message the entries that are applied and compacted here.
+// first is the log's first index. termAt gives the term of the snapshot at an index, 0 if unknown.
+//
+// Raft's follower would look for those entries and refuse the message. The leader then backs off
+// for ever, or sends its snapshot again. The entries are committed, so they need no comparison.
+// The exception is an error: a snapshot was restored here, and the leader changed before any
+// other server got it.
+func trimApplied(req *raft.AppendEntriesRequest, first uint64, termAt func(index uint64) uint64) (*raft.AppendEntriesRequest, error) {
+	end := req.PrevLogEntry + uint64(len(req.Entries))
+	short := *req
+	// Raft would take all that it has for committed. What follows the message's last
+	// entry here may be another leader's.
+	short.LeaderCommitIndex = min(req.LeaderCommitIndex, end)
+	if end == 0 || req.PrevLogEntry >= first {
+		return &short, nil
+	}
+	theirs, covered := req.PrevLogTerm, first-1
+	for len(short.Entries) > 0 && short.Entries[0].Index <= covered {
+		theirs, short.Entries = short.Entries[0].Term, short.Entries[1:]
+	}
+	if end >= covered && covered > 0 {
+		if ours := termAt(covered); ours != 0 && ours != theirs {
+			return nil, model.Errorf(model.CodeConflict, "this server restored a snapshot that the others never got (entry %d is of term %d, not %d): start it with an empty data directory", covered, ours, theirs)
+		}
+	}
+	short.PrevLogEntry, short.PrevLogTerm = 0, 0 // is not compared
+	return &short, nil
+}
+
+// Trim returns a leader's message in a form that this server's Raft accepts.
+func (g *contiguousLog) Trim(req *raft.AppendEntriesRequest) (*raft.AppendEntriesRequest, error) {
+	if r := g.raft.Load(); r != nil && req.Term < r.CurrentTerm() {
+		return req, nil // raft tells an earlier leader
+	}
+	first, err := g.Begins()
+	if err != nil {
+		return req, nil // raft finds out
+	}
+	return trimApplied(req, first, g.snapshotTerm)
 }

@@ -1,13 +1,3 @@
-// This file connects a server's raft to the others.
-//
-// Invariant: it knows the connections that it dialled, so that closing can interrupt what
-// raft would otherwise wait out.
-//
-// Example:
-//
-//	st := newStreamLayer(layer, "10.0.0.1:4647")
-//	defer st.Interrupt()
-
 package consensus
 
 import (
@@ -19,28 +9,29 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// dialLayer carries raft's connections; port.RaftLayer is one.
-type dialLayer interface {
+// StreamLayer carries raft's connections; port.RaftLayer is one.
+type StreamLayer interface {
 	net.Listener
 	// Dial connects to the server at addr.
 	Dial(addr string, timeout time.Duration) (net.Conn, error)
 }
 
-// streamLayer gives a Layer raft's shape.
+// streamLayer adapts a StreamLayer to Raft. It tracks the connections it dialled, so that
+// shutdown can close them. Raft would wait for their timeouts.
 type streamLayer struct {
-	dialLayer
+	StreamLayer
 	addr string // as the others know it
 
 	mu     sync.Mutex
 	dialed map[*dialedConn]struct{} // nil once closed
 }
 
-// newStreamLayer makes them of a server whose address the others know.
-func newStreamLayer(l dialLayer, addr string) *streamLayer {
-	return &streamLayer{dialLayer: l, addr: addr, dialed: make(map[*dialedConn]struct{})}
+// newStreamLayer wraps l. addr is the server's advertised address.
+func newStreamLayer(l StreamLayer, addr string) *streamLayer {
+	return &streamLayer{StreamLayer: l, addr: addr, dialed: make(map[*dialedConn]struct{})}
 }
 
-// dialedConn is a connection that Streams knows.
+// dialedConn is a connection that a streamLayer tracks.
 type dialedConn struct {
 	net.Conn
 	owner *streamLayer
@@ -48,7 +39,7 @@ type dialedConn struct {
 
 // Dial implements raft.StreamLayer.
 func (s *streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	c, err := s.dialLayer.Dial(string(addr), timeout)
+	c, err := s.StreamLayer.Dial(string(addr), timeout)
 	if err != nil {
 		return nil, err
 	}

@@ -1,16 +1,3 @@
-// This file decides what a server does when its log cannot be written.
-//
-// Contract and invariants:
-//
-//   - A full disk is a state that ends: entries are refused, with the reserve given up
-//     first, and terms and votes wait.
-//   - After any other failure nothing is written any more, and the server ends.
-//
-// Example:
-//
-//	logs := newFailStopLog(files, fatal, room)
-//	votes := voteStore{StableStore: files, Log: logs}
-
 package consensus
 
 import (
@@ -32,13 +19,12 @@ import (
 // is full.
 const spacePause = 250 * time.Millisecond
 
-// failStopLog is a log store that remembers why it last could not be written: raft
-// passes on the text only.
+// failStopLog handles write errors of the log. It keeps the last one, because Raft passes on
+// only its text.
 //
-// A full disk is a state that ends, and the log is as it was. After any other
-// error, above all of an fsync, what the kernel shows may not be what the disk has
-// (it drops what it could not write and reports that once), so that going on could
-// build upon what the next start will not find: the server ends.
+// A full disk is temporary: the reserve is released first, then entries are refused. Any other
+// error ends the server. After a failed fsync the kernel drops the data and reports that only
+// once, so later writes could build on entries that the next start will not find.
 type failStopLog struct {
 	raft.LogStore
 	fatal func(error)
@@ -50,7 +36,7 @@ type failStopLog struct {
 	Writes pendingWrites
 }
 
-// newFailStopLog makes one upon logs. fatal is told, and must not block, why the server must end.
+// newFailStopLog wraps logs. fatal ends the server and must not block.
 func newFailStopLog(logs raft.LogStore, fatal func(error), room *diskspace.Space) *failStopLog {
 	return &failStopLog{LogStore: logs, fatal: fatal, room: room, done: make(chan struct{})}
 }
@@ -68,7 +54,7 @@ func (s *failStopLog) DeleteRange(from, to uint64) error {
 	return s.try(func() error { return s.LogStore.DeleteRange(from, to) })
 }
 
-// try writes, once more when the reserved space was given up for it.
+// try writes. On a full disk it releases the reserve and writes again.
 func (s *failStopLog) try(write func() error) error {
 	defer s.Writes.Begin()()
 	err := write()
@@ -94,9 +80,9 @@ func (s *failStopLog) note(err error) error {
 // pointer is another failure.
 func (s *failStopLog) Why() *error { return s.last.Load() }
 
-// voteStore is a stable store whose writes do not fail: raft panics when its term
-// cannot be written. While the disk is full they wait; after another error the
-// caller, a goroutine of raft, ends, and with it soon the host.
+// voteStore is a stable store whose writes never return an error, because Raft panics when it
+// cannot write its term. Writes wait while the disk is full. Any other error ends the calling
+// goroutine of Raft, and then the host.
 type voteStore struct {
 	raft.StableStore
 	Log *failStopLog
@@ -116,7 +102,7 @@ func (s voteStore) SetUint64(key []byte, value uint64) error {
 	return s.insist(func() error { return s.StableStore.SetUint64(key, value) })
 }
 
-// Note writes what is not raft's: its caller is told when that fails.
+// Note writes a key that is not Raft's, and returns the error.
 func (s voteStore) Note(key, value []byte) error {
 	return s.Log.try(func() error { return s.StableStore.Set(key, value) })
 }
@@ -135,7 +121,7 @@ func (s voteStore) insist(write func() error) error {
 	}
 }
 
-// Stop ends what waits for space.
+// Stop ends the writes that wait for space.
 func (s *failStopLog) Stop() {
 	if s.over.CompareAndSwap(false, true) {
 		close(s.done)

@@ -59,6 +59,3 @@ type Machine interface {
 	// the former state must be kept.
 	Restore(r io.Reader) error
 }
-
-// StreamLayer carries raft's connections; port.RaftLayer is one.
-type StreamLayer = dialLayer

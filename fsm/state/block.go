@@ -1,20 +1,3 @@
-// This file frames a state snapshot: a sequence of blocks, each with a
-// checksum, after a magic and a format version.
-//
-//	magic "STEPPE" · format (2 bytes)
-//	block: length of payload (4 bytes) · section (1 byte) · payload · CRC-32C (4 bytes)
-//
-// Numbers are big endian. The sum covers the block's number, its section and its
-// payload, so that a block cannot be lost, repeated or moved. What the sections
-// mean is the caller's.
-//
-// Example:
-//
-//	w := newBlockWriter(file)
-//	err := w.Open()
-//	err = w.Write(section, payload)
-//	err = w.Flush()
-
 package state
 
 import (
@@ -26,6 +9,14 @@ import (
 	"hash/crc32"
 	"io"
 )
+
+// The framing of a snapshot:
+//
+//	magic "STEPPE" · format (2 bytes)
+//	block: length of payload (4 bytes) · section (1 byte) · payload · CRC-32C (4 bytes)
+//
+// Numbers are big endian. The checksum covers the block's number, section and payload, so it
+// also detects a lost, repeated or moved block.
 
 const (
 	snapshotMagic  = "STEPPE"

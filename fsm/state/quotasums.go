@@ -1,17 +1,3 @@
-// This file sums what the jobs of namespaces ask for, as far as the jobs' own rows
-// tell: of batch jobs as if nothing had completed, and without system jobs, whose demand
-// depends on nodes. It is part of the store.
-//
-// Contract: Count with 1 for a row that comes and -1 for one that goes. Not safe for
-// concurrent use: it belongs to the writer. It is rebuilt from the rows when these are
-// read anew, and no part of the state.
-//
-// Example:
-//
-//	sums.Count(before, -1)
-//	sums.Count(after, 1)
-//	use, system := sums.Of("team", "global")
-
 package state
 
 import (
@@ -23,7 +9,9 @@ import (
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
-// quotaSums are those of all namespaces. The zero value is of no jobs.
+// quotaSums are running sums of the jobs' demand by namespace. Batch jobs count in full. System
+// jobs are listed instead, because their demand depends on nodes. The sums belong to the writer
+// and are not replicated: a restore rebuilds them. The zero value is empty.
 type quotaSums struct{ spaces map[string]*namespaceSums }
 
 // namespaceSums is one namespace.
@@ -32,7 +20,7 @@ type namespaceSums struct {
 	system  map[string]*model.Job // by id
 }
 
-// noFacts are the facts of rows.
+// noFacts knows no nodes and no completed allocations.
 type noFacts struct{}
 
 // Nodes implements tenancy.Facts.

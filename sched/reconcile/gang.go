@@ -87,8 +87,7 @@ func (r *run) finished(s *Gang, there []bool, allocs []*model.Allocation) {
 	}
 }
 
-// same tells whether of two instances of a group none would have to be replaced to run the
-// version of the other.
+// same tells whether two instances could swap job versions without being replaced.
 func same(a, b *model.Allocation) bool {
 	if a.Job == nil || b.Job == nil || a.Job.CreateIndex != b.Job.CreateIndex {
 		return false
@@ -96,10 +95,10 @@ func same(a, b *model.Allocation) bool {
 	return a.JobVersion == b.JobVersion || !Changed(a.Job, b.Job, a.TaskGroup)
 }
 
-// size is how many make a gang whole: an older version goes on as long as all of it is
-// there, also one that was no gang. Of several versions, which an update that was under way
-// leaves when the group becomes a gang, the newest counts: all were to run that, and nothing
-// finishes the update any more.
+// size is the number of instances that make a gang whole. A running older version keeps its own
+// count, even if it was no gang: v1 runs with count 3, v2 with count 5 does not fit, so size is 3.
+// Several versions run when a group becomes a gang during an update. The newest of them counts,
+// because that update never finishes.
 func size(out *Group, live []*model.Allocation) int {
 	g := out.Group
 	if len(live) == 0 || len(out.InPlace) > 0 {

@@ -3,14 +3,12 @@
 //
 // Contract and invariants:
 //
-//   - Who votes is a function of the settings and of the servers as they are
-//     (Decide). Doing its steps comes to an end, a majority that is healthy stays
-//     one at each change, votes are given before they are taken, and the leader is
-//     demoted by nobody but its successor.
-//   - With redundancy zones, each zone has one voter; a standby takes the place of
-//     one that failed, and of a zone that is lost one of another zone does.
-//   - Newer servers get votes when there are as many of them as old voters; the
-//     old ones lose theirs then.
+//   - Decide derives the voters from the settings and the servers' present state, so a new
+//     leader needs no history. Its steps terminate, and each keeps a healthy majority.
+//     Promotions come before demotions. Only its successor demotes a leader.
+//   - Each redundancy zone has one voter. A standby replaces a failed voter, from another zone
+//     if the whole zone is lost.
+//   - Newer servers are promoted once they are as many as the old voters, which are then demoted.
 //   - A server that understands less than the cluster's feature level is not added.
 //
 // Example:

@@ -1,12 +1,11 @@
-// Package checksum has a server notice what its disk did not keep: what flipped in the
-// log file, and what the file forgot.
+// Package checksum detects corruption and lost writes in a server's log.
 //
 // Contract and invariants:
 //
-//   - Log and Votes return what was written, or ErrDamaged.
-//   - TailedLog and TailedVotes note beside the file how far it went (Tail); what
-//     the file has less at the next start, Check names.
-//   - Files of versions that knew neither are read.
+//   - Log and Votes return the written value or ErrDamaged.
+//   - TailedLog and TailedVotes record the last index, term and vote in a separate file (Tail).
+//     Check reports a log that is behind this mark.
+//   - Entries and values without a checksum are accepted.
 //
 // Example:
 //
@@ -31,9 +30,7 @@ var ErrDamaged = errors.New("the server's log is damaged; restore this server fr
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Log gives every entry a checksum: a bit
-// that flips on disk is noticed when it is read, not applied. It stands in the
-// entry's Extensions, on disk only. Entries without one are of an earlier version.
+// Log stores a checksum in each entry's Extensions, on disk only, and verifies it on reading.
 type Log struct{ raft.LogStore }
 
 // sumMark opens a checksum in Extensions; the digit is its kind.
@@ -102,8 +99,7 @@ func (g Log) Verify(covered uint64) error {
 	return nil
 }
 
-// Votes gives term and vote a checksum: with a wrong one a server may vote
-// twice. They stand beside the plain values, which an earlier version reads.
+// Votes stores a copy of term and vote with a checksum. A server with a corrupt vote could vote twice.
 type Votes struct{ raft.StableStore }
 
 // sumSuffix names the value with its checksum.

@@ -1,5 +1,5 @@
-// Package diskspace keeps room on a server's disk, so that a full one still lets
-// operators act: a file that takes up space and is given up when space runs out.
+// Package diskspace reserves space on a server's disk in a file. It deletes the file when the
+// disk is full, so that operators can still act.
 //
 //	    free < mark (and what of the reserve is missing), or a write failed
 //	                                               free < mark with the reserve given up
@@ -10,11 +10,9 @@
 //
 // Contract and invariants:
 //
-//   - While Short, callers refuse what brings in new work; what is needed to end
-//     work and to follow it goes on, in the room that the reserve left.
-//   - While Scarce, callers refuse all but what removes something.
-//   - The reserve is made again by itself, twice its mark above the state's edge, so
-//     that states do not flap.
+//   - While Short, callers refuse new work. Status updates and stops use the freed reserve.
+//   - While Scarce, callers accept only deletions.
+//   - The reserve returns at twice the mark above the threshold, so that levels do not flap.
 //   - A file system that cannot allocate has no reserve; the states hold all the same.
 //
 // Example:

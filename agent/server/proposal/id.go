@@ -1,11 +1,3 @@
-// This file makes ids without dice: an id is the hash of what it is for, in
-// the form of a version 4 UUID, so that a component that decides again after a
-// failed proposal decides on the same id, and the simulator replays exactly.
-//
-// Example:
-//
-//	ID("follow-up", eval.ID, "3") // "6f1c...-....-4...-....-............"
-
 package proposal
 
 import (
@@ -14,7 +6,8 @@ import (
 	"encoding/hex"
 )
 
-// ID returns the id of what the parts name; equal parts give equal ids.
+// ID hashes the parts into a version 4 UUID. A control loop that retries a failed proposal
+// gets the same id, and the simulator replays exactly.
 func ID(parts ...string) string {
 	h := sha256.New()
 	for _, p := range parts {

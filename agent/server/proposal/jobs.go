@@ -8,8 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// SortedJobs are the jobs that m has something of, in order: what follows is the same for the
-// same state then.
+// SortedJobs returns the keys of m in order, so that equal states lead to equal decisions.
 func SortedJobs[V any](m map[model.NamespacedID]V) []model.NamespacedID {
 	return slices.SortedFunc(maps.Keys(m), CompareJobs)
 }

@@ -1,4 +1,4 @@
-// Package proposal makes what components decide: commands, and the evaluations in them.
+// Package proposal builds the commands that the leader proposes, with their evaluations and ids.
 //
 // Example:
 //
