@@ -169,7 +169,9 @@ func (p *planApply) fault(g *model.PlanGroup, pl *model.Placement) string {
 		}
 	}
 	put(&p.nodes, pl.ID, node)
-	return model.OrdinalHolder(p.versions, g.TaskGroup, pl.Index, p.AllocsByJob(p.job.Namespace, p.job.ID), p.plan.Stops)
+	// Only stateful groups read the sequence, and making it allocates.
+	allocs := func(yield func(*model.Allocation) bool) { p.AllocsByJob(p.job.Namespace, p.job.ID)(yield) }
+	return model.OrdinalHolder(p.versions, g.TaskGroup, pl.Index, allocs, p.plan.Stops)
 }
 
 func put[V any](m *map[string]V, key string, v V) {
