@@ -105,10 +105,10 @@ func (a *Agent) open() (err error) {
 			return err
 		}
 	}
-	if err := a.newWAN(); err != nil {
+	if err := a.newGossip(); err != nil {
 		return err
 	}
-	if err := a.newGossip(); err != nil {
+	if err := a.newWAN(); err != nil {
 		return err
 	}
 	if a.cfg.Client.Enabled {
@@ -146,7 +146,7 @@ func (a *Agent) secure() (err error) {
 // release closes what open opened, for an agent that does not come to run.
 func (a *Agent) release() error {
 	var errs []error
-	for _, p := range []*gossip.Pool{a.gossip, a.wan} {
+	for _, p := range []*gossip.Pool{a.wan, a.gossip} {
 		if p != nil {
 			errs = append(errs, p.Close())
 		}

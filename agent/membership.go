@@ -49,9 +49,14 @@ func (a *Agent) newGossip() error {
 }
 
 func (a *Agent) openGossip() (err error) {
+	var remembered []string
+	join := a.joinAddrs()
+	if len(join) > 0 { // an agent that was told of nobody is found by the others
+		remembered = a.rememberedPeers()
+	}
 	a.gossip, err = gossip.New(gossip.Config{
 		ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise, Meta: a.meta(), Keys: a.ring.Keys(),
-		RetryJoin: a.joinAddrs(), Logger: a.log.With("component", "gossip"),
+		RetryJoin: join, Remembered: remembered, Logger: a.log.With("component", "gossip"),
 	})
 	return err
 }
@@ -111,9 +116,7 @@ func (a *Agent) announce() {
 	a.announced = m
 }
 
-// joinAddrs are the configured addresses of other agents, with gossip's port, and
-// with them those remembered from the last run. An agent that was told of nobody
-// is found by the others.
+// joinAddrs are the configured addresses of other agents, with gossip's port.
 func (a *Agent) joinAddrs() []string {
 	c, s := a.cfg.Client, a.cfg.Server
 	var out []string
@@ -124,11 +127,7 @@ func (a *Agent) joinAddrs() []string {
 			}
 		}
 	}
-	if len(out) > 0 {
-		out = append(out, a.rememberedPeers()...)
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	return out
 }
 
 func withDefaultPort(addr string, port int) string {

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -16,28 +15,31 @@ func (a *Agent) newWAN() (err error) {
 	if a.srv == nil || a.cfg.Ports.WAN == config.NoWAN {
 		return nil
 	}
-	switch {
-	case a.cfg.WantsWAN():
-		return a.openWAN()
-	case a.cfg.Ports.WAN == a.cfg.Ports.Serf:
-		err = fmt.Errorf("port %d is this agent's ports.serf", a.cfg.Ports.WAN)
-	default:
-		err = a.openWAN()
+	serf := endpoint{a.ends.serf.bind, a.gossip.Addr()}
+	if a.cfg.Ports.WAN != 0 && a.ends.wan.bind == serf.bind {
+		if a.cfg.Advertise.WAN != "" {
+			serf.advertise = a.ends.wan.advertise
+		}
+		return a.openWAN(serf, true)
 	}
-	if err != nil { // a port that nobody asked for never stops an agent
-		a.log.Warn("this server goes on without federation: set ports.wan to a free port to federate regions, or to -1 to stand alone", "cause", err)
+	if err = a.openWAN(a.ends.wan, false); err == nil || a.cfg.WantsWAN() {
+		return err
 	}
-	return nil
+	// A port that nobody asked for never stops an agent.
+	a.log.Warn("the default port between regions is not available, so this server federates on its serf port: set ports.wan to choose a port, or to -1 to stand alone",
+		"address", a.gossip.Addr(), "cause", err)
+	return a.openWAN(serf, true)
 }
 
-func (a *Agent) openWAN() (err error) {
+// openWAN binds the endpoint, unless the pool shares it with the region's pool.
+func (a *Agent) openWAN(at endpoint, share bool) (err error) {
 	var join []string
 	for _, addr := range a.cfg.Server.RetryJoinWAN {
 		join = append(join, withDefaultPort(addr, config.DefaultWANPort))
 	}
 	slices.Sort(join)
 	a.wan, err = gossip.New(gossip.Config{
-		ID: a.id, WAN: true, Bind: a.ends.wan.bind, Advertise: a.ends.wan.advertise, Meta: wanMeta(a.meta()), Keys: a.ring.Keys(),
+		ID: a.id, WAN: true, LAN: a.gossip, SharePort: share, Bind: at.bind, Advertise: at.advertise, Meta: wanMeta(a.meta()), Keys: a.ring.Keys(),
 		RetryJoin: slices.Compact(join), Logger: a.log.With("component", "gossip", "pool", "wan"),
 	})
 	return err

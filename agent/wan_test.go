@@ -25,23 +25,24 @@ func TestTakenDefaultPorts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = a.gossip.Close()
 	// The listener stands in for the default ports, which no test may take.
 	cfg.Ports.Serf, cfg.Ports.WAN = config.DefaultSerfPort, config.DefaultWANPort
 	a.ends.wan = endpoint{taken.Addr().String(), taken.Addr().String()}
-	a.ends.serf = a.ends.wan
-	if err := a.newWAN(); err != nil || a.wan != nil {
-		t.Errorf("a server that did not ask for federation: %v", err)
+	if err := a.newWAN(); err != nil || a.wan.Addr() != a.gossip.Addr() {
+		t.Fatalf("a server that did not ask for federation: %v", err)
 	}
+	_, _ = a.wan.Close(), a.gossip.Close()
 	cfg.Server.RetryJoinWAN = []string{taken.Addr().String()}
-	if a.newWAN() == nil || a.newGossip() == nil {
+	noWAN := a.newWAN()
+	a.ends.serf = a.ends.wan
+	if noWAN == nil || a.newGossip() == nil {
 		t.Error("a server went on without a port that it needs")
 	}
 	cfg.Server.Enabled = false
 	if err := a.newGossip(); err != nil || strings.HasSuffix(a.gossip.Addr(), ":0") {
 		t.Errorf("a client found no free port: %v", err)
 	}
-	if err := a.release(); err != nil || !strings.Contains(said.String(), "without federation") {
+	if err := a.release(); err != nil || !strings.Contains(said.String(), "federates on its serf port") {
 		t.Errorf("%v; the log: %s", err, &said)
 	}
 }

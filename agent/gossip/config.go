@@ -100,6 +100,11 @@ type Config struct {
 	// WAN makes it the pool of the servers of all regions, instead of that of all
 	// agents of one.
 	WAN bool
+	// LAN, for a WAN pool, is the same server's pool of its region. The WAN pool answers on
+	// that port too, and takes over its joins that reach another region.
+	LAN *Pool
+	// SharePort makes the port of LAN the only one. Bind and Advertise are its addresses.
+	SharePort bool
 	// Bind is host:port, for both UDP and TCP; port 0 chooses one.
 	Bind string
 	// Advertise is host:port as the others reach it; empty means Bind's.
@@ -113,6 +118,9 @@ type Config struct {
 	// answered, and again while this agent is alone or knows no server. In a WAN pool each is tried
 	// until it has answered: they stand for different regions.
 	RetryJoin []string
+	// Remembered are addresses of the last run, tried like RetryJoin. They never federate:
+	// another region may have the address by now.
+	Remembered []string
 	// Timing may be left zero.
 	Timing Timing
 	// Transport replaces the network, for tests.
@@ -159,12 +167,18 @@ func (c *Config) memberlistConfig(p *Pool) (*memberlist.Config, error) {
 		}
 	}
 	m.Logger = newLogger(c.Logger)
-	if m.Transport = c.Transport; m.Transport == nil {
-		t, bound, err := newTransport(p.ctx, host, port, m.Label, m.Logger)
+	switch {
+	case c.Transport != nil:
+		m.Transport = c.Transport
+	case c.SharePort:
+		p.transport = newTransport(p, c.LAN.transport.NodeAwareTransport)
+		m.Transport = p.transport
+	default:
+		t, bound, err := bind(p, host, port, m.Logger)
 		if err != nil {
 			return nil, explainBind(c, err)
 		}
-		m.Transport, m.BindPort = t, bound
+		p.transport, m.Transport, m.BindPort = t, t, bound
 		if m.AdvertisePort == 0 {
 			m.AdvertisePort = bound
 		}

@@ -8,6 +8,8 @@
 //     for the server and the node. Its Meta is at most MaxMetaBytes
 //     encoded, versioned, and unknown later fields are skipped.
 //   - The address of any one agent suffices to join.
+//   - A server's WAN pool also answers on the port of its region's pool. A server
+//     that joins a server of another region there federates with it.
 //   - Members returns the whole known picture; a Subscription first delivers a
 //     join for every member known, then changes. Its queue is bounded by the
 //     number of members, because changes of one member that nobody read yet are

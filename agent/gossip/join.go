@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,31 +15,54 @@ import (
 )
 
 // Join contacts agents (host:port; names are resolved) and returns how many
-// answered. It is an error when none did.
+// answered. It is an error when none did. A server federates with a server of another region.
 func (p *Pool) Join(ctx context.Context, addrs []string) (int, error) {
-	type outcome struct {
-		n   int
-		err error
-	}
-	done := make(chan outcome, 1)
-	p.joins.Add(1)
-	go func() { // memberlist knows no context; tcpTimeout bounds it per address
-		defer p.joins.Done()
-		n, err := p.list.Join(addrs)
-		done <- outcome{n, err}
-	}()
-	select {
-	case o := <-done:
-		if o.n > 0 {
-			return o.n, nil
+	n := 0
+	var errs []error
+	for _, addr := range addrs {
+		done := make(chan joinOutcome, 1)
+		p.joins.Go(func() { done <- p.join(addr, true) })
+		o := await(ctx, done)
+		if ctx.Err() != nil {
+			return n, ctx.Err()
 		}
-		return 0, p.explainJoin(addrs, o.err)
+		n, errs = n+o.joined, append(errs, o.err)
+	}
+	if n == 0 {
+		return 0, model.Errorf(model.CodeUnavailable, "%w", cmp.Or(errors.Join(errs...), errors.New("no address to join")))
+	}
+	return n, nil
+}
+
+// join asks one address. memberlist knows no context; tcpTimeout bounds it.
+func (p *Pool) join(addr string, federate bool) joinOutcome {
+	n, err := p.list.Join([]string{addr})
+	if n > 0 {
+		return joinOutcome{addr: addr, joined: n}
+	}
+	wan := p.wan.Load()
+	region, foreign := regionOf(fmt.Sprint(err))
+	if !foreign || !federate || wan == nil {
+		return joinOutcome{addr: addr, err: p.explainJoin(addr, err)}
+	}
+	if n, err = wan.list.Join([]string{addr}); n == 0 {
+		return joinOutcome{addr: addr, err: wan.explainJoin(addr, err)}
+	}
+	p.regions.Store(addr, region)
+	p.cfg.Logger.Info("federated with another region", "region", region, "through", addr)
+	return joinOutcome{addr: addr, joined: n, federated: true}
+}
+
+func await(ctx context.Context, outcomes <-chan joinOutcome) joinOutcome {
+	select {
+	case o := <-outcomes:
+		return o
 	case <-ctx.Done():
-		return 0, ctx.Err()
+		return joinOutcome{err: ctx.Err()}
 	}
 }
 
-func (p *Pool) explainJoin(addrs []string, err error) error {
+func (p *Pool) explainJoin(addr string, err error) error {
 	hint := ""
 	text := fmt.Sprint(err)
 	switch { // memberlist wraps without types
@@ -50,40 +74,44 @@ func (p *Pool) explainJoin(addrs []string, err error) error {
 	case strings.Contains(text, "connection refused"):
 		hint = ": no agent listens there"
 	}
-	return model.Errorf(model.CodeUnavailable, "cannot join %s%s: %w", strings.Join(addrs, ", "), hint, err)
+	return model.Errorf(model.CodeUnavailable, "cannot join %s%s: %w", addr, hint, err)
 }
 
-// explainPool says which other pool answered, and how to join what was meant.
-func (p *Pool) explainPool(text string) string {
+// regionOf finds the region whose pool refused a join, in the text of the error.
+func regionOf(text string) (region string, found bool) {
 	_, label, _ := strings.Cut(text, otherPool)
 	if end := strings.IndexAny(label, " \n"); end >= 0 {
 		label = label[:end]
 	}
-	region, lan := strings.CutPrefix(label, regionLabel)
+	return strings.CutPrefix(label, regionLabel)
+}
+
+// explainPool says which other pool answered, and how to join what was meant.
+func (p *Pool) explainPool(text string) string {
+	region, lan := regionOf(text)
 	switch {
 	case lan && p.cfg.WAN:
-		return fmt.Sprintf(": that is the port on which the agents of region %q gossip; regions federate through the port ports.wan of their servers (4649)", region)
+		return fmt.Sprintf(": that is the port on which the agents of region %q gossip, and that agent does not federate on it: it is a client, stands alone (ports.wan = -1, or -dev), or is an older server, which needs steppe server join -wan HOST", region)
 	case lan:
-		return fmt.Sprintf(": the agent there belongs to region %q, this one to %q; regions are not joined but federated, through their servers: steppe server join -wan HOST, or server.retry_join_wan", region, p.cfg.Meta.Region)
+		return fmt.Sprintf(": the agent there belongs to region %q, this one to %q; regions are not joined but federated, through their servers: steppe server join -wan HOST, or server.retry_join_wan; this agent is a client or stands alone (ports.wan = -1, or -dev)", region, p.cfg.Meta.Region)
 	}
 	return ": that is the port through which servers federate regions; the agents of a region join at ports.serf (4648)"
 }
 
 // joinOutcome is what became of asking one address.
 type joinOutcome struct {
-	addr string
-	err  error
+	addr      string
+	joined    int
+	federated bool // the address is of another region
+	err       error
 }
 
 // joinAll contacts agents all at once, so that those that do not answer hold
 // nobody up, and sends what became of each.
-func (p *Pool) joinAll(ctx context.Context, addrs []string) <-chan joinOutcome {
+func (p *Pool) joinAll(addrs []string) <-chan joinOutcome {
 	outcomes := make(chan joinOutcome, len(addrs))
 	for _, addr := range addrs {
-		p.joins.Go(func() {
-			_, err := p.Join(ctx, []string{addr})
-			outcomes <- joinOutcome{addr, err}
-		})
+		p.joins.Go(func() { outcomes <- p.join(addr, slices.Contains(p.cfg.RetryJoin, addr)) })
 	}
 	return outcomes
 }
@@ -106,10 +134,13 @@ func (p *Pool) lost() bool {
 // asked is not: that is some news.
 func (p *Pool) retryJoin(ctx context.Context, addrs []string, again time.Duration) (left []string) {
 	moved := p.elsewhere.Swap(false) // and had joined before; one answer that says so is enough to ask again
-	outcomes := p.joinAll(ctx, addrs)
+	outcomes := p.joinAll(addrs)
 	var errs []error
 	for range addrs {
-		o := <-outcomes
+		o := await(ctx, outcomes)
+		if o.federated {
+			continue // the own region has not answered yet
+		}
 		if o.err == nil && !p.cfg.WAN {
 			if !p.lost() && !moved {
 				p.cfg.Logger.Info("joined the cluster")
@@ -128,9 +159,17 @@ func (p *Pool) retryJoin(ctx context.Context, addrs []string, again time.Duratio
 	return left
 }
 
-// notSelf is addrs without this agent's own.
-func (p *Pool) notSelf(addrs []string) []string {
-	return slices.DeleteFunc(slices.Clone(addrs), p.isSelf)
+// candidates are the configured and remembered addresses that are worth asking.
+func (p *Pool) candidates() []string {
+	addrs := slices.Concat(p.cfg.RetryJoin, p.cfg.Remembered)
+	slices.Sort(addrs)
+	return slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return p.isSelf(addr) || p.federatedWith(addr) })
+}
+
+// federatedWith reports whether addr is of another region that has a living server in the WAN pool.
+func (p *Pool) federatedWith(addr string) bool {
+	region, ok := p.regions.Load(addr)
+	return ok && p.wan.Load().table.any(func(m *Member) bool { return m.Meta.Region == region && m.Status == StatusAlive })
 }
 
 // lives reports whether a living member has the address, or it is not known who has.
@@ -165,16 +204,16 @@ func (p *Pool) rejoin(ctx context.Context) {
 		}
 	}
 	if p.now.Load().Server && !p.cfg.WAN {
-		failed = append(failed, slices.DeleteFunc(p.notSelf(p.cfg.RetryJoin), func(addr string) bool { return p.lives(ctx, addr) })...)
+		failed = append(failed, slices.DeleteFunc(p.candidates(), func(addr string) bool { return p.lives(ctx, addr) })...)
 	}
 	rand.Shuffle(len(failed), func(i, j int) { failed[i], failed[j] = failed[j], failed[i] })
 	if len(failed) == 0 {
 		return
 	}
 	failed = failed[:min(len(failed), rejoinAtOnce)]
-	outcomes := p.joinAll(ctx, failed)
+	outcomes := p.joinAll(failed)
 	for range failed {
-		if o := <-outcomes; o.err != nil {
+		if o := await(ctx, outcomes); o.err != nil {
 			p.cfg.Logger.Debug("a failed member does not answer yet", "tried", o.addr, "error", o.err)
 		}
 	}

@@ -24,6 +24,10 @@ type Pool struct {
 	ring  *memberlist.Keyring              // nil when not encrypted
 	queue *memberlist.TransmitLimitedQueue // messages of our own
 
+	transport *transport           // nil with Config.Transport
+	wan       atomic.Pointer[Pool] // see Config.LAN
+	regions   sync.Map             // the region behind each address that a join federated with
+
 	now     atomic.Pointer[Meta]
 	meta    atomic.Pointer[[]byte] // the same, encoded
 	members atomic.Int64           // living ones, for the queue
@@ -83,6 +87,10 @@ func New(cfg Config) (*Pool, error) {
 		p.joins.Wait()
 		return err
 	})
+	if cfg.LAN != nil {
+		cfg.LAN.transport.wan.Store(p.transport)
+		cfg.LAN.wan.Store(p)
+	}
 	return p, nil
 }
 
@@ -137,7 +145,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	defer func() { _ = p.Close() }() // repeated below with its error
 	retry := time.NewTimer(0)
 	defer retry.Stop()
-	backoff, longest, todo := retryMin, retryMax, p.notSelf(p.cfg.RetryJoin)
+	backoff, longest, todo := retryMin, retryMax, p.candidates()
 	if p.cfg.WAN {
 		longest = wanRetryMax
 	}
@@ -152,7 +160,7 @@ func (p *Pool) Run(ctx context.Context) error {
 				continue
 			}
 			if len(todo) == 0 && (p.lost() || p.elsewhere.Load()) && !p.cfg.WAN {
-				todo = p.notSelf(p.cfg.RetryJoin)
+				todo = p.candidates()
 			}
 			if len(todo) > 0 && !p.leaving.Load() {
 				todo = p.retryJoin(ctx, todo, backoff)

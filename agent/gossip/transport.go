@@ -1,35 +1,51 @@
 package gossip
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
 	"log"
+	"log/slog"
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/steppe-project/steppe/internal/seldom"
 )
 
 // bindTries is how often a free port is looked for that both protocols can have.
 const bindTries = 10
 
-// transport is memberlist's, with streams that end when the pool closes: an
-// agent that stops must not wait for machines that do not answer. Who knocks at
-// the wrong pool is told so.
+// transport is memberlist's, with two additions. Streams end when the pool closes, so a
+// stopping agent does not wait for silent machines. Incoming traffic is routed by its
+// label, so the WAN pool answers on the region's port too.
 type transport struct {
 	memberlist.NodeAwareTransport
 	ctx     context.Context
-	label   string        // this pool's
-	streams chan net.Conn // that came in
-	relay   sync.WaitGroup
-	deaf    func() // when nothing comes in any more
+	label   string // this pool's
+	streams chan net.Conn
+	packets chan *memberlist.Packet
+	wan     atomic.Pointer[transport] // the WAN pool's, when it answers on this port
+	unbind  func() error              // nil on another pool's port
+	log     *slog.Logger
+	lines   seldom.Lines
 }
 
-// newTransport binds host and port, for 0 any port, which it returns.
-func newTransport(ctx context.Context, host string, port int, label string, l *log.Logger) (*transport, int, error) {
+// newTransport makes a pool's transport on a bound port.
+func newTransport(p *Pool, port memberlist.NodeAwareTransport) *transport {
+	return &transport{
+		NodeAwareTransport: port, ctx: p.ctx, label: p.cfg.label(), log: p.cfg.Logger,
+		streams: make(chan net.Conn), packets: make(chan *memberlist.Packet),
+	}
+}
+
+// bind binds host and port, for 0 any port, which it returns.
+func bind(p *Pool, host string, port int, l *log.Logger) (*transport, int, error) {
 	tries := 1
 	if port == 0 {
 		tries = bindTries
@@ -39,9 +55,8 @@ func newTransport(ctx context.Context, host string, port int, label string, l *l
 		tries--
 		nt, err := memberlist.NewNetTransport(nc)
 		if err == nil {
-			deaf := make(chan struct{})
-			t := &transport{NodeAwareTransport: nt, ctx: ctx, label: label, streams: make(chan net.Conn), deaf: sync.OnceFunc(func() { close(deaf) })}
-			t.relay.Go(func() { t.takeStreams(deaf) })
+			t := newTransport(p, nt)
+			t.listen()
 			return t, nt.GetAutoBindPort(), nil
 		}
 		if tries == 0 || !portTaken(err) {
@@ -53,32 +68,90 @@ func newTransport(ctx context.Context, host string, port int, label string, l *l
 // portTaken reads it off the text: memberlist wraps without types.
 func portTaken(err error) bool { return strings.Contains(err.Error(), "address already in use") }
 
-// takeStreams passes streams on until the pool closes. Those that come while it does are taken
-// and closed: the listener cannot end before somebody has them.
-func (t *transport) takeStreams(deaf <-chan struct{}) {
-	for {
-		select {
-		case c := <-t.NodeAwareTransport.StreamCh():
+// listen routes what arrives at the port. It goes on while the port shuts down, because
+// the listeners block until their last stream and packet are taken.
+func (t *transport) listen() {
+	var routers sync.WaitGroup
+	port, closed := t.NodeAwareTransport, make(chan struct{})
+	routers.Go(func() {
+		for {
 			select {
-			case t.streams <- &knock{Conn: c, label: t.label}:
-			case <-t.ctx.Done():
-				_ = c.Close()
+			case c := <-port.StreamCh():
+				routers.Go(func() { t.routeStream(c) })
+			case p := <-port.PacketCh():
+				t.routePacket(p)
+			case <-closed:
+				return
 			}
-		case <-deaf:
-			return
 		}
+	})
+	t.unbind = sync.OnceValue(func() error {
+		err := port.Shutdown()
+		close(closed)
+		routers.Wait()
+		return err
+	})
+}
+
+// receiver is the transport that takes traffic with a label.
+func (t *transport) receiver(label string) *transport {
+	if wan := t.wan.Load(); wan != nil && label == wanLabel {
+		return wan
+	}
+	return t
+}
+
+func (t *transport) routePacket(p *memberlist.Packet) {
+	_, label, _ := memberlist.RemoveLabelHeaderFromPacket(p.Buf) // memberlist reports a broken label
+	to := t.receiver(label)
+	select {
+	case to.packets <- p:
+	case <-to.ctx.Done():
 	}
 }
+
+func (t *transport) routeStream(c net.Conn) {
+	defer context.AfterFunc(t.ctx, func() { _ = c.Close() })()
+	_ = c.SetDeadline(time.Now().Add(wanTCPTimeout)) // memberlist sets its own
+	rest, label, err := memberlist.RemoveLabelHeaderFromStream(c)
+	to := t.receiver(label)
+	switch {
+	case err != nil:
+		t.log.Debug("a stream ended before its label", "from", c.RemoteAddr(), "error", err)
+	case label != to.label && (label == wanLabel || strings.HasPrefix(label, regionLabel)):
+		t.refuse(c, label)
+	default:
+		header, _ := memberlist.AddLabelHeaderToPacket(nil, label) // streams have the same header
+		select {
+		case to.streams <- &replayed{c, io.MultiReader(bytes.NewReader(header), rest)}:
+			return
+		case <-to.ctx.Done():
+		}
+	}
+	_ = c.Close()
+}
+
+// replayed is a stream whose label is read a second time, by memberlist.
+type replayed struct {
+	net.Conn
+	all io.Reader
+}
+
+// Read implements net.Conn.
+func (r *replayed) Read(p []byte) (int, error) { return r.all.Read(p) }
 
 // StreamCh implements memberlist.Transport.
 func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 
+// PacketCh implements memberlist.Transport.
+func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
+
 // Shutdown implements memberlist.Transport; ctx has ended.
 func (t *transport) Shutdown() error {
-	err := t.NodeAwareTransport.Shutdown()
-	t.deaf()
-	t.relay.Wait()
-	return err
+	if t.unbind == nil {
+		return nil
+	}
+	return t.unbind()
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
@@ -145,65 +218,26 @@ const refusalMark = "\xf3steppe pool "
 const otherPool = "another pool answers: "
 
 const (
-	// labelType is the first byte of a stream that has a label; its length and the
-	// label follow.
-	labelType = 244
 	// refuseTimeout and refuseBytes bound waiting for who was refused to hang up.
 	refuseTimeout = time.Second
 	refuseBytes   = 1 << 20
 )
 
-// knock is a stream that came in. It reads the label before memberlist does,
-// which would close the stream of another pool without a word.
-type knock struct {
-	net.Conn
-	label string // this pool's
-	seen  []byte // what came first
-	done  bool   // the label is known
-}
-
-// Read implements net.Conn.
-func (k *knock) Read(p []byte) (int, error) {
-	n, err := k.Conn.Read(p)
-	if k.done {
-		return n, err
+// refuse tells a member of another pool which pool this is. It drains the stream, because
+// closing with unread data would discard the answer.
+func (t *transport) refuse(c net.Conn, label string) {
+	level, text := slog.LevelWarn, "an agent of another region was refused"
+	if t.wan.Load() != nil {
+		level, text = slog.LevelInfo, text+" as a member of this region; a server federates instead"
 	}
-	k.seen = append(k.seen, p[:n]...)
-	label, known := labelOf(k.seen)
-	if !known {
-		return n, err
-	}
-	k.done, k.seen = true, nil
-	if label == k.label || label != wanLabel && !strings.HasPrefix(label, regionLabel) {
-		return n, err
-	}
-	k.refuse()
-	return 0, errors.New("discarding stream with unacceptable label " + label)
-}
-
-// labelOf reads the label at the beginning of a stream; "" for none. It is not
-// known while too little has come.
-func labelOf(b []byte) (label string, known bool) {
-	switch {
-	case len(b) == 0:
-		return "", false
-	case b[0] != labelType:
-		return "", true
-	case len(b) < 2 || len(b) < 2+int(b[1]):
-		return "", false
-	}
-	return string(b[2 : 2+int(b[1])]), true
-}
-
-// refuse says which pool this is. What the peer sent meanwhile is read, or closing
-// would take the word back. All of it is a courtesy.
-func (k *knock) refuse() {
-	_ = k.SetDeadline(time.Now().Add(refuseTimeout))
-	if _, err := k.Write([]byte(refusalMark + k.label + "\n")); err != nil {
+	from, _, _ := net.SplitHostPort(c.RemoteAddr().String())
+	t.lines.Log(t.log, level, from, text, "from", from, "label", label)
+	_ = c.SetDeadline(time.Now().Add(refuseTimeout))
+	if _, err := c.Write([]byte(refusalMark + t.label + "\n")); err != nil {
 		return
 	}
-	if tc, ok := k.Conn.(*net.TCPConn); ok {
+	if tc, ok := c.(*net.TCPConn); ok {
 		_ = tc.CloseWrite()
 	}
-	_, _ = io.CopyN(io.Discard, k.Conn, refuseBytes)
+	_, _ = io.CopyN(io.Discard, c, refuseBytes)
 }

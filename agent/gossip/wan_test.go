@@ -3,6 +3,8 @@ package gossip
 import (
 	"log/slog"
 	"net"
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -182,5 +184,67 @@ func TestOlderMeta(t *testing.T) {
 	}
 	if out, err := DecodeMeta(b); err != nil || out != m {
 		t.Errorf("%+v %v", out, err)
+	}
+}
+
+func inRegion(region string) func(*Config) { return func(c *Config) { c.Meta.Region = region } }
+
+// startWAN starts the WAN pool of a server, on its own port or on that of lan.
+func startWAN(t *testing.T, lan *agent, share bool) *agent {
+	return start(t, lan.cfg.ID, wan(lan.cfg.Meta.Region), func(c *Config) {
+		c.LAN, c.SharePort, c.Keys = lan.Pool, share, lan.cfg.Keys
+		if share {
+			c.Bind = lan.Addr()
+		}
+	})
+}
+
+// A join at the serf port of another region federates, whichever side has a WAN port.
+func TestFederationAtTheSerfPort(t *testing.T) {
+	t.Parallel()
+	for _, share := range [][2]bool{{false, false}, {false, true}, {true, false}, {true, true}} {
+		e, mate, w := start(t, "e", inRegion("east")), start(t, "mate", inRegion("east")), start(t, "w", inRegion("west"))
+		eWAN, wWAN := startWAN(t, e, share[0]), startWAN(t, w, share[1])
+		if n, err := e.Join(testCtx(t), []string{mate.Addr(), w.Addr()}); n != 2 || err != nil {
+			t.Fatalf("%v: %d joined: %v", share, n, err)
+		}
+		waitFor(t, "federation", func() bool { return alive(eWAN) == 2 && alive(wWAN) == 2 })
+		waitFor(t, "an answer by UDP", func() bool {
+			_, err := eWAN.list.Ping("w", net.UDPAddrFromAddrPort(netip.MustParseAddrPort(wWAN.Addr())))
+			return err == nil
+		})
+		if len(e.Members()) != 2 || len(w.Members()) != 1 {
+			t.Errorf("%v: the regions mixed: %v and %v", share, e.Members(), w.Members())
+		}
+	}
+}
+
+func TestFederationNeedsKeyAndConsent(t *testing.T) {
+	t.Parallel()
+	e, alone := start(t, "e", inRegion("east")), start(t, "alone", inRegion("south"))
+	w := start(t, "w", inRegion("west"), func(c *Config) { c.Keys = [][]byte{otherKey} })
+	eWAN, wWAN := startWAN(t, e, true), startWAN(t, w, true)
+	for want, pair := range map[string][2]*agent{"encrypt key": {e, w}, "that agent does not federate": {e, alone}, "this agent is a client or stands alone": {alone, e}} {
+		if _, err := pair[0].Join(testCtx(t), []string{pair[1].Addr()}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+	if len(eWAN.Members())+len(wWAN.Members()) != 2 {
+		t.Errorf("members %v and %v", eWAN.Members(), wWAN.Members())
+	}
+}
+
+// A configured address federates, also after the own region answered. A remembered one does not.
+func TestRetryJoinFederates(t *testing.T) {
+	t.Parallel()
+	mate, w, s := start(t, "mate", inRegion("east")), start(t, "w", inRegion("west")), start(t, "s", inRegion("south"))
+	startWAN(t, s, true)
+	e := start(t, "e", inRegion("east"), func(c *Config) { c.RetryJoin, c.Remembered = []string{mate.Addr(), w.Addr()}, []string{s.Addr()} })
+	eWAN := startWAN(t, e, false)
+	waitFor(t, "the own region", func() bool { return e.status("mate") == StatusAlive })
+	startWAN(t, w, true)
+	waitFor(t, "federation ends the asking", func() bool { return eWAN.status("w") == StatusAlive && !slices.Contains(e.candidates(), w.Addr()) })
+	if o := <-e.joinAll([]string{s.Addr()}); o.err == nil || len(eWAN.Members()) != 2 {
+		t.Errorf("a remembered address federated: %v", eWAN.Members())
 	}
 }

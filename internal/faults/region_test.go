@@ -101,10 +101,10 @@ func TestRegions(t *testing.T) {
 	w.west[0].AwaitGone("remote")
 }
 
-// federate joins one server to one of the other region, at the wrong port first.
+// federate joins one server to one of the other region, at its serf port. Clients cannot.
 func (w *world) federate() {
 	t := w.t
-	out, err := w.east[0].CLI("server", "join", w.west[1].Addr)
+	out, err := w.eastC.CLI("server", "join", w.west[1].Addr)
 	if err == nil || !strings.Contains(out, `region "west"`) || !strings.Contains(out, "server join -wan") {
 		t.Errorf("a join of another region's agent: %v: %s", err, out)
 	}
@@ -115,8 +115,8 @@ func (w *world) federate() {
 		t.Errorf("before regions are federated: %v", err)
 	}
 	began := time.Now()
-	if out, err := w.east[0].CLI("server", "join", "-wan", w.west[1].Addr); err != nil {
-		t.Fatalf("server join -wan: %v: %s", err, out)
+	if out, err := w.east[0].CLI("server", "join", w.west[1].Addr); err != nil {
+		t.Fatalf("server join: %v: %s", err, out)
 	}
 	for _, a := range w.all() {
 		w.Await(a.Name+" knows both regions", regionPatience, func() error { return w.federated(a) })
