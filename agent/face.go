@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"runtime"
 	"strconv"
 	"strings"
 
@@ -109,7 +108,7 @@ func (f *face) Join(ctx context.Context, addrs []string, wan bool) (int, error) 
 	pool, at := f.gossip, gossipAddr
 	if wan {
 		if pool = f.wan; pool == nil {
-			return 0, model.Errorf(model.CodeInvalid, "this agent takes no part in the federation of regions: it is no server, or its ports.wan is -1 or was taken when it started; ask another")
+			return 0, model.Errorf(model.CodeInvalid, "this agent takes no part in the federation of regions: it is no server, or its ports.wan is -1; ask another")
 		}
 		at = func(addr string) string { return withDefaultPort(addr, config.DefaultWANPort) }
 	}
@@ -142,15 +141,21 @@ func (f *face) ForceLeave(name string, prune, strict bool) error {
 // Leave implements httpapi.Membership.
 func (f *face) Leave(ctx context.Context) error { return (*Agent)(f).Leave(ctx) }
 
-// Schedulers implements httpapi.Agent.
-func (f *face) Schedulers() (id string, count int) {
-	switch n := f.cfg.Server.NumSchedulers; {
-	case f.srv == nil:
-		return "", 0
-	case n != nil:
-		return f.id, *n
+// Schedulers implements httpapi.Scheduling.
+func (f *face) Schedulers() (id string, count int, types []string) {
+	if f.srv == nil {
+		return "", 0, nil
 	}
-	return f.id, runtime.NumCPU()
+	count, types = f.srv.server.Schedulers()
+	return f.id, count, types
+}
+
+// SetSchedulers implements httpapi.Scheduling.
+func (f *face) SetSchedulers(count *int, types []string) error {
+	if f.srv == nil {
+		return model.Errorf(model.CodeInvalid, "this agent is no server, so it has no schedulers: ask a server")
+	}
+	return f.srv.server.SetSchedulers(count, types)
 }
 
 // Reload implements httpapi.Agent.

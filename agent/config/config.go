@@ -124,8 +124,8 @@ type Server struct {
 	BootstrapExpect int `hcl:"bootstrap_expect,optional"`
 	// DataDir has no effect: it is data_dir/server.
 	DataDir string `hcl:"data_dir,optional"`
-	// NumSchedulers is the number of parallel scheduler workers, 0..64; 0 only
-	// queues. Default: the number of cores.
+	// NumSchedulers is the number of parallel scheduler workers, 0..64. The default,
+	// and 0, mean the number of cores.
 	NumSchedulers *int `hcl:"num_schedulers,optional"`
 	// EnabledSchedulers is accepted when it lists all types (the default).
 	EnabledSchedulers []string `hcl:"enabled_schedulers,optional"`

@@ -22,13 +22,20 @@ type Agent interface {
 	Membership
 	// Reload reads certificates anew.
 	Reload() error
-	// Schedulers are this server's id and how many workers it has, 0 without the role.
-	Schedulers() (id string, count int)
+	Scheduling
 	// Health is ok or a reason, by role ("server", "client").
 	Health() map[string]Health
 	// Monitor sends log lines of at least the level until ctx ends; a slow
 	// reader loses lines, and is told.
 	Monitor(ctx context.Context, level string, json bool) (<-chan []byte, error)
+}
+
+// Scheduling reads and changes a server's scheduler workers.
+type Scheduling interface {
+	// Schedulers returns the server's id, its number of workers and their types; zero without the role.
+	Schedulers() (id string, count int, types []string)
+	// SetSchedulers changes them until the agent ends; nil keeps a setting.
+	SetSchedulers(count *int, types []string) error
 }
 
 // Membership changes who belongs to the region.
@@ -65,8 +72,8 @@ func (s *Server) agentRoutes() []Route {
 		put("/v1/agent/reload", "Read this agent's certificates anew.", own(func(*request) (any, error) { return struct{}{}, s.cfg.Agent.Reload() })),
 		put("/v1/agent/leave", "Leave the region for good and end this agent.", own(s.leave)),
 		get("/v1/agent/schedulers", "List this server's schedulers.", s.schedulers),
-		get("/v1/agent/schedulers/config", "Count this server's schedulers.", s.schedulersConfig).
-			with(http.MethodPut, setSchedulers),
+		get("/v1/agent/schedulers/config", "Read or change the number and types of this server's schedulers.", s.schedulersConfig).
+			with(http.MethodPut, own(s.setSchedulers)),
 		stream("/v1/metrics", "Read this agent's metrics.", s.metrics),
 	), members)
 }
@@ -175,9 +182,6 @@ func (s *Server) leave(q *request) (any, error) {
 	return struct{}{}, s.cfg.Agent.Leave(context.WithoutCancel(q.r.Context()))
 }
 
-// schedulerTypes are what every worker decides about. "_core" is the clients' name for garbage collection.
-var schedulerTypes = []string{"_core", "batch", "service", "sysbatch", "system"}
-
 // schedulers lists the workers: all alike, and known by number only.
 func (s *Server) schedulers(*request) (any, error) {
 	type worker struct {
@@ -185,33 +189,41 @@ func (s *Server) schedulers(*request) (any, error) {
 		Types  []string `json:"enabled_schedulers"`
 		Status string   `json:"status"`
 	}
-	id, n := s.cfg.Agent.Schedulers()
+	id, n, types := s.cfg.Agent.Schedulers()
 	list := make([]worker, n)
 	for i := range list {
-		list[i] = worker{strconv.Itoa(i), schedulerTypes, "Started"}
+		list[i] = worker{strconv.Itoa(i), types, "Started"}
 	}
 	return map[string]any{"server_id": id, "schedulers": list}, nil
 }
 
-// setSchedulers refuses. Scripts turn a busy leader's schedulers off, and here that would stop the cluster.
-func setSchedulers(q *request) (any, error) {
+func (s *Server) schedulersConfig(*request) (any, error) {
+	id, n, types := s.cfg.Agent.Schedulers()
+	return map[string]any{"server_id": id, "num_schedulers": n, "enabled_schedulers": orEmpty(types)}, nil
+}
+
+func (s *Server) setSchedulers(q *request) (any, error) {
 	var body struct {
-		Count int `json:"num_schedulers"`
+		Count *int     `json:"num_schedulers"`
+		Types []string `json:"enabled_schedulers"`
 	}
-	if err := q.body(&body, true); err != nil || body.Count < 0 {
-		return nil, bad("Invalid request")
+	if err := q.body(&body, true); err != nil {
+		return nil, err
 	}
-	return nil, &statusError{http.StatusNotImplemented, "changing the schedulers at run time is not supported by this version, because only the leader schedules: " +
-		"set server.num_schedulers, or pause with steppe operator scheduler set-config -pause-eval-broker=true"}
+	if body.Count != nil && *body.Count < 0 {
+		return nil, bad("Invalid request") // existing clients match the whole text
+	}
+	if body.Count == nil && body.Types == nil {
+		return nil, bad("missing num_schedulers or enabled_schedulers")
+	}
+	if err := s.cfg.Agent.SetSchedulers(body.Count, body.Types); err != nil {
+		return nil, err
+	}
+	return s.schedulersConfig(q)
 }
 
 // levelOfLine finds the level in a line of the text log.
 var levelOfLine = regexp.MustCompile(`^time=(\S+) level=(\w+)`)
-
-func (s *Server) schedulersConfig(*request) (any, error) {
-	id, n := s.cfg.Agent.Schedulers()
-	return map[string]any{"server_id": id, "num_schedulers": n, "enabled_schedulers": schedulerTypes}, nil
-}
 
 func (s *Server) monitor(q *request) (any, error) {
 	level := q.param("log_level")

@@ -43,7 +43,8 @@ func (fakeAgent) Monitor(context.Context, string, bool) (<-chan []byte, error) {
 }
 func (fakeAgent) Join(context.Context, []string, bool) (int, error) { return 1, nil }
 func (fakeAgent) ForceLeave(string, bool, bool) error               { return nil }
-func (fakeAgent) Schedulers() (string, int)                         { return "s1", 2 }
+func (fakeAgent) Schedulers() (string, int, []string)               { return "s1", 2, []string{"_core", "batch"} }
+func (fakeAgent) SetSchedulers(*int, []string) error                { return nil }
 func (fakeAgent) Reload() error                                     { return nil }
 func (fakeAgent) Leave(context.Context) error                       { return nil }
 func (fakeAgent) Servers() []string                                 { return nil }
@@ -169,7 +170,7 @@ func TestWhatIsNotThere(t *testing.T) {
 		"GET /v1/plugin/csi/x": "404 plugin not found", "GET /v1/var/a/b": "404 variable not found",
 		"PUT /v1/var/a/b":             "501 variables are not supported by this version",
 		"DELETE /v1/service/a/b":      "404 service registration not found",
-		"GET /v1/allocation/x/checks": "200 {}", "GET /v1/agent/schedulers/config": `200 {"enabled_schedulers":["_core","batch","service","sysbatch","system"],"num_schedulers":2,"server_id":"s1"}`,
+		"GET /v1/allocation/x/checks": "200 {}", "GET /v1/agent/schedulers/config": `200 {"enabled_schedulers":["_core","batch"],"num_schedulers":2,"server_id":"s1"}`,
 		"GET /v1/none": "404 ",
 	} {
 		method, path, _ := strings.Cut(ask, " ")

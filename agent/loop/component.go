@@ -57,3 +57,6 @@ type Clock interface{ Now() time.Time }
 // OnHold marks a component that also steps while a restored state is on hold; all others
 // wait. It must read state.TableConfig, and is reset when the hold ends.
 type OnHold interface{ RunsOnHold() }
+
+// Woken marks a component with an input besides the state. It steps when the channel receives.
+type Woken interface{ Woken() <-chan struct{} }

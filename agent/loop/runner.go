@@ -221,7 +221,13 @@ func (l *looper) wait(ctx context.Context, wake time.Time) (due bool, err error)
 		defer alarm.Stop()
 		rings = alarm.C
 	}
+	var woken <-chan struct{}
+	if c, ok := l.c.(Woken); ok {
+		woken = c.Woken()
+	}
 	select {
+	case <-woken:
+		return true, nil
 	case <-l.sub.Ready():
 		return false, nil
 	case <-rings:

@@ -45,6 +45,7 @@ type cluster struct {
 	call   rpc.Caller
 	region *region
 	dir    string
+	server *server.Server
 	stop   func() // ends it as a crash does: nobody is told
 }
 
@@ -193,6 +194,7 @@ func launchIn(t testing.TB, r *region, cfg server.Config, dir string) *cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.server = srv
 	r.set(gossip.Member{ID: c.id, Status: gossip.StatusAlive, Meta: gossip.Meta{
 		Name: "s" + c.id[:4], Region: cfg.Region, Server: true, RPCAddr: c.addr,
 	}})

@@ -133,6 +133,8 @@ type Server struct {
 	features  *features.Desk
 	worlds    *whatif.Source
 	metrics   *metrics
+
+	schedulers schedulers
 }
 
 // New makes a server and registers its handlers on deps.RPC.
@@ -157,6 +159,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		deps.Now = deps.Host.Now
 	}
 	s := &Server{cfg: cfg, deps: deps, worlds: whatif.NewSource(deps.Store), metrics: newMetrics()}
+	s.schedulers = schedulers{log: deps.Logger, count: cfg.Schedulers}
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})

@@ -224,3 +224,26 @@ func TestNodeIdentity(t *testing.T) {
 		t.Error("registering the same again wrote a log entry")
 	}
 }
+
+// A disabled type waits without holding up others, and runs as soon as it is enabled.
+func TestSchedulersChangeWhileLeading(t *testing.T) {
+	c := start(t, server.Config{})
+	c.connect(newNode("n1"))
+	set := func(count int, types ...string) {
+		if err := c.server.SetSchedulers(&count, types); err != nil {
+			t.Fatal(err)
+		}
+	}
+	set(0)
+	urgent, batch := job("urgent", 1), job("batch", 1)
+	urgent.Priority, batch.Type, batch.Update, batch.TaskGroups[0].Update, batch.TaskGroups[0].Migrate = 90, model.JobTypeBatch, nil, nil, nil
+	id := c.register(urgent).EvalID
+	c.register(batch)
+	set(1, model.JobTypeBatch)
+	c.until("the batch job", func() bool { return total(c.running("batch")) == 1 })
+	if e := c.store.Snapshot().Eval(id); e.Status != model.EvalPending || e.Attempts != 0 {
+		t.Errorf("the service's evaluation is %s after %d attempts", e.Status, e.Attempts)
+	}
+	set(3, model.JobTypeService)
+	c.until("the service", func() bool { return total(c.running("urgent")) == 1 })
+}

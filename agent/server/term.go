@@ -30,6 +30,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer s.schedulers.govern(nil, nil)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		select {
@@ -72,6 +73,7 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) error {
 		Count: s.cfg.Schedulers, Evals: evals, View: view, Planner: plans, Proposer: s.deps.Host,
 		Now: s.deps.Now, Steady: s.deps.Host.Steady, Restored: s.deps.Host.Restored, Logger: s.deps.Logger, OnDecision: s.metrics.decision,
 	})
+	s.schedulers.govern(queue, workers)
 	runner := loop.New(loop.Config{
 		Source: s.deps.Store, Proposer: s.deps.Host, Clock: clock(s.deps.Now), Logger: s.deps.Logger,
 		OnStep: s.metrics.step,

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"container/heap"
 	"time"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -50,11 +51,12 @@ type Broker struct {
 	paused     bool
 	held       bool // see model.SchedulerConfiguration.RestoreHold
 	level      feature.Level
+	enabled    func(jobType string) bool // see Enable
 }
 
 // New makes a broker that knows nothing; Reset starts it.
 func New() *Broker {
-	b := new(Broker)
+	b := &Broker{enabled: func(string) bool { return true }}
 	b.clear()
 	return b
 }
@@ -67,10 +69,26 @@ func (b *Broker) clear() {
 		dead:       make(map[*entry]struct{}),
 		idle:       make(map[*entry]struct{}),
 		delayed:    entryHeap{less: byDue},
-		ready:      entryHeap{less: byUrgency},
+		ready:      entryHeap{less: b.leavesFirst},
+		enabled:    b.enabled,
 		running:    entryHeap{less: byDue},
 		blocked:    newBlockedTable(),
 	}
+}
+
+// Enable chooses the job types whose evaluations are delivered. The others stay ready and
+// lose no attempt. The choice outlasts Reset.
+func (b *Broker) Enable(enabled func(jobType string) bool) {
+	b.enabled = enabled
+	heap.Init(&b.ready)
+}
+
+// leavesFirst orders ready entries. Disabled types come last, so they hold up no other.
+func (b *Broker) leavesFirst(x, y *entry) bool {
+	if x.eval.Type != y.eval.Type && b.enabled(x.eval.Type) != b.enabled(y.eval.Type) {
+		return b.enabled(x.eval.Type)
+	}
+	return byUrgency(x, y)
 }
 
 // Name implements loop.Component.

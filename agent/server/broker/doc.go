@@ -22,7 +22,7 @@
 //   - Of several waiting evaluations of one job only the newest is delivered,
 //     the others are canceled in one command: a storm of a thousand node changes
 //     costs each job one pass.
-//   - Ready evaluations leave by priority, then by age.
+//   - Ready evaluations leave by priority, then by age. Disabled job types wait.
 //   - Every pending evaluation is delivered in the end, or is canceled for a
 //     newer one, or has failed MaxAttempts times: then it fails with words and
 //     a follow-up tries again later (dead letter).

@@ -18,11 +18,13 @@ type Queue struct {
 	*Broker
 	out    chan<- *model.Evaluation
 	counts atomic.Pointer[Counts]
+	choice atomic.Pointer[func(string) bool] // for the next step
+	woken  chan struct{}
 }
 
 // NewQueue makes a queue that fills out.
 func NewQueue(out chan<- *model.Evaluation) *Queue {
-	q := &Queue{Broker: New(), out: out}
+	q := &Queue{Broker: New(), out: out, woken: make(chan struct{}, 1)}
 	q.counts.Store(&Counts{})
 	return q
 }
@@ -36,6 +38,9 @@ func (q *Queue) Reset(snap *state.Snapshot) {
 
 // Step implements loop.Component.
 func (q *Queue) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
+	if enabled := q.choice.Swap(nil); enabled != nil {
+		q.Broker.Enable(*enabled)
+	}
 	cmds, _ := q.Broker.Step(now, snap)
 	for _, e := range q.Deliver(now, cap(q.out)-len(q.out)) {
 		q.out <- e // nobody else sends, so there is room
@@ -43,6 +48,18 @@ func (q *Queue) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 	q.note()
 	return cmds, q.next()
 }
+
+// Enable is Broker.Enable for any goroutine.
+func (q *Queue) Enable(enabled func(jobType string) bool) {
+	q.choice.Store(&enabled)
+	select {
+	case q.woken <- struct{}{}:
+	default:
+	}
+}
+
+// Woken implements loop.Woken.
+func (q *Queue) Woken() <-chan struct{} { return q.woken }
 
 func (q *Queue) note() {
 	c := q.Broker.Counts()

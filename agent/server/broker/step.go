@@ -198,7 +198,7 @@ func (b *Broker) Deliver(now time.Time, room int) []*model.Evaluation {
 	var out []*model.Evaluation
 	for len(out) < room {
 		e := b.ready.first()
-		if e == nil {
+		if e == nil || !b.enabled(e.eval.Type) {
 			break
 		}
 		b.ready.remove(e)

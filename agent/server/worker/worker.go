@@ -23,9 +23,8 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -48,7 +47,7 @@ type Proposer interface {
 
 // Config is what Workers need. All fields are required but OnDecision.
 type Config struct {
-	// Count is how many decide at once.
+	// Count is how many decide at once, until Resize.
 	Count int
 	// Evals are handed out by the broker.
 	Evals    <-chan *model.Evaluation
@@ -69,6 +68,9 @@ type Workers struct {
 	// decide is sched.Process; tests put a faulty one here.
 	decide func(sched.State, *model.Evaluation, sched.Env) sched.Result
 	memory sync.Pool // of *rank.Memory, one for each decision on its way
+
+	count   atomic.Int64
+	resized chan struct{}
 }
 
 // New makes the workers of one term of leadership.
@@ -79,24 +81,52 @@ func New(cfg Config) *Workers {
 	if cfg.Restored == nil {
 		cfg.Restored = func() time.Time { return time.Time{} }
 	}
-	return &Workers{cfg: cfg, decide: sched.Process}
+	w := &Workers{cfg: cfg, decide: sched.Process, resized: make(chan struct{}, 1)}
+	w.Resize(cfg.Count)
+	return w
+}
+
+// Resize sets the number of workers. A surplus worker finishes its evaluation first.
+func (w *Workers) Resize(count int) {
+	w.count.Store(int64(count))
+	select {
+	case w.resized <- struct{}{}:
+	default:
+	}
 }
 
 // Run decides until ctx ends.
 func (w *Workers) Run(ctx context.Context) error {
-	var g errgroup.Group
-	for range w.cfg.Count {
-		g.Go(func() error { w.one(ctx); return nil })
+	var running sync.WaitGroup
+	defer running.Wait()
+	var quits []chan struct{}
+	for {
+		select {
+		case <-w.resized:
+		case <-ctx.Done():
+			return nil
+		}
+		count := int(w.count.Load())
+		for len(quits) < count {
+			quit := make(chan struct{})
+			quits = append(quits, quit)
+			running.Go(func() { w.one(ctx, quit) })
+		}
+		for _, quit := range quits[count:] {
+			close(quit)
+		}
+		quits = quits[:count]
 	}
-	return g.Wait()
 }
 
 // one is a worker's loop.
-func (w *Workers) one(ctx context.Context) {
+func (w *Workers) one(ctx context.Context, quit <-chan struct{}) {
 	for {
 		select {
 		case eval := <-w.cfg.Evals:
 			w.Work(ctx, eval)
+		case <-quit:
+			return
 		case <-ctx.Done():
 			return
 		}

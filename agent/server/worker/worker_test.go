@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
@@ -67,4 +68,27 @@ func TestPanic(t *testing.T) {
 	if e.Attempts != 1 || e.Status != model.EvalPending || e.StatusDescription != "the scheduler failed unexpectedly: out of luck" {
 		t.Errorf("after the panic: %s, %d attempts, %q", e.Status, e.Attempts, e.StatusDescription)
 	}
+}
+
+// Each worker blocks in Submit, so the evaluations taken count the workers.
+func TestResize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, evals, plans := memlog.New(), make(chan *model.Evaluation, 5), make(sink)
+		w := New(Config{Count: 1, Evals: evals, View: fleet.New(log.Store), Planner: plans, Proposer: log, Now: log.Now, Logger: slog.New(slog.DiscardHandler)})
+		go func() { _ = w.Run(t.Context()) }()
+		for _, count := range []int{1, 4, 2} {
+			w.Resize(count)
+			synctest.Wait()
+			for range cap(evals) {
+				evals <- &model.Evaluation{ID: "e", JobID: "j"}
+			}
+			synctest.Wait()
+			if busy := cap(evals) - len(evals); busy != count {
+				t.Errorf("%d workers, want %d", busy, count)
+			}
+			for range cap(evals) {
+				<-plans
+			}
+		}
+	})
 }

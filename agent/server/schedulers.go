@@ -1,0 +1,89 @@
+package server
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/steppe-project/steppe/agent/server/broker"
+	"github.com/steppe-project/steppe/agent/server/worker"
+	"github.com/steppe-project/steppe/model"
+)
+
+// coreType is the API's name for garbage collection. It needs no worker, so it is always enabled.
+const coreType = "_core"
+
+var schedulerTypes = []string{coreType, model.JobTypeBatch, model.JobTypeService, model.JobTypeSysbatch, model.JobTypeSystem}
+
+// schedulers are a server's settings for its workers. They outlast terms, but not the process.
+type schedulers struct {
+	log *slog.Logger
+
+	mu       sync.Mutex
+	count    int
+	disabled []string      // replaced, never changed
+	queue    *broker.Queue // nil unless this server leads
+	workers  *worker.Workers
+}
+
+// Schedulers returns the number of workers and the enabled scheduler types.
+func (s *Server) Schedulers() (count int, types []string) {
+	c := &s.schedulers
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.count, typesExcept(c.disabled)
+}
+
+// SetSchedulers changes the number of workers and the enabled types; nil keeps a setting.
+func (s *Server) SetSchedulers(count *int, types []string) error {
+	if count != nil && (*count < 0 || *count > maxSchedulers) {
+		return model.Errorf(model.CodeInvalid, "num_schedulers is %d; it must be 0 to %d", *count, maxSchedulers)
+	}
+	for _, t := range types {
+		if !slices.Contains(schedulerTypes, t) {
+			return model.Errorf(model.CodeInvalid, "enabled_schedulers: %q is not one of %s", t, strings.Join(schedulerTypes, ", "))
+		}
+	}
+	c := &s.schedulers
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if count != nil {
+		c.count = *count
+	}
+	if types != nil {
+		c.disabled = typesExcept(append([]string{coreType}, types...))
+	}
+	c.log.Info("schedulers changed", "num_schedulers", c.count, "enabled_schedulers", typesExcept(c.disabled))
+	c.apply()
+	return nil
+}
+
+func typesExcept(types []string) []string {
+	return slices.DeleteFunc(slices.Clone(schedulerTypes), func(t string) bool { return slices.Contains(types, t) })
+}
+
+// govern puts a term's queue and workers under the settings; nil ends the term.
+func (c *schedulers) govern(queue *broker.Queue, workers *worker.Workers) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queue, c.workers = queue, workers
+	c.apply()
+}
+
+// apply makes the settings take effect on a leader. The caller holds mu.
+func (c *schedulers) apply() {
+	if c.queue == nil {
+		return
+	}
+	count, disabled := c.count, c.disabled
+	if count == 0 {
+		disabled = typesExcept([]string{coreType})
+	}
+	c.queue.Enable(func(jobType string) bool { return count > 0 && !slices.Contains(disabled, jobType) })
+	c.workers.Resize(max(count, 1)) // one stays for the evaluations that are handed out already
+	if len(disabled) > 0 {
+		c.log.Warn("jobs of some types are not scheduled: only the leader schedules, and its schedulers for them are off; turn them on with PUT /v1/agent/schedulers/config on this server",
+			"types", disabled, "num_schedulers", count)
+	}
+}
