@@ -125,7 +125,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	cl := a.cfg.Client
 	conf := client.DefaultConfig()
 	conf.Region, conf.Datacenter, conf.Name, conf.NodeID = a.cfg.Region, a.cfg.Datacenter, a.name, a.id
-	conf.NodePool, conf.NodeClass, conf.Meta, conf.Options = cl.NodePool, cl.NodeClass, cl.MetaMap, cl.OptionsMap
+	conf.NodePool, conf.NodeClass, conf.Meta, conf.Options = cl.NodePool, cl.NodeClass, cl.NodeMeta(), cl.OptionsMap
 	conf.StateDir = orDefault(cl.StateDir, filepath.Join(a.cfg.DataDir, "client"))
 	conf.AllocDir = orDefault(cl.AllocDir, filepath.Join(a.cfg.DataDir, "alloc"))
 	conf.ImageDir = filepath.Join(a.cfg.DataDir, "images")

@@ -198,3 +198,10 @@ func TestBuiltinDriversKnowTheirAttributes(t *testing.T) {
 		}
 	}
 }
+
+func TestMetaOverridesDefaults(t *testing.T) {
+	c := Client{MetaMap: map[string]string{"connect.log_level": "debug", "rack": "r1"}}
+	if m := c.NodeMeta(); m["connect.log_level"] != "debug" || m["rack"] != "r1" || m["connect.proxy_concurrency"] != "1" {
+		t.Error(m)
+	}
+}

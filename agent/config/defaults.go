@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"net"
 
 	"github.com/hashicorp/hcl/v2"
@@ -28,6 +29,18 @@ func (c *Config) WantsWAN() bool {
 func (c *Config) WantsSerfPort() bool {
 	_, _, noPort := net.SplitHostPort(c.Advertise.Serf)
 	return c.Server.Enabled || c.written("ports.serf") || c.Ports.Serf != DefaultSerfPort || noPort == nil
+}
+
+// NodeMeta is the configured metadata over the defaults that existing jobs and API clients read.
+func (c *Client) NodeMeta() map[string]string {
+	meta := map[string]string{
+		"connect.log_level":                               "info",
+		"connect.proxy_concurrency":                       "1",
+		"connect.transparent_proxy.default_uid":           "101",
+		"connect.transparent_proxy.default_outbound_port": "15001",
+	}
+	maps.Copy(meta, c.MetaMap)
+	return meta
 }
 
 // written reports whether a file sets the attribute.
