@@ -8,12 +8,24 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/tenantspec"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/quota"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
+
+var resource = base.Resource[tenancy.Namespace]{
+	Noun:    "namespace",
+	API:     func(c *api.Client) base.Endpoint[tenancy.Namespace] { return c.Namespaces() },
+	Parse:   tenantspec.Namespace,
+	Name:    func(n *tenancy.Namespace) string { return n.Name },
+	Columns: []string{"Name", "Quota", "Description"},
+	Row: func(n *tenancy.Namespace) []string {
+		return []string{n.Name, base.Dash(n.Quota), base.Dash(n.Description)}
+	},
+}
 
 // Apply is "namespace apply".
 var Apply = &base.Command{
@@ -22,12 +34,12 @@ var Apply = &base.Command{
 
 What a namespace says of jobs holds for those that are registered from then on.`,
 	Example: "steppe namespace apply team-a.hcl\nsteppe namespace apply -description 'Team A' -quota team-a team-a",
-	New:     func() base.Runner { return &apply{} },
+	New:     func() base.Runner { return &apply{file: resource.Apply()} },
 }
 
 type apply struct {
 	description, quota optional
-	json               bool
+	file               base.Runner
 }
 
 // optional is a text that may have been given.
@@ -48,39 +60,23 @@ func (v *optional) Set(s string) error {
 func (a *apply) Flags(fs *flag.FlagSet) {
 	fs.Var(&a.description, "description", "A `text` for people.")
 	fs.Var(&a.quota, "quota", "The `name` of the quota that bounds the namespace; empty for none.")
-	fs.BoolVar(&a.json, "json", false, "The file is JSON. It need not be said.")
+	a.file.Flags(fs)
 }
 
 func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
-	ns, err := a.wanted(ctx, o, args[0])
-	if err != nil {
-		return err
-	}
-	if err := o.Client.Namespaces().Apply(ctx, ns); err != nil {
-		return err
-	}
-	o.Say("Namespace %s is applied", base.Clean(ns.Name))
-	return nil
-}
-
-// wanted is the namespace as it is to be.
-func (a *apply) wanted(ctx context.Context, o *base.IO, arg string) (*tenancy.Namespace, error) {
+	arg := args[0]
 	if _, err := os.Stat(arg); err == nil || arg == "-" || strings.ContainsAny(arg, "./") {
 		if a.description.set || a.quota.set {
-			return nil, model.Errorf(model.CodeInvalid, "-description and -quota go with a name; %s is a file, which says both", arg)
+			return model.Errorf(model.CodeInvalid, "-description and -quota go with a name; %s is a file, which says both", arg)
 		}
-		src, err := o.ReadFile(arg, tenantspec.MaxFileBytes)
-		if err != nil {
-			return nil, err
-		}
-		return tenantspec.Namespace(arg, src)
+		return a.file.Run(ctx, o, args)
 	}
 	ns, _, err := o.Client.Namespaces().Get(ctx, arg, nil)
 	if model.CodeOf(err) == model.CodeNotFound {
 		ns, err = &tenancy.Namespace{Name: arg}, nil
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if a.description.set {
 		ns.Description = a.description.text
@@ -88,7 +84,7 @@ func (a *apply) wanted(ctx context.Context, o *base.IO, arg string) (*tenancy.Na
 	if a.quota.set {
 		ns.Quota = a.quota.text
 	}
-	return ns, nil
+	return resource.Store(ctx, o, ns)
 }
 
 // Delete is "namespace delete".
@@ -96,19 +92,7 @@ var Delete = &base.Command{
 	Name: "namespace delete", Synopsis: "Delete a namespace", Args: "NAME", MinArgs: 1, MaxArgs: 1,
 	Long:    "Refused while the namespace has jobs that have not ended. Those that have are forgotten with it.",
 	Example: "steppe namespace delete team-a",
-	New:     func() base.Runner { return &remove{} },
-}
-
-type remove struct{}
-
-func (*remove) Flags(*flag.FlagSet) {}
-
-func (*remove) Run(ctx context.Context, o *base.IO, args []string) error {
-	if err := o.Client.Namespaces().Delete(ctx, args[0]); err != nil {
-		return err
-	}
-	o.Say("Namespace %s is deleted", base.Clean(args[0]))
-	return nil
+	New:     resource.Delete,
 }
 
 // List is "namespace list".
@@ -116,27 +100,7 @@ var List = &base.Command{
 	Name: "namespace list", Synopsis: "List namespaces",
 	Long:    "Lists all namespaces with their quotas.",
 	Example: "steppe namespace list",
-	New:     func() base.Runner { return &list{} },
-}
-
-type list struct{ base.DataOptions }
-
-func (l *list) Flags(fs *flag.FlagSet) { l.DataFlags(fs) }
-
-func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
-	all, _, err := o.Client.Namespaces().List(ctx, nil)
-	if err != nil {
-		return err
-	}
-	if done, err := o.Data(l.DataOptions, all); done {
-		return err
-	}
-	var rows [][]string
-	for _, n := range all {
-		rows = append(rows, []string{n.Name, base.Dash(n.Quota), base.Dash(n.Description)})
-	}
-	o.Table([]string{"Name", "Quota", "Description"}, rows)
-	return nil
+	New:     resource.List,
 }
 
 // Inspect is "namespace inspect".
@@ -144,24 +108,7 @@ var Inspect = &base.Command{
 	Name: "namespace inspect", Synopsis: "Print a namespace as JSON", Args: "NAME", MinArgs: 1, MaxArgs: 1,
 	Long:    "What is printed can be changed and given to namespace apply.",
 	Example: "steppe namespace inspect team-a",
-	New:     func() base.Runner { return &inspect{} },
-}
-
-type inspect struct {
-	template string
-}
-
-func (i *inspect) Flags(fs *flag.FlagSet) {
-	fs.StringVar(&i.template, "t", "", "Print through a Go `template`.")
-}
-
-func (i *inspect) Run(ctx context.Context, o *base.IO, args []string) error {
-	n, _, err := o.Client.Namespaces().Get(ctx, args[0], nil)
-	if err != nil {
-		return err
-	}
-	_, err = o.Data(base.DataOptions{JSON: i.template == "", Template: i.template}, n)
-	return err
+	New:     resource.Inspect(nil),
 }
 
 // Status is "namespace status".
@@ -169,21 +116,10 @@ var Status = &base.Command{
 	Name: "namespace status", Synopsis: "Show a namespace, its rules, and what its quota has in use", Args: "NAME", MinArgs: 1, MaxArgs: 1,
 	Long:    "Of a quota that several namespaces share, what all of them use is shown.",
 	Example: "steppe namespace status team-a",
-	New:     func() base.Runner { return &status{} },
+	New:     resource.Status(show, nil),
 }
 
-type status struct{ base.DataOptions }
-
-func (s *status) Flags(fs *flag.FlagSet) { s.DataFlags(fs) }
-
-func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
-	n, _, err := o.Client.Namespaces().Get(ctx, args[0], nil)
-	if err != nil {
-		return err
-	}
-	if done, err := o.Data(s.DataOptions, n); done {
-		return err
-	}
+func show(ctx context.Context, o *base.IO, n *tenancy.Namespace) error {
 	fields := []string{"Name", n.Name, "Description", base.Dash(n.Description), "Quota", base.Dash(n.Quota)}
 	o.Fields(append(fields, rules(n)...)...)
 	if len(n.Meta) > 0 {

@@ -6,39 +6,28 @@ import (
 	"context"
 	"flag"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/tenantspec"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 )
+
+var resource = base.Resource[model.NodePool]{
+	Noun:    "node pool",
+	API:     func(c *api.Client) base.Endpoint[model.NodePool] { return c.NodePools() },
+	Parse:   tenantspec.NodePool,
+	Name:    func(p *model.NodePool) string { return p.Name },
+	Columns: []string{"Name", "Description"},
+	Row:     func(p *model.NodePool) []string { return []string{p.Name, base.Dash(p.Description)} },
+	Paged:   true,
+}
 
 // Apply is "node pool apply".
 var Apply = &base.Command{
 	Name: "node pool apply", Synopsis: "Create or change a node pool", Args: "FILE", MinArgs: 1, MaxArgs: 1,
 	Long:    "Takes a file in HCL or JSON; - is standard input. A pool that a node names is there without it.",
 	Example: "steppe node pool init && steppe node pool apply pool.hcl",
-	New:     func() base.Runner { return &apply{} },
-}
-
-type apply struct{ json bool }
-
-func (a *apply) Flags(fs *flag.FlagSet) {
-	fs.BoolVar(&a.json, "json", false, "The file is JSON. It need not be said.")
-}
-
-func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
-	src, err := o.ReadFile(args[0], tenantspec.MaxFileBytes)
-	if err != nil {
-		return err
-	}
-	p, err := tenantspec.NodePool(args[0], src)
-	if err != nil {
-		return err
-	}
-	if err := o.Client.NodePools().Apply(ctx, p); err != nil {
-		return err
-	}
-	o.Say("Node pool %s is applied", base.Clean(p.Name))
-	return nil
+	New:     resource.Apply,
 }
 
 // Delete is "node pool delete".
@@ -46,19 +35,7 @@ var Delete = &base.Command{
 	Name: "node pool delete", Synopsis: "Delete a node pool", Args: "POOL", MinArgs: 1, MaxArgs: 1,
 	Long:    "Refused while nodes or jobs that have not ended are in the pool, or it is the default of a namespace.",
 	Example: "steppe node pool delete gpu",
-	New:     func() base.Runner { return &remove{} },
-}
-
-type remove struct{}
-
-func (*remove) Flags(*flag.FlagSet) {}
-
-func (*remove) Run(ctx context.Context, o *base.IO, args []string) error {
-	if err := o.Client.NodePools().Delete(ctx, args[0]); err != nil {
-		return err
-	}
-	o.Say("Node pool %s is deleted", base.Clean(args[0]))
-	return nil
+	New:     resource.Delete,
 }
 
 // Init is "node pool init".
@@ -66,7 +43,7 @@ var Init = &base.Command{
 	Name: "node pool init", Synopsis: "Write an example node pool file", Args: "[FILE]", MaxArgs: 1, Offline: true,
 	Long:    "The default name is pool.hcl; a file that exists is left alone.",
 	Example: "steppe node pool init gpu.hcl",
-	New:     func() base.Runner { return &initCmd{} },
+	New:     resource.Init("pool.hcl", example),
 }
 
 const example = `node_pool "gpu" {
@@ -84,55 +61,12 @@ const example = `node_pool "gpu" {
 }
 `
 
-type initCmd struct{}
-
-func (*initCmd) Flags(*flag.FlagSet) {}
-
-func (*initCmd) Run(_ context.Context, o *base.IO, args []string) error {
-	name := "pool.hcl"
-	if len(args) == 1 {
-		name = args[0]
-	}
-	if err := base.WriteNew(name, example); err != nil {
-		return err
-	}
-	o.Say("Wrote %s. Apply it with: steppe node pool apply %s", name, name)
-	return nil
-}
-
 // List is "node pool list".
 var List = &base.Command{
 	Name: "node pool list", Synopsis: "List node pools",
 	Long:    "The pools default and all are built in; all holds every node.",
 	Example: "steppe node pool list",
-	New:     func() base.Runner { return &list{} },
-}
-
-type list struct {
-	base.DataOptions
-	base.ListOptions
-}
-
-func (l *list) Flags(fs *flag.FlagSet) {
-	l.DataFlags(fs)
-	l.ListFlags(fs)
-}
-
-func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
-	all, meta, err := o.Client.NodePools().List(ctx, l.Query())
-	if err != nil {
-		return err
-	}
-	defer o.More(meta)
-	if done, err := o.Data(l.DataOptions, all); done {
-		return err
-	}
-	var rows [][]string
-	for _, p := range all {
-		rows = append(rows, []string{p.Name, base.Dash(p.Description)})
-	}
-	o.Table([]string{"Name", "Description"}, rows)
-	return nil
+	New:     resource.List,
 }
 
 // Info is "node pool info".
@@ -140,21 +74,10 @@ var Info = &base.Command{
 	Name: "node pool info", Synopsis: "Show a node pool", Args: "POOL", MinArgs: 1, MaxArgs: 1,
 	Long:    "Shows what the pool overrides of the cluster's scheduler configuration.",
 	Example: "steppe node pool info gpu",
-	New:     func() base.Runner { return &info{} },
+	New:     resource.Status(show, nil),
 }
 
-type info struct{ base.DataOptions }
-
-func (i *info) Flags(fs *flag.FlagSet) { i.DataFlags(fs) }
-
-func (i *info) Run(ctx context.Context, o *base.IO, args []string) error {
-	p, _, err := o.Client.NodePools().Get(ctx, args[0], nil)
-	if err != nil {
-		return err
-	}
-	if done, err := o.Data(i.DataOptions, p); done {
-		return err
-	}
+func show(_ context.Context, o *base.IO, p *model.NodePool) error {
 	o.Fields("Name", p.Name, "Description", base.Dash(p.Description))
 	if len(p.Meta) > 0 {
 		o.Title("Meta")

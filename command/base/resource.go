@@ -1,0 +1,185 @@
+package base
+
+import (
+	"context"
+	"flag"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/tenantspec"
+)
+
+// Endpoint is the API of one kind of resource.
+type Endpoint[T any] interface {
+	List(ctx context.Context, q *api.Query) ([]*T, api.Meta, error)
+	Get(ctx context.Context, name string, q *api.Query) (*T, api.Meta, error)
+	Apply(ctx context.Context, item *T) error
+	Delete(ctx context.Context, name string) error
+}
+
+// Resource is a kind of named object that a file describes. Its verbs are values for Command.New.
+type Resource[T any] struct {
+	Noun  string // as the commands spell it: "node pool"
+	API   func(*api.Client) Endpoint[T]
+	Parse func(file string, src []byte) (*T, error)
+	Name  func(*T) string
+
+	// Columns and Row make the table of List. Paged adds -filter and the flags for pages.
+	Columns []string
+	Row     func(*T) []string
+	Paged   bool
+	// Empty, if set, stands in place of a table without rows.
+	Empty string
+}
+
+// verb is a Runner made of functions; flags may be nil.
+type verb struct {
+	flags func(*flag.FlagSet)
+	run   func(context.Context, *IO, []string) error
+}
+
+// Flags implements Runner.
+func (v verb) Flags(fs *flag.FlagSet) {
+	if v.flags != nil {
+		v.flags(fs)
+	}
+}
+
+// Run implements Runner.
+func (v verb) Run(ctx context.Context, o *IO, args []string) error { return v.run(ctx, o, args) }
+
+// Apply is the verb that creates or changes a resource from a file.
+func (r Resource[T]) Apply() Runner {
+	flags := func(fs *flag.FlagSet) { fs.Bool("json", false, "The file is JSON. It need not be said.") }
+	return verb{flags, func(ctx context.Context, o *IO, args []string) error {
+		src, err := o.ReadFile(args[0], tenantspec.MaxFileBytes)
+		if err != nil {
+			return err
+		}
+		item, err := r.Parse(args[0], src)
+		if err != nil {
+			return err
+		}
+		return r.Store(ctx, o, item)
+	}}
+}
+
+// Store sends a resource to the servers and says so.
+func (r Resource[T]) Store(ctx context.Context, o *IO, item *T) error {
+	if err := r.API(o.Client).Apply(ctx, item); err != nil {
+		return err
+	}
+	o.Say("%s %s is applied", r.title(), Clean(r.Name(item)))
+	return nil
+}
+
+func (r Resource[T]) title() string { return strings.ToUpper(r.Noun[:1]) + r.Noun[1:] }
+
+// Delete is the verb that deletes a resource by name.
+func (r Resource[T]) Delete() Runner {
+	return verb{run: func(ctx context.Context, o *IO, args []string) error {
+		if err := r.API(o.Client).Delete(ctx, args[0]); err != nil {
+			return err
+		}
+		o.Say("%s %s is deleted", r.title(), Clean(args[0]))
+		return nil
+	}}
+}
+
+// Init makes the verb that writes an example, by default to file.
+func (r Resource[T]) Init(file, example string) func() Runner {
+	return func() Runner {
+		return verb{run: func(_ context.Context, o *IO, args []string) error {
+			name := file
+			if len(args) == 1 {
+				name = args[0]
+			}
+			if err := WriteNew(name, example); err != nil {
+				return err
+			}
+			o.Say("Wrote %s. Apply it with: steppe %s apply %s", name, r.Noun, name)
+			return nil
+		}}
+	}
+}
+
+// List is the verb that lists the resources.
+func (r Resource[T]) List() Runner {
+	var data DataOptions
+	var page ListOptions
+	flags := func(fs *flag.FlagSet) {
+		data.DataFlags(fs)
+		if r.Paged {
+			page.ListFlags(fs)
+		}
+	}
+	return verb{flags, func(ctx context.Context, o *IO, _ []string) error {
+		all, meta, err := r.API(o.Client).List(ctx, page.Query())
+		if err != nil {
+			return err
+		}
+		defer o.More(meta)
+		if done, err := o.Data(data, all); done {
+			return err
+		}
+		if len(all) == 0 && r.Empty != "" {
+			o.Print("%s", r.Empty)
+			return nil
+		}
+		var rows [][]string
+		for _, item := range all {
+			rows = append(rows, r.Row(item))
+		}
+		o.Table(r.Columns, rows)
+		return nil
+	}}
+}
+
+// View makes the data that -json and -t print of a resource. A nil View prints the resource itself.
+type View[T any] func(context.Context, *IO, *T) (any, error)
+
+func (v View[T]) print(ctx context.Context, o *IO, how DataOptions, item *T) (err error) {
+	var data any = item
+	if v != nil {
+		if data, err = v(ctx, o, item); err != nil {
+			return err
+		}
+	}
+	_, err = o.Data(how, data)
+	return err
+}
+
+// Status makes the verb that prints one resource: with show for people, or else as data.
+func (r Resource[T]) Status(show func(context.Context, *IO, *T) error, view View[T]) func() Runner {
+	return func() Runner {
+		var data DataOptions
+		return r.read(data.DataFlags, func(ctx context.Context, o *IO, item *T) error {
+			if data.JSON || data.Template != "" {
+				return view.print(ctx, o, data, item)
+			}
+			return show(ctx, o, item)
+		})
+	}
+}
+
+// Inspect makes the verb that prints one resource as data.
+func (r Resource[T]) Inspect(view View[T]) func() Runner {
+	return func() Runner {
+		var template string
+		flags := func(fs *flag.FlagSet) { fs.StringVar(&template, "t", "", "Print through a Go `template`.") }
+		return r.read(flags, func(ctx context.Context, o *IO, item *T) error {
+			return view.print(ctx, o, DataOptions{JSON: template == "", Template: template}, item)
+		})
+	}
+}
+
+// read is a verb on the resource that its argument names.
+func (r Resource[T]) read(flags func(*flag.FlagSet), use func(context.Context, *IO, *T) error) Runner {
+	return verb{flags, func(ctx context.Context, o *IO, args []string) error {
+		item, _, err := r.API(o.Client).Get(ctx, args[0], nil)
+		if err != nil {
+			return err
+		}
+		return use(ctx, o, item)
+	}}
+}
