@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// TestAutopilotLimits: the configuration, which imports nothing, refuses the settings of
+// TestAutopilotLimits: the configuration refuses the settings of
 // autopilot that the servers would.
 func TestAutopilotLimits(t *testing.T) {
 	tried := map[bool]int{}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-version"
 	"github.com/hashicorp/hcl/v2"
+
+	"github.com/steppe-project/steppe/model"
 )
 
 // Problem is one fault: Path names the attribute ("server.encrypt"), Range its place
@@ -331,29 +333,20 @@ func (k *checker) seats() {
 	k.autopilot()
 }
 
-// Limits of autopilot's settings, as the servers have them (model/autopilot.go).
-const (
-	minLastContact   = 10 * time.Millisecond
-	maxLastContact   = 24 * time.Hour
-	maxStabilization = 24 * time.Hour
-	maxTrailingLogs  = 1_000_000
-	maxMinQuorum     = 50
-)
-
 // autopilot checks what a cluster starts with; what is no duration is told elsewhere.
 func (k *checker) autopilot() {
 	a := k.c.Autopilot
-	if d, err := time.ParseDuration(a.LastContactThreshold); err == nil && (d < minLastContact || d > maxLastContact) {
-		k.bad("autopilot.last_contact_threshold", "%v is not between %v and %v", d, minLastContact, maxLastContact)
+	if d, err := time.ParseDuration(a.LastContactThreshold); err == nil && (d < model.MinLastContact || d > model.MaxLastContact) {
+		k.bad("autopilot.last_contact_threshold", "%v is not between %v and %v", d, model.MinLastContact, model.MaxLastContact)
 	}
-	if d, err := time.ParseDuration(a.ServerStabilizationTime); err == nil && d > maxStabilization {
-		k.bad("autopilot.server_stabilization_time", "%v is not between 0s and %v", d, maxStabilization)
+	if d, err := time.ParseDuration(a.ServerStabilizationTime); err == nil && d > model.MaxStabilization {
+		k.bad("autopilot.server_stabilization_time", "%v is not between 0s and %v", d, model.MaxStabilization)
 	}
-	if a.MaxTrailingLogs < 1 || a.MaxTrailingLogs > maxTrailingLogs {
-		k.bad("autopilot.max_trailing_logs", "%d is not between 1 and %d", a.MaxTrailingLogs, maxTrailingLogs)
+	if a.MaxTrailingLogs < 1 || a.MaxTrailingLogs > model.MaxTrailingLogs {
+		k.bad("autopilot.max_trailing_logs", "%d is not between 1 and %d", a.MaxTrailingLogs, model.MaxTrailingLogs)
 	}
-	if a.MinQuorum < 0 || a.MinQuorum > maxMinQuorum {
-		k.bad("autopilot.min_quorum", "%d is not between 0 and %d", a.MinQuorum, maxMinQuorum)
+	if a.MinQuorum < 0 || a.MinQuorum > model.MaxMinQuorum {
+		k.bad("autopilot.min_quorum", "%d is not between 0 and %d", a.MinQuorum, model.MaxMinQuorum)
 	}
 }
 

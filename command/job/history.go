@@ -7,7 +7,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/command/job/difftext"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
@@ -121,7 +120,7 @@ func (h *history) changes(ctx context.Context, o *base.IO, job *model.Job) error
 			o.Print("  no difference\n")
 			continue
 		}
-		o.Print("%s", difftext.Of(o, diffs[i], false))
+		o.Print("%s", diffText(o, diffs[i], false))
 	}
 	return nil
 }

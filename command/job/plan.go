@@ -10,7 +10,6 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
-	"github.com/steppe-project/steppe/command/job/difftext"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
@@ -99,7 +98,7 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan, path string) {
 	if p.diff && out.Diff != nil {
 		countLater(out)
-		o.Print("%s", difftext.Of(o, out.Diff, p.verbose))
+		o.Print("%s", diffText(o, out.Diff, p.verbose))
 	}
 	if out.Note != "" {
 		note(o.Print, out.Note+"\n\n")

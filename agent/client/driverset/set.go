@@ -43,7 +43,7 @@ type Driver struct {
 }
 
 // Source keeps the process of one driver running; it is a plugin supervisor, or
-// a driver in this process.
+// a test's stand-in.
 type Source interface {
 	Name() string
 	// Run keeps the process running until ctx ends.
