@@ -18,7 +18,6 @@ LAUNCHER  := drivers/entry/image/launcher.bin
 TEST_TIMEOUT ?= 15m
 FUZZTIME  ?= 20s
 SEEDS     ?= 1000
-RELEASED  ?= 3de4281
 FROM      ?= 1
 
 help: ## print this list
@@ -47,8 +46,8 @@ check: setup ## format, vet, staticcheck, tidy, import rules, generated files
 test: setup ## run all tests
 	@./internal/check/test.sh "$(TEST_TIMEOUT)"
 
-accept: setup ## what takes long: an upgrade from the released version, many containers killed and restarted with their agent
-	STEPPE_PREVIOUS=$(RELEASED) $(GO) test ./internal/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
+accept: setup ## what takes long: a thousand simulated clusters, many purges, containers and upgrades, the API client's suite
+	GOGC=400 $(GO) test ./sim -run '^TestSeeds$$' -count=1 -timeout 30m -sim.seeds=1000
 	$(GO) test ./internal/faults -run '^TestLargeJobs$$' -count=1 -timeout 30m -v -large-jobs 2000
 	$(GO) test ./internal/e2e -run '^TestScriptsWithOwnAgents$$/^unit$$' -count=1 -timeout 30m -containers 50
 	./compat/suite.sh

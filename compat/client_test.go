@@ -36,13 +36,15 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	bin := filepath.Join(dir, "steppe")
-	build := exec.Command("go", "build", "-tags=seccomp,netgo,osusergo,runc_nocriu", "-o", bin, ".")
-	build.Dir = ".."
-	build.Env = append(os.Environ(), "GOFLAGS=-buildvcs=false")
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
-		return 1
+	bin := os.Getenv("STEPPE_BIN")
+	if bin == "" {
+		bin = filepath.Join(dir, "steppe")
+		build := exec.Command("go", "build", "-buildvcs=false", "-tags=seccomp,netgo,osusergo,runc_nocriu", "-o", bin, ".")
+		build.Dir = ".."
+		if out, err := build.CombinedOutput(); err != nil {
+			fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
+			return 1
+		}
 	}
 	ports := freePorts(3)
 	conf := filepath.Join(dir, "ports.hcl")

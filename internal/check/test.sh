@@ -1,25 +1,47 @@
 #!/usr/bin/env bash
-# make test: every package once, those with goroutine shells under the race
-# detector, and the module of compatibility tests. All parts run, whatever fails.
+# make test: every package once, and the module of compatibility tests. All parts run,
+# whatever fails.
+# shellcheck disable=SC2086 # lists of packages
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 timeout=${1:-15m}
-racy='/(agent|plugins|fsm)(/|$)'
+tmp=$(mktemp -d)
+trap 'rm -rf "$tmp"' EXIT
+
+# make check vets.
+run() { go test -vet=off -timeout "$timeout" "$@" || touch "$tmp/failed"; }
+say() { echo "test: ${SECONDS}s: $*"; }
+
 all=$(go list ./...) || exit 1
+# Packages with goroutine shells run under the race detector.
+racy='/steppe/(agent|plugins|fsm)(/|$)'
 race=$(grep -E "$racy" <<<"$all")
-plain=$(grep -vE "$racy" <<<"$all")
-# Its fleets in virtual time are not built with the race detector (golang/go#78156).
-virtual=./agent/gossip
-# A thousand simulated clusters run by themselves: beside them others measure time.
-seeds='^TestSeeds$'
-status=0
-# Some build and run the agent, which the cache of results does not know of.
-# shellcheck disable=SC2086 # lists of packages
-go test -count=1 -timeout "$timeout" -skip "$seeds" $plain || status=1
-go test -timeout "$timeout" -run '^(TestDetection|TestDetectionOfTenThousand|TestFalseFailures)$' $virtual || status=1
-GOGC=400 go test -timeout "$timeout" -run "$seeds" ./sim -sim.seeds=1000 || status=1
-# Vetting anew for another build, with all that is imported, would take minutes: make check does.
-# shellcheck disable=SC2086
-go test -race -vet=off -timeout "$timeout" $race || status=1
-(cd compat && GOFLAGS=-buildvcs=false go test -timeout "$timeout" ./...) || status=1
-exit $status
+plain=$(grep -vE "$racy|/steppe/(sim|internal/(chaos|faults|e2e|deptest))$" <<<"$all")
+
+say "building the agent"
+export STEPPE_BIN=$tmp/steppe
+go build -tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults -ldflags='-s -w -linkmode external -extldflags "-static"' -o "$STEPPE_BIN" . || exit 1
+
+# Tests of real agents mostly wait, so they run side by side. Work that no clock judges
+# takes the idle processor time. The cache of results does not know the agent: -count=1.
+say "real agents, and the simulator"
+(
+  renice -n 19 $BASHPID >/dev/null
+  go list -race -export $race >/dev/null # compiles
+  GOGC=400 run ./sim
+) &
+run -count=1 -parallel 4 ./internal/e2e &
+run -count=1 -parallel 3 ./internal/chaos &
+run -count=1 -parallel 3 ./internal/faults
+(cd compat && run -count=1 ./...)
+wait
+
+say "packages"
+run -count=1 ./internal/deptest
+run -p 4 $plain
+# Fleets in virtual time are not built with the race detector (golang/go#78156).
+run -run '^(TestDetection|TestDetectionOfTenThousand|TestFalseFailures)$' ./agent/gossip
+say "packages under the race detector"
+GORACE=atexit_sleep_ms=0 run -p 3 -race $race
+say "done"
+[ ! -e "$tmp/failed" ]

@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -28,9 +29,15 @@ const (
 // binary is the program under test, built by TestMain.
 var binary string
 
-// build builds the program, and the one of the test's image.
+// build builds the program, unless STEPPE_BIN names it, and the one of the test's image.
 func build(dir string) error {
 	for _, b := range []struct{ name, source, cgo string }{{"steppe", "../..", "1"}, {"guest", "./testdata/guest", "0"}} {
+		if ready := os.Getenv("STEPPE_BIN"); ready != "" && b.name == "steppe" {
+			if out, err := exec.Command("cp", ready, filepath.Join(dir, b.name)).CombinedOutput(); err != nil {
+				return fmt.Errorf("%v\n%s", err, out)
+			}
+			continue
+		}
 		cmd := exec.Command("go", "build", "-tags", "seccomp,netgo,osusergo,runc_nocriu", "-o", filepath.Join(dir, b.name), b.source)
 		cmd.Env = append(os.Environ(), "CGO_ENABLED="+b.cgo, "GOFLAGS=-buildvcs=false")
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -103,15 +110,22 @@ func newAgent(dir string, dev bool, conf string) (*agent, error) {
 	return a, nil
 }
 
-// freePorts are ports that nobody listens on at present.
+// lastPort counts the ports that were handed out.
+var lastPort atomic.Int32
+
+// freePorts are ports that nobody listens on. Each is handed out once. They lie below those
+// that the kernel gives to connections and the scheduler to tasks.
 func freePorts() (ports [3]int, err error) {
-	for i := range ports {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
+	const first, last = 11000, 18000
+	for i := 0; i < len(ports); {
+		ports[i] = first + int(lastPort.Add(1))
+		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", ports[i]))
+		if err == nil {
+			l.Close()
+			i++
+		} else if ports[i] > last {
 			return ports, err
 		}
-		defer l.Close()
-		ports[i] = l.Addr().(*net.TCPAddr).Port
 	}
 	return ports, nil
 }

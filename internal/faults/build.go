@@ -2,11 +2,11 @@ package faults
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
@@ -55,8 +55,9 @@ func provide(ready string) error {
 
 // buildAt builds the program of the source tree at root, static as it is released: the
 // demo puts it into an image.
-func buildAt(root, out string) error {
-	build := exec.Command("go", "build", "-tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults", `-ldflags=-linkmode external -extldflags "-static"`, "-o", out, ".")
+func buildAt(root, out string, flags ...string) error {
+	build := exec.Command("go", "build", "-tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults", `-ldflags=-s -w -linkmode external -extldflags "-static"`, "-o", out)
+	build.Args = append(append(build.Args, flags...), ".")
 	build.Dir = root
 	build.Env = append(os.Environ(), "GOFLAGS=-buildvcs=false")
 	if text, err := build.CombinedOutput(); err != nil {
@@ -65,38 +66,34 @@ func buildAt(root, out string) error {
 	return nil
 }
 
-// Previous builds the program as it was before this commit, or at the commit that
-// STEPPE_PREVIOUS names. It skips the test where the history is not to be had, as
-// in a shallow clone or a source archive.
+// released is the commit of the newest release.
+const released = "3de4281"
+
+// Previous builds the released program, or that of the commit that STEPPE_PREVIOUS names.
+// It skips the test where the history is not to be had, as in a shallow clone or a source
+// archive.
 func Previous(t testing.TB) string {
 	t.Helper()
-	commit := os.Getenv("STEPPE_PREVIOUS")
-	if commit == "" {
-		commit = "HEAD~1"
-	}
+	commit := cmp.Or(os.Getenv("STEPPE_PREVIOUS"), released)
 	name := exec.Command("git", "rev-parse", "--verify", "--quiet", commit+"^{commit}")
 	name.Dir = Root
 	id, err := name.Output()
 	if err != nil {
-		t.Skipf("the commit before this one is not in this clone: %v", err)
+		t.Skipf("commit %s is not in this clone: %v", commit, err)
 	}
-	dir := filepath.Join(scratch, "previous")
-	out := filepath.Join(dir, "steppe")
-	tree := filepath.Join(dir, "tree")
-	if err := os.MkdirAll(tree, 0o755); err != nil {
-		t.Fatal(err)
+	// Go's build cache knows a package by its directory, so that stays the same.
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		cache = scratch
 	}
-	t.Cleanup(func() {
-		if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	unpack := exec.Command("sh", "-c", `git archive "$1" | tar -x -C "$2"`, "sh", strings.TrimSpace(string(id)), tree)
-	unpack.Dir = Root
-	if text, err := unpack.CombinedOutput(); err != nil {
+	tree := filepath.Join(cache, "steppe-test", string(bytes.TrimSpace(id)))
+	const script = `test -d "$2" || { mkdir -p "$2.new" && git -C "$3" archive "$1" | tar -x -C "$2.new" && mv "$2.new" "$2"; }`
+	if text, err := exec.Command("sh", "-c", script, "sh", commit, tree, Root).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
-	if err := buildAt(tree, out); err != nil {
+	// Optimizing the generated codecs is most of a build's time.
+	out := filepath.Join(scratch, "previous")
+	if err := buildAt(tree, out, "-gcflags=./...=-N -l -dwarf=false"); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("the previous version is %s", bytes.TrimSpace(id))
