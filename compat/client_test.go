@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -537,13 +538,13 @@ func TestNodesOperatorAndStatus(t *testing.T) {
 		t.Fatal(err)
 	}
 	meta, err := c.Nodes().Meta().Apply(&api.NodeMetaApplyRequest{NodeID: id, Meta: map[string]*string{"rack": ptr("r1"), "gone": nil}}, nil)
-	if err != nil || meta.Meta["rack"] != "r1" || *meta.Dynamic["rack"] != "r1" || len(meta.Static) != 0 {
+	if err != nil || meta.Meta["rack"] != "r1" || *meta.Dynamic["rack"] != "r1" || len(meta.Static) != 4 || meta.Static["connect.log_level"] != "info" {
 		t.Fatalf("apply metadata: %v %+v", err, meta)
 	}
 	if _, err := c.Nodes().Meta().Apply(&api.NodeMetaApplyRequest{Meta: map[string]*string{"rack": nil}}, nil); err != nil {
 		t.Fatal(err)
 	}
-	if meta, err = c.Nodes().Meta().Read(id, nil); err != nil || len(meta.Meta) != 0 || len(meta.Dynamic) != 0 {
+	if meta, err = c.Nodes().Meta().Read(id, nil); err != nil || !maps.Equal(meta.Meta, meta.Static) || len(meta.Dynamic) != 0 {
 		t.Fatalf("read metadata: %v %+v", err, meta)
 	}
 	leader, err := c.Status().Leader()
