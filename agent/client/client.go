@@ -323,6 +323,7 @@ func (l *layer) end() error {
 // Run runs the client until ctx ends or a part of it fails. Parts end in the
 // reverse order of their dependence: whoever writes ends before the state file.
 func (c *Client) Run(ctx context.Context) error {
+	defer c.place.Close()
 	told := ctx
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -179,7 +181,7 @@ func TestPlace(t *testing.T) {
 	if err != nil || first.Bridge != "steppe0" || second.Bridge != "steppe1" || second.Subnet != "172.26.80.0/20" {
 		t.Fatalf("%+v %+v %v", first, second, err)
 	}
-	if again, err := findPlace(base, "/var/lib/b"); err != nil || *again != *second {
+	if again, err := findPlace(base, "/var/lib/b"); err != nil || again.Dir != second.Dir {
 		t.Errorf("%+v %v", again, err)
 	}
 	if err := os.WriteFile(filepath.Join(first.Dir, "common.json"), nil, 0o600); err != nil {
@@ -188,7 +190,33 @@ func TestPlace(t *testing.T) {
 	if err := first.Leave(); err != nil {
 		t.Fatal(err)
 	}
-	if next, err := findPlace(base, "/var/lib/c"); err != nil || *next != *first {
+	if next, err := findPlace(base, "/var/lib/c"); err != nil || next.Dir != first.Dir {
 		t.Errorf("%+v %v", next, err)
+	}
+}
+
+// Agents come and go for ever, and leave alone those that run, rest or have networks.
+func TestPlacesOfAgentsThatAreGone(t *testing.T) {
+	base := t.TempDir()
+	find := func(state string) *Place {
+		p, err := findPlace(base, state)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p
+	}
+	running, resting, used := find("/gone/running"), find(t.TempDir()), find("/gone/used")
+	defer running.Close()
+	resting.Close()
+	used.Close()
+	if err := os.MkdirAll(filepath.Join(used.Dir, "records", "a"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for n := range 2 * maxPlaces {
+		p := find("/gone/" + strconv.Itoa(n))
+		if p.Dir == running.Dir || p.Dir == resting.Dir || p.Dir == used.Dir || !netip.MustParsePrefix(p.Subnet).Addr().IsPrivate() {
+			t.Fatalf("agent %d got %+v", n, p)
+		}
+		p.Close()
 	}
 }

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,13 +10,15 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
 	// runDir is emptied by a boot, as the kernel's networks are.
 	runDir = "/run/steppe/networks"
-	// maxPlaces bounds the agents of one machine that have networks.
-	maxPlaces = 256
+	// maxPlaces bounds the agents of one machine: the last one's range ends with 172.16.0.0/12.
+	maxPlaces = 92
 	// firstSubnet is the range of a machine's only agent; further ones take the next.
 	firstSubnet = "172.26.64.0/20"
 	ownerFile   = "owner"
@@ -28,6 +31,8 @@ type Place struct {
 	Dir string
 	// Bridge and Subnet are what the agent uses if its operator says nothing.
 	Bridge, Subnet string
+
+	lock *os.File // shared, on Dir: the agent runs
 }
 
 // FindPlace finds the place of the agent whose state lies in stateDir, or takes a free
@@ -43,28 +48,57 @@ func findPlace(base, stateDir string) (*Place, error) {
 	if err := os.MkdirAll(base, 0o711); err != nil {
 		return nil, fmt.Errorf("folder for networks: %w", err)
 	}
-	free := -1
+	turn, err := lockDir(base, unix.LOCK_EX) // agents choose one after the other
+	if err != nil {
+		return nil, fmt.Errorf("folder for networks: %w", err)
+	}
+	defer turn.Close()
+	var free *Place
+	var orphans []*Place
 	for n := range maxPlaces {
-		owner, err := os.ReadFile(filepath.Join(base, strconv.Itoa(n), ownerFile))
-		switch {
+		p := place(filepath.Join(base, strconv.Itoa(n)), n)
+		text, err := os.ReadFile(filepath.Join(p.Dir, ownerFile))
+		switch owner := strings.TrimSpace(string(text)); {
 		case errors.Is(err, fs.ErrNotExist):
-			if free < 0 {
-				free = n
-			}
+			free = cmp.Or(free, p)
 		case err != nil:
 			return nil, fmt.Errorf("folder for networks: %w", err)
-		case strings.TrimSpace(string(owner)) == stateDir:
-			return place(filepath.Join(base, strconv.Itoa(n)), n), nil
+		case owner == stateDir:
+			return p, p.claim(stateDir)
+		default:
+			if _, err := os.Stat(owner); errors.Is(err, fs.ErrNotExist) {
+				orphans = append(orphans, p)
+			}
 		}
 	}
-	for n := max(free, 0); n < maxPlaces; n++ {
-		p := place(filepath.Join(base, strconv.Itoa(n)), n)
-		taken, err := p.claim(stateDir)
-		if err != nil || taken {
-			return p, err
+	for _, p := range orphans {
+		if free == nil && p.reclaim() {
+			free = p
 		}
 	}
-	return nil, fmt.Errorf("%d agents of this machine have networks already: remove those that are gone from %s", maxPlaces, base)
+	if free == nil {
+		return nil, fmt.Errorf("%d agents of this machine have networks already: remove those that are gone from %s", maxPlaces, base)
+	}
+	return free, free.claim(stateDir)
+}
+
+func lockDir(dir string, how int) (*os.File, error) {
+	f, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(f.Fd()), how); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// reclaim frees the place of an agent whose state directory is gone. The lock tells of an
+// agent that runs with another view of the file system.
+func (p *Place) reclaim() bool {
+	var err error
+	p.lock, err = lockDir(p.Dir, unix.LOCK_EX|unix.LOCK_NB)
+	return err == nil && p.Leave() == nil
 }
 
 func place(dir string, n int) *Place {
@@ -75,25 +109,33 @@ func place(dir string, n int) *Place {
 	return &Place{Dir: dir, Bridge: "steppe" + strconv.Itoa(n), Subnet: netip.PrefixFrom(netip.AddrFrom4(a), first.Bits()).String()}
 }
 
-// claim takes the place, unless another agent is faster.
-func (p *Place) claim(stateDir string) (bool, error) {
-	if err := os.MkdirAll(p.Dir, 0o711); err != nil {
-		return false, fmt.Errorf("folder for networks: %w", err)
+// claim makes the place this agent's.
+func (p *Place) claim(stateDir string) error {
+	err := os.MkdirAll(p.Dir, 0o711)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(p.Dir, ownerFile), []byte(stateDir+"\n"), 0o644)
 	}
-	f, err := os.OpenFile(filepath.Join(p.Dir, ownerFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-	if errors.Is(err, fs.ErrExist) {
-		return false, nil
+	if err == nil {
+		p.lock, err = lockDir(p.Dir, unix.LOCK_SH)
 	}
 	if err != nil {
-		return false, fmt.Errorf("folder for networks: %w", err)
+		return fmt.Errorf("folder for networks: %w", err)
 	}
-	_, err = f.WriteString(stateDir + "\n")
-	return err == nil, errors.Join(err, f.Close())
+	return nil
+}
+
+// Close says that the agent ends. The place stays its own while its state directory exists.
+func (p *Place) Close() {
+	if p.lock != nil {
+		p.lock.Close()
+		p.lock = nil
+	}
 }
 
 // Leave gives the place up: the agent and its networks are gone for good. What is left of
 // a network keeps it.
 func (p *Place) Leave() error {
+	defer p.Close()
 	for _, dir := range []string{"records", "namespaces", "."} {
 		if dir == "." {
 			for _, file := range []string{"common.json", ownerFile} {
