@@ -60,6 +60,8 @@ type Allocation struct {
 	ModifyTime            int64
 	ReportOrder           uint64 `json:"-"`                           // Order of the newest report taken in; 0: none had one
 	UnknownSince          int64  `msg:",omitempty" json:",omitempty"` // unix ns: when its node was lost, of one that is unknown
+	// Services are those of the newest report; feature level Services.
+	Services []*AllocService `msg:",omitempty" json:",omitempty"`
 }
 
 // ServerTerminal: the servers want it ended.
@@ -229,6 +231,7 @@ type AllocUpdate struct {
 	TaskStates        map[string]*TaskState
 	DeploymentStatus  *AllocDeploymentStatus
 	NetworkStatus     *AllocNetworkStatus
+	Services          []*AllocService `msg:",omitempty" json:",omitempty"` // all of them, in every report
 }
 
 // AllocationMetric tells how a placement was decided, or why it failed.

@@ -111,19 +111,3 @@ const (
 	TopicService    = "Service"
 	TopicAll        = "*"
 )
-
-// ServiceRegistration is one address in the catalogue.
-type ServiceRegistration struct {
-	ID          string
-	ServiceName string
-	Namespace   string
-	NodeID      string
-	Datacenter  string
-	JobID       string
-	AllocID     string
-	Tags        []string
-	Address     string
-	Port        int
-	CreateIndex uint64
-	ModifyIndex uint64
-}

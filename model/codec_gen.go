@@ -918,56 +918,408 @@ func (z *AllocNetworkStatus) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *AllocUpdate) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *AllocService) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 7
-	// string "ID"
-	o = append(o, 0x87, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "Order"
-	o = append(o, 0xa5, 0x4f, 0x72, 0x64, 0x65, 0x72)
-	o = msgp.AppendUint64(o, z.Order)
-	// string "ClientStatus"
-	o = append(o, 0xac, 0x43, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
-	o = msgp.AppendString(o, z.ClientStatus)
-	// string "ClientDescription"
-	o = append(o, 0xb1, 0x43, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
-	o = msgp.AppendString(o, z.ClientDescription)
-	// string "TaskStates"
-	o = append(o, 0xaa, 0x54, 0x61, 0x73, 0x6b, 0x53, 0x74, 0x61, 0x74, 0x65, 0x73)
-	o = msgp.AppendMapHeader(o, uint32(len(z.TaskStates)))
-	for za0001, za0002 := range z.TaskStates {
-		o = msgp.AppendString(o, za0001)
-		if za0002 == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = za0002.MarshalMsg(o)
+	// check for omitted fields
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
+	_ = zb0001Mask
+	if z.Task == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Meta == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.TaggedAddresses == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.Checks == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Note == "" {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Task"
+			o = append(o, 0xa4, 0x54, 0x61, 0x73, 0x6b)
+			o = msgp.AppendString(o, z.Task)
+		}
+		// string "Tags"
+		o = append(o, 0xa4, 0x54, 0x61, 0x67, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Tags)))
+		for za0001 := range z.Tags {
+			o = msgp.AppendString(o, z.Tags[za0001])
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Meta"
+			o = append(o, 0xa4, 0x4d, 0x65, 0x74, 0x61)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Meta)))
+			for za0002, za0003 := range z.Meta {
+				o = msgp.AppendString(o, za0002)
+				o = msgp.AppendString(o, za0003)
+			}
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "TaggedAddresses"
+			o = append(o, 0xaf, 0x54, 0x61, 0x67, 0x67, 0x65, 0x64, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x65, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.TaggedAddresses)))
+			for za0004, za0005 := range z.TaggedAddresses {
+				o = msgp.AppendString(o, za0004)
+				o = msgp.AppendString(o, za0005)
+			}
+		}
+		// string "Address"
+		o = append(o, 0xa7, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
+		o = msgp.AppendString(o, z.Address)
+		// string "Port"
+		o = append(o, 0xa4, 0x50, 0x6f, 0x72, 0x74)
+		o = msgp.AppendInt(o, z.Port)
+		// string "Route"
+		o = append(o, 0xa5, 0x52, 0x6f, 0x75, 0x74, 0x65)
+		o, err = z.Route.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Route")
+			return
+		}
+		// string "Status"
+		o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+		o = msgp.AppendString(o, z.Status)
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Checks"
+			o = append(o, 0xa6, 0x43, 0x68, 0x65, 0x63, 0x6b, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Checks)))
+			for za0006 := range z.Checks {
+				if z.Checks[za0006] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Checks[za0006].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Checks", za0006)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Note"
+			o = append(o, 0xa4, 0x4e, 0x6f, 0x74, 0x65)
+			o = msgp.AppendString(o, z.Note)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *AllocService) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
-				err = msgp.WrapError(err, "TaskStates", za0001)
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Task":
+			z.Task, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Task")
+				return
+			}
+		case "Tags":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Tags")
+				return
+			}
+			if cap(z.Tags) >= int(zb0002) {
+				z.Tags = (z.Tags)[:zb0002]
+			} else {
+				z.Tags = make([]string, zb0002)
+			}
+			for za0001 := range z.Tags {
+				z.Tags[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Tags", za0001)
+					return
+				}
+			}
+		case "Meta":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Meta")
+				return
+			}
+			if z.Meta == nil {
+				z.Meta = make(map[string]string, zb0003)
+			} else if len(z.Meta) > 0 {
+				clear(z.Meta)
+			}
+			for zb0003 > 0 {
+				var za0003 string
+				zb0003--
+				var za0002 string
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Meta")
+					return
+				}
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Meta", za0002)
+					return
+				}
+				z.Meta[za0002] = za0003
+			}
+		case "TaggedAddresses":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "TaggedAddresses")
+				return
+			}
+			if z.TaggedAddresses == nil {
+				z.TaggedAddresses = make(map[string]string, zb0004)
+			} else if len(z.TaggedAddresses) > 0 {
+				clear(z.TaggedAddresses)
+			}
+			for zb0004 > 0 {
+				var za0005 string
+				zb0004--
+				var za0004 string
+				za0004, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "TaggedAddresses")
+					return
+				}
+				za0005, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "TaggedAddresses", za0004)
+					return
+				}
+				z.TaggedAddresses[za0004] = za0005
+			}
+		case "Address":
+			z.Address, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Address")
+				return
+			}
+		case "Port":
+			z.Port, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Port")
+				return
+			}
+		case "Route":
+			bts, err = z.Route.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Route")
+				return
+			}
+		case "Status":
+			z.Status, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Status")
+				return
+			}
+		case "Checks":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Checks")
+				return
+			}
+			if cap(z.Checks) >= int(zb0005) {
+				z.Checks = (z.Checks)[:zb0005]
+			} else {
+				z.Checks = make([]*CheckState, zb0005)
+			}
+			for za0006 := range z.Checks {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Checks[za0006] = nil
+				} else {
+					if z.Checks[za0006] == nil {
+						z.Checks[za0006] = new(CheckState)
+					}
+					bts, err = z.Checks[za0006].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Checks", za0006)
+						return
+					}
+				}
+			}
+		case "Note":
+			z.Note, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Note")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
 				return
 			}
 		}
 	}
-	// string "DeploymentStatus"
-	o = append(o, 0xb0, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x6d, 0x65, 0x6e, 0x74, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
-	if z.DeploymentStatus == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.DeploymentStatus.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "DeploymentStatus")
-			return
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *AllocService) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Task) + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Tags {
+		s += msgp.StringPrefixSize + len(z.Tags[za0001])
+	}
+	s += 5 + msgp.MapHeaderSize
+	if z.Meta != nil {
+		for za0002, za0003 := range z.Meta {
+			_ = za0003
+			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
 		}
 	}
-	// string "NetworkStatus"
-	o = append(o, 0xad, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
-	if z.NetworkStatus == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.NetworkStatus.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "NetworkStatus")
-			return
+	s += 16 + msgp.MapHeaderSize
+	if z.TaggedAddresses != nil {
+		for za0004, za0005 := range z.TaggedAddresses {
+			_ = za0005
+			s += msgp.StringPrefixSize + len(za0004) + msgp.StringPrefixSize + len(za0005)
+		}
+	}
+	s += 8 + msgp.StringPrefixSize + len(z.Address) + 5 + msgp.IntSize + 6 + z.Route.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.ArrayHeaderSize
+	for za0006 := range z.Checks {
+		if z.Checks[za0006] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Checks[za0006].Msgsize()
+		}
+	}
+	s += 5 + msgp.StringPrefixSize + len(z.Note)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *AllocUpdate) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
+	_ = zb0001Mask
+	if z.Services == nil {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Order"
+		o = append(o, 0xa5, 0x4f, 0x72, 0x64, 0x65, 0x72)
+		o = msgp.AppendUint64(o, z.Order)
+		// string "ClientStatus"
+		o = append(o, 0xac, 0x43, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+		o = msgp.AppendString(o, z.ClientStatus)
+		// string "ClientDescription"
+		o = append(o, 0xb1, 0x43, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
+		o = msgp.AppendString(o, z.ClientDescription)
+		// string "TaskStates"
+		o = append(o, 0xaa, 0x54, 0x61, 0x73, 0x6b, 0x53, 0x74, 0x61, 0x74, 0x65, 0x73)
+		o = msgp.AppendMapHeader(o, uint32(len(z.TaskStates)))
+		for za0001, za0002 := range z.TaskStates {
+			o = msgp.AppendString(o, za0001)
+			if za0002 == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = za0002.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "TaskStates", za0001)
+					return
+				}
+			}
+		}
+		// string "DeploymentStatus"
+		o = append(o, 0xb0, 0x44, 0x65, 0x70, 0x6c, 0x6f, 0x79, 0x6d, 0x65, 0x6e, 0x74, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+		if z.DeploymentStatus == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.DeploymentStatus.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "DeploymentStatus")
+				return
+			}
+		}
+		// string "NetworkStatus"
+		o = append(o, 0xad, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+		if z.NetworkStatus == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.NetworkStatus.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "NetworkStatus")
+				return
+			}
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Services"
+			o = append(o, 0xa8, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Services)))
+			for za0003 := range z.Services {
+				if z.Services[za0003] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Services[za0003].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Services", za0003)
+						return
+					}
+				}
+			}
 		}
 	}
 	return
@@ -1088,6 +1440,36 @@ func (z *AllocUpdate) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Services":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Services")
+				return
+			}
+			if cap(z.Services) >= int(zb0003) {
+				z.Services = (z.Services)[:zb0003]
+			} else {
+				z.Services = make([]*AllocService, zb0003)
+			}
+			for za0003 := range z.Services {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Services[za0003] = nil
+				} else {
+					if z.Services[za0003] == nil {
+						z.Services[za0003] = new(AllocService)
+					}
+					bts, err = z.Services[za0003].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Services", za0003)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1125,6 +1507,14 @@ func (z *AllocUpdate) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += z.NetworkStatus.Msgsize()
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0003 := range z.Services {
+		if z.Services[za0003] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Services[za0003].Msgsize()
+		}
 	}
 	return
 }
@@ -1877,12 +2267,16 @@ func (z *AllocatedTaskResources) Msgsize() (s int) {
 func (z *Allocation) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(33)
-	var zb0001Mask uint64 /* 33 bits */
+	zb0001Len := uint32(34)
+	var zb0001Mask uint64 /* 34 bits */
 	_ = zb0001Mask
 	if z.UnknownSince == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x100000000
+	}
+	if z.Services == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -2061,6 +2455,22 @@ func (z *Allocation) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "UnknownSince"
 			o = append(o, 0xac, 0x55, 0x6e, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x53, 0x69, 0x6e, 0x63, 0x65)
 			o = msgp.AppendInt64(o, z.UnknownSince)
+		}
+		if (zb0001Mask & 0x200000000) == 0 { // if not omitted
+			// string "Services"
+			o = append(o, 0xa8, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Services)))
+			for za0005 := range z.Services {
+				if z.Services[za0005] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Services[za0005].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Services", za0005)
+						return
+					}
+				}
+			}
 		}
 	}
 	return
@@ -2436,6 +2846,36 @@ func (z *Allocation) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "UnknownSince")
 				return
 			}
+		case "Services":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Services")
+				return
+			}
+			if cap(z.Services) >= int(zb0006) {
+				z.Services = (z.Services)[:zb0006]
+			} else {
+				z.Services = make([]*AllocService, zb0006)
+			}
+			for za0005 := range z.Services {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Services[za0005] = nil
+				} else {
+					if z.Services[za0005] == nil {
+						z.Services[za0005] = new(AllocService)
+					}
+					bts, err = z.Services[za0005].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Services", za0005)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2504,7 +2944,14 @@ func (z *Allocation) Msgsize() (s int) {
 	for za0004 := range z.PreemptedAllocations {
 		s += msgp.StringPrefixSize + len(z.PreemptedAllocations[za0004])
 	}
-	s += 22 + msgp.StringPrefixSize + len(z.PreemptedByAllocation) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 17 + msgp.Uint64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 13 + msgp.Int64Size
+	s += 22 + msgp.StringPrefixSize + len(z.PreemptedByAllocation) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 17 + msgp.Uint64Size + 11 + msgp.Int64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 13 + msgp.Int64Size + 9 + msgp.ArrayHeaderSize
+	for za0005 := range z.Services {
+		if z.Services[za0005] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Services[za0005].Msgsize()
+		}
+	}
 	return
 }
 
@@ -3875,6 +4322,100 @@ func (z *CheckRestart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z CheckRestart) Msgsize() (s int) {
 	s = 1 + 6 + msgp.IntSize + 6 + msgp.DurationSize + 15 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CheckState) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Output == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Status"
+		o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+		o = msgp.AppendString(o, z.Status)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Output"
+			o = append(o, 0xa6, 0x4f, 0x75, 0x74, 0x70, 0x75, 0x74)
+			o = msgp.AppendString(o, z.Output)
+		}
+		// string "Since"
+		o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
+		o = msgp.AppendInt64(o, z.Since)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CheckState) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Status":
+			z.Status, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Status")
+				return
+			}
+		case "Output":
+			z.Output, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Output")
+				return
+			}
+		case "Since":
+			z.Since, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Since")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CheckState) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.StringPrefixSize + len(z.Output) + 6 + msgp.Int64Size
 	return
 }
 
@@ -17236,135 +17777,171 @@ func (z *Secret) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 20
-	// string "Name"
-	o = append(o, 0xde, 0x0, 0x14, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Tags"
-	o = append(o, 0xa4, 0x54, 0x61, 0x67, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Tags)))
-	for za0001 := range z.Tags {
-		o = msgp.AppendString(o, z.Tags[za0001])
+	// check for omitted fields
+	zb0001Len := uint32(23)
+	var zb0001Mask uint32 /* 23 bits */
+	_ = zb0001Mask
+	if z.VirtualPort == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x100000
 	}
-	// string "CanaryTags"
-	o = append(o, 0xaa, 0x43, 0x61, 0x6e, 0x61, 0x72, 0x79, 0x54, 0x61, 0x67, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.CanaryTags)))
-	for za0002 := range z.CanaryTags {
-		o = msgp.AppendString(o, z.CanaryTags[za0002])
+	if z.Headless == false {
+		zb0001Len--
+		zb0001Mask |= 0x200000
 	}
-	// string "EnableTagOverride"
-	o = append(o, 0xb1, 0x45, 0x6e, 0x61, 0x62, 0x6c, 0x65, 0x54, 0x61, 0x67, 0x4f, 0x76, 0x65, 0x72, 0x72, 0x69, 0x64, 0x65)
-	o = msgp.AppendBool(o, z.EnableTagOverride)
-	// string "PortLabel"
-	o = append(o, 0xa9, 0x50, 0x6f, 0x72, 0x74, 0x4c, 0x61, 0x62, 0x65, 0x6c)
-	o = msgp.AppendString(o, z.PortLabel)
-	// string "AddressMode"
-	o = append(o, 0xab, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
-	o = msgp.AppendString(o, z.AddressMode)
-	// string "Address"
-	o = append(o, 0xa7, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
-	o = msgp.AppendString(o, z.Address)
-	// string "Checks"
-	o = append(o, 0xa6, 0x43, 0x68, 0x65, 0x63, 0x6b, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Checks)))
-	for za0003 := range z.Checks {
-		if z.Checks[za0003] == nil {
+	if z.PreferLocal == false {
+		zb0001Len--
+		zb0001Mask |= 0x400000
+	}
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Tags"
+		o = append(o, 0xa4, 0x54, 0x61, 0x67, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Tags)))
+		for za0001 := range z.Tags {
+			o = msgp.AppendString(o, z.Tags[za0001])
+		}
+		// string "CanaryTags"
+		o = append(o, 0xaa, 0x43, 0x61, 0x6e, 0x61, 0x72, 0x79, 0x54, 0x61, 0x67, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.CanaryTags)))
+		for za0002 := range z.CanaryTags {
+			o = msgp.AppendString(o, z.CanaryTags[za0002])
+		}
+		// string "EnableTagOverride"
+		o = append(o, 0xb1, 0x45, 0x6e, 0x61, 0x62, 0x6c, 0x65, 0x54, 0x61, 0x67, 0x4f, 0x76, 0x65, 0x72, 0x72, 0x69, 0x64, 0x65)
+		o = msgp.AppendBool(o, z.EnableTagOverride)
+		// string "PortLabel"
+		o = append(o, 0xa9, 0x50, 0x6f, 0x72, 0x74, 0x4c, 0x61, 0x62, 0x65, 0x6c)
+		o = msgp.AppendString(o, z.PortLabel)
+		// string "AddressMode"
+		o = append(o, 0xab, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+		o = msgp.AppendString(o, z.AddressMode)
+		// string "Address"
+		o = append(o, 0xa7, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
+		o = msgp.AppendString(o, z.Address)
+		// string "Checks"
+		o = append(o, 0xa6, 0x43, 0x68, 0x65, 0x63, 0x6b, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Checks)))
+		for za0003 := range z.Checks {
+			if z.Checks[za0003] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Checks[za0003].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Checks", za0003)
+					return
+				}
+			}
+		}
+		// string "CheckRestart"
+		o = append(o, 0xac, 0x43, 0x68, 0x65, 0x63, 0x6b, 0x52, 0x65, 0x73, 0x74, 0x61, 0x72, 0x74)
+		if z.CheckRestart == nil {
 			o = msgp.AppendNil(o)
 		} else {
-			o, err = z.Checks[za0003].MarshalMsg(o)
+			// map header, size 3
+			// string "Limit"
+			o = append(o, 0x83, 0xa5, 0x4c, 0x69, 0x6d, 0x69, 0x74)
+			o = msgp.AppendInt(o, z.CheckRestart.Limit)
+			// string "Grace"
+			o = append(o, 0xa5, 0x47, 0x72, 0x61, 0x63, 0x65)
+			o = msgp.AppendDuration(o, z.CheckRestart.Grace)
+			// string "IgnoreWarnings"
+			o = append(o, 0xae, 0x49, 0x67, 0x6e, 0x6f, 0x72, 0x65, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
+			o = msgp.AppendBool(o, z.CheckRestart.IgnoreWarnings)
+		}
+		// string "Connect"
+		o = append(o, 0xa7, 0x43, 0x6f, 0x6e, 0x6e, 0x65, 0x63, 0x74)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Connect)))
+		for za0004, za0005 := range z.Connect {
+			o = msgp.AppendString(o, za0004)
+			o, err = msgp.AppendIntf(o, za0005)
 			if err != nil {
-				err = msgp.WrapError(err, "Checks", za0003)
+				err = msgp.WrapError(err, "Connect", za0004)
 				return
 			}
 		}
-	}
-	// string "CheckRestart"
-	o = append(o, 0xac, 0x43, 0x68, 0x65, 0x63, 0x6b, 0x52, 0x65, 0x73, 0x74, 0x61, 0x72, 0x74)
-	if z.CheckRestart == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 3
-		// string "Limit"
-		o = append(o, 0x83, 0xa5, 0x4c, 0x69, 0x6d, 0x69, 0x74)
-		o = msgp.AppendInt(o, z.CheckRestart.Limit)
-		// string "Grace"
-		o = append(o, 0xa5, 0x47, 0x72, 0x61, 0x63, 0x65)
-		o = msgp.AppendDuration(o, z.CheckRestart.Grace)
-		// string "IgnoreWarnings"
-		o = append(o, 0xae, 0x49, 0x67, 0x6e, 0x6f, 0x72, 0x65, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
-		o = msgp.AppendBool(o, z.CheckRestart.IgnoreWarnings)
-	}
-	// string "Connect"
-	o = append(o, 0xa7, 0x43, 0x6f, 0x6e, 0x6e, 0x65, 0x63, 0x74)
-	o = msgp.AppendMapHeader(o, uint32(len(z.Connect)))
-	for za0004, za0005 := range z.Connect {
-		o = msgp.AppendString(o, za0004)
-		o, err = msgp.AppendIntf(o, za0005)
-		if err != nil {
-			err = msgp.WrapError(err, "Connect", za0004)
-			return
+		// string "Meta"
+		o = append(o, 0xa4, 0x4d, 0x65, 0x74, 0x61)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Meta)))
+		for za0006, za0007 := range z.Meta {
+			o = msgp.AppendString(o, za0006)
+			o = msgp.AppendString(o, za0007)
+		}
+		// string "CanaryMeta"
+		o = append(o, 0xaa, 0x43, 0x61, 0x6e, 0x61, 0x72, 0x79, 0x4d, 0x65, 0x74, 0x61)
+		o = msgp.AppendMapHeader(o, uint32(len(z.CanaryMeta)))
+		for za0008, za0009 := range z.CanaryMeta {
+			o = msgp.AppendString(o, za0008)
+			o = msgp.AppendString(o, za0009)
+		}
+		// string "TaggedAddresses"
+		o = append(o, 0xaf, 0x54, 0x61, 0x67, 0x67, 0x65, 0x64, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x65, 0x73)
+		o = msgp.AppendMapHeader(o, uint32(len(z.TaggedAddresses)))
+		for za0010, za0011 := range z.TaggedAddresses {
+			o = msgp.AppendString(o, za0010)
+			o = msgp.AppendString(o, za0011)
+		}
+		// string "TaskName"
+		o = append(o, 0xa8, 0x54, 0x61, 0x73, 0x6b, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.TaskName)
+		// string "OnUpdate"
+		o = append(o, 0xa8, 0x4f, 0x6e, 0x55, 0x70, 0x64, 0x61, 0x74, 0x65)
+		o = msgp.AppendString(o, z.OnUpdate)
+		// string "Identity"
+		o = append(o, 0xa8, 0x49, 0x64, 0x65, 0x6e, 0x74, 0x69, 0x74, 0x79)
+		if z.Identity == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Identity.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Identity")
+				return
+			}
+		}
+		// string "Weights"
+		o = append(o, 0xa7, 0x57, 0x65, 0x69, 0x67, 0x68, 0x74, 0x73)
+		if z.Weights == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 2
+			// string "Passing"
+			o = append(o, 0x82, 0xa7, 0x50, 0x61, 0x73, 0x73, 0x69, 0x6e, 0x67)
+			o = msgp.AppendInt(o, z.Weights.Passing)
+			// string "Warning"
+			o = append(o, 0xa7, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67)
+			o = msgp.AppendInt(o, z.Weights.Warning)
+		}
+		// string "Provider"
+		o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x76, 0x69, 0x64, 0x65, 0x72)
+		o = msgp.AppendString(o, z.Provider)
+		// string "Cluster"
+		o = append(o, 0xa7, 0x43, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72)
+		o = msgp.AppendString(o, z.Cluster)
+		// string "Kind"
+		o = append(o, 0xa4, 0x4b, 0x69, 0x6e, 0x64)
+		o = msgp.AppendString(o, z.Kind)
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+			// string "VirtualPort"
+			o = append(o, 0xab, 0x56, 0x69, 0x72, 0x74, 0x75, 0x61, 0x6c, 0x50, 0x6f, 0x72, 0x74)
+			o = msgp.AppendInt(o, z.VirtualPort)
+		}
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+			// string "Headless"
+			o = append(o, 0xa8, 0x48, 0x65, 0x61, 0x64, 0x6c, 0x65, 0x73, 0x73)
+			o = msgp.AppendBool(o, z.Headless)
+		}
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+			// string "PreferLocal"
+			o = append(o, 0xab, 0x50, 0x72, 0x65, 0x66, 0x65, 0x72, 0x4c, 0x6f, 0x63, 0x61, 0x6c)
+			o = msgp.AppendBool(o, z.PreferLocal)
 		}
 	}
-	// string "Meta"
-	o = append(o, 0xa4, 0x4d, 0x65, 0x74, 0x61)
-	o = msgp.AppendMapHeader(o, uint32(len(z.Meta)))
-	for za0006, za0007 := range z.Meta {
-		o = msgp.AppendString(o, za0006)
-		o = msgp.AppendString(o, za0007)
-	}
-	// string "CanaryMeta"
-	o = append(o, 0xaa, 0x43, 0x61, 0x6e, 0x61, 0x72, 0x79, 0x4d, 0x65, 0x74, 0x61)
-	o = msgp.AppendMapHeader(o, uint32(len(z.CanaryMeta)))
-	for za0008, za0009 := range z.CanaryMeta {
-		o = msgp.AppendString(o, za0008)
-		o = msgp.AppendString(o, za0009)
-	}
-	// string "TaggedAddresses"
-	o = append(o, 0xaf, 0x54, 0x61, 0x67, 0x67, 0x65, 0x64, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x65, 0x73)
-	o = msgp.AppendMapHeader(o, uint32(len(z.TaggedAddresses)))
-	for za0010, za0011 := range z.TaggedAddresses {
-		o = msgp.AppendString(o, za0010)
-		o = msgp.AppendString(o, za0011)
-	}
-	// string "TaskName"
-	o = append(o, 0xa8, 0x54, 0x61, 0x73, 0x6b, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.TaskName)
-	// string "OnUpdate"
-	o = append(o, 0xa8, 0x4f, 0x6e, 0x55, 0x70, 0x64, 0x61, 0x74, 0x65)
-	o = msgp.AppendString(o, z.OnUpdate)
-	// string "Identity"
-	o = append(o, 0xa8, 0x49, 0x64, 0x65, 0x6e, 0x74, 0x69, 0x74, 0x79)
-	if z.Identity == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Identity.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Identity")
-			return
-		}
-	}
-	// string "Weights"
-	o = append(o, 0xa7, 0x57, 0x65, 0x69, 0x67, 0x68, 0x74, 0x73)
-	if z.Weights == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 2
-		// string "Passing"
-		o = append(o, 0x82, 0xa7, 0x50, 0x61, 0x73, 0x73, 0x69, 0x6e, 0x67)
-		o = msgp.AppendInt(o, z.Weights.Passing)
-		// string "Warning"
-		o = append(o, 0xa7, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67)
-		o = msgp.AppendInt(o, z.Weights.Warning)
-	}
-	// string "Provider"
-	o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x76, 0x69, 0x64, 0x65, 0x72)
-	o = msgp.AppendString(o, z.Provider)
-	// string "Cluster"
-	o = append(o, 0xa7, 0x43, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72)
-	o = msgp.AppendString(o, z.Cluster)
-	// string "Kind"
-	o = append(o, 0xa4, 0x4b, 0x69, 0x6e, 0x64)
-	o = msgp.AppendString(o, z.Kind)
 	return
 }
 
@@ -17741,6 +18318,24 @@ func (z *Service) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Kind")
 				return
 			}
+		case "VirtualPort":
+			z.VirtualPort, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VirtualPort")
+				return
+			}
+		case "Headless":
+			z.Headless, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Headless")
+				return
+			}
+		case "PreferLocal":
+			z.PreferLocal, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PreferLocal")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -17817,7 +18412,110 @@ func (z *Service) Msgsize() (s int) {
 	} else {
 		s += 1 + 8 + msgp.IntSize + 8 + msgp.IntSize
 	}
-	s += 9 + msgp.StringPrefixSize + len(z.Provider) + 8 + msgp.StringPrefixSize + len(z.Cluster) + 5 + msgp.StringPrefixSize + len(z.Kind)
+	s += 9 + msgp.StringPrefixSize + len(z.Provider) + 8 + msgp.StringPrefixSize + len(z.Cluster) + 5 + msgp.StringPrefixSize + len(z.Kind) + 12 + msgp.IntSize + 9 + msgp.BoolSize + 12 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ServiceAddress) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Instance == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Instance"
+			o = append(o, 0xa8, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65)
+			o = msgp.AppendString(o, z.Instance)
+		}
+		// string "Address"
+		o = append(o, 0xa7, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
+		o = msgp.AppendString(o, z.Address)
+		// string "CreateIndex"
+		o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.CreateIndex)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ServiceAddress) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Instance":
+			z.Instance, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Instance")
+				return
+			}
+		case "Address":
+			z.Address, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Address")
+				return
+			}
+		case "CreateIndex":
+			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateIndex")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ServiceAddress) Msgsize() (s int) {
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.StringPrefixSize + len(z.Instance) + 8 + msgp.StringPrefixSize + len(z.Address) + 12 + msgp.Uint64Size
 	return
 }
 
@@ -18245,11 +18943,63 @@ func (z *ServiceCheck) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z ServiceNetwork) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Range"
+	o = append(o, 0x81, 0xa5, 0x52, 0x61, 0x6e, 0x67, 0x65)
+	o = msgp.AppendString(o, z.Range)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ServiceNetwork) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Range":
+			z.Range, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Range")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z ServiceNetwork) Msgsize() (s int) {
+	s = 1 + 6 + msgp.StringPrefixSize + len(z.Range)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *ServiceRegistration) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 12
+	// map header, size 14
 	// string "ID"
-	o = append(o, 0x8c, 0xa2, 0x49, 0x44)
+	o = append(o, 0x8e, 0xa2, 0x49, 0x44)
 	o = msgp.AppendString(o, z.ID)
 	// string "ServiceName"
 	o = append(o, 0xab, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x4e, 0x61, 0x6d, 0x65)
@@ -18281,6 +19031,16 @@ func (z *ServiceRegistration) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Port"
 	o = append(o, 0xa4, 0x50, 0x6f, 0x72, 0x74)
 	o = msgp.AppendInt(o, z.Port)
+	// string "Route"
+	o = append(o, 0xa5, 0x52, 0x6f, 0x75, 0x74, 0x65)
+	o, err = z.Route.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Route")
+		return
+	}
+	// string "Status"
+	o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+	o = msgp.AppendString(o, z.Status)
 	// string "CreateIndex"
 	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
 	o = msgp.AppendUint64(o, z.CreateIndex)
@@ -18381,6 +19141,18 @@ func (z *ServiceRegistration) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Port")
 				return
 			}
+		case "Route":
+			bts, err = z.Route.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Route")
+				return
+			}
+		case "Status":
+			z.Status, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Status")
+				return
+			}
 		case "CreateIndex":
 			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -18411,7 +19183,140 @@ func (z *ServiceRegistration) Msgsize() (s int) {
 	for za0001 := range z.Tags {
 		s += msgp.StringPrefixSize + len(z.Tags[za0001])
 	}
-	s += 8 + msgp.StringPrefixSize + len(z.Address) + 5 + msgp.IntSize + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	s += 8 + msgp.StringPrefixSize + len(z.Address) + 5 + msgp.IntSize + 6 + z.Route.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Status) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ServiceRoute) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
+	_ = zb0001Mask
+	if z.Instance == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Headless == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.PreferLocal == false {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "VirtualPort"
+		o = append(o, 0xab, 0x56, 0x69, 0x72, 0x74, 0x75, 0x61, 0x6c, 0x50, 0x6f, 0x72, 0x74)
+		o = msgp.AppendInt(o, z.VirtualPort)
+		// string "Local"
+		o = append(o, 0xa5, 0x4c, 0x6f, 0x63, 0x61, 0x6c)
+		o = msgp.AppendString(o, z.Local)
+		// string "Remote"
+		o = append(o, 0xa6, 0x52, 0x65, 0x6d, 0x6f, 0x74, 0x65)
+		o = msgp.AppendString(o, z.Remote)
+		// string "Weight"
+		o = append(o, 0xa6, 0x57, 0x65, 0x69, 0x67, 0x68, 0x74)
+		o = msgp.AppendInt(o, z.Weight)
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Instance"
+			o = append(o, 0xa8, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65)
+			o = msgp.AppendString(o, z.Instance)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Headless"
+			o = append(o, 0xa8, 0x48, 0x65, 0x61, 0x64, 0x6c, 0x65, 0x73, 0x73)
+			o = msgp.AppendBool(o, z.Headless)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "PreferLocal"
+			o = append(o, 0xab, 0x50, 0x72, 0x65, 0x66, 0x65, 0x72, 0x4c, 0x6f, 0x63, 0x61, 0x6c)
+			o = msgp.AppendBool(o, z.PreferLocal)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ServiceRoute) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "VirtualPort":
+			z.VirtualPort, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VirtualPort")
+				return
+			}
+		case "Local":
+			z.Local, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Local")
+				return
+			}
+		case "Remote":
+			z.Remote, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Remote")
+				return
+			}
+		case "Weight":
+			z.Weight, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Weight")
+				return
+			}
+		case "Instance":
+			z.Instance, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Instance")
+				return
+			}
+		case "Headless":
+			z.Headless, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Headless")
+				return
+			}
+		case "PreferLocal":
+			z.PreferLocal, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PreferLocal")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ServiceRoute) Msgsize() (s int) {
+	s = 1 + 12 + msgp.IntSize + 6 + msgp.StringPrefixSize + len(z.Local) + 7 + msgp.StringPrefixSize + len(z.Remote) + 7 + msgp.IntSize + 9 + msgp.StringPrefixSize + len(z.Instance) + 9 + msgp.BoolSize + 12 + msgp.BoolSize
 	return
 }
 

@@ -50,7 +50,7 @@ var supported = map[string]string{
 	"NUMAResource":    "Affinity",
 	"RequestedDevice": "Name Count Constraints Affinities",
 	"LogConfig":       "MaxFiles MaxFileSizeMB Disabled",
-	"Service": `Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
+	"Service": `VirtualPort Headless PreferLocal Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
 		TaggedAddresses TaskName OnUpdate Weights Provider`,
 	"ServiceWeights": "Passing Warning",
 	"CheckRestart":   "Limit Grace IgnoreWarnings",

@@ -40,6 +40,18 @@ type NetworkRequest struct {
 	// Isolated asks for a namespace with nothing but a loopback, and no ports.
 	Isolated bool
 	Ports    []PublishedPort
+	// Namespace is the job's: short names that are asked from inside mean its services.
+	Namespace string
+	Upstreams []Upstream
+}
+
+// Upstream leads from a local port inside a network to a service.
+type Upstream struct {
+	// Address and Port are dialled inside; an empty Address is 127.0.0.1.
+	Address string
+	Port    int
+	// Namespace and Service name the destination; its lowest port is meant.
+	Namespace, Service string
 }
 
 // PublishedPort leads from a port of the machine, TCP and UDP, to one of the network.
@@ -52,6 +64,11 @@ type PublishedPort struct {
 	To int
 	// Soft ports are left out where another program has them.
 	Soft bool
+	// MembersOnly ports accept the cluster's nodes only. With HostPort 0 the plugin chooses a
+	// number above the dynamic ports, and keeps it for the network's life.
+	MembersOnly bool
+	// Loopback has To reach a program that listens at 127.0.0.1 inside, as behind a sidecar.
+	Loopback bool
 }
 
 // LabelGateway is the label of a NetworkIsolation with the machine's address from inside.
@@ -66,4 +83,6 @@ type NetworkStatus struct {
 	Interface, Address, Gateway string
 	// DNS are the name servers that work from inside; nil when isolated.
 	DNS *DNSConfig
+	// Chosen are the host ports that the plugin chose, by label.
+	Chosen map[string]int
 }

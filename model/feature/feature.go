@@ -101,10 +101,12 @@ const (
 	// Counts keeps the count that a scaled group was registered with, and the scheduler
 	// setting NodeLimitForFeasibilityChecks: older servers would drop both.
 	Counts Level = 24
+	// Services keeps the catalogue and virtual addresses: older servers have neither table.
+	Services Level = 25
 )
 
 // Newest is the level that this binary understands, and all below it.
-const Newest = Counts
+const Newest = Services
 
 // Description says what a level brings.
 type Description struct {
@@ -140,6 +142,7 @@ func All() []Description {
 		{Networks, "networks", "Groups have a network of their own, and tasks ports of their own."},
 		{Holds, "holds", "Every leader waits for an agent that was told to end, and for the operator after another cluster's snapshot was restored."},
 		{Counts, "counts", "A count that was scaled stays when a job file is run again with the same count."},
+		{Services, "services", "Services are registered, and have virtual addresses and names."},
 	}
 }
 

@@ -1,0 +1,95 @@
+package model
+
+// DefaultServiceRange holds the virtual addresses. No network routes 240.0.0.0/4, so the
+// range overlaps none.
+const DefaultServiceRange = "240.96.0.0/16"
+
+// AttrServices is the attribute of nodes whose agent registers services and runs checks.
+const AttrServices = "steppe.services"
+
+// Statuses of a check, and of a service instance: that of its worst check.
+const (
+	CheckPassing  = "passing"
+	CheckWarning  = "warning"
+	CheckCritical = "critical"
+	CheckPending  = "pending" // no result yet
+)
+
+// AllocService is a service block as the node runs it, with everything interpolated. A node
+// reports it from the start of its tasks until they are about to stop.
+type AllocService struct {
+	ID              string // of its registration
+	Name            string
+	Task            string `msg:",omitempty" json:",omitempty"` // "" of a group's service
+	Tags            []string
+	Meta            map[string]string `msg:",omitempty" json:",omitempty"`
+	TaggedAddresses map[string]string `msg:",omitempty" json:",omitempty"`
+	// Address and Port are announced, as the address mode says.
+	Address string
+	Port    int
+	Route   ServiceRoute
+	Status  string
+	Checks  []*CheckState `msg:",omitempty" json:",omitempty"`
+	// Note says in words what differs from the job file, such as a connect block without TLS.
+	Note string `msg:",omitempty" json:",omitempty"`
+}
+
+// ServiceRoute says how connections to a virtual address reach one instance.
+type ServiceRoute struct {
+	// VirtualPort is the port at the virtual address; 0 of a service without a port.
+	VirtualPort int
+	// Local and Remote are "address:port" from the instance's node and from others; "" = no way.
+	Local, Remote string
+	Weight        int
+	// Instance is the ordinal in a stateful group, else the allocation's short id for a
+	// headless service, else "". An instance has a virtual address of its own.
+	Instance    string `msg:",omitempty" json:",omitempty"`
+	Headless    bool   `msg:",omitempty" json:",omitempty"`
+	PreferLocal bool   `msg:",omitempty" json:",omitempty"`
+}
+
+// CheckState is a check's last change of status. Results that change nothing stay on the node.
+type CheckState struct {
+	Name   string
+	Status string
+	Output string `msg:",omitempty" json:",omitempty"` // one short line, unless it passes
+	Since  int64  // unix ns
+}
+
+// ServiceRegistration is one instance in the catalogue. It is derived from an AllocService
+// of an allocation that runs, and is meant to, on a node that is not down.
+type ServiceRegistration struct {
+	ID          string
+	ServiceName string
+	Namespace   string
+	NodeID      string
+	Datacenter  string
+	JobID       string
+	AllocID     string
+	Tags        []string
+	Address     string
+	Port        int
+	Route       ServiceRoute
+	Status      string
+	CreateIndex uint64
+	ModifyIndex uint64
+}
+
+// Ready tells whether the instance gets new connections.
+func (r *ServiceRegistration) Ready() bool {
+	return r.Status == CheckPassing || r.Status == CheckWarning
+}
+
+// ServiceAddress is the virtual address of a service, or of one instance of it.
+type ServiceAddress struct {
+	Namespace   string
+	Name        string
+	Instance    string `msg:",omitempty" json:",omitempty"` // see ServiceRoute
+	Address     string
+	CreateIndex uint64
+}
+
+// ServiceNetwork is the cluster's range of virtual addresses.
+type ServiceNetwork struct {
+	Range string
+}

@@ -1,0 +1,60 @@
+package plugins
+
+import (
+	"context"
+	"net/netip"
+)
+
+// ServiceBalancer makes the cluster's services reachable on a machine, by virtual address
+// and by name. What it was told last stays in force while the agent is away.
+type ServiceBalancer interface {
+	// SyncServices returns when new connections and lookups follow the update. After an error,
+	// and to a new process, the agent sends a full one.
+	SyncServices(ctx context.Context, u *ServiceUpdate) error
+}
+
+// ServiceUpdate is the catalogue, or a change of it.
+type ServiceUpdate struct {
+	// Full replaces all services. Without any, nothing of them stays on the machine.
+	Full bool
+	// Range holds the virtual addresses; it is valid where there are services.
+	Range netip.Prefix
+	// Services replace those of their name.
+	Services []*Service
+	Removed  []ServiceName
+	// Members are the addresses of all nodes; in a change, none means as before.
+	Members []netip.Addr
+}
+
+// ServiceName names a service.
+type ServiceName struct{ Namespace, Name string }
+
+// Service is a name with its virtual addresses and instances.
+type Service struct {
+	ServiceName
+	// Address balances over the ready endpoints. It is invalid when the range is used up.
+	Address netip.Addr
+	// Instances are the addresses of single instances: each leads to the endpoints with that
+	// Instance, ready or not, so that peers can find each other before they are ready.
+	Instances map[string]netip.Addr
+	// Headless has the name answer with the addresses of the ready instances.
+	Headless bool
+	// PreferLocal chooses among the ready local endpoints while there are some.
+	PreferLocal bool
+	Endpoints   []Endpoint
+}
+
+// Endpoint is one port of one instance, TCP and UDP.
+type Endpoint struct {
+	// Port is dialled at the virtual address; 0 of a service without a port.
+	Port int
+	// Target is where this machine sends the connection; invalid where there is no way.
+	Target netip.AddrPort
+	// Announced is what SRV records say; invalid where the job announces a host name.
+	Announced    netip.AddrPort
+	Local, Ready bool
+	Weight       int
+	Instance     string
+	// Tags are those that can be a label of a name.
+	Tags []string
+}
