@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"io"
 
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire"
@@ -16,7 +17,10 @@ type Network struct {
 	client network.NetworkClient
 }
 
-var _ plugins.Network = (*Network)(nil)
+var (
+	_ plugins.Network         = (*Network)(nil)
+	_ plugins.ServiceBalancer = (*Network)(nil)
+)
 
 // NewNetwork speaks over conn, which stays the caller's to close.
 func NewNetwork(conn grpc.ClientConnInterface) *Network {
@@ -63,4 +67,24 @@ func (n *Network) Attached(ctx context.Context) ([]string, error) {
 		return nil, wire.FromError(err)
 	}
 	return r.Ids, nil
+}
+
+// SyncServices implements plugins.ServiceBalancer. The error of a plugin that is no balancer
+// is errors.ErrUnsupported.
+func (n *Network) SyncServices(ctx context.Context, u *plugins.ServiceUpdate) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := n.client.SyncServices(ctx)
+	if err != nil {
+		return wire.FromError(err)
+	}
+	for part := range wire.ToServiceUpdate(u) {
+		if err := stream.Send(part); errors.Is(err, io.EOF) {
+			break // the answer has the reason
+		} else if err != nil {
+			return wire.FromError(err)
+		}
+	}
+	_, err = stream.CloseAndRecv()
+	return wire.FromError(err)
 }

@@ -3,7 +3,9 @@ package proxy_test
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/steppe-project/steppe/plugins"
@@ -16,12 +18,14 @@ import (
 // wired is a network plugin that remembers what it was asked for.
 type wired struct {
 	plugins.Network
-	asked *plugins.NetworkRequest
+	asked  *plugins.NetworkRequest
+	update *plugins.ServiceUpdate
 }
 
 var attached = plugins.NetworkStatus{
 	ID: "a", Path: "/run/netns/a", Interface: "eth0", Address: "172.26.64.2", Gateway: "172.26.64.1",
-	DNS: &plugins.DNSConfig{Servers: []string{"192.0.2.1"}, Searches: []string{"example.org"}},
+	DNS:    &plugins.DNSConfig{Servers: []string{"192.0.2.1"}, Searches: []string{"example.org"}},
+	Chosen: map[string]int{"http": 32001},
 }
 
 func (w *wired) PluginInfo(context.Context) (*plugins.Info, error) {
@@ -64,7 +68,8 @@ func TestNetwork(t *testing.T) {
 	if f := receive(ch); f == nil || f.Health != plugins.Healthy || f.Description != "ready" {
 		t.Errorf("fingerprint %+v", f)
 	}
-	r := &plugins.NetworkRequest{ID: "a", Ports: []plugins.PublishedPort{{Label: "http", HostIP: "192.0.2.7", HostPort: 8080, To: 80}}}
+	r := &plugins.NetworkRequest{ID: "a", Ports: []plugins.PublishedPort{{Label: "http", HostIP: "192.0.2.7", HostPort: 8080, To: 80, MembersOnly: true, Loopback: true}}}
+	r.Namespace, r.Upstreams = "shop", []plugins.Upstream{{Address: "127.0.0.2", Port: 5432, Namespace: "data", Service: "db"}}
 	if got, err := n.Attach(ctx, r); err != nil || !reflect.DeepEqual(got, &attached) || !reflect.DeepEqual(w.asked, r) {
 		t.Errorf("Attach: %+v, %v; the plugin was asked for %+v", got, err, w.asked)
 	}
@@ -98,5 +103,39 @@ func TestCarelessNetwork(t *testing.T) {
 	}
 	if err := n.Detach(deadline(t), "a"); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("Detach: %v", err)
+	}
+}
+
+func (w *wired) SyncServices(_ context.Context, u *plugins.ServiceUpdate) error {
+	w.update = u
+	return nil
+}
+
+// TestSyncServices sends a catalogue that is larger than gRPC's default limit for a message.
+func TestSyncServices(t *testing.T) {
+	addr := netip.MustParseAddr("240.96.0.1")
+	large := &plugins.ServiceUpdate{
+		Full: true, Range: netip.MustParsePrefix("240.96.0.0/16"), Members: []netip.Addr{netip.MustParseAddr("192.0.2.1")},
+		Removed: []plugins.ServiceName{{Namespace: "a", Name: "b"}}, Services: []*plugins.Service{{Endpoints: []plugins.Endpoint{{}}}},
+	}
+	for range 100 {
+		large.Services = append(large.Services, &plugins.Service{
+			ServiceName: plugins.ServiceName{Namespace: "shop", Name: "web"}, Address: addr, Instances: map[string]netip.Addr{"0": addr.Next()}, Headless: true, PreferLocal: true,
+			Endpoints: []plugins.Endpoint{{
+				Port: 80, Target: netip.MustParseAddrPort("192.0.2.1:81"), Announced: netip.MustParseAddrPort("[2001:db8::1]:0"),
+				Local: true, Ready: true, Weight: 3, Instance: "0", Tags: []string{strings.Repeat("x", 50_000)},
+			}},
+		})
+	}
+	w := &wired{}
+	n := proxy.NewNetwork(connect(t, func(s *grpc.Server) { serve.RegisterNetwork(s, w) }))
+	for i, u := range []*plugins.ServiceUpdate{large, {Full: true}} {
+		if err := n.SyncServices(deadline(t), u); err != nil || !reflect.DeepEqual(w.update, u) {
+			t.Errorf("update %d did not arrive as it was sent: %v", i, err)
+		}
+	}
+	plain := proxy.NewNetwork(connect(t, func(s *grpc.Server) { serve.RegisterNetwork(s, struct{ plugins.Network }{w}) }))
+	if err := plain.SyncServices(deadline(t), large); !errors.Is(err, errors.ErrUnsupported) {
+		t.Errorf("a plugin that is no balancer: %v", err)
 	}
 }

@@ -2,6 +2,8 @@ package serve
 
 import (
 	"context"
+	"errors"
+	"io"
 
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/wire"
@@ -46,4 +48,26 @@ func (s *networkServer) Detach(ctx context.Context, r *network.DetachRequest) (*
 func (s *networkServer) Attached(ctx context.Context, _ *network.AttachedRequest) (*network.AttachedResponse, error) {
 	ids, err := s.impl.Attached(ctx)
 	return &network.AttachedResponse{Ids: ids}, wire.ToError(err)
+}
+
+func (s *networkServer) SyncServices(stream grpc.ClientStreamingServer[network.ServiceUpdate, network.SyncServicesResponse]) error {
+	balancer, ok := s.impl.(plugins.ServiceBalancer)
+	if !ok {
+		return s.UnimplementedNetworkServer.SyncServices(stream)
+	}
+	u := &plugins.ServiceUpdate{}
+	for {
+		part, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		wire.AddServiceUpdate(u, part)
+	}
+	if err := balancer.SyncServices(stream.Context(), u); err != nil {
+		return wire.ToError(err)
+	}
+	return stream.SendAndClose(&network.SyncServicesResponse{})
 }

@@ -10,7 +10,7 @@ func ToNetworkRequest(r *plugins.NetworkRequest) *network.AttachRequest {
 	if r == nil {
 		return nil
 	}
-	return &network.AttachRequest{Id: r.ID, Isolated: r.Isolated, Ports: each(r.Ports, toPublished)}
+	return &network.AttachRequest{Id: r.ID, Isolated: r.Isolated, Ports: each(r.Ports, toPublished), Namespace: r.Namespace, Upstreams: each(r.Upstreams, toUpstream)}
 }
 
 // FromNetworkRequest converts what asks for a network.
@@ -18,15 +18,29 @@ func FromNetworkRequest(p *network.AttachRequest) *plugins.NetworkRequest {
 	if p == nil {
 		return nil
 	}
-	return &plugins.NetworkRequest{ID: p.Id, Isolated: p.Isolated, Ports: each(p.Ports, fromPublished)}
+	return &plugins.NetworkRequest{ID: p.Id, Isolated: p.Isolated, Ports: each(p.Ports, fromPublished), Namespace: p.Namespace, Upstreams: each(p.Upstreams, fromUpstream)}
+}
+
+func toUpstream(u plugins.Upstream) *network.Upstream {
+	return &network.Upstream{Address: u.Address, Port: int32Of(u.Port), Namespace: u.Namespace, Service: u.Service}
+}
+
+func fromUpstream(p *network.Upstream) plugins.Upstream {
+	return plugins.Upstream{Address: p.GetAddress(), Port: int(p.GetPort()), Namespace: p.GetNamespace(), Service: p.GetService()}
 }
 
 func toPublished(p plugins.PublishedPort) *network.PublishedPort {
-	return &network.PublishedPort{Label: p.Label, HostIp: p.HostIP, HostPort: int32Of(p.HostPort), To: int32Of(p.To), Soft: p.Soft}
+	return &network.PublishedPort{
+		Label: p.Label, HostIp: p.HostIP, HostPort: int32Of(p.HostPort), To: int32Of(p.To),
+		Soft: p.Soft, MembersOnly: p.MembersOnly, Loopback: p.Loopback,
+	}
 }
 
 func fromPublished(p *network.PublishedPort) plugins.PublishedPort {
-	return plugins.PublishedPort{Label: p.GetLabel(), HostIP: p.GetHostIp(), HostPort: int(p.GetHostPort()), To: int(p.GetTo()), Soft: p.GetSoft()}
+	return plugins.PublishedPort{
+		Label: p.GetLabel(), HostIP: p.GetHostIp(), HostPort: int(p.GetHostPort()), To: int(p.GetTo()),
+		Soft: p.GetSoft(), MembersOnly: p.GetMembersOnly(), Loopback: p.GetLoopback(),
+	}
 }
 
 // ToNetworkStatus converts a network that is there.
@@ -37,7 +51,7 @@ func ToNetworkStatus(s *plugins.NetworkStatus) *network.AttachResponse {
 	return &network.AttachResponse{
 		Id: s.ID, Path: s.Path,
 		Interface: s.Interface, Address: s.Address, Gateway: s.Gateway,
-		Dns: toDNS(s.DNS),
+		Dns: toDNS(s.DNS), Chosen: eachValue(s.Chosen, int32Of),
 	}
 }
 
@@ -49,6 +63,6 @@ func FromNetworkStatus(p *network.AttachResponse) *plugins.NetworkStatus {
 	return &plugins.NetworkStatus{
 		ID: p.Id, Path: p.Path,
 		Interface: p.Interface, Address: p.Address, Gateway: p.Gateway,
-		DNS: fromDNS(p.Dns),
+		DNS: fromDNS(p.Dns), Chosen: eachValue(p.Chosen, func(n int32) int { return int(n) }),
 	}
 }

@@ -65,6 +65,8 @@ type AttachRequest struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Isolated      bool                   `protobuf:"varint,2,opt,name=isolated,proto3" json:"isolated,omitempty"`
 	Ports         []*PublishedPort       `protobuf:"bytes,3,rep,name=ports,proto3" json:"ports,omitempty"`
+	Namespace     string                 `protobuf:"bytes,4,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Upstreams     []*Upstream            `protobuf:"bytes,5,rep,name=upstreams,proto3" json:"upstreams,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,6 +122,88 @@ func (x *AttachRequest) GetPorts() []*PublishedPort {
 	return nil
 }
 
+func (x *AttachRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *AttachRequest) GetUpstreams() []*Upstream {
+	if x != nil {
+		return x.Upstreams
+	}
+	return nil
+}
+
+type Upstream struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	Port          int32                  `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`
+	Namespace     string                 `protobuf:"bytes,3,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Service       string                 `protobuf:"bytes,4,opt,name=service,proto3" json:"service,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Upstream) Reset() {
+	*x = Upstream{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Upstream) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Upstream) ProtoMessage() {}
+
+func (x *Upstream) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Upstream.ProtoReflect.Descriptor instead.
+func (*Upstream) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Upstream) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Upstream) GetPort() int32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *Upstream) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *Upstream) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
 type PublishedPort struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Label         string                 `protobuf:"bytes,1,opt,name=label,proto3" json:"label,omitempty"`
@@ -127,13 +211,15 @@ type PublishedPort struct {
 	HostPort      int32                  `protobuf:"varint,3,opt,name=host_port,json=hostPort,proto3" json:"host_port,omitempty"`
 	To            int32                  `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	Soft          bool                   `protobuf:"varint,5,opt,name=soft,proto3" json:"soft,omitempty"`
+	MembersOnly   bool                   `protobuf:"varint,6,opt,name=members_only,json=membersOnly,proto3" json:"members_only,omitempty"`
+	Loopback      bool                   `protobuf:"varint,7,opt,name=loopback,proto3" json:"loopback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PublishedPort) Reset() {
 	*x = PublishedPort{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[2]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -145,7 +231,7 @@ func (x *PublishedPort) String() string {
 func (*PublishedPort) ProtoMessage() {}
 
 func (x *PublishedPort) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[2]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -158,7 +244,7 @@ func (x *PublishedPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishedPort.ProtoReflect.Descriptor instead.
 func (*PublishedPort) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{2}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PublishedPort) GetLabel() string {
@@ -196,6 +282,20 @@ func (x *PublishedPort) GetSoft() bool {
 	return false
 }
 
+func (x *PublishedPort) GetMembersOnly() bool {
+	if x != nil {
+		return x.MembersOnly
+	}
+	return false
+}
+
+func (x *PublishedPort) GetLoopback() bool {
+	if x != nil {
+		return x.Loopback
+	}
+	return false
+}
+
 type AttachResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -204,13 +304,14 @@ type AttachResponse struct {
 	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	Gateway       string                 `protobuf:"bytes,5,opt,name=gateway,proto3" json:"gateway,omitempty"`
 	Dns           *driver.DNSConfig      `protobuf:"bytes,6,opt,name=dns,proto3" json:"dns,omitempty"`
+	Chosen        map[string]int32       `protobuf:"bytes,7,rep,name=chosen,proto3" json:"chosen,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AttachResponse) Reset() {
 	*x = AttachResponse{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[3]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -222,7 +323,7 @@ func (x *AttachResponse) String() string {
 func (*AttachResponse) ProtoMessage() {}
 
 func (x *AttachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[3]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -235,7 +336,7 @@ func (x *AttachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachResponse.ProtoReflect.Descriptor instead.
 func (*AttachResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{3}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AttachResponse) GetId() string {
@@ -280,6 +381,13 @@ func (x *AttachResponse) GetDns() *driver.DNSConfig {
 	return nil
 }
 
+func (x *AttachResponse) GetChosen() map[string]int32 {
+	if x != nil {
+		return x.Chosen
+	}
+	return nil
+}
+
 type CheckRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -289,7 +397,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[4]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +409,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[4]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +422,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{4}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CheckRequest) GetId() string {
@@ -332,7 +440,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[5]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -344,7 +452,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[5]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -357,7 +465,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{5}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{6}
 }
 
 type DetachRequest struct {
@@ -369,7 +477,7 @@ type DetachRequest struct {
 
 func (x *DetachRequest) Reset() {
 	*x = DetachRequest{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[6]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -381,7 +489,7 @@ func (x *DetachRequest) String() string {
 func (*DetachRequest) ProtoMessage() {}
 
 func (x *DetachRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[6]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -394,7 +502,7 @@ func (x *DetachRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachRequest.ProtoReflect.Descriptor instead.
 func (*DetachRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{6}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DetachRequest) GetId() string {
@@ -412,7 +520,7 @@ type DetachResponse struct {
 
 func (x *DetachResponse) Reset() {
 	*x = DetachResponse{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[7]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -424,7 +532,7 @@ func (x *DetachResponse) String() string {
 func (*DetachResponse) ProtoMessage() {}
 
 func (x *DetachResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[7]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -437,7 +545,7 @@ func (x *DetachResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DetachResponse.ProtoReflect.Descriptor instead.
 func (*DetachResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{7}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{8}
 }
 
 type AttachedRequest struct {
@@ -448,7 +556,7 @@ type AttachedRequest struct {
 
 func (x *AttachedRequest) Reset() {
 	*x = AttachedRequest{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[8]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -460,7 +568,7 @@ func (x *AttachedRequest) String() string {
 func (*AttachedRequest) ProtoMessage() {}
 
 func (x *AttachedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[8]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -473,7 +581,7 @@ func (x *AttachedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachedRequest.ProtoReflect.Descriptor instead.
 func (*AttachedRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{8}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{9}
 }
 
 type AttachedResponse struct {
@@ -485,7 +593,7 @@ type AttachedResponse struct {
 
 func (x *AttachedResponse) Reset() {
 	*x = AttachedResponse{}
-	mi := &file_plugins_wire_network_network_proto_msgTypes[9]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +605,7 @@ func (x *AttachedResponse) String() string {
 func (*AttachedResponse) ProtoMessage() {}
 
 func (x *AttachedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_wire_network_network_proto_msgTypes[9]
+	mi := &file_plugins_wire_network_network_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +618,7 @@ func (x *AttachedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttachedResponse.ProtoReflect.Descriptor instead.
 func (*AttachedResponse) Descriptor() ([]byte, []int) {
-	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{9}
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AttachedResponse) GetIds() []string {
@@ -520,29 +628,392 @@ func (x *AttachedResponse) GetIds() []string {
 	return nil
 }
 
+// Addresses are text: "192.0.2.1", "192.0.2.1:80", "192.0.2.0/24"; empty is none.
+// Messages after the first one of a stream have services only.
+type ServiceUpdate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Full          bool                   `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"`
+	Range         string                 `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	Services      []*Service             `protobuf:"bytes,3,rep,name=services,proto3" json:"services,omitempty"`
+	Removed       []*ServiceName         `protobuf:"bytes,4,rep,name=removed,proto3" json:"removed,omitempty"`
+	Members       []string               `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceUpdate) Reset() {
+	*x = ServiceUpdate{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceUpdate) ProtoMessage() {}
+
+func (x *ServiceUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceUpdate.ProtoReflect.Descriptor instead.
+func (*ServiceUpdate) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ServiceUpdate) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+func (x *ServiceUpdate) GetRange() string {
+	if x != nil {
+		return x.Range
+	}
+	return ""
+}
+
+func (x *ServiceUpdate) GetServices() []*Service {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+func (x *ServiceUpdate) GetRemoved() []*ServiceName {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *ServiceUpdate) GetMembers() []string {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+type ServiceName struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Namespace     string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceName) Reset() {
+	*x = ServiceName{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceName) ProtoMessage() {}
+
+func (x *ServiceName) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceName.ProtoReflect.Descriptor instead.
+func (*ServiceName) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ServiceName) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *ServiceName) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type Service struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          *ServiceName           `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Instances     map[string]string      `protobuf:"bytes,3,rep,name=instances,proto3" json:"instances,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Headless      bool                   `protobuf:"varint,4,opt,name=headless,proto3" json:"headless,omitempty"`
+	PreferLocal   bool                   `protobuf:"varint,5,opt,name=prefer_local,json=preferLocal,proto3" json:"prefer_local,omitempty"`
+	Endpoints     []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Service) Reset() {
+	*x = Service{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Service) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Service) ProtoMessage() {}
+
+func (x *Service) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Service.ProtoReflect.Descriptor instead.
+func (*Service) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Service) GetName() *ServiceName {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *Service) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *Service) GetInstances() map[string]string {
+	if x != nil {
+		return x.Instances
+	}
+	return nil
+}
+
+func (x *Service) GetHeadless() bool {
+	if x != nil {
+		return x.Headless
+	}
+	return false
+}
+
+func (x *Service) GetPreferLocal() bool {
+	if x != nil {
+		return x.PreferLocal
+	}
+	return false
+}
+
+func (x *Service) GetEndpoints() []*Endpoint {
+	if x != nil {
+		return x.Endpoints
+	}
+	return nil
+}
+
+type Endpoint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Port          int32                  `protobuf:"varint,1,opt,name=port,proto3" json:"port,omitempty"`
+	Target        string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	Announced     string                 `protobuf:"bytes,3,opt,name=announced,proto3" json:"announced,omitempty"`
+	Local         bool                   `protobuf:"varint,4,opt,name=local,proto3" json:"local,omitempty"`
+	Ready         bool                   `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
+	Weight        int32                  `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
+	Instance      string                 `protobuf:"bytes,7,opt,name=instance,proto3" json:"instance,omitempty"`
+	Tags          []string               `protobuf:"bytes,8,rep,name=tags,proto3" json:"tags,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Endpoint) Reset() {
+	*x = Endpoint{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Endpoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Endpoint) ProtoMessage() {}
+
+func (x *Endpoint) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Endpoint.ProtoReflect.Descriptor instead.
+func (*Endpoint) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Endpoint) GetPort() int32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *Endpoint) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *Endpoint) GetAnnounced() string {
+	if x != nil {
+		return x.Announced
+	}
+	return ""
+}
+
+func (x *Endpoint) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
+}
+
+func (x *Endpoint) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+func (x *Endpoint) GetWeight() int32 {
+	if x != nil {
+		return x.Weight
+	}
+	return 0
+}
+
+func (x *Endpoint) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
+}
+
+func (x *Endpoint) GetTags() []string {
+	if x != nil {
+		return x.Tags
+	}
+	return nil
+}
+
+type SyncServicesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SyncServicesResponse) Reset() {
+	*x = SyncServicesResponse{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SyncServicesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SyncServicesResponse) ProtoMessage() {}
+
+func (x *SyncServicesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SyncServicesResponse.ProtoReflect.Descriptor instead.
+func (*SyncServicesResponse) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{15}
+}
+
 var File_plugins_wire_network_network_proto protoreflect.FileDescriptor
 
 const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\n" +
 	"\"plugins/wire/network/network.proto\x12\x19steppe.plugins.network.v1\x1a plugins/wire/driver/driver.proto\"\x14\n" +
-	"\x12FingerprintRequest\"{\n" +
+	"\x12FingerprintRequest\"\xdc\x01\n" +
 	"\rAttachRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bisolated\x18\x02 \x01(\bR\bisolated\x12>\n" +
-	"\x05ports\x18\x03 \x03(\v2(.steppe.plugins.network.v1.PublishedPortR\x05ports\"\x7f\n" +
+	"\x05ports\x18\x03 \x03(\v2(.steppe.plugins.network.v1.PublishedPortR\x05ports\x12\x1c\n" +
+	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12A\n" +
+	"\tupstreams\x18\x05 \x03(\v2#.steppe.plugins.network.v1.UpstreamR\tupstreams\"p\n" +
+	"\bUpstream\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
+	"\x04port\x18\x02 \x01(\x05R\x04port\x12\x1c\n" +
+	"\tnamespace\x18\x03 \x01(\tR\tnamespace\x12\x18\n" +
+	"\aservice\x18\x04 \x01(\tR\aservice\"\xbe\x01\n" +
 	"\rPublishedPort\x12\x14\n" +
 	"\x05label\x18\x01 \x01(\tR\x05label\x12\x17\n" +
 	"\ahost_ip\x18\x02 \x01(\tR\x06hostIp\x12\x1b\n" +
 	"\thost_port\x18\x03 \x01(\x05R\bhostPort\x12\x0e\n" +
 	"\x02to\x18\x04 \x01(\x05R\x02to\x12\x12\n" +
-	"\x04soft\x18\x05 \x01(\bR\x04soft\"\xca\x01\n" +
+	"\x04soft\x18\x05 \x01(\bR\x04soft\x12!\n" +
+	"\fmembers_only\x18\x06 \x01(\bR\vmembersOnly\x12\x1a\n" +
+	"\bloopback\x18\a \x01(\bR\bloopback\"\xd4\x02\n" +
 	"\x0eAttachResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1c\n" +
 	"\tinterface\x18\x03 \x01(\tR\tinterface\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x18\n" +
 	"\agateway\x18\x05 \x01(\tR\agateway\x12B\n" +
-	"\x03dns\x18\x06 \x01(\v20.hashicorp.nomad.plugins.drivers.proto.DNSConfigR\x03dns\"\x1e\n" +
+	"\x03dns\x18\x06 \x01(\v20.hashicorp.nomad.plugins.drivers.proto.DNSConfigR\x03dns\x12M\n" +
+	"\x06chosen\x18\a \x03(\v25.steppe.plugins.network.v1.AttachResponse.ChosenEntryR\x06chosen\x1a9\n" +
+	"\vChosenEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x05R\x05value:\x028\x01\"\x1e\n" +
 	"\fCheckRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x0f\n" +
 	"\rCheckResponse\"\x1f\n" +
@@ -551,13 +1022,43 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\x0eDetachResponse\"\x11\n" +
 	"\x0fAttachedRequest\"$\n" +
 	"\x10AttachedResponse\x12\x10\n" +
-	"\x03ids\x18\x01 \x03(\tR\x03ids2\x8e\x04\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\"\xd5\x01\n" +
+	"\rServiceUpdate\x12\x12\n" +
+	"\x04full\x18\x01 \x01(\bR\x04full\x12\x14\n" +
+	"\x05range\x18\x02 \x01(\tR\x05range\x12>\n" +
+	"\bservices\x18\x03 \x03(\v2\".steppe.plugins.network.v1.ServiceR\bservices\x12@\n" +
+	"\aremoved\x18\x04 \x03(\v2&.steppe.plugins.network.v1.ServiceNameR\aremoved\x12\x18\n" +
+	"\amembers\x18\x05 \x03(\tR\amembers\"?\n" +
+	"\vServiceName\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xf0\x02\n" +
+	"\aService\x12:\n" +
+	"\x04name\x18\x01 \x01(\v2&.steppe.plugins.network.v1.ServiceNameR\x04name\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12O\n" +
+	"\tinstances\x18\x03 \x03(\v21.steppe.plugins.network.v1.Service.InstancesEntryR\tinstances\x12\x1a\n" +
+	"\bheadless\x18\x04 \x01(\bR\bheadless\x12!\n" +
+	"\fprefer_local\x18\x05 \x01(\bR\vpreferLocal\x12A\n" +
+	"\tendpoints\x18\x06 \x03(\v2#.steppe.plugins.network.v1.EndpointR\tendpoints\x1a<\n" +
+	"\x0eInstancesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc8\x01\n" +
+	"\bEndpoint\x12\x12\n" +
+	"\x04port\x18\x01 \x01(\x05R\x04port\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\x12\x1c\n" +
+	"\tannounced\x18\x03 \x01(\tR\tannounced\x12\x14\n" +
+	"\x05local\x18\x04 \x01(\bR\x05local\x12\x14\n" +
+	"\x05ready\x18\x05 \x01(\bR\x05ready\x12\x16\n" +
+	"\x06weight\x18\x06 \x01(\x05R\x06weight\x12\x1a\n" +
+	"\binstance\x18\a \x01(\tR\binstance\x12\x12\n" +
+	"\x04tags\x18\b \x03(\tR\x04tags\"\x16\n" +
+	"\x14SyncServicesResponse2\xfd\x04\n" +
 	"\aNetwork\x12|\n" +
 	"\vFingerprint\x12-.steppe.plugins.network.v1.FingerprintRequest\x1a:.hashicorp.nomad.plugins.drivers.proto.FingerprintResponse\"\x000\x01\x12_\n" +
 	"\x06Attach\x12(.steppe.plugins.network.v1.AttachRequest\x1a).steppe.plugins.network.v1.AttachResponse\"\x00\x12\\\n" +
 	"\x05Check\x12'.steppe.plugins.network.v1.CheckRequest\x1a(.steppe.plugins.network.v1.CheckResponse\"\x00\x12_\n" +
 	"\x06Detach\x12(.steppe.plugins.network.v1.DetachRequest\x1a).steppe.plugins.network.v1.DetachResponse\"\x00\x12e\n" +
-	"\bAttached\x12*.steppe.plugins.network.v1.AttachedRequest\x1a+.steppe.plugins.network.v1.AttachedResponse\"\x00B7Z5github.com/steppe-project/steppe/plugins/wire/networkb\x06proto3"
+	"\bAttached\x12*.steppe.plugins.network.v1.AttachedRequest\x1a+.steppe.plugins.network.v1.AttachedResponse\"\x00\x12m\n" +
+	"\fSyncServices\x12(.steppe.plugins.network.v1.ServiceUpdate\x1a/.steppe.plugins.network.v1.SyncServicesResponse\"\x00(\x01B7Z5github.com/steppe-project/steppe/plugins/wire/networkb\x06proto3"
 
 var (
 	file_plugins_wire_network_network_proto_rawDescOnce sync.Once
@@ -571,39 +1072,56 @@ func file_plugins_wire_network_network_proto_rawDescGZIP() []byte {
 	return file_plugins_wire_network_network_proto_rawDescData
 }
 
-var file_plugins_wire_network_network_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_plugins_wire_network_network_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_plugins_wire_network_network_proto_goTypes = []any{
 	(*FingerprintRequest)(nil),         // 0: steppe.plugins.network.v1.FingerprintRequest
 	(*AttachRequest)(nil),              // 1: steppe.plugins.network.v1.AttachRequest
-	(*PublishedPort)(nil),              // 2: steppe.plugins.network.v1.PublishedPort
-	(*AttachResponse)(nil),             // 3: steppe.plugins.network.v1.AttachResponse
-	(*CheckRequest)(nil),               // 4: steppe.plugins.network.v1.CheckRequest
-	(*CheckResponse)(nil),              // 5: steppe.plugins.network.v1.CheckResponse
-	(*DetachRequest)(nil),              // 6: steppe.plugins.network.v1.DetachRequest
-	(*DetachResponse)(nil),             // 7: steppe.plugins.network.v1.DetachResponse
-	(*AttachedRequest)(nil),            // 8: steppe.plugins.network.v1.AttachedRequest
-	(*AttachedResponse)(nil),           // 9: steppe.plugins.network.v1.AttachedResponse
-	(*driver.DNSConfig)(nil),           // 10: hashicorp.nomad.plugins.drivers.proto.DNSConfig
-	(*driver.FingerprintResponse)(nil), // 11: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
+	(*Upstream)(nil),                   // 2: steppe.plugins.network.v1.Upstream
+	(*PublishedPort)(nil),              // 3: steppe.plugins.network.v1.PublishedPort
+	(*AttachResponse)(nil),             // 4: steppe.plugins.network.v1.AttachResponse
+	(*CheckRequest)(nil),               // 5: steppe.plugins.network.v1.CheckRequest
+	(*CheckResponse)(nil),              // 6: steppe.plugins.network.v1.CheckResponse
+	(*DetachRequest)(nil),              // 7: steppe.plugins.network.v1.DetachRequest
+	(*DetachResponse)(nil),             // 8: steppe.plugins.network.v1.DetachResponse
+	(*AttachedRequest)(nil),            // 9: steppe.plugins.network.v1.AttachedRequest
+	(*AttachedResponse)(nil),           // 10: steppe.plugins.network.v1.AttachedResponse
+	(*ServiceUpdate)(nil),              // 11: steppe.plugins.network.v1.ServiceUpdate
+	(*ServiceName)(nil),                // 12: steppe.plugins.network.v1.ServiceName
+	(*Service)(nil),                    // 13: steppe.plugins.network.v1.Service
+	(*Endpoint)(nil),                   // 14: steppe.plugins.network.v1.Endpoint
+	(*SyncServicesResponse)(nil),       // 15: steppe.plugins.network.v1.SyncServicesResponse
+	nil,                                // 16: steppe.plugins.network.v1.AttachResponse.ChosenEntry
+	nil,                                // 17: steppe.plugins.network.v1.Service.InstancesEntry
+	(*driver.DNSConfig)(nil),           // 18: hashicorp.nomad.plugins.drivers.proto.DNSConfig
+	(*driver.FingerprintResponse)(nil), // 19: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
 }
 var file_plugins_wire_network_network_proto_depIdxs = []int32{
-	2,  // 0: steppe.plugins.network.v1.AttachRequest.ports:type_name -> steppe.plugins.network.v1.PublishedPort
-	10, // 1: steppe.plugins.network.v1.AttachResponse.dns:type_name -> hashicorp.nomad.plugins.drivers.proto.DNSConfig
-	0,  // 2: steppe.plugins.network.v1.Network.Fingerprint:input_type -> steppe.plugins.network.v1.FingerprintRequest
-	1,  // 3: steppe.plugins.network.v1.Network.Attach:input_type -> steppe.plugins.network.v1.AttachRequest
-	4,  // 4: steppe.plugins.network.v1.Network.Check:input_type -> steppe.plugins.network.v1.CheckRequest
-	6,  // 5: steppe.plugins.network.v1.Network.Detach:input_type -> steppe.plugins.network.v1.DetachRequest
-	8,  // 6: steppe.plugins.network.v1.Network.Attached:input_type -> steppe.plugins.network.v1.AttachedRequest
-	11, // 7: steppe.plugins.network.v1.Network.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
-	3,  // 8: steppe.plugins.network.v1.Network.Attach:output_type -> steppe.plugins.network.v1.AttachResponse
-	5,  // 9: steppe.plugins.network.v1.Network.Check:output_type -> steppe.plugins.network.v1.CheckResponse
-	7,  // 10: steppe.plugins.network.v1.Network.Detach:output_type -> steppe.plugins.network.v1.DetachResponse
-	9,  // 11: steppe.plugins.network.v1.Network.Attached:output_type -> steppe.plugins.network.v1.AttachedResponse
-	7,  // [7:12] is the sub-list for method output_type
-	2,  // [2:7] is the sub-list for method input_type
-	2,  // [2:2] is the sub-list for extension type_name
-	2,  // [2:2] is the sub-list for extension extendee
-	0,  // [0:2] is the sub-list for field type_name
+	3,  // 0: steppe.plugins.network.v1.AttachRequest.ports:type_name -> steppe.plugins.network.v1.PublishedPort
+	2,  // 1: steppe.plugins.network.v1.AttachRequest.upstreams:type_name -> steppe.plugins.network.v1.Upstream
+	18, // 2: steppe.plugins.network.v1.AttachResponse.dns:type_name -> hashicorp.nomad.plugins.drivers.proto.DNSConfig
+	16, // 3: steppe.plugins.network.v1.AttachResponse.chosen:type_name -> steppe.plugins.network.v1.AttachResponse.ChosenEntry
+	13, // 4: steppe.plugins.network.v1.ServiceUpdate.services:type_name -> steppe.plugins.network.v1.Service
+	12, // 5: steppe.plugins.network.v1.ServiceUpdate.removed:type_name -> steppe.plugins.network.v1.ServiceName
+	12, // 6: steppe.plugins.network.v1.Service.name:type_name -> steppe.plugins.network.v1.ServiceName
+	17, // 7: steppe.plugins.network.v1.Service.instances:type_name -> steppe.plugins.network.v1.Service.InstancesEntry
+	14, // 8: steppe.plugins.network.v1.Service.endpoints:type_name -> steppe.plugins.network.v1.Endpoint
+	0,  // 9: steppe.plugins.network.v1.Network.Fingerprint:input_type -> steppe.plugins.network.v1.FingerprintRequest
+	1,  // 10: steppe.plugins.network.v1.Network.Attach:input_type -> steppe.plugins.network.v1.AttachRequest
+	5,  // 11: steppe.plugins.network.v1.Network.Check:input_type -> steppe.plugins.network.v1.CheckRequest
+	7,  // 12: steppe.plugins.network.v1.Network.Detach:input_type -> steppe.plugins.network.v1.DetachRequest
+	9,  // 13: steppe.plugins.network.v1.Network.Attached:input_type -> steppe.plugins.network.v1.AttachedRequest
+	11, // 14: steppe.plugins.network.v1.Network.SyncServices:input_type -> steppe.plugins.network.v1.ServiceUpdate
+	19, // 15: steppe.plugins.network.v1.Network.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
+	4,  // 16: steppe.plugins.network.v1.Network.Attach:output_type -> steppe.plugins.network.v1.AttachResponse
+	6,  // 17: steppe.plugins.network.v1.Network.Check:output_type -> steppe.plugins.network.v1.CheckResponse
+	8,  // 18: steppe.plugins.network.v1.Network.Detach:output_type -> steppe.plugins.network.v1.DetachResponse
+	10, // 19: steppe.plugins.network.v1.Network.Attached:output_type -> steppe.plugins.network.v1.AttachedResponse
+	15, // 20: steppe.plugins.network.v1.Network.SyncServices:output_type -> steppe.plugins.network.v1.SyncServicesResponse
+	15, // [15:21] is the sub-list for method output_type
+	9,  // [9:15] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_plugins_wire_network_network_proto_init() }
@@ -617,7 +1135,7 @@ func file_plugins_wire_network_network_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_wire_network_network_proto_rawDesc), len(file_plugins_wire_network_network_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,11 +22,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Network_Fingerprint_FullMethodName = "/steppe.plugins.network.v1.Network/Fingerprint"
-	Network_Attach_FullMethodName      = "/steppe.plugins.network.v1.Network/Attach"
-	Network_Check_FullMethodName       = "/steppe.plugins.network.v1.Network/Check"
-	Network_Detach_FullMethodName      = "/steppe.plugins.network.v1.Network/Detach"
-	Network_Attached_FullMethodName    = "/steppe.plugins.network.v1.Network/Attached"
+	Network_Fingerprint_FullMethodName  = "/steppe.plugins.network.v1.Network/Fingerprint"
+	Network_Attach_FullMethodName       = "/steppe.plugins.network.v1.Network/Attach"
+	Network_Check_FullMethodName        = "/steppe.plugins.network.v1.Network/Check"
+	Network_Detach_FullMethodName       = "/steppe.plugins.network.v1.Network/Detach"
+	Network_Attached_FullMethodName     = "/steppe.plugins.network.v1.Network/Attached"
+	Network_SyncServices_FullMethodName = "/steppe.plugins.network.v1.Network/SyncServices"
 )
 
 // NetworkClient is the client API for Network service.
@@ -38,6 +39,8 @@ type NetworkClient interface {
 	Check(ctx context.Context, in *CheckRequest, opts ...grpc.CallOption) (*CheckResponse, error)
 	Detach(ctx context.Context, in *DetachRequest, opts ...grpc.CallOption) (*DetachResponse, error)
 	Attached(ctx context.Context, in *AttachedRequest, opts ...grpc.CallOption) (*AttachedResponse, error)
+	// The messages of one stream are one update: a catalogue may exceed the size of a message.
+	SyncServices(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ServiceUpdate, SyncServicesResponse], error)
 }
 
 type networkClient struct {
@@ -107,6 +110,19 @@ func (c *networkClient) Attached(ctx context.Context, in *AttachedRequest, opts 
 	return out, nil
 }
 
+func (c *networkClient) SyncServices(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ServiceUpdate, SyncServicesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Network_ServiceDesc.Streams[1], Network_SyncServices_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ServiceUpdate, SyncServicesResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Network_SyncServicesClient = grpc.ClientStreamingClient[ServiceUpdate, SyncServicesResponse]
+
 // NetworkServer is the server API for Network service.
 // All implementations must embed UnimplementedNetworkServer
 // for forward compatibility.
@@ -116,6 +132,8 @@ type NetworkServer interface {
 	Check(context.Context, *CheckRequest) (*CheckResponse, error)
 	Detach(context.Context, *DetachRequest) (*DetachResponse, error)
 	Attached(context.Context, *AttachedRequest) (*AttachedResponse, error)
+	// The messages of one stream are one update: a catalogue may exceed the size of a message.
+	SyncServices(grpc.ClientStreamingServer[ServiceUpdate, SyncServicesResponse]) error
 	mustEmbedUnimplementedNetworkServer()
 }
 
@@ -140,6 +158,9 @@ func (UnimplementedNetworkServer) Detach(context.Context, *DetachRequest) (*Deta
 }
 func (UnimplementedNetworkServer) Attached(context.Context, *AttachedRequest) (*AttachedResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Attached not implemented")
+}
+func (UnimplementedNetworkServer) SyncServices(grpc.ClientStreamingServer[ServiceUpdate, SyncServicesResponse]) error {
+	return status.Error(codes.Unimplemented, "method SyncServices not implemented")
 }
 func (UnimplementedNetworkServer) mustEmbedUnimplementedNetworkServer() {}
 func (UnimplementedNetworkServer) testEmbeddedByValue()                 {}
@@ -245,6 +266,13 @@ func _Network_Attached_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Network_SyncServices_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(NetworkServer).SyncServices(&grpc.GenericServerStream[ServiceUpdate, SyncServicesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Network_SyncServicesServer = grpc.ClientStreamingServer[ServiceUpdate, SyncServicesResponse]
+
 // Network_ServiceDesc is the grpc.ServiceDesc for Network service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -274,6 +302,11 @@ var Network_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Fingerprint",
 			Handler:       _Network_Fingerprint_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "SyncServices",
+			Handler:       _Network_SyncServices_Handler,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "plugins/wire/network/network.proto",
