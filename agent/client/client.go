@@ -17,6 +17,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/alloc"
 	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/agent/client/catalog"
 	"github.com/steppe-project/steppe/agent/client/coldstart"
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/client/driverset"
@@ -65,6 +66,7 @@ type Client struct {
 	networks   *network.Provider
 	nets       *network.Hold  // what allocations have of them
 	place      *network.Place // of the networks
+	catalog    *catalog.Catalog
 	allocs     *alloc.Set
 	reports    *report.Queue
 	session    *session.Session
@@ -179,10 +181,14 @@ func (c *Client) assemble(ctx context.Context) error {
 		DiskPercent: cfg.GC.DiskPercent, InodePercent: cfg.GC.InodePercent,
 		Usage: func() (float64, float64, error) { return stats.Disk(cfg.AllocDir) },
 	}, c.allocs, c.log)
+	c.catalog = catalog.New(catalog.Config{
+		NodeID: id, Marker: filepath.Join(cfg.StateDir, "has-services"), Plugin: c.networks.Running, Foreign: c.lease.IsForeign,
+		Replaced: func() {}, ProblemChanged: c.describe, Logger: c.log,
+	})
 	c.host = stats.NewHost(cfg.AllocDir, facts.Resources.Cpu.CpuShares)
 	c.session = session.New(session.Config{
 		Servers: cfg.Servers, Node: c.board.Node, Reports: c.reports, Apply: c.allocs.Apply, Confirmed: c.allocs.Confirmed,
-		Lease: c.lease, Handlers: cfg.Handlers, Registered: func() { c.startup.Do(func() { close(c.started) }) }, Logger: c.log,
+		Catalog: c.catalog, Lease: c.lease, Handlers: cfg.Handlers, Registered: func() { c.startup.Do(func() { close(c.started) }) }, Logger: c.log,
 	})
 	c.handle(cfg.Handlers)
 	return nil
@@ -263,6 +269,10 @@ func (c *Client) describe() {
 		attrs[model.AttrNetwork] = "1"
 		maps.Copy(attrs, more)
 	}
+	attrs[model.AttrServices] = "1"
+	if problem := c.catalog.Problem(); problem != "" {
+		attrs["unique.steppe.services.problem"] = problem
+	}
 	c.board.drivers(infos, attrs)
 }
 
@@ -336,6 +346,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.gc.Run, stop)
 	talk.run(c.watchDisk, stop)
 	talk.run(c.talk, stop)
+	talk.run(c.catalog.Run, stop)
 	talk.run(c.gate.Run, stop)
 	<-ctx.Done()
 	var errs []error
@@ -350,12 +361,15 @@ func (c *Client) Run(ctx context.Context) error {
 	}
 	c.tasks.Close()
 	errs = append(errs, allocs.end())
-	idle := forGood || c.nets.Idle(base)
+	if forGood {
+		errs = append(errs, c.catalog.Clear(base))
+	}
+	idle := forGood || !c.catalog.InUse() && c.nets.Idle(base)
 	errs = append(errs, drivers.end())
 	if !c.cfg.Dev {
 		errs = append(errs, c.drivers.Stop(base))
 	}
-	if idle && !c.cfg.Dev { // else it holds ports, and repairs rules, until the agent is back
+	if idle && !c.cfg.Dev { // else it holds ports, answers names and repairs rules until the agent is back
 		errs = append(errs, c.networks.Stop(base))
 	}
 	away.Wait()

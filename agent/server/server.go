@@ -37,6 +37,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/catalog"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/events"
@@ -128,6 +129,7 @@ type Server struct {
 	cfg       Config
 	deps      Deps
 	hub       *session.Hub
+	catalog   *catalog.Feed
 	lease     *liveness.Desk
 	autopilot *autopilot.Autopilot
 	features  *features.Desk
@@ -164,9 +166,10 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})
 	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
+	s.catalog = catalog.NewFeed(deps.Store)
 	s.hub = session.New(session.Config{
 		ServerID: cfg.ID, Addr: cfg.Addr, Store: deps.Store, Caller: deps.RPC.Caller(), Servers: s.serverAddrs, Cluster: deps.Host.Cluster,
-		LeaseTTL: cfg.LeaseTTL, Aside: deps.Host.Aside, Logger: deps.Logger,
+		LeaseTTL: cfg.LeaseTTL, Aside: deps.Host.Aside, Catalog: s.catalog, Logger: deps.Logger,
 	})
 	s.lease = liveness.NewDesk(liveness.New(cfg.LeaseTTL, &deadMembers{members: deps.Members, now: time.Now}), deps.Store, deps.Host, time.Now, deps.Logger)
 	s.register()
@@ -209,6 +212,7 @@ func (s *Server) register() {
 	s.features.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
 	s.hub.Register(srv)
+	s.catalog.Register(srv, s.otherServers, d.Now)
 	s.lease.Register(srv)
 	coldstart.New(coldstart.Config{Store: d.Store, Heard: s.lease.Renewed, Now: d.Now}).Register(srv)
 }
@@ -243,6 +247,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer s.worlds.Close()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.hub.Run(ctx) })
+	g.Go(func() error { return s.catalog.Run(ctx) })
 	g.Go(func() error { s.returnMemory(ctx); return nil })
 	g.Go(func() error { return s.terms(ctx) })
 	err := g.Wait()
@@ -285,4 +290,16 @@ func (s *Server) serverAddrs() []string {
 		}
 	}
 	return addrs
+}
+
+// otherServers reaches the live servers beside this one.
+func (s *Server) otherServers() []rpc.Caller {
+	if s.deps.Pool == nil {
+		return nil
+	}
+	var out []rpc.Caller
+	for _, addr := range s.serverAddrs()[1:] {
+		out = append(out, s.deps.Pool.At(addr))
+	}
+	return out
 }

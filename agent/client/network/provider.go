@@ -54,14 +54,19 @@ func (p *Provider) Ready() <-chan struct{} { return p.ready }
 // Get waits for the running plugin. One that cannot work on this machine is an error in
 // its own words.
 func (p *Provider) Get(ctx context.Context) (plugins.Network, error) {
+	n, _, err := p.Running(ctx)
+	return n, err
+}
+
+// Running is Get; done closes when the plugin's process has ended.
+func (p *Provider) Running(ctx context.Context) (n plugins.Network, done <-chan struct{}, err error) {
 	if _, err := p.process.Failure(); err != nil {
-		return nil, plugins.Recoverable(fmt.Errorf("the network plugin does not run: %w", err))
+		return nil, nil, plugins.Recoverable(fmt.Errorf("the network plugin does not run: %w", err))
 	}
-	n, _, err := p.process.Network(ctx)
-	if err != nil {
-		return nil, plugins.Recoverable(err)
+	if n, done, err = p.process.Network(ctx); err != nil {
+		return nil, nil, plugins.Recoverable(err)
 	}
-	return n, nil
+	return n, done, nil
 }
 
 // State is what the plugin last said of itself.

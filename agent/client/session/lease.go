@@ -48,6 +48,13 @@ func (l *Lease) Foreign(foreign bool) {
 	l.foreign = foreign
 }
 
+// IsForeign tells what Foreign noted.
+func (l *Lease) IsForeign() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.foreign
+}
+
 // Over tells whether the servers may have taken the node down.
 func (l *Lease) Over() bool {
 	l.mu.Lock()

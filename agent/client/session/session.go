@@ -2,8 +2,8 @@
 // them, for registration, lease, assignments and reports, and one tunnel beside
 // it by which servers reach the node's own handlers.
 //
-//	Register ─▶ Registered ─▶ { Assign, Renewed, Reported }*
-//	                          { Renew, Report, Update }*
+//	Register ─▶ Registered ─▶ { Assign, Catalog, Renewed, Reported }*
+//	                          { Renew, Report, Synced, Update }*
 //
 // Contract and invariants:
 //
@@ -94,6 +94,8 @@ type Config struct {
 	// Apply takes assignments in, Confirmed the statuses that are committed.
 	Apply     func(context.Context, *msg.NodeAssign) error
 	Confirmed func([]*model.AllocUpdate)
+	// Catalog takes in the cluster's services; nil for a node without model.AttrServices.
+	Catalog Catalog
 	// Handlers answer what servers ask through the tunnel; nil = no tunnel.
 	Handlers *rpc.Server
 	// Lease is the node's; nil for one of the session's own.
@@ -226,6 +228,9 @@ func (s *Session) once(ctx context.Context, addr string) (stood bool, err error)
 	run(c.renew)
 	run(c.report)
 	run(func(ctx context.Context) error { return c.describe(ctx, changed) })
+	if s.cfg.Catalog != nil {
+		run(c.confirmCatalog)
+	}
 	if s.cfg.Handlers != nil {
 		run(func(ctx context.Context) error { return s.tunnel(ctx, caller, node) })
 	}
@@ -285,6 +290,8 @@ type connection struct {
 	sent   atomic.Int64 // when the newest renewal went out, nanoseconds since begun
 	begun  time.Time
 
+	catalogued atomic.Bool // the server sends the catalogue
+
 	mu        sync.Mutex
 	confirmed time.Time // last word of the server on the lease, to judge the server by
 }
@@ -334,6 +341,9 @@ func (c *connection) receive(ctx context.Context) error {
 			if err := c.s.cfg.Apply(ctx, m.Assign); err != nil {
 				return err
 			}
+		case m.Catalog != nil && c.s.cfg.Catalog != nil:
+			c.catalogued.Store(true)
+			c.s.cfg.Catalog.Apply(m.Catalog)
 		case m.Renewed != nil:
 			c.confirm()
 			c.s.cfg.Lease.confirmed(m.Renewed.Seq, m.Renewed.TTL)

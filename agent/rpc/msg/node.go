@@ -15,6 +15,7 @@ type NodeUp struct {
 	Renew    *NodeRenew
 	Report   *NodeReport
 	Update   *model.Node // the node's description changed
+	Synced   uint64      `msg:",omitempty"` // the index of the catalogue that the node follows
 }
 
 // NodeRegister opens a session. Known is the highest AllocModifyIndex the node
@@ -40,6 +41,7 @@ type NodeDown struct {
 	Renewed    *NodeRenewed
 	Reported   *NodeReported
 	Move       *NodeMove
+	Catalog    *CatalogUpdate `msg:",omitempty"` // to nodes with model.AttrServices
 }
 
 // NodeRegistered answers NodeRegister once the node is in the state.

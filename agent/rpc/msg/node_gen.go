@@ -591,64 +591,90 @@ func (z NodeAwayResponse) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *NodeDown) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 5
-	// string "Registered"
-	o = append(o, 0x85, 0xaa, 0x52, 0x65, 0x67, 0x69, 0x73, 0x74, 0x65, 0x72, 0x65, 0x64)
-	if z.Registered == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Registered.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Registered")
-			return
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.Catalog == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Registered"
+		o = append(o, 0xaa, 0x52, 0x65, 0x67, 0x69, 0x73, 0x74, 0x65, 0x72, 0x65, 0x64)
+		if z.Registered == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Registered.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Registered")
+				return
+			}
 		}
-	}
-	// string "Assign"
-	o = append(o, 0xa6, 0x41, 0x73, 0x73, 0x69, 0x67, 0x6e)
-	if z.Assign == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Assign.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Assign")
-			return
+		// string "Assign"
+		o = append(o, 0xa6, 0x41, 0x73, 0x73, 0x69, 0x67, 0x6e)
+		if z.Assign == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Assign.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Assign")
+				return
+			}
 		}
-	}
-	// string "Renewed"
-	o = append(o, 0xa7, 0x52, 0x65, 0x6e, 0x65, 0x77, 0x65, 0x64)
-	if z.Renewed == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 3
-		// string "Seq"
-		o = append(o, 0x83, 0xa3, 0x53, 0x65, 0x71)
-		o = msgp.AppendUint64(o, z.Renewed.Seq)
-		// string "Every"
-		o = append(o, 0xa5, 0x45, 0x76, 0x65, 0x72, 0x79)
-		o = msgp.AppendDuration(o, z.Renewed.Every)
-		// string "TTL"
-		o = append(o, 0xa3, 0x54, 0x54, 0x4c)
-		o = msgp.AppendDuration(o, z.Renewed.TTL)
-	}
-	// string "Reported"
-	o = append(o, 0xa8, 0x52, 0x65, 0x70, 0x6f, 0x72, 0x74, 0x65, 0x64)
-	if z.Reported == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 1
-		// string "Seq"
-		o = append(o, 0x81, 0xa3, 0x53, 0x65, 0x71)
-		o = msgp.AppendUint64(o, z.Reported.Seq)
-	}
-	// string "Move"
-	o = append(o, 0xa4, 0x4d, 0x6f, 0x76, 0x65)
-	if z.Move == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 1
-		// string "Server"
-		o = append(o, 0x81, 0xa6, 0x53, 0x65, 0x72, 0x76, 0x65, 0x72)
-		o = msgp.AppendString(o, z.Move.Server)
+		// string "Renewed"
+		o = append(o, 0xa7, 0x52, 0x65, 0x6e, 0x65, 0x77, 0x65, 0x64)
+		if z.Renewed == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 3
+			// string "Seq"
+			o = append(o, 0x83, 0xa3, 0x53, 0x65, 0x71)
+			o = msgp.AppendUint64(o, z.Renewed.Seq)
+			// string "Every"
+			o = append(o, 0xa5, 0x45, 0x76, 0x65, 0x72, 0x79)
+			o = msgp.AppendDuration(o, z.Renewed.Every)
+			// string "TTL"
+			o = append(o, 0xa3, 0x54, 0x54, 0x4c)
+			o = msgp.AppendDuration(o, z.Renewed.TTL)
+		}
+		// string "Reported"
+		o = append(o, 0xa8, 0x52, 0x65, 0x70, 0x6f, 0x72, 0x74, 0x65, 0x64)
+		if z.Reported == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 1
+			// string "Seq"
+			o = append(o, 0x81, 0xa3, 0x53, 0x65, 0x71)
+			o = msgp.AppendUint64(o, z.Reported.Seq)
+		}
+		// string "Move"
+		o = append(o, 0xa4, 0x4d, 0x6f, 0x76, 0x65)
+		if z.Move == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 1
+			// string "Server"
+			o = append(o, 0x81, 0xa6, 0x53, 0x65, 0x72, 0x76, 0x65, 0x72)
+			o = msgp.AppendString(o, z.Move.Server)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Catalog"
+			o = append(o, 0xa7, 0x43, 0x61, 0x74, 0x61, 0x6c, 0x6f, 0x67)
+			if z.Catalog == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Catalog.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Catalog")
+					return
+				}
+			}
+		}
 	}
 	return
 }
@@ -837,6 +863,23 @@ func (z *NodeDown) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Catalog":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Catalog = nil
+			} else {
+				if z.Catalog == nil {
+					z.Catalog = new(CatalogUpdate)
+				}
+				bts, err = z.Catalog.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Catalog")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -880,6 +923,12 @@ func (z *NodeDown) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += 1 + 7 + msgp.StringPrefixSize + len(z.Move.Server)
+	}
+	s += 8
+	if z.Catalog == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Catalog.Msgsize()
 	}
 	return
 }
@@ -2323,68 +2372,86 @@ func (z NodeReported) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *NodeUp) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
-	// string "Register"
-	o = append(o, 0x84, 0xa8, 0x52, 0x65, 0x67, 0x69, 0x73, 0x74, 0x65, 0x72)
-	if z.Register == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 1
-		// string "Node"
-		o = append(o, 0x81, 0xa4, 0x4e, 0x6f, 0x64, 0x65)
-		if z.Register.Node == nil {
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Synced == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Register"
+		o = append(o, 0xa8, 0x52, 0x65, 0x67, 0x69, 0x73, 0x74, 0x65, 0x72)
+		if z.Register == nil {
 			o = msgp.AppendNil(o)
 		} else {
-			o, err = z.Register.Node.MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Register", "Node")
-				return
-			}
-		}
-	}
-	// string "Renew"
-	o = append(o, 0xa5, 0x52, 0x65, 0x6e, 0x65, 0x77)
-	if z.Renew == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 1
-		// string "Seq"
-		o = append(o, 0x81, 0xa3, 0x53, 0x65, 0x71)
-		o = msgp.AppendUint64(o, z.Renew.Seq)
-	}
-	// string "Report"
-	o = append(o, 0xa6, 0x52, 0x65, 0x70, 0x6f, 0x72, 0x74)
-	if z.Report == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 2
-		// string "Seq"
-		o = append(o, 0x82, 0xa3, 0x53, 0x65, 0x71)
-		o = msgp.AppendUint64(o, z.Report.Seq)
-		// string "Updates"
-		o = append(o, 0xa7, 0x55, 0x70, 0x64, 0x61, 0x74, 0x65, 0x73)
-		o = msgp.AppendArrayHeader(o, uint32(len(z.Report.Updates)))
-		for za0001 := range z.Report.Updates {
-			if z.Report.Updates[za0001] == nil {
+			// map header, size 1
+			// string "Node"
+			o = append(o, 0x81, 0xa4, 0x4e, 0x6f, 0x64, 0x65)
+			if z.Register.Node == nil {
 				o = msgp.AppendNil(o)
 			} else {
-				o, err = z.Report.Updates[za0001].MarshalMsg(o)
+				o, err = z.Register.Node.MarshalMsg(o)
 				if err != nil {
-					err = msgp.WrapError(err, "Report", "Updates", za0001)
+					err = msgp.WrapError(err, "Register", "Node")
 					return
 				}
 			}
 		}
-	}
-	// string "Update"
-	o = append(o, 0xa6, 0x55, 0x70, 0x64, 0x61, 0x74, 0x65)
-	if z.Update == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Update.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Update")
-			return
+		// string "Renew"
+		o = append(o, 0xa5, 0x52, 0x65, 0x6e, 0x65, 0x77)
+		if z.Renew == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 1
+			// string "Seq"
+			o = append(o, 0x81, 0xa3, 0x53, 0x65, 0x71)
+			o = msgp.AppendUint64(o, z.Renew.Seq)
+		}
+		// string "Report"
+		o = append(o, 0xa6, 0x52, 0x65, 0x70, 0x6f, 0x72, 0x74)
+		if z.Report == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 2
+			// string "Seq"
+			o = append(o, 0x82, 0xa3, 0x53, 0x65, 0x71)
+			o = msgp.AppendUint64(o, z.Report.Seq)
+			// string "Updates"
+			o = append(o, 0xa7, 0x55, 0x70, 0x64, 0x61, 0x74, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Report.Updates)))
+			for za0001 := range z.Report.Updates {
+				if z.Report.Updates[za0001] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Report.Updates[za0001].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Report", "Updates", za0001)
+						return
+					}
+				}
+			}
+		}
+		// string "Update"
+		o = append(o, 0xa6, 0x55, 0x70, 0x64, 0x61, 0x74, 0x65)
+		if z.Update == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Update.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Update")
+				return
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Synced"
+			o = append(o, 0xa6, 0x53, 0x79, 0x6e, 0x63, 0x65, 0x64)
+			o = msgp.AppendUint64(o, z.Synced)
 		}
 	}
 	return
@@ -2586,6 +2653,12 @@ func (z *NodeUp) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Synced":
+			z.Synced, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Synced")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2636,6 +2709,7 @@ func (z *NodeUp) Msgsize() (s int) {
 	} else {
 		s += z.Update.Msgsize()
 	}
+	s += 7 + msgp.Uint64Size
 	return
 }
 

@@ -5,6 +5,7 @@
 //	node ──Renew──► collected ──► leader     once per RenewInterval for all nodes
 //	node ──Report─► newest per allocation ──► leader ──► acknowledged
 //	state ──changes──► outbox ──► node       full set first, then deltas
+//	catalogue ──► node ──Synced──►           see package catalog
 //
 // Contract and invariants:
 //

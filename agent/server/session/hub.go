@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/catalog"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )
@@ -49,6 +50,8 @@ type Config struct {
 	// Aside, which may be nil, tells why this server's state does not follow the
 	// cluster's. Its nodes are sent to other servers then.
 	Aside func() error
+	// Catalog, which may be nil, goes to the nodes that run services.
+	Catalog *catalog.Feed
 	// LeaseTTL is told to nodes.
 	LeaseTTL time.Duration
 	Logger   *slog.Logger

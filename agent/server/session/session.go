@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/catalog"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/intern"
@@ -43,8 +44,9 @@ type session struct {
 	renewSeq atomic.Uint64
 
 	mu       sync.Mutex
-	over     bool        // the handler waits for work: no more may begin
-	node     *model.Node // as last described; replaced, never written
+	over     bool              // the handler waits for work: no more may begin
+	node     *model.Node       // as last described; replaced, never written
+	catalog  *catalog.Follower // nil for a node that takes none; set before it is heard
 	sending  bool
 	deltas   map[string]delta
 	full     bool   // a full set is due; deltas are moot
@@ -92,6 +94,9 @@ func (h *Hub) serve(ctx context.Context, st *stream) error {
 		return err
 	}
 	defer h.leave(s)
+	if h.cfg.Catalog != nil && node.Attributes[model.AttrServices] != "" {
+		defer s.followCatalog().Close()
+	}
 	h.renew(s)
 	s.wantFull()
 	return s.receive()
@@ -106,6 +111,18 @@ func (h *Hub) newSession(ctx context.Context, node *model.Node, st *stream) *ses
 	}
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	return s
+}
+
+// followCatalog has the catalogue sent, and each change of it.
+func (s *session) followCatalog() *catalog.Follower {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.catalog = s.hub.cfg.Catalog.Follow(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.kick()
+	})
+	return s.catalog
 }
 
 // registerNode tells the leader what a node says of itself.
@@ -169,6 +186,8 @@ func (s *session) handle(up *msg.NodeUp) error {
 		return s.hub.cfg.Aside()
 	case up.Report != nil:
 		return s.report(up.Report)
+	case up.Synced != 0 && s.catalog != nil:
+		s.catalog.Confirm(up.Synced)
 	case up.Update != nil:
 		if up.Update.ID != s.id {
 			return model.Errorf(model.CodeInvalid, "protocol error: the node changed its id")
@@ -267,6 +286,11 @@ func (s *session) take() []msg.NodeDown {
 		out = append(out, msg.NodeDown{Assign: set})
 	} else if len(s.deltas) > 0 {
 		out = append(out, s.takeDeltas()...)
+	}
+	if s.catalog != nil { // after the assignment, which tells whose cluster this is
+		for _, u := range s.catalog.Take() {
+			out = append(out, msg.NodeDown{Catalog: u})
+		}
 	}
 	if len(out) == 0 {
 		s.sending = false

@@ -1,0 +1,241 @@
+// Package catalog keeps a node's copy of the service catalogue, and has the network plugin
+// follow it.
+//
+// Contract and invariants:
+//
+//   - The plugin is told nothing before a whole catalogue has arrived: it keeps what an
+//     earlier run of the agent told it.
+//   - The catalogue of another cluster's servers is not passed on.
+//   - After an error, and when its process is new, the plugin gets the whole catalogue.
+//
+// Example:
+//
+//	c := catalog.New(catalog.Config{NodeID: id, Plugin: provider.Running, ...})
+//	go c.Run(ctx)
+//	c.Apply(update) // from the session
+package catalog
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// lookAgain paces the wait for a node that is away, or for the node's own cluster.
+	lookAgain = 500 * time.Millisecond
+	// retryPause paces a plugin that refuses.
+	retryPause = 2 * time.Second
+	// syncTimeout bounds a plugin that hangs.
+	syncTimeout = time.Minute
+)
+
+// Config is what a Catalog connects. All fields are required.
+type Config struct {
+	NodeID string
+	// Marker is a file that exists while the plugin has services.
+	Marker string
+	// Plugin waits for the network plugin; done closes when its process has ended.
+	Plugin func(context.Context) (n plugins.Network, done <-chan struct{}, err error)
+	// Foreign tells that the servers are of another cluster.
+	Foreign func() bool
+	// Replaced is called after a whole catalogue arrived, which may lack this node's services.
+	Replaced func()
+	// ProblemChanged is called when Problem has other words.
+	ProblemChanged func()
+	Logger         *slog.Logger
+}
+
+// Catalog is the node's copy.
+type Catalog struct {
+	cfg  Config
+	news chan struct{}
+
+	mu       sync.Mutex
+	parts    []*msg.CatalogUpdate // of an update that is not complete
+	view     *view                // nil before the first whole catalogue
+	full     bool                 // the plugin needs the whole
+	synced   uint64
+	advanced chan struct{} // closed and replaced after each sync
+	problem  string
+}
+
+// New makes an empty copy.
+func New(cfg Config) *Catalog {
+	return &Catalog{cfg: cfg, news: make(chan struct{}, 1), advanced: make(chan struct{})}
+}
+
+// Apply takes in an update of the servers. It does not wait for the plugin.
+func (c *Catalog) Apply(u *msg.CatalogUpdate) {
+	if c.apply(u) {
+		c.cfg.Replaced()
+	}
+}
+
+func (c *Catalog) apply(u *msg.CatalogUpdate) (replaced bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if u.Full {
+		c.parts = nil
+	}
+	if c.parts = append(c.parts, u); u.More {
+		return false
+	}
+	if replaced = c.parts[0].Full; replaced {
+		next := newView(c.cfg.NodeID, c.parts[0].Range)
+		if c.view != nil {
+			next.doubtful = c.view.doubtful
+		}
+		c.view, c.full = next, true
+	}
+	for _, part := range c.parts {
+		if c.view != nil {
+			c.view.apply(part, time.Now())
+		}
+	}
+	c.parts = nil
+	select {
+	case c.news <- struct{}{}:
+	default:
+	}
+	return replaced
+}
+
+// Synced is the index of the catalogue that the node follows; advanced closes after the next sync.
+func (c *Catalog) Synced() (index uint64, advanced <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.synced, c.advanced
+}
+
+// Problem says why this node does not reach services; "" when it does.
+func (c *Catalog) Problem() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.problem
+}
+
+// InUse tells that the plugin has services, so that it has to outlive the agent.
+func (c *Catalog) InUse() bool {
+	_, err := os.Stat(c.cfg.Marker)
+	return err == nil
+}
+
+// Run passes changes on to the plugin until ctx ends.
+func (c *Catalog) Run(ctx context.Context) error {
+	var process <-chan struct{} // the one that was told last
+	var again <-chan time.Time
+	for {
+		select {
+		case <-c.news:
+		case <-again:
+		case <-process:
+			process = nil
+		case <-ctx.Done():
+			return nil
+		}
+		if c.cfg.Foreign() {
+			again = time.After(lookAgain)
+			continue
+		}
+		var pause time.Duration
+		if process, pause = c.sync(ctx, process); pause > 0 {
+			again = time.After(pause)
+		}
+	}
+}
+
+// sync tells the plugin what its process told lacks. It returns the process that is up to
+// date, and when to look again.
+func (c *Catalog) sync(ctx context.Context, told <-chan struct{}) (process <-chan struct{}, pause time.Duration) {
+	limited, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	plugin, process, err := c.cfg.Plugin(limited)
+	c.mu.Lock()
+	v := c.view
+	if v == nil {
+		c.mu.Unlock()
+		return nil, 0
+	}
+	u := v.update(c.full || process != told, time.Now())
+	index, used := v.index, len(v.services) > 0
+	if c.full = false; len(v.away) > 0 {
+		pause = lookAgain
+	}
+	c.mu.Unlock()
+	if err == nil && u != nil {
+		err = c.tell(limited, plugin, u, used)
+	}
+	problem := ""
+	if err != nil {
+		process, pause = nil, retryPause
+		if used {
+			problem = err.Error()
+		}
+	}
+	if ctx.Err() == nil {
+		c.conclude(index, problem)
+	}
+	return process, pause
+}
+
+func (c *Catalog) tell(ctx context.Context, plugin plugins.Network, u *plugins.ServiceUpdate, used bool) error {
+	balancer, ok := plugin.(plugins.ServiceBalancer)
+	if !ok {
+		return errors.New("the network plugin has no virtual addresses")
+	}
+	if err := balancer.SyncServices(ctx, u); err != nil {
+		return err
+	}
+	var err error
+	if !used {
+		err = os.Remove(c.cfg.Marker)
+	} else if !c.InUse() {
+		err = os.WriteFile(c.cfg.Marker, nil, 0o600)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		c.cfg.Logger.Warn("cannot note whether the network plugin has services", "error", err)
+	}
+	return nil
+}
+
+// conclude confirms index even after an error: tasks elsewhere must not wait for this node.
+func (c *Catalog) conclude(index uint64, problem string) {
+	c.mu.Lock()
+	changed := problem != c.problem
+	c.synced, c.problem = index, problem
+	close(c.advanced)
+	c.advanced = make(chan struct{})
+	c.mu.Unlock()
+	if !changed {
+		return
+	}
+	if problem != "" {
+		c.cfg.Logger.Warn("virtual addresses and names of services do not work on this node", "error", problem)
+	}
+	c.cfg.ProblemChanged()
+}
+
+// Clear takes all services off the machine, after Run, when the node leaves for good.
+func (c *Catalog) Clear(ctx context.Context) error {
+	c.mu.Lock()
+	used := c.view != nil && len(c.view.services) > 0
+	c.mu.Unlock()
+	if !used && !c.InUse() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	plugin, _, err := c.cfg.Plugin(ctx)
+	if err != nil {
+		return err
+	}
+	return c.tell(ctx, plugin, &plugins.ServiceUpdate{Full: true}, false)
+}

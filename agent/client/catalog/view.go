@@ -1,0 +1,175 @@
+package catalog
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// doubtAfter is when the instances of a node that is away become the last choice. Nobody
+// runs their checks, and their machine may be shutting down.
+const doubtAfter = 3 * time.Second
+
+// view is the catalogue as this node knows it.
+type view struct {
+	self      string // the node's id
+	index     uint64
+	addresses netip.Prefix
+	services  map[plugins.ServiceName]*service
+	members   map[string][]string  // addresses by node
+	away      map[string]time.Time // since when, of nodes that are not in doubt yet
+	doubtful  map[string]bool
+
+	// What the plugin has not been told.
+	changed        map[plugins.ServiceName]bool
+	membersChanged bool
+}
+
+type service struct {
+	addresses map[string]netip.Addr // by instance; "" is the service's own
+	endpoints map[string]*msg.CatalogEndpoint
+}
+
+func newView(self, addresses string) *view {
+	v := &view{
+		self: self, services: map[plugins.ServiceName]*service{}, members: map[string][]string{},
+		away: map[string]time.Time{}, doubtful: map[string]bool{}, changed: map[plugins.ServiceName]bool{},
+	}
+	v.addresses, _ = netip.ParsePrefix(addresses) // none before the first service
+	return v
+}
+
+func (v *view) apply(u *msg.CatalogUpdate, now time.Time) {
+	v.index = u.Index
+	for _, a := range u.Addresses {
+		v.edit(a.Namespace, a.Name, func(s *service) {
+			delete(s.addresses, a.Instance)
+			if addr, err := netip.ParseAddr(a.Address); err == nil {
+				s.addresses[a.Instance] = addr
+			}
+		})
+	}
+	for _, e := range u.Endpoints {
+		v.edit(e.Namespace, e.Name, func(s *service) {
+			if s.endpoints[e.ID] = e; e.Removed {
+				delete(s.endpoints, e.ID)
+			}
+		})
+	}
+	for _, n := range u.Nodes {
+		v.membersChanged = v.membersChanged || !slices.Equal(v.members[n.ID], n.Addresses)
+		if v.members[n.ID] = n.Addresses; len(n.Addresses) == 0 {
+			delete(v.members, n.ID)
+		}
+		if delete(v.away, n.ID); n.Away && n.ID != v.self {
+			v.away[n.ID] = now
+		} else if v.doubtful[n.ID] {
+			delete(v.doubtful, n.ID)
+			v.touchNode(n.ID)
+		}
+	}
+}
+
+func (v *view) edit(namespace, name string, change func(*service)) {
+	key := plugins.ServiceName{Namespace: namespace, Name: name}
+	s := v.services[key]
+	if s == nil {
+		s = &service{addresses: map[string]netip.Addr{}, endpoints: map[string]*msg.CatalogEndpoint{}}
+		v.services[key] = s
+	}
+	change(s)
+	if v.changed[key] = true; len(s.addresses)+len(s.endpoints) == 0 {
+		delete(v.services, key)
+	}
+}
+
+// touchNode marks the services with an instance on a node.
+func (v *view) touchNode(id string) {
+	for name, s := range v.services {
+		for _, e := range s.endpoints {
+			if e.NodeID == id {
+				v.changed[name] = true
+				break
+			}
+		}
+	}
+}
+
+// update is what the plugin has to be told now; nil for nothing.
+func (v *view) update(full bool, now time.Time) *plugins.ServiceUpdate {
+	for id, since := range v.away {
+		if now.Sub(since) >= doubtAfter {
+			delete(v.away, id)
+			v.doubtful[id] = true
+			v.touchNode(id)
+		}
+	}
+	if !full && !v.membersChanged && len(v.changed) == 0 {
+		return nil
+	}
+	u := &plugins.ServiceUpdate{Full: full || len(v.services) == 0, Range: v.addresses}
+	names := maps.Keys(v.changed)
+	if u.Full {
+		names = maps.Keys(v.services)
+	}
+	for name := range names {
+		if s := v.services[name]; s != nil {
+			u.Services = append(u.Services, v.describe(name, s))
+		} else {
+			u.Removed = append(u.Removed, name)
+		}
+	}
+	if u.Full || v.membersChanged {
+		u.Members = v.memberAddresses()
+	}
+	clear(v.changed)
+	v.membersChanged = false
+	return u
+}
+
+func (v *view) memberAddresses() []netip.Addr {
+	var out []netip.Addr
+	for _, addresses := range v.members {
+		for _, text := range addresses {
+			if addr, err := netip.ParseAddr(text); err == nil {
+				out = append(out, addr)
+			}
+		}
+	}
+	slices.SortFunc(out, netip.Addr.Compare)
+	return slices.Compact(out)
+}
+
+// describe words a service for this node's plugin.
+func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
+	out := &plugins.Service{ServiceName: name, Address: s.addresses[""], Instances: maps.Clone(s.addresses)}
+	delete(out.Instances, "")
+	sure := map[int]bool{} // ports with a ready instance that is not in doubt
+	for _, e := range s.endpoints {
+		if e.Ready && !v.doubtful[e.NodeID] {
+			sure[e.Route.VirtualPort] = true
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(s.endpoints)) {
+		e := s.endpoints[id]
+		to := plugins.Endpoint{
+			Port: e.Route.VirtualPort, Local: e.NodeID == v.self, Weight: e.Route.Weight, Instance: e.Route.Instance, Tags: e.Tags,
+			Ready: e.Ready && !(v.doubtful[e.NodeID] && sure[e.Route.VirtualPort]),
+		}
+		target := e.Route.Remote
+		if to.Local {
+			target = e.Route.Local
+		}
+		to.Target, _ = netip.ParseAddrPort(target) // invalid where there is no way
+		if addr, err := netip.ParseAddr(e.Address); err == nil {
+			to.Announced = netip.AddrPortFrom(addr, uint16(e.Port))
+		}
+		out.Headless, out.PreferLocal = out.Headless || e.Route.Headless, out.PreferLocal || e.Route.PreferLocal
+		out.Endpoints = append(out.Endpoints, to)
+	}
+	return out
+}

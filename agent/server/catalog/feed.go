@@ -1,0 +1,233 @@
+// Package catalog brings the service catalogue from a server's state to its nodes.
+//
+// Contract and invariants:
+//
+//   - A Follower gets the whole catalogue, then its changes in order. One that is too slow
+//     gets the whole again.
+//   - All followers share the same updates, and have no goroutine.
+//   - A cluster without services sends one empty update.
+//
+// Example:
+//
+//	feed := catalog.NewFeed(store)
+//	go feed.Run(ctx)
+//	f := feed.Follow(wake)
+//	defer f.Close()
+//	updates := f.Take() // at first, and after each wake
+package catalog
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+const (
+	// keptRows bounds the changes that wait for slow followers.
+	keptRows = 1 << 14
+	// Changes gather for minPause and pausePerFollower, a fifth of a second for 10,000 nodes.
+	minPause         = 5 * time.Millisecond
+	pausePerFollower = 20 * time.Microsecond
+)
+
+// Feed follows the catalogue in one server's state.
+type Feed struct {
+	store *state.Store
+
+	mu        sync.Mutex
+	epoch     int                  // rises when every follower needs the whole catalogue
+	floor     uint64               // recent has all changes after this index
+	recent    []*msg.CatalogUpdate // oldest first
+	rows      int                  // in recent
+	whole     []*msg.CatalogUpdate // cached
+	followers map[*Follower]bool
+	reached   map[uint64]int // followers by the index that they confirmed
+	census    census
+}
+
+// NewFeed makes a feed; Run keeps it up to date.
+func NewFeed(store *state.Store) *Feed {
+	return &Feed{store: store, epoch: 1, followers: map[*Follower]bool{}, reached: map[uint64]int{}}
+}
+
+// Run hands changes to the followers until ctx ends.
+func (f *Feed) Run(ctx context.Context) error {
+	for {
+		if err := f.follow(ctx); err != nil && !errors.Is(err, state.ErrLagged) {
+			return err
+		}
+	}
+}
+
+// setup is what a change cannot express: followers begin anew when it changes.
+type setup struct {
+	enabled, used bool
+	addresses     string
+}
+
+func setupOf(snap *state.Snapshot) setup {
+	s := setup{
+		enabled: snap.FeatureLevel() >= feature.Services,
+		used:    snap.TableIndex(state.TableServiceAddresses)+snap.TableIndex(state.TableRegistrations) > 0,
+	}
+	if n := snap.ServiceNetwork(); n != nil {
+		s.addresses = n.Range
+	}
+	return s
+}
+
+// follow is one epoch.
+func (f *Feed) follow(ctx context.Context) error {
+	snap, sub := f.store.Subscribe(state.TableRegistrations, state.TableServiceAddresses, state.TableServiceNetwork, state.TableNodes, state.TableConfig)
+	defer sub.Close()
+	now := setupOf(snap)
+	f.begin(snap)
+	for news := true; ; {
+		pause := minPause
+		if news {
+			pause += time.Duration(f.wake()) * pausePerFollower
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		changes, err := sub.Next(ctx)
+		if err != nil || setupOf(f.store.Snapshot()) != now {
+			return err
+		}
+		news = now.used && f.add(changes)
+	}
+}
+
+func (f *Feed) begin(snap *state.Snapshot) {
+	nodes := census{away: map[string]time.Time{}}
+	for n := range snap.Nodes(state.Range{}) {
+		nodes.change(nil, n)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.epoch++
+	f.floor, f.recent, f.rows, f.whole, f.census = snap.Index(), nil, 0, nil, nodes
+}
+
+// add keeps what changes mean to nodes, and tells whether they mean anything.
+func (f *Feed) add(changes []state.Change) bool {
+	parts := updateOf(changes)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range changes {
+		if c.Table == state.TableNodes {
+			f.census.change(sides[model.Node](c))
+		}
+	}
+	for _, u := range parts {
+		f.recent, f.rows = append(f.recent, u), f.rows+rowsOf(u)
+	}
+	for f.rows > keptRows {
+		f.floor, f.rows = f.recent[0].Index, f.rows-rowsOf(f.recent[0])
+		f.recent[0], f.recent = nil, f.recent[1:]
+	}
+	return len(parts) > 0
+}
+
+// wake wakes all followers, and counts them.
+func (f *Feed) wake() int {
+	f.mu.Lock()
+	all := slices.Collect(maps.Keys(f.followers))
+	f.mu.Unlock()
+	for _, w := range all {
+		w.wake()
+	}
+	return len(all)
+}
+
+// Reached counts the followers that have confirmed the catalogue of index.
+func (f *Feed) Reached(index uint64) int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	sum := 0
+	for at, n := range f.reached {
+		if at >= index {
+			sum += n
+		}
+	}
+	return sum
+}
+
+// Follower is one node's place in the feed.
+type Follower struct {
+	feed *Feed
+	wake func()
+	// The feed's lock guards these.
+	epoch           int
+	sent, confirmed uint64
+}
+
+// Follow adds a follower. wake is called when Take has more; it must not block.
+func (f *Feed) Follow(wake func()) *Follower {
+	w := &Follower{feed: f, wake: wake}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.followers[w] = true
+	f.reached[0]++
+	return w
+}
+
+// Take returns the updates that the follower lacks. They must not be changed.
+func (w *Follower) Take() []*msg.CatalogUpdate {
+	f := w.feed
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var out []*msg.CatalogUpdate
+	if w.epoch != f.epoch || w.sent < f.floor {
+		// A node that comes from another server must not go back to older endpoints.
+		snap := f.store.Snapshot()
+		if f.whole == nil || f.whole[0].Index < max(f.floor, snap.TableIndex(state.TableRegistrations), snap.TableIndex(state.TableServiceAddresses)) {
+			f.whole = wholeOf(snap)
+		}
+		out, w.epoch, w.sent = slices.Clone(f.whole), f.epoch, f.whole[0].Index
+	}
+	from := len(f.recent)
+	for from > 0 && f.recent[from-1].Index > w.sent {
+		from--
+	}
+	if out = append(out, f.recent[from:]...); len(out) > 0 {
+		w.sent = out[len(out)-1].Index
+	}
+	return out
+}
+
+// Confirm notes that the node follows the catalogue of index.
+func (w *Follower) Confirm(index uint64) {
+	f := w.feed
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.followers[w] {
+		w.uncount()
+		w.confirmed = min(index, w.sent)
+		f.reached[w.confirmed]++
+	}
+}
+
+// Close removes the follower.
+func (w *Follower) Close() {
+	w.feed.mu.Lock()
+	defer w.feed.mu.Unlock()
+	delete(w.feed.followers, w)
+	w.uncount()
+}
+
+func (w *Follower) uncount() {
+	if w.feed.reached[w.confirmed]--; w.feed.reached[w.confirmed] == 0 {
+		delete(w.feed.reached, w.confirmed)
+	}
+}

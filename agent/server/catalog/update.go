@@ -1,0 +1,134 @@
+package catalog
+
+import (
+	"cmp"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// partRows bounds one message, about a megabyte.
+	partRows = 4096
+	// maxLabel is the longest label of a DNS name.
+	maxLabel = 63
+)
+
+// builder gathers rows in messages of bounded size.
+type builder struct {
+	index uint64
+	parts []*msg.CatalogUpdate
+}
+
+func rowsOf(u *msg.CatalogUpdate) int { return len(u.Addresses) + len(u.Endpoints) + len(u.Nodes) }
+
+// part is the message that takes the next row.
+func (b *builder) part() *msg.CatalogUpdate {
+	if n := len(b.parts); n > 0 {
+		if rowsOf(b.parts[n-1]) < partRows {
+			return b.parts[n-1]
+		}
+		b.parts[n-1].More = true
+	}
+	b.parts = append(b.parts, &msg.CatalogUpdate{Index: b.index})
+	return b.parts[len(b.parts)-1]
+}
+
+// wholeOf is the whole catalogue.
+func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
+	b, now := builder{index: snap.Index()}, setupOf(snap)
+	b.part().Full, b.part().Range = true, now.addresses
+	if !now.used {
+		return b.parts
+	}
+	for a := range snap.AllServiceAddresses() {
+		b.address(nil, a)
+	}
+	for r := range snap.AllRegistrations() {
+		b.endpoint(nil, r)
+	}
+	for n := range snap.Nodes(state.Range{}) {
+		b.node(nil, n)
+	}
+	return b.parts
+}
+
+// updateOf is what changes mean to nodes.
+func updateOf(changes []state.Change) []*msg.CatalogUpdate {
+	b := builder{index: changes[len(changes)-1].Index}
+	for _, c := range changes {
+		switch c.Table {
+		case state.TableServiceAddresses:
+			b.address(sides[model.ServiceAddress](c))
+		case state.TableRegistrations:
+			b.endpoint(sides[model.ServiceRegistration](c))
+		case state.TableNodes:
+			b.node(sides[model.Node](c))
+		}
+	}
+	return b.parts
+}
+
+func sides[T any](c state.Change) (before, after *T) {
+	before, _ = c.Before.(*T)
+	after, _ = c.After.(*T)
+	return before, after
+}
+
+func (b *builder) address(before, after *model.ServiceAddress) {
+	a, u := cmp.Or(after, before), b.part()
+	row := &msg.CatalogAddress{Namespace: a.Namespace, Name: a.Name, Instance: a.Instance}
+	if after != nil {
+		row.Address = a.Address
+	}
+	u.Addresses = append(u.Addresses, row)
+}
+
+func (b *builder) endpoint(before, after *model.ServiceRegistration) {
+	r, u := cmp.Or(after, before), b.part()
+	row := &msg.CatalogEndpoint{Namespace: r.Namespace, Name: r.ServiceName, ID: r.ID, Removed: after == nil}
+	if after != nil {
+		row.NodeID, row.Address, row.Port, row.Route, row.Ready = r.NodeID, r.Address, r.Port, r.Route, r.Ready()
+		for _, tag := range r.Tags {
+			if model.PlainName(tag, maxLabel, "_-") {
+				row.Tags = append(row.Tags, tag)
+			}
+		}
+	}
+	u.Endpoints = append(u.Endpoints, row)
+}
+
+func (b *builder) node(before, after *model.Node) {
+	id := cmp.Or(after, before).ID
+	if row := member(id, after); !reflect.DeepEqual(row, member(id, before)) {
+		u := b.part()
+		u.Nodes = append(u.Nodes, row)
+	}
+}
+
+// member has the addresses that a node's connections may come from. A node that is down
+// stays a member, because it may only have lost the servers.
+func member(id string, n *model.Node) *msg.CatalogNode {
+	row := &msg.CatalogNode{ID: id}
+	if n == nil {
+		return row
+	}
+	row.Away = n.Status == model.NodeStatusAway
+	if at, err := netip.ParseAddrPort(n.HTTPAddr); err == nil {
+		row.Addresses = append(row.Addresses, at.Addr().String())
+	}
+	if n.NodeResources != nil {
+		for _, network := range n.NodeResources.NodeNetworks {
+			for _, a := range network.Addresses {
+				row.Addresses = append(row.Addresses, a.Address)
+			}
+		}
+	}
+	slices.Sort(row.Addresses)
+	row.Addresses = slices.Compact(row.Addresses)
+	return row
+}

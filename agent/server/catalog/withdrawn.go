@@ -1,0 +1,104 @@
+package catalog
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// restartTime is how long a node that is away is waited for. Its kernel goes on
+	// balancing by the catalogue that its agent left.
+	restartTime = 15 * time.Second
+	// askTimeout bounds the question to another server.
+	askTimeout = 300 * time.Millisecond
+)
+
+// census counts the nodes that should follow the catalogue.
+type census struct {
+	ready int
+	away  map[string]time.Time // since when
+}
+
+func (c *census) change(before, after *model.Node) {
+	if before != nil && before.Attributes[model.AttrServices] != "" {
+		delete(c.away, before.ID)
+		if before.Status == model.NodeStatusReady {
+			c.ready--
+		}
+	}
+	if after != nil && after.Attributes[model.AttrServices] != "" {
+		switch after.Status {
+		case model.NodeStatusReady:
+			c.ready++
+		case model.NodeStatusAway:
+			c.away[after.ID] = time.Unix(after.StatusUpdatedAt, 0)
+		}
+	}
+}
+
+// expected counts the nodes that are ready, and tells whether another is about to come back.
+func (f *Feed) expected(now time.Time) (ready int, restarting bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, since := range f.census.away {
+		if now.Sub(since) < restartTime {
+			return f.census.ready, true
+		}
+	}
+	return f.census.ready, false
+}
+
+// Register adds the handlers to srv. others reaches the other servers; now is the cluster's time.
+func (f *Feed) Register(srv *rpc.Server, others func() []rpc.Caller, now func() time.Time) {
+	rpc.Handle(srv, msg.CatalogReached, func(_ context.Context, r *msg.ReachedRequest) (*msg.CountResponse, error) {
+		return &msg.CountResponse{Count: f.Reached(r.Index)}, nil
+	})
+	rpc.Handle(srv, msg.CatalogWithdrawn, func(ctx context.Context, r *msg.WithdrawnRequest) (*msg.WithdrawnResponse, error) {
+		resp := &msg.WithdrawnResponse{Index: r.Index}
+		if snap := f.store.Snapshot(); resp.Index == 0 {
+			if announces(snap.Alloc(r.AllocID), r.IDs) {
+				return resp, nil
+			}
+			resp.Index = snap.TableIndex(state.TableRegistrations)
+		}
+		ready, restarting := f.expected(now())
+		resp.Restarting = restarting
+		resp.Done = resp.Index == 0 || !restarting && f.reachedBy(ctx, others(), resp.Index, ready)
+		return resp, nil
+	})
+}
+
+func announces(a *model.Allocation, ids []string) bool {
+	return a != nil && !a.Terminal() && slices.ContainsFunc(a.Services, func(s *model.AllocService) bool { return slices.Contains(ids, s.ID) })
+}
+
+// reachedBy tells whether so many nodes of all servers follow the catalogue of index.
+func (f *Feed) reachedBy(ctx context.Context, others []rpc.Caller, index uint64, nodes int) bool {
+	if nodes -= f.Reached(index); nodes <= 0 {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	counts := make(chan int)
+	for _, server := range others {
+		go func() {
+			resp, err := msg.CatalogReached.Call(ctx, server, &msg.ReachedRequest{Index: index})
+			if err != nil {
+				resp = &msg.CountResponse{} // its nodes count once they have moved
+			}
+			counts <- resp.Count
+		}()
+	}
+	for range others {
+		if nodes -= <-counts; nodes <= 0 {
+			cancel()
+		}
+	}
+	return nodes <= 0
+}
