@@ -24,6 +24,7 @@ func (c *UpdateAllocs) apply(x *tx) (result, error) {
 	out := &Skipped{}
 	ordered := x.FeatureLevel() >= feature.Order
 	deploys := x.FeatureLevel() >= feature.Deployments
+	catalog := x.FeatureLevel() >= feature.Services
 	tally := &tally{tx: x}
 	for _, up := range c.Updates {
 		if up == nil {
@@ -44,6 +45,9 @@ func (c *UpdateAllocs) apply(x *tx) (result, error) {
 		}
 		if up.NetworkStatus != nil {
 			next.NetworkStatus = up.NetworkStatus
+		}
+		if catalog {
+			next.Services = reportedServices(&next, up.Services)
 		}
 		switch {
 		case deploys:

@@ -59,6 +59,9 @@ const (
 	KindDeploymentStatus  Kind = 80
 	KindPromoteDeployment Kind = 81
 	KindAllocHealth       Kind = 82
+
+	KindSettleAddresses    Kind = 90
+	KindDeleteRegistration Kind = 91
 )
 
 // Command is one decision, encoded. Body is the msgpack form of the command

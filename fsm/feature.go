@@ -24,6 +24,9 @@ var levels = map[Kind]feature.Level{
 	KindDeploymentStatus:  feature.Deployments,
 	KindPromoteDeployment: feature.Deployments,
 	KindAllocHealth:       feature.Deployments,
+
+	KindSettleAddresses:    feature.Services,
+	KindDeleteRegistration: feature.Services,
 }
 
 // needing is a command that was there before, of which a part came with a level.

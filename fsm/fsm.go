@@ -99,6 +99,9 @@ var kinds = map[Kind]kind{
 	KindDeploymentStatus:  {func() command { return new(DeploymentStatus) }, deploymentResult},
 	KindPromoteDeployment: {func() command { return new(PromoteDeployment) }, deploymentResult},
 	KindAllocHealth:       {func() command { return new(AllocHealth) }, deploymentResult},
+
+	KindSettleAddresses:    {func() command { return new(SettleAddresses) }, nil},
+	KindDeleteRegistration: {func() command { return new(DeleteRegistration) }, nil},
 }
 
 // Apply applies an entry: each command is one transaction, all or nothing, and
@@ -134,6 +137,7 @@ func (x *tx) run(c *Command) Outcome {
 	out := Outcome{Index: x.index}
 	var res result
 	out.Err = x.Do(func() error {
+		mark := len(x.Changes())
 		cmd := kinds[c.Kind].command()
 		err := decodeBody(cmd, c.Body)
 		if err == nil {
@@ -141,6 +145,9 @@ func (x *tx) run(c *Command) Outcome {
 		}
 		if err == nil {
 			res, err = cmd.apply(x)
+		}
+		if err == nil {
+			x.deriveRegistrations(x.Changes()[mark:])
 		}
 		return err
 	})

@@ -17,7 +17,7 @@ import (
 //
 // Fails with not_found when the namespace does not exist, invalid when the node
 // pool does not, the namespace does not admit the job or it would become one of another
-// kind (see model.CheckJobUpdate), and with conflict when its quota has no room, or when
+// kind (see model.CheckJobUpdate), and with conflict when its quota or the service range has no room, or when
 // EnforceIndex is set and the job's JobModifyIndex is not
 // JobModifyIndex (0: the job must not exist).
 type RegisterJob struct {
@@ -82,6 +82,9 @@ func (c *RegisterJob) apply(x *tx) (result, error) {
 	}
 	next := *job
 	x.putJob(&next, now)
+	if err := x.requireAddresses(&next, now); err != nil {
+		return nil, err
+	}
 	x.putOrigins(&next, origins)
 	if c.Submission != nil {
 		x.Put(&state.Submission{Namespace: next.Namespace, JobID: next.ID, Version: next.Version, Index: x.index, Text: c.Submission})
@@ -108,6 +111,7 @@ func (x *tx) putJob(next, now *model.Job) {
 	x.dropOldVersions(next)
 	x.schedule(next, now)
 	x.supersede(next)
+	x.claimJobAddresses(next)
 }
 
 // firstVersion is the first version of a new job: 0, unless allocations of an

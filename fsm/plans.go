@@ -280,6 +280,9 @@ func (p *planApply) stop(s *model.PlanStop) {
 	if s.ClientStatus != "" && model.ClientStatusCanAdvance(now.ClientStatus, s.ClientStatus) && s.StillHolds(now, p.Node(now.NodeID)) {
 		next.ClientStatus, next.ClientDescription, next.UnknownSince = s.ClientStatus, s.Description, s.Since
 	}
+	if next.ClientTerminal() {
+		next.Services = nil
+	}
 	if s.FollowupEvalID != "" {
 		next.FollowupEvalID = s.FollowupEvalID
 	}

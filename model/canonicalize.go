@@ -121,6 +121,7 @@ func (s *Service) canonicalize(defaultName string) {
 const (
 	ServiceProviderConsul = "consul"
 	ServiceProviderNomad  = "nomad"
+	ServiceProviderSteppe = "steppe"
 )
 
 // canonicalTargets writes the default operator out.

@@ -1,11 +1,22 @@
 package model
 
+import (
+	"net/netip"
+	"time"
+)
+
 // DefaultServiceRange holds the virtual addresses. No network routes 240.0.0.0/4, so the
 // range overlaps none.
 const DefaultServiceRange = "240.96.0.0/16"
 
 // AttrServices is the attribute of nodes whose agent registers services and runs checks.
 const AttrServices = "steppe.services"
+
+// AttrServicesProblem says in words why a node cannot balance connections to services.
+const AttrServicesProblem = "unique.steppe.services.problem"
+
+// ServiceAddressRetention is how long a service keeps its address after nothing names it.
+const ServiceAddressRetention = 7 * 24 * time.Hour
 
 // Statuses of a check, and of a service instance: that of its worst check.
 const (
@@ -32,6 +43,8 @@ type AllocService struct {
 	Checks  []*CheckState `msg:",omitempty" json:",omitempty"`
 	// Note says in words what differs from the job file, such as a connect block without TLS.
 	Note string `msg:",omitempty" json:",omitempty"`
+	// Deleted is set by the servers: an operator took the instance out of the catalogue.
+	Deleted bool `msg:",omitempty" json:",omitempty"`
 }
 
 // ServiceRoute says how connections to a virtual address reach one instance.
@@ -73,6 +86,10 @@ type ServiceRegistration struct {
 	Status      string
 	CreateIndex uint64
 	ModifyIndex uint64
+
+	Meta            map[string]string `msg:",omitempty" json:",omitempty"`
+	TaggedAddresses map[string]string `msg:",omitempty" json:",omitempty"`
+	Note            string            `msg:",omitempty" json:",omitempty"`
 }
 
 // Ready tells whether the instance gets new connections.
@@ -87,9 +104,53 @@ type ServiceAddress struct {
 	Instance    string `msg:",omitempty" json:",omitempty"` // see ServiceRoute
 	Address     string
 	CreateIndex uint64
+	// AllocID is set for a headless instance, whose address ends with its allocation.
+	AllocID string `msg:",omitempty" json:",omitempty"`
+	// UnusedSince (unix ns) is set while no job and no registration names the service.
+	UnusedSince int64 `msg:",omitempty" json:",omitempty"`
 }
 
 // ServiceNetwork is the cluster's range of virtual addresses.
 type ServiceNetwork struct {
 	Range string
+}
+
+// Prefix is the range; it is invalid for a nil network.
+func (n *ServiceNetwork) Prefix() netip.Prefix {
+	if n == nil {
+		return netip.Prefix{}
+	}
+	p, _ := netip.ParsePrefix(n.Range) // checked before it was stored
+	return p
+}
+
+// ParseServiceRange reads a range of virtual addresses.
+func ParseServiceRange(text string) (netip.Prefix, error) {
+	p, err := netip.ParsePrefix(text)
+	switch {
+	case err != nil || !p.Addr().Is4():
+		return p, Errorf(CodeInvalid, "%q is not an IPv4 range such as %q", text, DefaultServiceRange)
+	case p.Bits() < 8 || p.Bits() > 30:
+		return p, Errorf(CodeInvalid, "%q must have a size from /8 to /30", text)
+	case p != p.Masked():
+		return p, Errorf(CodeInvalid, "%q does not begin at the start of its range: write %q", text, p.Masked())
+	}
+	for _, special := range []string{"0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/4", "255.255.255.255/32"} {
+		if p.Overlaps(netip.MustParsePrefix(special)) {
+			return p, Errorf(CodeInvalid, "%q overlaps %s, which has a special meaning: choose a range such as %q", text, special, DefaultServiceRange)
+		}
+	}
+	return p, nil
+}
+
+// NamespaceServices lists the services of a namespace that have a ready instance.
+type NamespaceServices struct {
+	Namespace string
+	Services  []*ServiceStub
+}
+
+// ServiceStub is a service's name with the tags of all its ready instances.
+type ServiceStub struct {
+	ServiceName string
+	Tags        []string
 }

@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksCatalog):
+		return feature.Services
 	case slices.ContainsFunc(j.TaskGroups, asksNetwork):
 		return feature.Networks
 	case slices.ContainsFunc(j.TaskGroups, asksNUMA):
@@ -39,6 +41,16 @@ func (j *Job) FeatureLevel() feature.Level {
 		return feature.Launches
 	}
 	return feature.Base
+}
+
+// asksCatalog tells whether a service of the group has something that older servers refuse or drop.
+func asksCatalog(g *TaskGroup) bool {
+	for _, s := range g.EachService {
+		if s.Provider == ServiceProviderSteppe || slices.ContainsFunc(s.Checks, func(c *ServiceCheck) bool { return c != nil && c.Expose }) {
+			return true
+		}
+	}
+	return g.NeedsCatalog()
 }
 
 // asksNetwork tells whether a group, or a task of it, asks for more than ports of the

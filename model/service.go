@@ -1,6 +1,10 @@
 package model
 
-import "time"
+import (
+	"slices"
+	"strings"
+	"time"
+)
 
 // Service announces an address in the catalogue.
 type Service struct {
@@ -24,7 +28,8 @@ type Service struct {
 	Provider          string
 	Cluster           string
 	Kind              string
-	// VirtualPort is the port at the virtual address, where the port has no `to` and is not static.
+	// VirtualPort is the port at the virtual address. The default is the port's `to`, else its
+	// static number, else 80.
 	VirtualPort int `msg:",omitempty" json:",omitempty"`
 	// Headless has the name answer with an address for each instance.
 	Headless bool `msg:",omitempty" json:",omitempty"`
@@ -74,4 +79,82 @@ type ServiceCheck struct {
 	FailuresBeforeWarning  int
 	Body                   string
 	OnUpdate               string
+}
+
+// EachService yields the group's services with a nil task, then those of its tasks.
+func (g *TaskGroup) EachService(yield func(*Task, *Service) bool) {
+	if g == nil {
+		return
+	}
+	for _, s := range g.Services {
+		if s != nil && !yield(nil, s) {
+			return
+		}
+	}
+	for _, t := range g.Tasks {
+		if t == nil {
+			continue
+		}
+		for _, s := range t.Services {
+			if s != nil && !yield(t, s) {
+				return
+			}
+		}
+	}
+}
+
+// NeedsCatalog tells whether an agent without AttrServices would run the group wrongly.
+func (g *TaskGroup) NeedsCatalog() bool {
+	for _, s := range g.EachService {
+		if len(s.Connect) > 0 || s.VirtualPort != 0 || s.Headless || s.PreferLocal {
+			return true
+		}
+	}
+	return false
+}
+
+// ServiceName fills in the variables that the job alone decides. The name is not final while
+// it has others, which the node fills in. t is nil for a service of the group.
+func (j *Job) ServiceName(g *TaskGroup, t *Task, s *Service) (name string, final bool) {
+	if !strings.Contains(s.Name, "${") {
+		return s.Name, true
+	}
+	base := j.Name + "-" + g.Name
+	pairs := []string{
+		"${JOB}", j.Name, "${NOMAD_JOB_NAME}", j.Name, "${NOMAD_JOB_ID}", j.ID,
+		"${TASKGROUP}", g.Name, "${NOMAD_GROUP_NAME}", g.Name, "${NOMAD_NAMESPACE}", j.Namespace,
+	}
+	if t != nil {
+		base += "-" + t.Name
+		pairs = append(pairs, "${TASK}", t.Name, "${NOMAD_TASK_NAME}", t.Name)
+	}
+	name = strings.NewReplacer(append(pairs, "${BASE}", base)...).Replace(s.Name)
+	return name, !strings.Contains(name, "${")
+}
+
+// ServiceNames returns the final names of the job's services, sorted, each once.
+func (j *Job) ServiceNames() []string {
+	if j == nil {
+		return nil
+	}
+	var names []string
+	for _, g := range j.TaskGroups {
+		for t, s := range g.EachService {
+			if name, final := j.ServiceName(g, t, s); final {
+				names = append(names, name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// ConnectPart returns the value at a path of JSON names in the connect block, or nil.
+func (s *Service) ConnectPart(path ...string) any {
+	var v any = s.Connect
+	for _, name := range path {
+		block, _ := v.(map[string]any)
+		v = block[name]
+	}
+	return v
 }

@@ -11,8 +11,8 @@ import (
 // each in exactly one of them. To support something, move its row.
 
 // supported lists, by block, the fields that this version acts on, or keeps
-// because they describe (meta, ui), belong to the server (status, indexes), or
-// wait for the catalogue (services and their checks).
+// because they describe (meta, ui) or belong to the server (status, indexes).
+// Package rules judges the parts of a connect block.
 var supported = map[string]string{
 	"Job": `Region Namespace ID Name Type Priority Datacenters NodePool Constraints Affinities Spreads TaskGroups Update Periodic ParameterizedJob Reschedule Migrate Meta UI DependsOn DisruptionBudget
 		Stop ParentID Dispatched DispatchIdempotencyToken Payload NomadTokenID Status StatusDescription Stable
@@ -50,13 +50,13 @@ var supported = map[string]string{
 	"NUMAResource":    "Affinity",
 	"RequestedDevice": "Name Count Constraints Affinities",
 	"LogConfig":       "MaxFiles MaxFileSizeMB Disabled",
-	"Service": `VirtualPort Headless PreferLocal Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
-		TaggedAddresses TaskName OnUpdate Weights Provider`,
+	"Service": `Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
+		TaggedAddresses TaskName OnUpdate Weights Provider Connect VirtualPort Headless PreferLocal`,
 	"ServiceWeights": "Passing Warning",
 	"CheckRestart":   "Limit Grace IgnoreWarnings",
 	"ServiceCheck": `Name Type Command Args Path Protocol PortLabel AddressMode Advertise Interval Timeout InitialStatus
 		Notes TLSServerName TLSSkipVerify Header Method CheckRestart GRPCService GRPCUseTLS TaskName
-		SuccessBeforePassing FailuresBeforeCritical FailuresBeforeWarning Body OnUpdate`,
+		SuccessBeforePassing FailuresBeforeCritical FailuresBeforeWarning Body OnUpdate Expose`,
 }
 
 // refusal is one attribute that this version does not act on.
@@ -77,7 +77,7 @@ const (
 var refusals = []refusal{
 	{field: "Job.AllAtOnce RestartPolicy.RenderTemplates EphemeralDisk.Sticky EphemeralDisk.Migrate Resources.SecretsMB NUMAResource.Devices", hint: usePlain},
 	{field: "Job.Multiregion", hint: "register the job in each region"},
-	{field: "Job.ConsulNamespace TaskGroup.Consul Task.Consul Task.Kind Service.Kind ServiceCheck.Expose", hint: useCatalogue},
+	{field: "Job.ConsulNamespace TaskGroup.Consul Task.Consul Task.Kind Service.Kind", hint: useCatalogue},
 	{field: "Job.VaultNamespace Task.Vault Task.Secrets", hint: useSecrets},
 
 	{field: "MigrateStrategy.HealthCheck", accepted: notManual, hint: "max_parallel and min_healthy_time work: delete it"},
@@ -97,7 +97,6 @@ var refusals = []refusal{
 	{field: "Resources.MemoryMaxMB", accepted: notNegative, hint: "write a limit in MB"},
 	{field: "Resources.DiskMB", hint: "ephemeral_disk of the group sets the disk"},
 
-	{field: "Service.Connect", hint: useCatalogue + "; there is no mesh: address services directly"},
 	{field: "Service.Identity", hint: usePlain},
 	{field: "Service.Cluster", accepted: defaultCluster, hint: useCatalogue},
 }

@@ -19,7 +19,10 @@ const unsupportedHead = `<!-- Written from model/unsupported.go: change that, an
 # What job files cannot use
 
 This version reads these parts of the job language but does not act on them. A job that uses one is refused when it is validated or
-submitted, with the name and the place. Services are accepted and stored; their checks are not run, and give a warning.
+submitted, with the name and the place.
+
+Connect blocks run without a proxy and without mutual TLS. These parts of them are refused: gateways, transparent proxies, upstreams
+on a socket or in another datacenter, peer or partition, and a listener or local service port that only a proxy could serve.
 
 | block and attribute | instead |
 |---|---|

@@ -106,7 +106,7 @@ func TestUnsupported(t *testing.T) {
 			`job.group["g"].task["t"].identity: identity is not`},
 		{"connect", func(j *Job) {
 			j.TaskGroups[0].Services = []*Service{{Connect: map[string]any{"Native": true}}}
-		}, `job.group["g"].service[0].connect: connect is not`},
+		}, ""},
 		{"service is kept", func(j *Job) {
 			j.TaskGroups[0].Services = []*Service{{Checks: []*ServiceCheck{{Type: "tcp"}}}}
 		}, ""},

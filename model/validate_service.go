@@ -1,6 +1,11 @@
 package model
 
-import "strconv"
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+)
 
 // services checks a group's services, or a task's when t is given. labels are
 // the group's ports.
@@ -21,7 +26,12 @@ func (v *validator) service(p Path, g *TaskGroup, t *Task, s *Service, labels ma
 	if !PlainName(interpolation.ReplaceAllString(s.Name, "x"), maxPlainName, "._-") {
 		v.add(p.Attr("name"), "letters, digits, -, _ and ., at most 128", "%q is not a service name", shorten(s.Name))
 	}
-	v.oneOf(p.Attr("provider"), s.Provider, "", ServiceProviderConsul, ServiceProviderNomad)
+	v.oneOf(p.Attr("provider"), s.Provider, "", ServiceProviderConsul, ServiceProviderNomad, ServiceProviderSteppe)
+	if s.VirtualPort < 0 || s.VirtualPort > MaxPort {
+		v.add(p.Attr("virtual_port"), "", "a port must be 1 to %d, not %d", MaxPort, s.VirtualPort)
+	} else if s.VirtualPort != 0 && s.PortLabel == "" {
+		v.add(p.Attr("virtual_port"), "port = the label of the port that it leads to", "the service has no port")
+	}
 	v.oneOf(p.Attr("address_mode"), s.AddressMode, "", "auto", "host", "driver", "alloc", "alloc_ipv6")
 	v.oneOf(p.Attr("on_update"), s.OnUpdate, "", "require_healthy", "ignore_warnings", "ignore")
 	v.portOf(p.Attr("port"), s.PortLabel, t, labels)
@@ -43,16 +53,22 @@ func (v *validator) portOf(p Path, port string, t *Task, labels map[string]bool)
 		}
 		return
 	}
+	known := slices.Sorted(maps.Keys(labels))
 	if t != nil && t.Resources != nil {
 		for _, n := range t.Resources.Networks {
 			for _, q := range append(copySlice(n.ReservedPorts), n.DynamicPorts...) {
 				if q.Label == port {
 					return
 				}
+				known = append(known, q.Label)
 			}
 		}
 	}
-	v.add(p, "declare it in the group's network block", "there is no port with the label %q", shorten(port))
+	hint := "declare it in the group's network block"
+	if len(known) > 0 {
+		hint += ", or use one of: " + strings.Join(known, ", ")
+	}
+	v.add(p, hint, "there is no port with the label %q", shorten(port))
 }
 
 func (v *validator) taskOf(p Path, name string, g *TaskGroup, t *Task) {
@@ -97,7 +113,7 @@ func (v *validator) check(p Path, g *TaskGroup, t *Task, s *Service, c *ServiceC
 			v.add(p.Attr("task"), "task = the task to run it in", "the script check of a group's service needs a task")
 		}
 	}
-	if (c.Type == "http" || c.Type == "tcp" || c.Type == "grpc") && s.PortLabel == "" && c.PortLabel == "" && !c.Expose {
+	if (c.Type == "http" || c.Type == "tcp" || c.Type == "grpc") && s.PortLabel == "" && c.PortLabel == "" {
 		v.add(p.Attr("port"), "port in the service or the check", "a %s check needs a port", c.Type)
 	}
 	v.oneOf(p.Attr("initial_status"), c.InitialStatus, "", "passing", "warning", "critical")

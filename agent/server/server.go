@@ -72,6 +72,8 @@ type Config struct {
 	Understands feature.Level
 	// Initial are the settings that a cluster starts with, when nobody has set any.
 	Initial control.DefaultSettings
+	// ServiceRange is the setting for virtual addresses; "" keeps the cluster's range, or the default.
+	ServiceRange string
 	// GC holds the ages for garbage collection; zero fields mean the defaults.
 	GC control.GCConfig
 	// History is within what versions of jobs are kept; zero fields mean the defaults.

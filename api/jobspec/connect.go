@@ -7,8 +7,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// The connect block belongs to a product that Steppe does without: it parses,
-// so that the whole file can be checked, and submitting it is refused by name.
+// The connect block describes a mesh, of which Steppe runs the upstreams. All of it
+// parses, and model/rules refuses by name what cannot run.
 // Its schema is this table and not model types. A line is a block by its path,
 // then its parts as name=JSON:type; * marks a repeated block, % one that forms
 // a map by label.

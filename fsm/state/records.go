@@ -56,6 +56,10 @@ type Launches struct {
 	ModifyIndex uint64
 }
 
+// AddressCursor is the virtual address that was given out last. The next one follows it, so a
+// freed address is reused as late as possible.
+type AddressCursor struct{ Last string }
+
 // snapshotHeader opens a snapshot.
 type snapshotHeader struct {
 	Index   uint64
@@ -113,6 +117,7 @@ type allocRecord struct {
 	ModifyTime            int64
 	ReportOrder           uint64 // left out when 0 with all after it, see short
 	UnknownSince          int64
+	Services              []*model.AllocService
 }
 
 // short is a record as it is written. Fields that came later are left out where they
@@ -125,17 +130,17 @@ func (s short) MarshalMsg(b []byte) ([]byte, error) {
 	at := len(b)
 	o, err := s.allocRecord.MarshalMsg(b)
 	out := uint16(0)
-	if s.UnknownSince == 0 {
-		out++
-		if s.ReportOrder == 0 {
-			out++
+	for _, zero := range [...]bool{len(s.Services) == 0, s.UnknownSince == 0, s.ReportOrder == 0} {
+		if !zero {
+			break
 		}
+		out++
 	}
 	if err == nil && out > 0 {
 		const header = 2 // array 16, then the number of fields
 		n := binary.BigEndian.Uint16(o[at+header-1:])
 		binary.BigEndian.PutUint16(o[at+header-1:], n-out)
-		o = o[:len(o)-int(out)] // a zero is one byte
+		o = o[:len(o)-int(out)] // a zero or an empty list is one byte
 	}
 	return o, err
 }

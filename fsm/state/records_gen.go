@@ -8,6 +8,58 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
+func (z AddressCursor) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Last"
+	o = append(o, 0x81, 0xa4, 0x4c, 0x61, 0x73, 0x74)
+	o = msgp.AppendString(o, z.Last)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *AddressCursor) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Last":
+			z.Last, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Last")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z AddressCursor) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Last)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Launches) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 6
@@ -534,8 +586,8 @@ func (z *Submission) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *allocRecord) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// array header, size 38
-	o = append(o, 0xdc, 0x0, 0x26)
+	// array header, size 39
+	o = append(o, 0xdc, 0x0, 0x27)
 	o = msgp.AppendString(o, z.ID)
 	o = msgp.AppendString(o, z.Namespace)
 	o = msgp.AppendString(o, z.EvalID)
@@ -621,6 +673,18 @@ func (z *allocRecord) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.AppendInt64(o, z.ModifyTime)
 	o = msgp.AppendUint64(o, z.ReportOrder)
 	o = msgp.AppendInt64(o, z.UnknownSince)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Services)))
+	for za0004 := range z.Services {
+		if z.Services[za0004] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Services[za0004].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Services", za0004)
+				return
+			}
+		}
+	}
 	return
 }
 
@@ -1029,6 +1093,38 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 		if zb0001--; zb0001 == 0 {
 			break
 		}
+		var zb0004 uint32
+		zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+		if err != nil {
+			err = msgp.WrapError(err, "Services")
+			return
+		}
+		if cap(z.Services) >= int(zb0004) {
+			z.Services = (z.Services)[:zb0004]
+		} else {
+			z.Services = make([]*model.AllocService, zb0004)
+		}
+		for za0004 := range z.Services {
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Services[za0004] = nil
+			} else {
+				if z.Services[za0004] == nil {
+					z.Services[za0004] = new(model.AllocService)
+				}
+				bts, err = z.Services[za0004].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Services", za0004)
+					return
+				}
+			}
+		}
+		if zb0001--; zb0001 == 0 {
+			break
+		}
 		for ; zb0001 > 0; zb0001-- {
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1082,7 +1178,14 @@ func (z *allocRecord) Msgsize() (s int) {
 	for za0003 := range z.PreemptedAllocations {
 		s += msgp.StringPrefixSize + len(z.PreemptedAllocations[za0003])
 	}
-	s += msgp.StringPrefixSize + len(z.PreemptedByAllocation) + msgp.Uint64Size + msgp.Uint64Size + msgp.Uint64Size + msgp.Int64Size + msgp.Int64Size + msgp.Uint64Size + msgp.Int64Size
+	s += msgp.StringPrefixSize + len(z.PreemptedByAllocation) + msgp.Uint64Size + msgp.Uint64Size + msgp.Uint64Size + msgp.Int64Size + msgp.Int64Size + msgp.Uint64Size + msgp.Int64Size + msgp.ArrayHeaderSize
+	for za0004 := range z.Services {
+		if z.Services[za0004] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Services[za0004].Msgsize()
+		}
+	}
 	return
 }
 

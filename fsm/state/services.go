@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"iter"
+	"net/netip"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
@@ -13,6 +14,13 @@ const (
 	TableRegistrations    Table = "service_registrations"
 	TableServiceAddresses Table = "service_addresses"
 	TableServiceNetwork   Table = "service_network"
+	TableAddressCursor    Table = "service_address_cursor"
+)
+
+// Positions of the secondary indexes.
+const (
+	addressesByValue = 1
+	addressesUnused  = 2
 )
 
 var registrationSchema = declare(schema[model.ServiceRegistration]{
@@ -26,9 +34,29 @@ var registrationSchema = declare(schema[model.ServiceRegistration]{
 var addressSchema = declare(schema[model.ServiceAddress]{
 	name: TableServiceAddresses, section: 31,
 	key: func(a *model.ServiceAddress) string { return a.Namespace + "/" + a.Name + "/" + a.Instance },
-	indexes: []index[model.ServiceAddress]{{order: func(a, b *model.ServiceAddress) int {
-		return cmp.Or(comparePair(a.Namespace, a.Name, b.Namespace, b.Name), strings.Compare(a.Instance, b.Instance))
-	}}},
+	indexes: []index[model.ServiceAddress]{
+		{order: func(a, b *model.ServiceAddress) int {
+			return cmp.Or(comparePair(a.Namespace, a.Name, b.Namespace, b.Name), strings.Compare(a.Instance, b.Instance))
+		}},
+		{order: func(a, b *model.ServiceAddress) int { return addressOf(a).Compare(addressOf(b)) }},
+		{
+			order: func(a, b *model.ServiceAddress) int {
+				return cmp.Or(cmp.Compare(a.UnusedSince, b.UnusedSince), strings.Compare(a.Address, b.Address))
+			},
+			has: func(a *model.ServiceAddress) bool { return a.UnusedSince != 0 },
+		},
+	},
+})
+
+func addressOf(a *model.ServiceAddress) netip.Addr {
+	ip, _ := netip.ParseAddr(a.Address) // apply wrote it
+	return ip
+}
+
+var cursorSchema = declare(schema[AddressCursor]{
+	name: TableAddressCursor, section: 33,
+	key:     func(*AddressCursor) string { return "last" },
+	indexes: []index[AddressCursor]{{order: func(_, _ *AddressCursor) int { return 0 }}},
 })
 
 var serviceNetworkSchema = declare(schema[model.ServiceNetwork]{
@@ -57,4 +85,70 @@ func (s *Snapshot) AllServiceAddresses() iter.Seq[*model.ServiceAddress] {
 // ServiceNetwork returns the range of virtual addresses, nil before the first service.
 func (s *Snapshot) ServiceNetwork() *model.ServiceNetwork {
 	return serviceNetworkSchema.tree(s, byKey).Get(func(*model.ServiceNetwork) int { return 0 })
+}
+
+// Registration returns one instance of a service, or nil.
+func (s *Snapshot) Registration(namespace, name, id string) *model.ServiceRegistration {
+	return registrationSchema.tree(s, byKey).Get(func(r *model.ServiceRegistration) int {
+		return cmp.Or(comparePair(r.Namespace, r.ServiceName, namespace, name), strings.Compare(r.ID, id))
+	})
+}
+
+// ServiceAddress returns the address of a service ("" for instance) or of an instance, or nil.
+func (s *Snapshot) ServiceAddress(namespace, name, instance string) *model.ServiceAddress {
+	return addressSchema.tree(s, byKey).Get(func(a *model.ServiceAddress) int {
+		return cmp.Or(comparePair(a.Namespace, a.Name, namespace, name), strings.Compare(a.Instance, instance))
+	})
+}
+
+// ServiceAddresses yields the address of a service, then those of its instances.
+func (s *Snapshot) ServiceAddresses(namespace, name string) iter.Seq[*model.ServiceAddress] {
+	return addressSchema.tree(s, byKey).Scan(func(a *model.ServiceAddress) int { return comparePair(a.Namespace, a.Name, namespace, name) }, nil, false)
+}
+
+// LongestUnusedAddress returns the address that nothing has named for the longest time, or nil.
+func (s *Snapshot) LongestUnusedAddress() *model.ServiceAddress {
+	for a := range addressSchema.tree(s, addressesUnused).All() {
+		return a
+	}
+	return nil
+}
+
+// FreeAddresses counts the addresses of the range that no service has. The first and the last
+// address of the range are never given out.
+func (s *Snapshot) FreeAddresses() int {
+	p := s.ServiceNetwork().Prefix()
+	if !p.IsValid() {
+		return 0
+	}
+	return 1<<(32-p.Bits()) - 2 - addressSchema.size(s)
+}
+
+// NextAddress returns the first free address after the cursor, going round the range. It is
+// invalid when none is free. One round passes each taken address once.
+func (s *Snapshot) NextAddress() netip.Addr {
+	if s.FreeAddresses() <= 0 {
+		return netip.Addr{}
+	}
+	p := s.ServiceNetwork().Prefix()
+	if c := cursorSchema.tree(s, byKey).Get(func(*AddressCursor) int { return 0 }); c != nil {
+		if last, _ := netip.ParseAddr(c.Last); p.Contains(last) {
+			if ip := s.freeAfter(last); p.Contains(ip.Next()) {
+				return ip
+			}
+		}
+	}
+	return s.freeAfter(p.Addr())
+}
+
+func (s *Snapshot) freeAfter(last netip.Addr) netip.Addr {
+	ip := last.Next()
+	from := func(a *model.ServiceAddress) int { return addressOf(a).Compare(last.Next()) }
+	for a := range addressSchema.tree(s, addressesByValue).Scan(nil, from, false) {
+		if addressOf(a) != ip {
+			break
+		}
+		ip = ip.Next()
+	}
+	return ip
 }

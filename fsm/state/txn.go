@@ -45,6 +45,9 @@ func (x *Txn) Do(command func() error) error {
 	return err
 }
 
+// Changes returns what the transaction has written so far, oldest first.
+func (x *Txn) Changes() []Change { return x.changes }
+
 func (sc *schema[T]) put(x *Txn, row any)     { put(x, sc, row.(*T)) }
 func (sc *schema[T]) drop(x *Txn, row any)    { drop(x, sc, row.(*T)) }
 func (sc *schema[T]) revert(x *Txn, c Change) { revert(x, sc, c) }

@@ -20,6 +20,7 @@ const (
 	topicDeployAllocs
 	topicJobEvals
 	topicJobDeploys
+	topicService
 	topicKinds // their number
 )
 
@@ -59,6 +60,9 @@ func TopicJobEvals(namespace, id string) Topic { return Topic{topicJobEvals, nam
 
 // TopicJobDeployments is any deployment of a job.
 func TopicJobDeployments(namespace, id string) Topic { return Topic{topicJobDeploys, namespace, id} }
+
+// TopicService is any registration of a service.
+func TopicService(namespace, name string) Topic { return Topic{topicService, namespace, name} }
 
 // Watch tells that a topic changed. It is made before the state is read:
 //
@@ -170,6 +174,8 @@ func (h *watches) wakeRow(t Table, row any) {
 		h.signal(topicNodeAllocs, row.NodeID, "")
 		h.signal(topicEvalAllocs, row.EvalID, "")
 		h.signal(topicDeployAllocs, row.DeploymentID, "")
+	case *model.ServiceRegistration:
+		h.signal(topicService, row.Namespace, row.ServiceName)
 	case *model.Evaluation:
 		h.signal(topicJobEvals, row.Namespace, row.JobID)
 	case *model.Deployment:

@@ -893,6 +893,127 @@ func (z *BrakeWord) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *Catalog) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 4
+	// string "Range"
+	o = append(o, 0x84, 0xa5, 0x52, 0x61, 0x6e, 0x67, 0x65)
+	o = msgp.AppendString(o, z.Range)
+	// string "AddressesUsed"
+	o = append(o, 0xad, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x65, 0x73, 0x55, 0x73, 0x65, 0x64)
+	o = msgp.AppendInt(o, z.AddressesUsed)
+	// string "AddressesFree"
+	o = append(o, 0xad, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x65, 0x73, 0x46, 0x72, 0x65, 0x65)
+	o = msgp.AppendInt(o, z.AddressesFree)
+	// string "Services"
+	o = append(o, 0xa8, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Services)))
+	for za0001 := range z.Services {
+		if z.Services[za0001] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Services[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Services", za0001)
+				return
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Catalog) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Range":
+			z.Range, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Range")
+				return
+			}
+		case "AddressesUsed":
+			z.AddressesUsed, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AddressesUsed")
+				return
+			}
+		case "AddressesFree":
+			z.AddressesFree, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AddressesFree")
+				return
+			}
+		case "Services":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Services")
+				return
+			}
+			if cap(z.Services) >= int(zb0002) {
+				z.Services = (z.Services)[:zb0002]
+			} else {
+				z.Services = make([]*Service, zb0002)
+			}
+			for za0001 := range z.Services {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Services[za0001] = nil
+				} else {
+					if z.Services[za0001] == nil {
+						z.Services[za0001] = new(Service)
+					}
+					bts, err = z.Services[za0001].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Services", za0001)
+						return
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Catalog) Msgsize() (s int) {
+	s = 1 + 6 + msgp.StringPrefixSize + len(z.Range) + 14 + msgp.IntSize + 14 + msgp.IntSize + 9 + msgp.ArrayHeaderSize
+	for za0001 := range z.Services {
+		if z.Services[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Services[za0001].Msgsize()
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Choice) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 8
@@ -1276,51 +1397,80 @@ func (z *Exclusion) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Explanation) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 11
-	// string "Index"
-	o = append(o, 0x8b, 0xa5, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.Index)
-	// string "Namespace"
-	o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "JobID"
-	o = append(o, 0xa5, 0x4a, 0x6f, 0x62, 0x49, 0x44)
-	o = msgp.AppendString(o, z.JobID)
-	// string "JobType"
-	o = append(o, 0xa7, 0x4a, 0x6f, 0x62, 0x54, 0x79, 0x70, 0x65)
-	o = msgp.AppendString(o, z.JobType)
-	// string "JobVersion"
-	o = append(o, 0xaa, 0x4a, 0x6f, 0x62, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
-	o = msgp.AppendUint64(o, z.JobVersion)
-	// string "JobStatus"
-	o = append(o, 0xa9, 0x4a, 0x6f, 0x62, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
-	o = msgp.AppendString(o, z.JobStatus)
-	// string "Priority"
-	o = append(o, 0xa8, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
-	o = msgp.AppendInt(o, z.Priority)
-	// string "EvalID"
-	o = append(o, 0xa6, 0x45, 0x76, 0x61, 0x6c, 0x49, 0x44)
-	o = msgp.AppendString(o, z.EvalID)
-	// string "AllocID"
-	o = append(o, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
-	o = msgp.AppendString(o, z.AllocID)
-	// string "Notes"
-	o = append(o, 0xa5, 0x4e, 0x6f, 0x74, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Notes)))
-	for za0001 := range z.Notes {
-		o = msgp.AppendString(o, z.Notes[za0001])
+	// check for omitted fields
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
+	_ = zb0001Mask
+	if z.Services == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
-	// string "Groups"
-	o = append(o, 0xa6, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Groups)))
-	for za0002 := range z.Groups {
-		if z.Groups[za0002] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Groups[za0002].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Groups", za0002)
-				return
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Index"
+		o = append(o, 0xa5, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.Index)
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "JobID"
+		o = append(o, 0xa5, 0x4a, 0x6f, 0x62, 0x49, 0x44)
+		o = msgp.AppendString(o, z.JobID)
+		// string "JobType"
+		o = append(o, 0xa7, 0x4a, 0x6f, 0x62, 0x54, 0x79, 0x70, 0x65)
+		o = msgp.AppendString(o, z.JobType)
+		// string "JobVersion"
+		o = append(o, 0xaa, 0x4a, 0x6f, 0x62, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+		o = msgp.AppendUint64(o, z.JobVersion)
+		// string "JobStatus"
+		o = append(o, 0xa9, 0x4a, 0x6f, 0x62, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+		o = msgp.AppendString(o, z.JobStatus)
+		// string "Priority"
+		o = append(o, 0xa8, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
+		o = msgp.AppendInt(o, z.Priority)
+		// string "EvalID"
+		o = append(o, 0xa6, 0x45, 0x76, 0x61, 0x6c, 0x49, 0x44)
+		o = msgp.AppendString(o, z.EvalID)
+		// string "AllocID"
+		o = append(o, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
+		o = msgp.AppendString(o, z.AllocID)
+		// string "Notes"
+		o = append(o, 0xa5, 0x4e, 0x6f, 0x74, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Notes)))
+		for za0001 := range z.Notes {
+			o = msgp.AppendString(o, z.Notes[za0001])
+		}
+		// string "Groups"
+		o = append(o, 0xa6, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Groups)))
+		for za0002 := range z.Groups {
+			if z.Groups[za0002] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Groups[za0002].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Groups", za0002)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Services"
+			o = append(o, 0xa8, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Services)))
+			for za0003 := range z.Services {
+				if z.Services[za0003] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Services[za0003].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Services", za0003)
+						return
+					}
+				}
 			}
 		}
 	}
@@ -1448,6 +1598,36 @@ func (z *Explanation) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Services":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Services")
+				return
+			}
+			if cap(z.Services) >= int(zb0004) {
+				z.Services = (z.Services)[:zb0004]
+			} else {
+				z.Services = make([]*Service, zb0004)
+			}
+			for za0003 := range z.Services {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Services[za0003] = nil
+				} else {
+					if z.Services[za0003] == nil {
+						z.Services[za0003] = new(Service)
+					}
+					bts, err = z.Services[za0003].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Services", za0003)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1472,6 +1652,14 @@ func (z *Explanation) Msgsize() (s int) {
 			s += msgp.NilSize
 		} else {
 			s += z.Groups[za0002].Msgsize()
+		}
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0003 := range z.Services {
+		if z.Services[za0003] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Services[za0003].Msgsize()
 		}
 	}
 	return
@@ -3981,6 +4169,491 @@ func (z *Selection) Msgsize() (s int) {
 			s += z.Rules[za0001].Msgsize()
 		}
 	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 10
+	// string "Namespace"
+	o = append(o, 0x8a, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o = msgp.AppendString(o, z.Namespace)
+	// string "Name"
+	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "Address"
+	o = append(o, 0xa7, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
+	o = msgp.AppendString(o, z.Address)
+	// string "Ports"
+	o = append(o, 0xa5, 0x50, 0x6f, 0x72, 0x74, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
+	for za0001 := range z.Ports {
+		o = msgp.AppendInt(o, z.Ports[za0001])
+	}
+	// string "Names"
+	o = append(o, 0xa5, 0x4e, 0x61, 0x6d, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Names)))
+	for za0002 := range z.Names {
+		o = msgp.AppendString(o, z.Names[za0002])
+	}
+	// string "Jobs"
+	o = append(o, 0xa4, 0x4a, 0x6f, 0x62, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Jobs)))
+	for za0003 := range z.Jobs {
+		o = msgp.AppendString(o, z.Jobs[za0003])
+	}
+	// string "Headless"
+	o = append(o, 0xa8, 0x48, 0x65, 0x61, 0x64, 0x6c, 0x65, 0x73, 0x73)
+	o = msgp.AppendBool(o, z.Headless)
+	// string "Ready"
+	o = append(o, 0xa5, 0x52, 0x65, 0x61, 0x64, 0x79)
+	o = msgp.AppendInt(o, z.Ready)
+	// string "Instances"
+	o = append(o, 0xa9, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Instances)))
+	for za0004 := range z.Instances {
+		if z.Instances[za0004] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Instances[za0004].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Instances", za0004)
+				return
+			}
+		}
+	}
+	// string "Problems"
+	o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Problems)))
+	for za0005 := range z.Problems {
+		if z.Problems[za0005] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 2
+			// string "Reason"
+			o = append(o, 0x82, 0xa6, 0x52, 0x65, 0x61, 0x73, 0x6f, 0x6e)
+			o = msgp.AppendString(o, z.Problems[za0005].Reason)
+			// string "Remedy"
+			o = append(o, 0xa6, 0x52, 0x65, 0x6d, 0x65, 0x64, 0x79)
+			o = msgp.AppendString(o, z.Problems[za0005].Remedy)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Service) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Address":
+			z.Address, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Address")
+				return
+			}
+		case "Ports":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ports")
+				return
+			}
+			if cap(z.Ports) >= int(zb0002) {
+				z.Ports = (z.Ports)[:zb0002]
+			} else {
+				z.Ports = make([]int, zb0002)
+			}
+			for za0001 := range z.Ports {
+				z.Ports[za0001], bts, err = msgp.ReadIntBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Ports", za0001)
+					return
+				}
+			}
+		case "Names":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Names")
+				return
+			}
+			if cap(z.Names) >= int(zb0003) {
+				z.Names = (z.Names)[:zb0003]
+			} else {
+				z.Names = make([]string, zb0003)
+			}
+			for za0002 := range z.Names {
+				z.Names[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Names", za0002)
+					return
+				}
+			}
+		case "Jobs":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Jobs")
+				return
+			}
+			if cap(z.Jobs) >= int(zb0004) {
+				z.Jobs = (z.Jobs)[:zb0004]
+			} else {
+				z.Jobs = make([]string, zb0004)
+			}
+			for za0003 := range z.Jobs {
+				z.Jobs[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Jobs", za0003)
+					return
+				}
+			}
+		case "Headless":
+			z.Headless, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Headless")
+				return
+			}
+		case "Ready":
+			z.Ready, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ready")
+				return
+			}
+		case "Instances":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Instances")
+				return
+			}
+			if cap(z.Instances) >= int(zb0005) {
+				z.Instances = (z.Instances)[:zb0005]
+			} else {
+				z.Instances = make([]*ServiceInstance, zb0005)
+			}
+			for za0004 := range z.Instances {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Instances[za0004] = nil
+				} else {
+					if z.Instances[za0004] == nil {
+						z.Instances[za0004] = new(ServiceInstance)
+					}
+					bts, err = z.Instances[za0004].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Instances", za0004)
+						return
+					}
+				}
+			}
+		case "Problems":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problems")
+				return
+			}
+			if cap(z.Problems) >= int(zb0006) {
+				z.Problems = (z.Problems)[:zb0006]
+			} else {
+				z.Problems = make([]*ServiceProblem, zb0006)
+			}
+			for za0005 := range z.Problems {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Problems[za0005] = nil
+				} else {
+					if z.Problems[za0005] == nil {
+						z.Problems[za0005] = new(ServiceProblem)
+					}
+					var zb0007 uint32
+					zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Problems", za0005)
+						return
+					}
+					for zb0007 > 0 {
+						zb0007--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Problems", za0005)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "Reason":
+							z.Problems[za0005].Reason, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Problems", za0005, "Reason")
+								return
+							}
+						case "Remedy":
+							z.Problems[za0005].Remedy, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Problems", za0005, "Remedy")
+								return
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Problems", za0005)
+								return
+							}
+						}
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Service) Msgsize() (s int) {
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + msgp.StringPrefixSize + len(z.Address) + 6 + msgp.ArrayHeaderSize + (len(z.Ports) * (msgp.IntSize)) + 6 + msgp.ArrayHeaderSize
+	for za0002 := range z.Names {
+		s += msgp.StringPrefixSize + len(z.Names[za0002])
+	}
+	s += 5 + msgp.ArrayHeaderSize
+	for za0003 := range z.Jobs {
+		s += msgp.StringPrefixSize + len(z.Jobs[za0003])
+	}
+	s += 9 + msgp.BoolSize + 6 + msgp.IntSize + 10 + msgp.ArrayHeaderSize
+	for za0004 := range z.Instances {
+		if z.Instances[za0004] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Instances[za0004].Msgsize()
+		}
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0005 := range z.Problems {
+		if z.Problems[za0005] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 7 + msgp.StringPrefixSize + len(z.Problems[za0005].Reason) + 7 + msgp.StringPrefixSize + len(z.Problems[za0005].Remedy)
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ServiceInstance) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 8
+	// string "AllocService"
+	o = append(o, 0x88, 0xac, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65)
+	o, err = z.AllocService.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "AllocService")
+		return
+	}
+	// string "JobID"
+	o = append(o, 0xa5, 0x4a, 0x6f, 0x62, 0x49, 0x44)
+	o = msgp.AppendString(o, z.JobID)
+	// string "AllocID"
+	o = append(o, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
+	o = msgp.AppendString(o, z.AllocID)
+	// string "NodeID"
+	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.NodeID)
+	// string "NodeName"
+	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.NodeName)
+	// string "Ready"
+	o = append(o, 0xa5, 0x52, 0x65, 0x61, 0x64, 0x79)
+	o = msgp.AppendBool(o, z.Ready)
+	// string "Out"
+	o = append(o, 0xa3, 0x4f, 0x75, 0x74)
+	o = msgp.AppendString(o, z.Out)
+	// string "VirtualAddress"
+	o = append(o, 0xae, 0x56, 0x69, 0x72, 0x74, 0x75, 0x61, 0x6c, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
+	o = msgp.AppendString(o, z.VirtualAddress)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ServiceInstance) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "AllocService":
+			bts, err = z.AllocService.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AllocService")
+				return
+			}
+		case "JobID":
+			z.JobID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "JobID")
+				return
+			}
+		case "AllocID":
+			z.AllocID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AllocID")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "NodeName":
+			z.NodeName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeName")
+				return
+			}
+		case "Ready":
+			z.Ready, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ready")
+				return
+			}
+		case "Out":
+			z.Out, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Out")
+				return
+			}
+		case "VirtualAddress":
+			z.VirtualAddress, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VirtualAddress")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ServiceInstance) Msgsize() (s int) {
+	s = 1 + 13 + z.AllocService.Msgsize() + 6 + msgp.StringPrefixSize + len(z.JobID) + 8 + msgp.StringPrefixSize + len(z.AllocID) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 6 + msgp.BoolSize + 4 + msgp.StringPrefixSize + len(z.Out) + 15 + msgp.StringPrefixSize + len(z.VirtualAddress)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z ServiceProblem) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Reason"
+	o = append(o, 0x82, 0xa6, 0x52, 0x65, 0x61, 0x73, 0x6f, 0x6e)
+	o = msgp.AppendString(o, z.Reason)
+	// string "Remedy"
+	o = append(o, 0xa6, 0x52, 0x65, 0x6d, 0x65, 0x64, 0x79)
+	o = msgp.AppendString(o, z.Remedy)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ServiceProblem) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Reason":
+			z.Reason, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Reason")
+				return
+			}
+		case "Remedy":
+			z.Remedy, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Remedy")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z ServiceProblem) Msgsize() (s int) {
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Reason) + 7 + msgp.StringPrefixSize + len(z.Remedy)
 	return
 }
 

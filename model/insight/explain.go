@@ -35,6 +35,8 @@ type Explanation struct {
 	// Notes are what else matters: that the job is stopped, what an evaluation waits for.
 	Notes  []string
 	Groups []*Group
+	// Services are those that the job declares or its allocations report.
+	Services []*Service `msg:",omitempty" json:",omitempty"`
 }
 
 // Group explains one group of the job.

@@ -36,6 +36,7 @@ func Problems(j *model.Job) []model.Problem {
 	c.groups()
 	c.budgets()
 	c.values()
+	c.connects()
 	return slices.Concat(model.Validate(j), c.problems, j.DependencyProblems(), model.Unsupported(j))
 }
 

@@ -27,10 +27,10 @@ func Cautions(j *model.Job) []model.Problem {
 		}
 		p := model.JobPath.Label("group", g.Name)
 		c.noEffect(p, g)
-		c.idleChecks(p, g)
 		c.endlessRestarts(p, g)
 		c.stalls(p, g)
 	}
+	c.noMesh()
 	withoutValue(j, func(p model.Path, attribute, operator string) {
 		if operator == "!=" || operator == "not" {
 			c.warn(p, `value is missing: %s is compared with the empty text; operator = "is_set" asks whether a node has it`, attribute)
@@ -52,22 +52,6 @@ func (c *checker) noEffect(p model.Path, g *model.TaskGroup) {
 		if t.Resources != nil && t.Resources.IOPS != 0 {
 			c.warn(p.Label("task", t.Name).Attr("resources").Attr("iops"), "iops of task %q has no effect: disk operations are not shared out", t.Name)
 		}
-	}
-}
-
-// idleChecks finds the checks of services, which nothing runs yet.
-func (c *checker) idleChecks(p model.Path, g *model.TaskGroup) {
-	in := func(p model.Path, services []*model.Service) {
-		for i, s := range services {
-			if len(s.Checks) > 0 {
-				c.warn(p.Index("service", i).Index("check", 0), "the checks of service %q in group %q are not run by this version: "+
-					"an instance counts as healthy when its tasks run, in deployments too, and no check restarts a task", s.Name, g.Name)
-			}
-		}
-	}
-	in(p, g.Services)
-	for _, t := range g.Tasks {
-		in(p.Label("task", t.Name), t.Services)
 	}
 }
 

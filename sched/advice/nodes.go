@@ -180,7 +180,7 @@ func (s *search) tailored(nodes int, room place.Amounts) *insight.Step {
 // made up.
 func made(job *model.Job, g *model.TaskGroup, z *insight.Size) *model.Node {
 	n := &model.Node{
-		Datacenter: z.Datacenter, NodePool: z.Pool, NodeClass: z.Class, Attributes: map[string]string{model.AttrNetwork: "1"}, Meta: map[string]string{},
+		Datacenter: z.Datacenter, NodePool: z.Pool, NodeClass: z.Class, Attributes: map[string]string{model.AttrNetwork: "1", model.AttrServices: "1"}, Meta: map[string]string{},
 		Drivers: map[string]*model.DriverInfo{},
 		NodeResources: &model.NodeResources{
 			Cpu:    model.NodeCpuResources{CpuShares: z.CPU, TotalCpuCores: uint16(max(1, z.Cores)), CoreMHz: coreMHz},

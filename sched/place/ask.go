@@ -63,6 +63,9 @@ func NewAsk(job *model.Job, group *model.TaskGroup) *Ask {
 	}
 	a.addConstraints(job.Constraints, true)
 	a.addConstraints(group.Constraints, false)
+	if group.NeedsCatalog() {
+		a.addConstraints([]*model.Constraint{{LTarget: "${attr." + model.AttrServices + "}", Operand: "is_set"}}, false)
+	}
 	a.addAffinities(job.Affinities)
 	a.addAffinities(group.Affinities)
 	a.addSpreads(job.Spreads, group.Spreads)

@@ -8,7 +8,7 @@ import (
 
 // Changed tells whether instances of a group have to be replaced to take a new
 // version of their job: their tasks would see the difference. Count, priority,
-// constraints, services, policies (restart, reschedule, update, migrate, disruption_budget),
+// constraints, services (but for their upstreams), policies (restart, reschedule, update, migrate, disruption_budget),
 // shutdown delays, kill timeouts, max_run_duration, actions, scaling and dependencies change
 // under a running instance; everything else does not, nor does the count of a gang. Nor does a policy for disconnection that
 // makes the servers count on a node to stop an instance sooner than it knows: one
@@ -30,12 +30,25 @@ func Changed(from, to *model.Job, group string) bool {
 	if !equal(from.Meta, to.Meta) || !equal(essence(a), essence(b)) || sooner(a, b) {
 		return true
 	}
+	if !equal(upstreams(a), upstreams(b)) {
+		return true
+	}
 	for i := range a.Tasks {
 		if !equal(taskEssence(a.Tasks[i]), taskEssence(b.Tasks[i])) {
 			return true
 		}
 	}
 	return false
+}
+
+// upstreams are the upstreams of a group's services, which are part of its tasks' environment.
+func upstreams(g *model.TaskGroup) []any {
+	var all []any
+	for _, s := range g.Services {
+		list, _ := s.ConnectPart("SidecarService", "Proxy", "Upstreams").([]any)
+		all = append(all, list...)
+	}
+	return all
 }
 
 // sooner tells whether the servers would take an instance for stopped by its node

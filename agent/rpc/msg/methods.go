@@ -33,6 +33,15 @@ var (
 	AllocHealth       = rpc.Method[AllocHealthRequest, DeploymentWriteResponse]{Name: "Deployment.AllocHealth", Forward: rpc.Leader, Keyed: true}
 )
 
+// Services.
+var (
+	ServiceList          = rpc.Method[ServiceQuery, ServiceListResponse]{Name: "Service.List", Forward: rpc.LeaderOrStale}
+	ServiceRegistrations = rpc.Method[ServiceQuery, RegistrationsResponse]{Name: "Service.Registrations", Forward: rpc.LeaderOrStale}
+	ServiceStatus        = rpc.Method[ServiceQuery, ServiceStatusResponse]{Name: "Service.Status", Forward: rpc.LeaderOrStale}
+	ServiceDelete        = rpc.Method[ServiceDeleteRequest, WriteMeta]{Name: "Service.Delete", Forward: rpc.Leader, Keyed: true}
+	ServiceRenumber      = rpc.Method[ServiceRenumberRequest, WriteMeta]{Name: "Service.Renumber", Forward: rpc.Leader, Keyed: true}
+)
+
 // Scaling policies.
 var (
 	ScalingList = rpc.Method[ScalingListRequest, ScalingListResponse]{Name: "Scaling.List", Forward: rpc.LeaderOrStale}

@@ -1,0 +1,80 @@
+package control
+
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// addressInterval is the time between two surveys of the virtual addresses.
+const addressInterval = 30 * time.Second
+
+// Addresses gives the cluster its range of virtual addresses, and has unused addresses freed.
+//
+// The leader's setting replaces the range only when no address changes by that. Servers whose
+// settings differ would otherwise renumber all services at each election.
+type Addresses struct {
+	setting string
+	next    time.Time // of the next survey
+	named   bool      // a job or a registration has named a service since the last step
+}
+
+// NewAddresses makes the component. An empty setting keeps the cluster's range, or the default.
+func NewAddresses(setting string) *Addresses { return &Addresses{setting: setting} }
+
+// Name implements loop.Component.
+func (*Addresses) Name() string { return "addresses" }
+
+// Reads implements loop.Component.
+func (*Addresses) Reads() []state.Table {
+	return []state.Table{state.TableConfig, state.TableJobVersions, state.TableRegistrations, state.TableServiceNetwork}
+}
+
+// Reset implements loop.Component.
+func (k *Addresses) Reset(*state.Snapshot) { k.next = time.Time{} }
+
+// Observe implements loop.Component.
+func (k *Addresses) Observe(changes []state.Change) {
+	for i := range changes {
+		switch row := changes[i].After.(type) {
+		case *model.Job:
+			k.named = k.named || len(row.ServiceNames()) > 0
+		case *model.ServiceRegistration:
+			k.named = true
+		}
+	}
+}
+
+// Step implements loop.Component.
+func (k *Addresses) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
+	if snap.FeatureLevel() < feature.Services {
+		return nil, time.Time{}
+	}
+	network := snap.ServiceNetwork()
+	if now.Before(k.next) && (network != nil || !k.named) {
+		return nil, k.next
+	}
+	k.next, k.named = now.Add(addressInterval), false
+	cmd := &fsm.SettleAddresses{}
+	switch {
+	case k.setting != "" && (network == nil || network.Range != k.setting) && !Renumbers(snap, k.setting):
+		cmd.Range = k.setting
+	case !fsm.AddressesDue(snap, now.UnixNano()):
+		return nil, k.next
+	case network == nil:
+		cmd.Range = model.DefaultServiceRange
+	}
+	return []fsm.Command{proposal.Of(cmd)}, k.next
+}
+
+// Renumbers tells whether a setting needs the operator's word: addresses are given out, and the
+// setting does not contain their range.
+func Renumbers(snap *state.Snapshot, setting string) bool {
+	p, err := model.ParseServiceRange(setting)
+	have := snap.ServiceNetwork().Prefix()
+	return err == nil && snap.Count(state.TableServiceAddresses) > 0 && (p.Bits() > have.Bits() || !p.Contains(have.Addr()))
+}

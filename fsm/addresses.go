@@ -1,0 +1,196 @@
+package fsm
+
+import (
+	"net/netip"
+	"slices"
+	"strconv"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+// SettleAddresses gives a virtual address to what lacks one, marks the addresses that nothing
+// names, and frees those whose time is over. Range, when set, becomes the cluster's range first.
+// Fails with conflict when the range is too small, or leaves out an address and Renumber is not
+// set. No value.
+type SettleAddresses struct {
+	Range    string
+	Renumber bool
+}
+
+// Kind is KindSettleAddresses.
+func (*SettleAddresses) Kind() Kind { return KindSettleAddresses }
+
+func (c *SettleAddresses) apply(x *tx) (result, error) {
+	if now := x.ServiceNetwork(); c.Range != "" && (now == nil || now.Range != c.Range) {
+		if err := c.move(x); err != nil {
+			return nil, err
+		}
+	}
+	x.claim(x.sweepAddresses())
+	return nil, nil
+}
+
+// move changes the range. Addresses that lie within the new one stay.
+func (c *SettleAddresses) move(x *tx) error {
+	p, err := model.ParseServiceRange(c.Range)
+	if err != nil {
+		return err
+	}
+	x.sweepAddresses()
+	var moved []model.ServiceAddress
+	for _, a := range slices.Collect(x.AllServiceAddresses()) {
+		if ip, _ := netip.ParseAddr(a.Address); p.Contains(ip.Prev()) && p.Contains(ip.Next()) {
+			continue
+		}
+		if !c.Renumber {
+			return model.Errorf(model.CodeConflict, "the range %s leaves out %s, the address of service %q", p, a.Address, a.Name)
+		}
+		x.Delete(a)
+		if a.UnusedSince == 0 {
+			moved = append(moved, *a)
+		}
+	}
+	x.Put(&model.ServiceNetwork{Range: c.Range})
+	if !x.claim(moved) {
+		return model.Errorf(model.CodeConflict, "the range %s is too small for the addresses in use: choose a wider service_range", p)
+	}
+	return nil
+}
+
+// AddressesDue tells whether SettleAddresses has work at a time (unix ns). It reads all jobs.
+func AddressesDue(snap *state.Snapshot, now int64) bool {
+	missing, marked, expired := surveyAddresses(snap, now)
+	room := snap.ServiceNetwork() == nil || snap.FreeAddresses() > 0 || snap.LongestUnusedAddress() != nil
+	return len(marked)+len(expired) > 0 || len(missing) > 0 && room
+}
+
+// surveyAddresses compares the addresses with the jobs and registrations that name services.
+func surveyAddresses(snap *state.Snapshot, now int64) (missing []model.ServiceAddress, marked, expired []*model.ServiceAddress) {
+	named := map[[2]string]bool{}
+	want := func(list []model.ServiceAddress) {
+		for _, a := range list {
+			named[[2]string{a.Namespace, a.Name}] = true
+			if snap.ServiceAddress(a.Namespace, a.Name, a.Instance) == nil {
+				missing = append(missing, a)
+			}
+		}
+	}
+	for r := range snap.AllRegistrations() {
+		want(addressesOf(snap, r))
+	}
+	for j := range snap.Jobs(state.Range{}) {
+		want(jobAddresses(j))
+	}
+	for a := range snap.AllServiceAddresses() {
+		switch {
+		case a.AllocID != "":
+			if owner := snap.Alloc(a.AllocID); owner == nil || owner.Terminal() {
+				expired = append(expired, a)
+			}
+		case named[[2]string{a.Namespace, a.Name}]:
+		case a.UnusedSince == 0:
+			next := *a
+			next.UnusedSince = now
+			marked = append(marked, &next)
+		case now-a.UnusedSince >= int64(model.ServiceAddressRetention):
+			expired = append(expired, a)
+		}
+	}
+	return missing, marked, expired
+}
+
+// sweepAddresses marks and frees addresses, and returns the missing ones.
+func (x *tx) sweepAddresses() []model.ServiceAddress {
+	missing, marked, expired := surveyAddresses(&x.Snapshot, x.time)
+	for _, a := range marked {
+		x.Put(a)
+	}
+	for _, a := range expired {
+		x.Delete(a)
+	}
+	return missing
+}
+
+// jobAddresses are the addresses that a job holds, stopped or not. A launch holds none, because
+// thousands of ended ones may wait for garbage collection.
+func jobAddresses(j *model.Job) []model.ServiceAddress {
+	if j.ParentID != "" {
+		return nil
+	}
+	var out []model.ServiceAddress
+	for _, name := range j.ServiceNames() {
+		out = append(out, model.ServiceAddress{Namespace: j.Namespace, Name: name})
+	}
+	return out
+}
+
+// addressesOf are the addresses that a registration needs: its service's, and maybe its own.
+func addressesOf(snap *state.Snapshot, r *model.ServiceRegistration) []model.ServiceAddress {
+	out := []model.ServiceAddress{{Namespace: r.Namespace, Name: r.ServiceName}}
+	if r.Route.Instance == "" {
+		return out
+	}
+	own := model.ServiceAddress{Namespace: r.Namespace, Name: r.ServiceName, Instance: r.Route.Instance}
+	if a := snap.Alloc(r.AllocID); a == nil || own.Instance != strconv.Itoa(a.Index()) {
+		own.AllocID = r.AllocID
+	}
+	return append(out, own)
+}
+
+func (x *tx) claimJobAddresses(j *model.Job) bool { return x.claim(jobAddresses(j)) }
+
+// requireAddresses refuses a new version of a job when a service that it adds got no address.
+func (x *tx) requireAddresses(next, before *model.Job) error {
+	network := x.ServiceNetwork()
+	if network == nil || x.claimJobAddresses(next) {
+		return nil
+	}
+	x.sweepAddresses() // the leader may not have seen the latest purge yet
+	x.claimJobAddresses(next)
+	had := before.ServiceNames()
+	for _, name := range next.ServiceNames() {
+		if x.ServiceAddress(next.Namespace, name, "") == nil && !slices.Contains(had, name) {
+			return model.Errorf(model.CodeConflict, "service %q gets no virtual address: the range %s is used up; "+
+				"widen service_range on the servers, or purge jobs whose services are not needed (steppe job stop -purge)", name, network.Range)
+		}
+	}
+	return nil
+}
+
+// claim gives an address to each that has none, and tells whether all have one now. A full
+// range gives up its unused addresses early.
+func (x *tx) claim(wanted []model.ServiceAddress) bool {
+	// Returning services go first, so that new ones do not take their addresses.
+	for _, w := range wanted {
+		if now := x.ServiceAddress(w.Namespace, w.Name, ""); now == nil || now.UnusedSince != 0 {
+			x.markUsed(w.Namespace, w.Name)
+		}
+	}
+	for _, w := range wanted {
+		if x.ServiceAddress(w.Namespace, w.Name, w.Instance) != nil {
+			continue
+		}
+		if unused := x.LongestUnusedAddress(); unused != nil && x.FreeAddresses() == 0 {
+			x.Delete(unused)
+		}
+		ip := x.NextAddress()
+		if !ip.IsValid() {
+			return false
+		}
+		w.Address, w.CreateIndex = ip.String(), x.index
+		x.Put(&w)
+		x.Put(&state.AddressCursor{Last: w.Address})
+	}
+	return true
+}
+
+func (x *tx) markUsed(namespace, name string) {
+	for _, a := range slices.Collect(x.ServiceAddresses(namespace, name)) {
+		if a.UnusedSince != 0 {
+			next := *a
+			next.UnusedSince = 0
+			x.Put(&next)
+		}
+	}
+}

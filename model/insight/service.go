@@ -1,0 +1,46 @@
+package insight
+
+import "github.com/steppe-project/steppe/model"
+
+// Catalog is the state of some services, with the range that their addresses come from.
+type Catalog struct {
+	Range         string // "" before the first service
+	AddressesUsed int
+	AddressesFree int
+	Services      []*Service
+}
+
+// Service is everything that the servers know of a service.
+type Service struct {
+	Namespace string
+	Name      string   // with its variables, until a node has filled them in
+	Address   string   // virtual; "" when it has none
+	Ports     []int    // at the virtual address
+	Names     []string // in DNS
+	Jobs      []string
+	Headless  bool
+	Ready     int // how many of the instances get connections
+	Instances []*ServiceInstance
+	// Problems say why instances or nodes are left out.
+	Problems []*ServiceProblem
+}
+
+// ServiceInstance is an instance that a node reports, in the catalogue or not.
+type ServiceInstance struct {
+	model.AllocService
+	JobID    string
+	AllocID  string
+	NodeID   string
+	NodeName string
+	Ready    bool
+	// Out says why it is not in the catalogue: deleted, stopping or unreachable; else "".
+	Out string `json:",omitempty"`
+	// VirtualAddress is the own address of an ordinal or a headless instance.
+	VirtualAddress string `json:",omitempty"`
+}
+
+// ServiceProblem is a reason for missing endpoints, and what would lift it.
+type ServiceProblem struct {
+	Reason string
+	Remedy string
+}
