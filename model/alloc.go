@@ -200,6 +200,8 @@ const (
 	EventHookMessage      = "Task hook message"
 	EventLost             = "Lost"
 	EventDisconnected     = "Disconnected"
+	EventService          = "Service"
+	EventUnhealthy        = "Alloc Unhealthy"
 )
 
 // TaskEvent is something that happened to a task. DisplayMessage is for people;

@@ -131,6 +131,9 @@ func (j *Job) NeedsDeployment() bool {
 	return false
 }
 
+// HealthCheckChecks is the health_check that waits for the checks of services.
+const HealthCheckChecks = "checks"
+
 // HealthCheckManual is the health_check with which an operator sets health.
 const HealthCheckManual = "manual"
 

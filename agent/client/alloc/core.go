@@ -2,6 +2,7 @@ package alloc
 
 import (
 	"hash/fnv"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/task"
@@ -22,17 +23,20 @@ type Core struct {
 	stopAt  time.Time // when the group's shutdown delay is over
 	tasks   []*coreTask
 	health  health
+	checks  checkHealth
 	run     span
 }
 
 // coreTask is what a Core knows of one task.
 type coreTask struct {
-	index  int
-	task   *model.Task
-	role   role
-	status task.Status
-	nonce  uint64 // restarts asked for
-	revive bool
+	index     int
+	task      *model.Task
+	role      role
+	status    task.Status
+	nonce     uint64 // restarts asked for
+	revive    bool
+	unhealthy string // why a check asked for the last restart
+	routed    bool   // nodes may send it new connections
 }
 
 // Order is what is wanted of an allocation as a whole.
@@ -155,9 +159,18 @@ func (c *Core) delayOver(o Order, now time.Time) bool {
 		return true
 	}
 	if c.stopAt.IsZero() {
+		if slices.ContainsFunc(c.tasks, func(t *coreTask) bool { return t.routed }) {
+			return false
+		}
 		c.stopAt = now.Add(c.group.ShutdownDelay)
 	}
 	return !now.Before(c.stopAt)
+}
+
+// hurried tells whether tasks stop without waiting for their services to be taken out.
+func (c *Core) hurried(o Order) bool {
+	fenced, _ := c.fence(o)
+	return fenced || o.Hard || o.noDelay()
 }
 
 // WakeAt is when to settle again though nothing is seen; zero for never.
@@ -222,7 +235,7 @@ func (c *Core) desired(o Order, t *coreTask, w wish, now time.Time) task.Desired
 		RestartNonce: t.nonce, Revive: t.revive, GroupDelay: c.group.ShutdownDelay,
 		RestartOnSuccess: t.role.restartsOnSuccess(o.Assigned.Job.Type),
 		KillTimeout:      t.task.KillTimeout, KillSignal: t.task.KillSignal, ShutdownDelay: t.task.ShutdownDelay,
-		Seed: seedOf(c.id, t.task.Name),
+		Seed: seedOf(c.id, t.task.Name), Routed: t.routed && !c.hurried(o), Unhealthy: t.unhealthy,
 	}
 	d.StayUp, d.StayDown = c.restartTurn(t)
 	if c.maxKill > 0 {

@@ -61,6 +61,9 @@ type Deps struct {
 	Gate Gate
 	// Hold is what allocations hold on this node besides their processes; nil: nothing.
 	Hold hold.Hold
+	// Withdrawn returns when all nodes have taken these registrations out, and bounds its own
+	// time. It is called after the report without them is queued; nil: a stop does not wait.
+	Withdrawn func(ctx context.Context, allocID string, registrationIDs []string)
 	// Sweep ends what is left of a task that no driver knows, by its labels.
 	Sweep func(allocID, task string) error
 	// Place makes the control groups that drivers of others expect.

@@ -1,6 +1,8 @@
 package alloc
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/task"
@@ -13,11 +15,57 @@ type health struct {
 	deployment string
 	since      time.Time // when the allocation was first seen in it, by this agent
 	word       *model.AllocDeploymentStatus
+	why        string // names the check that made it unhealthy
+}
+
+// checkHealth is what an allocation's services say of its health. The zero value has no objection.
+type checkHealth struct {
+	failing string    // why the checks do not pass; "" when they do
+	since   time.Time // when the last of them began to
+	newest  string    // names that check
+	opening bool      // a service without checks waits for its port
+}
+
+// seeChecks takes in the state of the checks. A change between two accepted statuses does
+// not begin min_healthy_time anew.
+func (c *Core) seeChecks(h checkHealth) {
+	if h.failing == "" && !c.checks.since.IsZero() {
+		h.since, h.newest = c.checks.since, c.checks.newest
+	}
+	c.checks = h
+}
+
+// gate is the state of the checks, as far as an update strategy asks for it.
+func (c *Core) gate(u *model.UpdateStrategy) checkHealth {
+	if u.HealthCheck != model.HealthCheckChecks {
+		return checkHealth{}
+	}
+	return c.checks
+}
+
+// wellSince is since when the tasks run and their checks pass; false when they do not.
+func (c *Core) wellSince(u *model.UpdateStrategy) (time.Time, bool) {
+	since, up := c.upSince()
+	checks := c.gate(u)
+	if checks.since.After(since) {
+		since = checks.since
+	}
+	return since, up && checks.failing == ""
+}
+
+// blame says which check kept running tasks from being healthy in time; "" for none.
+func (c *Core) blame(u *model.UpdateStrategy) string {
+	checks := c.gate(u)
+	if _, up := c.upSince(); !up || checks.failing == "" && checks.newest == "" {
+		return ""
+	}
+	why := cmp.Or(checks.failing, fmt.Sprintf("%s has passed for less than min_healthy_time (%v)", checks.newest, u.MinHealthyTime))
+	return fmt.Sprintf("Not healthy by healthy_deadline (%v): %s", u.HealthyDeadline, why)
 }
 
 // Judge says whether an allocation is healthy as soon as that can be said, and tells
 // when it just did. Healthy is one whose tasks have all run for min_healthy_time without
-// a restart; unhealthy one that has failed, or was not healthy by healthy_deadline.
+// a restart, with passing checks; unhealthy one that has failed, or was not healthy by healthy_deadline.
 // Manual health checks leave all but failures to an operator.
 func (c *Core) Judge(o Order, now time.Time) bool {
 	a, u := o.Assigned.Alloc, o.Assigned.Job.DeploymentStrategy(c.group)
@@ -31,7 +79,8 @@ func (c *Core) Judge(o Order, now time.Time) bool {
 		return false
 	}
 	healthy, failed := false, false
-	since, up := c.upSince()
+	since, up := c.wellSince(u)
+	late := !now.Before(c.health.since.Add(u.HealthyDeadline))
 	for _, t := range c.tasks {
 		failed = failed || t.status.Phase == task.Dead && t.status.Failed
 	}
@@ -39,9 +88,10 @@ func (c *Core) Judge(o Order, now time.Time) bool {
 	case failed:
 	case u.HealthCheck == model.HealthCheckManual:
 		return false
-	case up && !now.Before(since.Add(u.MinHealthyTime)):
+	case up && !now.Before(since.Add(u.MinHealthyTime)) && (late || !c.gate(u).opening):
 		healthy = true
-	case !now.Before(c.health.since.Add(u.HealthyDeadline)):
+	case late:
+		c.health.why = c.blame(u)
 	default:
 		return false
 	}
@@ -79,7 +129,7 @@ func (c *Core) judgeAt(o Order) time.Time {
 		return time.Time{}
 	}
 	at := c.health.since.Add(u.HealthyDeadline)
-	if since, up := c.upSince(); up && since.Add(u.MinHealthyTime).Before(at) {
+	if since, up := c.wellSince(u); up && !c.gate(u).opening && since.Add(u.MinHealthyTime).Before(at) {
 		at = since.Add(u.MinHealthyTime)
 	}
 	return at

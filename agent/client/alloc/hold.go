@@ -3,10 +3,12 @@ package alloc
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/hold"
+	"github.com/steppe-project/steppe/agent/client/network"
 )
 
 const (
@@ -19,9 +21,10 @@ const (
 // holding is what an allocation holds on its node. Its tasks start beside each other,
 // and the first takes it for all.
 type holding struct {
-	lock  chan struct{} // holds an element while somebody takes or gives
-	given *hold.Given   // nil: not taken by this agent
-	maybe bool          // something may be held
+	lock  chan struct{}  // holds an element while somebody takes or gives
+	given *hold.Given    // nil: not taken by this agent
+	needs []network.Need // of the services that given was taken for
+	maybe bool           // something may be held
 }
 
 func newHolding() holding { return holding{lock: make(chan struct{}, 1)} }
@@ -39,21 +42,52 @@ func (r *Runner) acquireHold(ctx context.Context, b build) (*hold.Given, error) 
 	if h.given != nil {
 		return h.given, nil
 	}
-	call, cancel := context.WithTimeout(r.startCtx, callTimeout)
-	defer cancel()
-	h.maybe = true
-	given, err := r.deps.Hold.Take(call, hold.Alloc{Alloc: b.alloc, Job: b.job, Group: b.group})
-	if err != nil {
+	if err := r.takeHold(r.holdAlloc(b)); err != nil {
 		return nil, err
 	}
-	h.given, h.maybe = given, given.Held
-	if given.Network != nil {
-		r.post(event{task: -1, apply: func() {
-			r.network = given.Network
-			r.report(false)
-		}})
+	if h.given.Network != nil || len(h.needs) > 0 {
+		r.post(r.heldEvent())
 	}
-	return given, nil
+	return h.given, nil
+}
+
+// takeHold calls the holds. The caller has the lock.
+func (r *Runner) takeHold(of hold.Alloc) error {
+	h := &r.holding
+	call, cancel := context.WithTimeout(r.startCtx, callTimeout)
+	defer cancel()
+	h.maybe, of.InUse = true, r.haveState || h.given != nil
+	given, err := r.deps.Hold.Take(call, of)
+	if err == nil {
+		h.given, h.maybe, h.needs = given, given.Held, network.Needs(of)
+	}
+	return err
+}
+
+// heldEvent tells the loop what is held. The caller has the lock.
+func (r *Runner) heldEvent() event {
+	given, needs := r.holding.given, r.holding.needs
+	return event{task: -1, apply: func() {
+		all := &r.services
+		r.network, all.given, all.attached, all.refused, all.stale = given.Network, given, needs, false, true
+		r.report(false)
+	}}
+}
+
+// renewHold has a running allocation hold what its services need now.
+func (r *Runner) renewHold(b build) error {
+	h, of := &r.holding, r.holdAlloc(b)
+	h.lock <- struct{}{}
+	var err error
+	if back := h.given == nil && !h.maybe; !back && (h.given == nil || !reflect.DeepEqual(h.needs, network.Needs(of))) {
+		err = r.takeHold(of)
+	}
+	held, known := r.heldEvent(), h.given != nil
+	<-h.lock // before the post: the loop takes the lock at the allocation's end
+	if known {
+		r.post(held)
+	}
+	return err
 }
 
 // Given is what the allocation holds on its node, with what it is an instance of. Before

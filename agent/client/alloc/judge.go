@@ -30,6 +30,9 @@ func Judge(have, next *msg.AssignedAlloc, stray bool) (Verdict, error) {
 		}
 		return Start, nil
 	}
+	if have.Alloc.IsCanary() != a.IsCanary() && groupOf(next) != nil {
+		return Update, nil // a promotion changes the tags of services, and no index
+	}
 	if was := have.Alloc; a.AllocModifyIndex == was.AllocModifyIndex && a.DesiredStatus == was.DesiredStatus {
 		return Nothing, nil
 	}

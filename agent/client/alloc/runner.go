@@ -53,6 +53,7 @@ type Runner struct {
 	startCtx  context.Context
 	haveState bool // restored: some task may run already
 	network   *model.AllocNetworkStatus
+	services  services
 }
 
 // event is something for the loop.
@@ -71,15 +72,17 @@ type taskRun struct {
 	gone     chan struct{}
 	cancel   context.CancelFunc // gives up the start under way
 	recorder recorder
-	missed   bool // it ran before the machine booted, and its driver has not said what is left
+	network  *plugins.NetworkOverride // what its driver has made for it
+	missed   bool                     // it ran before the machine booted, and its driver has not said what is left
 }
 
 // instance is one start of a task as its goroutines see it.
 type instance struct {
-	id     string
-	handle *plugins.TaskHandle
-	pump   *logpump.Pump // of its output; nil when its driver needs none
-	ended  chan struct{} // closed by the loop when its end was seen
+	id      string
+	handle  *plugins.TaskHandle
+	network *plugins.NetworkOverride
+	pump    *logpump.Pump // of its output; nil when its driver needs none
+	ended   chan struct{} // closed by the loop when its end was seen
 }
 
 // newRunner makes a runner for an assignment. records are what earlier runs
@@ -104,7 +107,7 @@ func newRunner(deps *Deps, a *msg.AssignedAlloc, records map[string]*db.TaskReco
 		if rec := records[t.Name]; rec != nil {
 			r.haveState = true
 			core.Resume(i, rec.Status)
-			tr.history = rec.Events
+			tr.history, tr.network = rec.Events, rec.Network
 			tr.recorder.record = *rec
 			if h := rec.Handle; h != nil && h.Config.ImageDigest != "" {
 				r.setDigest(t.Name, h.Config.ImageDigest)
@@ -237,6 +240,7 @@ func (r *Runner) run(ctx context.Context) {
 
 func (r *Runner) loop(ctx context.Context) {
 	if r.haveState {
+		r.restoreServices()
 		r.restore(ctx)
 		r.retakeHold()
 		r.report(true) // the servers may not have heard the last word
@@ -297,8 +301,15 @@ func (r *Runner) take(ctx context.Context, e event) {
 // settle lets all tasks react on each other until nothing changes, and returns
 // how long the loop may sleep.
 func (r *Runner) settle(ctx context.Context) time.Duration {
-	r.core.Settle(r.order(), time.Now(), func(e Effect) { r.carry(ctx, e) })
-	if !r.misses() && r.core.Judge(r.order(), time.Now()) {
+	o := r.order() // read once: a new deployment must not be judged by the checks of the old job
+	if r.syncServices(o) {
+		r.report(true)
+	}
+	r.core.Settle(o, time.Now(), func(e Effect) { r.carry(ctx, e) })
+	if !r.misses() && r.core.Judge(o, time.Now()) {
+		if why := r.core.health.why; why != "" {
+			r.tell("", task.Event(model.EventUnhealthy, time.Now(), why))
+		}
 		r.report(true)
 	}
 	wake := r.core.WakeAt(r.order(), time.Now())

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/hold"
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -35,6 +36,8 @@ type build struct {
 	job   *model.Job
 	group *model.TaskGroup
 }
+
+func buildOf(a *msg.AssignedAlloc) build { return build{a.Alloc, a.Job, groupOf(a)} }
 
 // start begins to start a task.
 func (r *Runner) start(ctx context.Context, t *taskRun) {
@@ -72,7 +75,7 @@ func (p *startPlan) run(wait, call context.Context) {
 		return
 	}
 	in := &instance{id: p.id, pump: pump, ended: make(chan struct{})}
-	in.handle, _, err = driver.StartTask(call, config)
+	in.handle, in.network, err = driver.StartTask(call, config)
 	if err != nil {
 		in.hush(true)
 		if !answers(call, driver, err) {
@@ -83,7 +86,7 @@ func (p *startPlan) run(wait, call context.Context) {
 		return
 	}
 	started := time.Now()
-	if err := p.keep(call, in.handle); err != nil {
+	if err := p.keep(call, in); err != nil {
 		p.abandon(call, driver)
 		in.hush(true)
 		p.fail(task.StartFailed, plugins.Recoverable(fmt.Errorf("the started task could not be recorded and was ended: %w", err)))
@@ -204,12 +207,12 @@ func (p *startPlan) mark(ctx context.Context) error {
 }
 
 // keep makes the handle durable, in the state file and beside the task.
-func (p *startPlan) keep(ctx context.Context, handle *plugins.TaskHandle) error {
-	done, err := p.recorder.change(ctx, p.r.deps.DB, p.r.id, func(rec *db.TaskRecord) { rec.Handle = handle })
+func (p *startPlan) keep(ctx context.Context, in *instance) error {
+	done, err := p.recorder.change(ctx, p.r.deps.DB, p.r.id, func(rec *db.TaskRecord) { rec.Handle, rec.Network = in.handle, in.network })
 	if err != nil {
 		return err
 	}
-	data, err := json.Marshal(strayTask{Driver: p.task.Driver, Handle: handle})
+	data, err := json.Marshal(strayTask{Driver: p.task.Driver, Handle: in.handle})
 	if err != nil {
 		return err
 	}
@@ -250,6 +253,9 @@ func (p *startPlan) fail(kind task.Kind, err error) {
 func (r *Runner) watch(index int, in *instance) {
 	t := r.tasks[index]
 	t.running = in
+	if in.network != nil || t.network != nil {
+		t.network, r.services.stale = in.network, true
+	}
 	t.gone = make(chan struct{})
 	r.follow(index, t.task.Driver, in, false)
 }

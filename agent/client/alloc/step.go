@@ -51,6 +51,9 @@ func (t *taskRun) note(e *model.TaskEvent) {
 
 // report publishes the statuses as they are now.
 func (r *Runner) report(urgent bool) {
+	if r.services.used && !isClosed(r.ended) {
+		urgent = r.syncServices(r.order()) || urgent
+	}
 	status, words := r.core.ClientStatus()
 	if ended(status) && !r.finished() {
 		return // the servers give its resources to others at this word: it is not true yet
@@ -66,7 +69,7 @@ func (r *Runner) report(urgent bool) {
 	}
 	u := &model.AllocUpdate{
 		ID: r.id, ClientStatus: status, ClientDescription: words, TaskStates: make(map[string]*model.TaskState, len(r.tasks)),
-		DeploymentStatus: r.core.Health(), NetworkStatus: r.network,
+		DeploymentStatus: r.core.Health(), NetworkStatus: r.network, Services: r.services.reported,
 	}
 	for _, t := range r.tasks {
 		state := t.status.State(t.history)
@@ -78,6 +81,7 @@ func (r *Runner) report(urgent bool) {
 	r.last = u
 	r.mu.Unlock()
 	r.deps.Reports.Put(u, urgent)
+	r.withdraw()
 }
 
 func ended(status string) bool {

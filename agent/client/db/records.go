@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/check"
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
@@ -32,6 +33,18 @@ type TaskRecord struct {
 	Events []*model.TaskEvent
 	// Handle finds the running task again; nil before it has started.
 	Handle *plugins.TaskHandle `json:",omitempty"`
+	// Network is the network that the driver has made for the task, if any.
+	Network *plugins.NetworkOverride `json:",omitempty"`
+	// Services are those of the whole allocation, in the record of its first task.
+	Services []ServiceRecord `json:",omitempty"`
+}
+
+// ServiceRecord is a service instance as it was last reported.
+type ServiceRecord struct {
+	Service  *model.AllocService
+	Owner    string                 // the task that serves it; "" for the main tasks
+	WasReady bool                   // it may have got connections
+	Checks   map[string]check.State // by id
 }
 
 // LeaseRecord is when the newest confirmed renewal of the node's lease was sent:

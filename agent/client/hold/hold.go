@@ -2,7 +2,8 @@
 // before its first task until after its last: a network, later volumes.
 //
 // Contract: a runner calls Take before the first task of an allocation starts, and
-// again whenever the agent has restarted; Give once every task has ended, before the
+// again whenever the agent has restarted or services need other ports;
+// Give once every task has ended, before the
 // servers hear of the end and give its ports and volumes to others. What Held lists
 // and no runner owns is given back.
 //
@@ -11,7 +12,8 @@
 //   - Take and Give are idempotent, and may be called in any order by agents that
 //     died in between: what is held is found by the label that it carries in the
 //     kernel or on disk, never by the agent's records alone.
-//   - After an error of Take nothing is held that was not held before.
+//   - After an error of Take nothing is held that was not held before. With Alloc.InUse
+//     nothing is given back instead.
 //   - A Set takes in order and gives back in reverse.
 //
 // Example:
@@ -26,6 +28,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
 	"maps"
 	"slices"
 
@@ -46,6 +49,46 @@ type Alloc struct {
 	Alloc *model.Allocation
 	Job   *model.Job
 	Group *model.TaskGroup
+	// Expand interpolates a text of a service block of a task, or of the group (""); it may be nil.
+	Expand func(task, text string) string
+	// InUse tells that tasks may use what is held already.
+	InUse bool
+}
+
+// Services yields the service blocks with the name of their task, "" for those of the group.
+func (a Alloc) Services() iter.Seq2[string, *model.Service] {
+	return func(yield func(string, *model.Service) bool) {
+		for _, s := range a.Group.Services {
+			if !yield("", s) {
+				return
+			}
+		}
+		for _, t := range a.Group.Tasks {
+			for _, s := range t.Services {
+				if !yield(t.Name, s) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// HasServices tells whether there is a service block.
+func (a Alloc) HasServices() bool {
+	return len(a.Group.Services) > 0 || slices.ContainsFunc(a.Group.Tasks, func(t *model.Task) bool { return len(t.Services) > 0 })
+}
+
+// Port is where a port of a service or a check is.
+type Port struct {
+	// Path and Address are those of its network; "" on the machine's.
+	Path, Address string
+	// Task is set where the network is one task's own.
+	Task string
+	// Port is listened on. Fixed is the number that the job file gives; 0 for none.
+	Port, Fixed int
+	// HostIP and HostPort lead to it from other machines; "" is any address, 0 is no way.
+	HostIP   string
+	HostPort int
 }
 
 // Given is what an allocation got.
@@ -58,6 +101,8 @@ type Given struct {
 	Bound []int
 	// Held tells that there is something to give back.
 	Held bool
+	// Locate finds a port by label or number, as a task or the group ("") means it.
+	Locate func(task, port string) (Port, error)
 }
 
 // Task is what one task gets.
@@ -89,6 +134,9 @@ func (g *Given) merge(more *Given) {
 	}
 	if more.Network != nil {
 		g.Network = more.Network
+	}
+	if more.Locate != nil {
+		g.Locate = more.Locate
 	}
 	g.Held, g.Bound = g.Held || more.Held, append(g.Bound, more.Bound...)
 	for name, add := range more.Tasks {
@@ -124,6 +172,9 @@ func (s Set) Take(ctx context.Context, a Alloc) (*Given, error) {
 	all := &Given{Tasks: map[string]*Task{}}
 	for i, h := range s {
 		given, err := h.Take(ctx, a)
+		if err != nil && a.InUse {
+			return nil, err
+		}
 		if err != nil {
 			return nil, errors.Join(err, s[:i].Give(context.WithoutCancel(ctx), a.Alloc.ID))
 		}

@@ -52,6 +52,19 @@ func NewEnv(b *Build) *Env {
 	return newEnv(b, user)
 }
 
+// NewServiceEnv is NewEnv with the names that only service blocks have. For a group's
+// service, b.Task is empty.
+func NewServiceEnv(b *Build) *Env {
+	e := newEnv(b, "")
+	v := e.values
+	v["JOB"], v["TASKGROUP"], v["TASK"] = b.Job.Name, b.Group.Name, b.Group.Name
+	v["BASE"] = b.Job.Name + "-" + b.Group.Name
+	if name := b.Task.Name; name != "" {
+		v["TASK"], v["BASE"] = name, v["BASE"]+"-"+name
+	}
+	return e
+}
+
 func newEnv(b *Build, user string) *Env {
 	e := &Env{task: make(map[string]string, 64), values: make(map[string]string, 64)}
 	e.addNode(b.Node, b.Region)

@@ -60,6 +60,7 @@ func (h *Hold) Take(ctx context.Context, a hold.Alloc) (*hold.Given, error) {
 	}
 	nets, err := Plan(a, func(driver string) bool { return contained[driver] })
 	if err != nil || len(nets) == 0 {
+		given.Locate = locator(a, nil, nil)
 		return given, err
 	}
 	plugin, err := h.plugin(ctx)
@@ -75,7 +76,7 @@ func (h *Hold) Take(ctx context.Context, a hold.Alloc) (*hold.Given, error) {
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		for i, n := range nets {
-			if errs[i] == nil {
+			if errs[i] == nil && !a.InUse {
 				err = errors.Join(err, plugin.Detach(context.WithoutCancel(ctx), n.Request.ID))
 			}
 		}
@@ -83,7 +84,7 @@ func (h *Hold) Take(ctx context.Context, a hold.Alloc) (*hold.Given, error) {
 	}
 	for i, n := range nets {
 		for _, p := range n.Request.Ports {
-			if !p.Soft {
+			if !p.Soft && p.HostPort != 0 {
 				given.Bound = append(given.Bound, p.HostPort)
 			}
 		}
@@ -92,7 +93,7 @@ func (h *Hold) Take(ctx context.Context, a hold.Alloc) (*hold.Given, error) {
 	if len(nets) == 1 && !nets[0].Request.Isolated {
 		given.Network = status(got[0])
 	}
-	given.Held = true
+	given.Held, given.Locate = true, locator(a, nets, got)
 	return given, nil
 }
 
@@ -106,6 +107,7 @@ func give(given *hold.Given, a hold.Alloc, n *Net, got *plugins.NetworkStatus, d
 		t := given.Tasks[name]
 		t.Network = &plugins.NetworkIsolation{Mode: n.Mode, Path: got.Path, Hostname: hostname(a), Address: address, Labels: map[string]string{plugins.LabelGateway: got.Gateway}}
 		t.DNS, t.Ports, t.Host = dns, n.Inside, got.Gateway
+		t.Env = upstreamEnv(n.Request.Upstreams)
 	}
 }
 

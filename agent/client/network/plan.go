@@ -58,6 +58,12 @@ func Plan(a hold.Alloc, contained func(driver string) bool) ([]*Net, error) {
 			nets = append(nets, own)
 		}
 	}
+	for _, n := range nets {
+		n.Request.Namespace = a.Alloc.Namespace
+	}
+	if len(nets) > 0 {
+		planServices(a, nets)
+	}
 	return nets, nil
 }
 

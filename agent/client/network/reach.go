@@ -179,33 +179,45 @@ func (t *Target) Dial(ctx context.Context) (*net.TCPConn, error) {
 
 // dial makes the socket on a thread in the target's namespace, where it stays.
 func (t *Target) dial(ctx context.Context, address string) (*net.TCPConn, error) {
-	connect := func() (*net.TCPConn, error) {
-		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
-		if err != nil {
-			return nil, err
-		}
-		return conn.(*net.TCPConn), nil
+	var conn net.Conn
+	connect := func() (err error) {
+		conn, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		return err
 	}
+	var err error
 	if t.Path == "" {
-		return connect()
+		err = connect()
+	} else {
+		err = within(t.Path, connect)
 	}
-	type result struct {
-		conn *net.TCPConn
-		err  error
-	}
-	done := make(chan result, 1)
+	tcp, _ := conn.(*net.TCPConn)
+	return tcp, err
+}
+
+// within runs f on one thread in a network namespace; "" is the machine's.
+func within(path string, f func() error) error {
+	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // for good: the thread ends with the goroutine
-		err := enter(t.Path)
+		runtime.LockOSThread()
+		home, err := unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err != nil {
-			done <- result{nil, err}
+			runtime.UnlockOSThread()
+			done <- fmt.Errorf("the agent's network namespace: %w", err)
 			return
 		}
-		conn, err := connect()
-		done <- result{conn, err}
+		defer unix.Close(home)
+		if path != "" {
+			err = enter(path)
+		}
+		if err == nil {
+			err = f()
+		}
+		if path == "" || unix.Setns(home, unix.CLONE_NEWNET) == nil {
+			runtime.UnlockOSThread() // else the thread ends with the goroutine
+		}
+		done <- err
 	}()
-	r := <-done
-	return r.conn, r.err
+	return <-done
 }
 
 // enter moves the calling thread into a network namespace.

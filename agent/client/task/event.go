@@ -89,8 +89,13 @@ func SignalEvent(now time.Time, signal string) *model.TaskEvent {
 	return e
 }
 
-func restartSignalEvent(now time.Time) *model.TaskEvent {
-	return Event(model.EventRestartSignal, now, "Task signaled to restart")
+func restartSignalEvent(now time.Time, unhealthy string) *model.TaskEvent {
+	e := Event(model.EventRestartSignal, now, "Task signaled to restart")
+	if unhealthy != "" {
+		e.DisplayMessage += ": " + unhealthy
+		e.RestartReason, e.Details["restart_reason"] = unhealthy, unhealthy
+	}
+	return e
 }
 
 func startedEvent(now time.Time) *model.TaskEvent {

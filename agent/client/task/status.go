@@ -37,6 +37,10 @@ type Status struct {
 	WindowCount int
 	// Restarting: a restart was asked for, and the new start has not begun.
 	Restarting bool
+	// Withdrawing: the restart waits for the task's services to be taken out.
+	Withdrawing bool `json:",omitempty"`
+	// Unhealthy: a check asked for the restart, which counts against the policy.
+	Unhealthy bool `json:",omitempty"`
 	// StopSeen: the wish to stop has been acted on (and its event written).
 	StopSeen bool
 	// Fenced: it was told to end because its node had no lease.
@@ -105,6 +109,11 @@ type Desired struct {
 	StopEvent  *model.TaskEvent
 	// Fails makes an end that Stop brings about a failure.
 	Fails bool
+	// Routed tells that nodes may still send new connections to the task. A stop or a restart
+	// waits for that to end, and its delays begin afterwards.
+	Routed bool
+	// Unhealthy is why a check asks for the restart; "" when an operator does.
+	Unhealthy string
 	// NoDelay skips ShutdownDelay.
 	NoDelay bool
 	// RestartNonce asks for a restart when it is above Status.RestartSeen;

@@ -94,6 +94,9 @@ func (m *machine) exited(o Observed) {
 			m.event(killedEvent(o.At))
 		}
 		m.die(m.d.Fails && (m.s.StopSeen || failed)) // else it was done before it was told to end
+	case m.s.Unhealthy:
+		m.s.Restarting = false
+		m.again()
 	case m.s.Phase == Killing || m.s.Restarting:
 		m.restartNow()
 	case !failed && !m.d.RestartOnSuccess:
@@ -182,10 +185,13 @@ func (m *machine) want() {
 // wantRestarted ends a running task for a restart, as a stop would.
 func (m *machine) wantRestarted(asked bool) {
 	if asked && !m.s.Restarting {
-		m.event(restartSignalEvent(m.now))
-		m.s.Restarting, m.s.WakeAt = true, m.now.Add(m.d.GroupDelay)
+		m.event(restartSignalEvent(m.now, m.d.Unhealthy))
+		m.s.Restarting, m.s.Withdrawing, m.s.Unhealthy = true, true, m.d.Unhealthy != ""
 	}
-	if !m.s.Restarting || m.now.Before(m.s.WakeAt) {
+	if m.s.Withdrawing && !m.d.Routed {
+		m.s.Withdrawing, m.s.WakeAt = false, m.now.Add(m.d.GroupDelay)
+	}
+	if !m.s.Restarting || m.s.Withdrawing || m.now.Before(m.s.WakeAt) {
 		return
 	}
 	if m.s.WakeAt = (time.Time{}); !m.d.StayUp {
@@ -215,13 +221,14 @@ func (m *machine) wantRevived(restart bool) {
 	if !restart || !m.d.Revive || m.s.StopSeen {
 		return
 	}
-	m.event(restartSignalEvent(m.now))
+	m.event(restartSignalEvent(m.now, ""))
 	m.s.Failed = false
 	m.wantBack(true)
 }
 
 func (m *machine) start() {
 	m.s.Phase, m.s.WakeAt, m.s.Restarting = Starting, time.Time{}, false
+	m.s.Withdrawing, m.s.Unhealthy = false, false
 	m.a.Verb = VerbStart
 }
 
@@ -240,7 +247,9 @@ func (m *machine) wantStopped() {
 			m.a.Verb = VerbCancel
 		}
 	case Running:
-		m.drain()
+		if m.s.WakeAt = (time.Time{}); !m.d.Routed {
+			m.drain()
+		}
 	case Draining:
 		if m.d.NoDelay || !m.now.Before(m.s.WakeAt) {
 			m.kill()

@@ -169,3 +169,23 @@ type NodeMetaResponse struct {
 	Dynamic map[string]*string
 	Static  map[string]string
 }
+
+// AllocChecksResponse lists the checks of an allocation that run.
+type AllocChecksResponse struct {
+	QueryMeta
+	Checks []*CheckResult
+}
+
+// CheckResult is a check's status and its newest result.
+type CheckResult struct {
+	ID         string
+	Check      string
+	Group      string // the allocation's name
+	Task       string
+	Service    string
+	OnUpdate   string
+	Status     string // such as model.CheckPassing
+	Output     string
+	StatusCode int   // of an http check
+	Timestamp  int64 // unix seconds
+}

@@ -143,6 +143,7 @@ var (
 	ClientFSStream     = rpc.StreamMethod[AllocFileRequest, FileFrame]{Name: "Client.FSStream"}
 	ClientLogs         = rpc.StreamMethod[AllocLogsRequest, FileFrame]{Name: "Client.Logs"}
 	ClientOutput       = rpc.StreamMethod[OutputRequest, OutputFrame]{Name: "Client.Output"}
+	ClientAllocChecks  = rpc.Method[AllocFileRequest, AllocChecksResponse]{Name: "Client.AllocChecks"}
 	ClientAllocStats   = rpc.Method[AllocFileRequest, AllocStatsResponse]{Name: "Client.AllocStats"}
 	ClientAllocRestart = rpc.Method[AllocRestartRequest, WriteMeta]{Name: "Client.AllocRestart"}
 	ClientAllocSignal  = rpc.Method[AllocSignalRequest, WriteMeta]{Name: "Client.AllocSignal"}

@@ -224,7 +224,7 @@ func DeltaOf(before, after *model.Allocation) (*model.Allocation, bool) {
 func deltaOf(before, after *model.Allocation, index uint64) (delta, bool) {
 	switch {
 	case assigned(after):
-		if before != nil && before.AllocModifyIndex == after.AllocModifyIndex {
+		if before != nil && before.AllocModifyIndex == after.AllocModifyIndex && before.IsCanary() == after.IsCanary() {
 			return delta{}, false
 		}
 		return delta{index, after}, true

@@ -1,0 +1,236 @@
+package alloc
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/check"
+	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// checkSpec is a check block resolved for this allocation.
+type checkSpec struct {
+	model.ServiceCheck
+	// id changes with any setting, so an unchanged check keeps its status.
+	id    string
+	probe check.Probe
+	// err is why it can never pass.
+	err error
+}
+
+// check resolves a check block of a service.
+func (v *resolver) check(s *serviceSpec, need network.Need, block *model.ServiceCheck) *checkSpec {
+	c := &checkSpec{ServiceCheck: *block}
+	task := cmp.Or(c.TaskName, need.Task)
+	for _, text := range []*string{&c.Name, &c.Path, &c.Method, &c.Body, &c.TLSServerName, &c.GRPCService} {
+		*text = v.expand(task, *text)
+	}
+	c.Name, c.Header = cmp.Or(c.Name, c.Type), map[string][]string{}
+	for name, values := range block.Header {
+		c.Header[v.expand(task, name)] = v.expandAll(task, values)
+	}
+	var target *network.Target
+	if c.Type == "script" {
+		c.probe = v.script(task, block)
+	} else if target, c.err = v.target(s, need, block); c.err != nil {
+		c.probe = check.Broken(c.err)
+	} else {
+		address := net.JoinHostPort(target.Hosts[0], strconv.Itoa(target.Port))
+		c.probe = check.Network(&c.ServiceCheck, address, func(ctx context.Context) (net.Conn, error) {
+			conn, err := target.Dial(ctx)
+			if err != nil {
+				return nil, err
+			}
+			return conn, nil
+		})
+	}
+	settings := c.ServiceCheck
+	settings.CheckRestart = nil // a nested pointer would print as its address
+	sum := sha256.Sum256(fmt.Appendln(nil, s.ID, task, settings, c.CheckRestart, target))
+	c.id = v.unique(fmt.Sprintf("%x", sum[:16]))
+	return c
+}
+
+// target is where a network check connects. A published port is asked at its container, as the
+// virtual address does on this node.
+func (v *resolver) target(s *serviceSpec, need network.Need, c *model.ServiceCheck) (*network.Target, error) {
+	task := cmp.Or(c.TaskName, need.Task, s.owner)
+	port := cmp.Or(v.of.Expand(task, c.PortLabel), need.Port)
+	if c.Expose { // its own port would be that of the proxy's listener
+		port = cmp.Or(need.Port, port)
+	}
+	if port == "" {
+		return nil, fmt.Errorf("it has no port: set port in the check or its service")
+	}
+	number, _ := strconv.Atoi(port)
+	if need.External && number > 0 && (c.AddressMode == "" || c.AddressMode == "auto") {
+		return &network.Target{Hosts: []string{s.Address}, Port: number}, nil
+	}
+	at, advertise, err := v.locate(task, port)
+	switch {
+	case err != nil:
+		return nil, err
+	case at.Path != "" && (c.Expose || need.Sidecar || number > 0 || at.Address == ""):
+		// Without a sidecar, a service that listens at localhost gets no connection and must not pass.
+		return insideTarget(at, need.Sidecar || port != need.Port), nil
+	case at.Address != "" && (at.Path != "" || at.HostPort == 0 || c.AddressMode == "driver" || advertise && c.AddressMode != "host"):
+		return &network.Target{Hosts: []string{at.Address}, Port: at.Port}, nil
+	}
+	return &network.Target{Hosts: []string{at.HostIP}, Port: at.HostPort}, nil
+}
+
+// script makes the probe that runs a command in a task.
+func (v *resolver) script(task string, c *model.ServiceCheck) check.Probe {
+	r, b := v.r, v.build(task)
+	b.Given, b.HostEnv = v.given.Task(task), r.deps.HostEnv
+	return check.Script(func(ctx context.Context) (*plugins.ExecResult, error) {
+		live, err := r.Live(ctx, task)
+		if err != nil || len(live) == 0 {
+			return nil, cmp.Or(err, fmt.Errorf("task %q does not run", task))
+		}
+		d, err := r.Driver(ctx, live[0])
+		if err != nil {
+			return nil, err
+		}
+		execer, ok := d.Driver.(plugins.ExecTasker)
+		if !ok || !d.Caps.Exec {
+			return nil, fmt.Errorf("the driver %s cannot run commands in a task: use an http, tcp or grpc check", d.Name)
+		}
+		b := b
+		b.Caps = d.Caps
+		env, command := hook.NewEnv(&b), append([]string{c.Command}, c.Args...)
+		for i := range command {
+			command[i] = env.Replace(command[i])
+		}
+		return execer.ExecTask(ctx, live[0].ID, command, c.Timeout)
+	})
+}
+
+// monitor is a check that runs.
+type monitor struct {
+	*check.Monitor
+	stop context.CancelFunc
+}
+
+// runChecks starts the checks that a service's spec adds, and stops those that it drops.
+func (r *Runner) runChecks(s *service) {
+	states, running := map[string]check.State{}, map[string]monitor{}
+	for _, c := range s.spec.checks {
+		state, known := s.Checks[c.id]
+		if !known {
+			state.CheckState = model.CheckState{Name: c.Name, Status: cmp.Or(c.InitialStatus, model.CheckPending), Since: time.Now().UnixNano()}
+			if s.ready() { // an update in place reaches all instances at once, and must not empty the service
+				state.Status = s.Service.Status
+			}
+		}
+		m, runs := s.monitors[c.id]
+		if !runs {
+			m = r.startCheck(s, c, state)
+		}
+		delete(s.monitors, c.id)
+		states[c.id], running[c.id] = state, m
+	}
+	for _, m := range s.monitors {
+		m.stop()
+	}
+	s.Checks, s.monitors = states, running
+}
+
+func (r *Runner) startCheck(s *service, c *checkSpec, from check.State) monitor {
+	ctx, stop := context.WithCancel(s.ctx)
+	m := check.NewMonitor(&c.ServiceCheck, c.probe, from)
+	changed := func(state check.State) {
+		r.postWhile(ctx, func() {
+			if was := s.Checks[c.id]; was.Probed || state.Status != model.CheckPassing {
+				r.log.Info("check changed its status", "service", s.spec.Name, "check", c.Name, "status", state.Status)
+			}
+			s.Checks[c.id], r.services.dirty = state, true
+		})
+	}
+	restart := func() {
+		r.postWhile(ctx, func() {
+			for _, t := range r.tasks {
+				if t.owns(cmp.Or(c.TaskName, s.Owner)) && t.serves() {
+					t.nonce, t.revive, t.unhealthy = t.nonce+1, false, s.describe(c)
+				}
+			}
+		})
+	}
+	r.wg.Go(func() { m.Run(ctx, changed, restart) })
+	return monitor{m, stop}
+}
+
+// describe names a check, its status and its last output.
+func (s *service) describe(c *checkSpec) string {
+	verdict := "has not passed"
+	if state := s.Checks[c.id]; state.Probed {
+		verdict = "is " + state.Status
+	}
+	return fmt.Sprintf("check %q of service %q %s: %s", c.Name, s.spec.Name, verdict, cmp.Or(s.monitors[c.id].Last().Line(), "no answer yet"))
+}
+
+// checkHealth is what the services mean for a deployment now.
+func (r *Runner) checkHealth() checkHealth {
+	all := &r.services
+	if all.stale {
+		return checkHealth{failing: "the allocation's network is not ready"}
+	}
+	var h checkHealth
+	for _, spec := range all.specs {
+		if !slices.ContainsFunc(r.tasks, func(t *taskRun) bool { return t.owns(spec.owner) && t.stays() }) {
+			continue
+		}
+		s := all.live[spec.ID]
+		h.opening = h.opening || s != nil && len(spec.checks) == 0 && !s.ready()
+		for _, c := range spec.checks {
+			if c.OnUpdate == "ignore" {
+				continue
+			}
+			if s == nil {
+				return checkHealth{failing: fmt.Sprintf("service %q is not registered: %v", spec.Name, cmp.Or(spec.err, errNotRunning))}
+			}
+			state := s.Checks[c.id]
+			if !state.Probed || !check.Ready(state.Status) || state.Status == model.CheckWarning && c.OnUpdate != "ignore_warnings" {
+				return checkHealth{failing: s.describe(c)}
+			}
+			if since := time.Unix(0, state.Since); since.After(h.since) {
+				h.since, h.newest = since, fmt.Sprintf("check %q of service %q", c.Name, spec.Name)
+			}
+		}
+	}
+	return h
+}
+
+// Checks lists the newest results of the checks that run.
+func (r *Runner) Checks(ctx context.Context) ([]*msg.CheckResult, error) {
+	if last := r.Status(); last == nil || len(last.Services) == 0 {
+		return nil, nil
+	}
+	var out []*msg.CheckResult
+	err := r.ask(ctx, func() {
+		for _, spec := range r.services.specs {
+			s := r.services.live[spec.ID]
+			if s == nil {
+				continue
+			}
+			for _, c := range spec.checks {
+				last := s.monitors[c.id].Last()
+				out = append(out, &msg.CheckResult{
+					ID: c.id, Check: c.Name, Group: r.Assigned().Alloc.Name, Task: spec.Task, Service: spec.Name, OnUpdate: c.OnUpdate,
+					Status: s.Checks[c.id].Status, Output: last.Output, StatusCode: last.Code, Timestamp: last.At.Unix(),
+				})
+			}
+		}
+	})
+	return out, err
+}

@@ -1,0 +1,272 @@
+package alloc
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/client/hold"
+	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// defaultVirtualPort is for a service whose job file gives no number.
+	defaultVirtualPort = 80
+	maxServiceName     = 128
+	shortIDLength      = 8
+)
+
+// serviceSpec is a service block resolved for this allocation. It is not changed once made.
+type serviceSpec struct {
+	model.AllocService // without status and checks
+	// owner is the task that serves it; "" stands for the main tasks.
+	owner   string
+	weights model.ServiceWeights
+	// port is where it listens; nil when that cannot be seen.
+	port   *network.Target
+	checks []*checkSpec
+	// err is why it cannot be registered.
+	err error
+}
+
+// resolver interpolates the service blocks of one allocation. One goroutine uses it.
+type resolver struct {
+	r     *Runner
+	of    hold.Alloc
+	node  *model.Node
+	given *hold.Given // nil before the networks are made
+	envs  map[string]*hook.Env
+	ids   map[string]bool
+}
+
+// holdAlloc describes the allocation to its holds.
+func (r *Runner) holdAlloc(b build) hold.Alloc {
+	a := hold.Alloc{Alloc: b.alloc, Job: b.job, Group: b.group}
+	if a.HasServices() {
+		a.Expand = r.resolver(a, nil).expand
+	}
+	return a
+}
+
+func (r *Runner) resolver(of hold.Alloc, given *hold.Given) *resolver {
+	return &resolver{r: r, of: of, node: r.deps.Node(), given: given, envs: map[string]*hook.Env{}, ids: map[string]bool{}}
+}
+
+// build is the input of a task's environment, or of the group's (""). The agent's own variables
+// are left out, because registrations are public.
+func (v *resolver) build(task string) hook.Build {
+	b := hook.Build{
+		Alloc: v.of.Alloc, Job: v.of.Job, Group: v.of.Group, Task: &model.Task{}, Node: v.node, Region: v.r.deps.Region,
+		Dir: v.r.dir, Caps: &plugins.Capabilities{FSIsolation: plugins.FSImage}, Given: &hold.Task{Ports: v.given.Task(task).Ports},
+	}
+	for _, t := range v.of.Group.Tasks {
+		if t.Name == task {
+			b.Task = t
+		}
+	}
+	return b
+}
+
+func (v *resolver) expand(task, text string) string {
+	if !strings.Contains(text, "${") {
+		return text
+	}
+	if v.envs[task] == nil {
+		b := v.build(task)
+		v.envs[task] = hook.NewServiceEnv(&b)
+	}
+	return v.envs[task].Replace(text)
+}
+
+func (v *resolver) expandAll(task string, texts []string) []string {
+	out := make([]string, len(texts))
+	for i, text := range texts {
+		out[i] = v.expand(task, text)
+	}
+	return out
+}
+
+func (v *resolver) expandMap(task string, m map[string]string) map[string]string {
+	if len(m) == 0 {
+		return nil
+	}
+	out := make(map[string]string, len(m))
+	for k, text := range m {
+		out[v.expand(task, k)] = v.expand(task, text)
+	}
+	return out
+}
+
+// unique numbers an id that the allocation has already.
+func (v *resolver) unique(id string) string {
+	out := id
+	for n := 2; v.ids[out]; n++ {
+		out = id + "-" + strconv.Itoa(n)
+	}
+	v.ids[out] = true
+	return out
+}
+
+// service resolves a block of a task, or of the group ("").
+func (v *resolver) service(in string, s *model.Service) *serviceSpec {
+	a, need := v.of.Alloc, network.NeedOf(v.of, in, s)
+	task, tags, meta := need.Task, s.Tags, s.Meta
+	if a.IsCanary() && len(s.CanaryTags) > 0 {
+		tags = s.CanaryTags
+	}
+	if a.IsCanary() && len(s.CanaryMeta) > 0 {
+		meta = s.CanaryMeta
+	}
+	out := &serviceSpec{weights: *cmp.Or(s.Weights, &model.ServiceWeights{}), AllocService: model.AllocService{
+		Name: v.expand(task, s.Name), Task: in, Address: v.expand(task, s.Address),
+		Tags: v.expandAll(task, tags), Meta: v.expandMap(task, meta), TaggedAddresses: v.expandMap(task, s.TaggedAddresses),
+		Route: model.ServiceRoute{Headless: s.Headless, PreferLocal: s.PreferLocal},
+	}}
+	out.ID = v.unique(strings.Join([]string{"_nomad-task", a.ID, cmp.Or(in, "group-"+a.TaskGroup), out.Name, v.expand(task, s.PortLabel)}, "-"))
+	switch {
+	case v.of.Group.Stateful != nil:
+		out.Route.Instance = strconv.Itoa(a.Index())
+	case s.Headless:
+		out.Route.Instance = a.ID[:min(shortIDLength, len(a.ID))]
+	}
+	if len(s.Connect) > 0 {
+		out.note("connect: connections are direct, without mutual TLS or intentions")
+	}
+	switch out.owner = task; {
+	case strings.Contains(out.Name+out.Address, "${"):
+		out.err = fmt.Errorf("%q names a variable that this node does not have", strings.TrimSpace(out.Name+" "+out.Address))
+	case !model.PlainName(out.Name, maxServiceName, "._-"):
+		out.err = fmt.Errorf("a name has letters, digits, -, _ and ., at most %d", maxServiceName)
+	case need.External && out.Address != v.nodeAddress():
+		out.err = out.external(s, need.Port)
+	default:
+		need.External = false
+		out.err = v.route(out, s, need)
+	}
+	for _, c := range s.Checks {
+		out.checks = append(out.checks, v.check(out, need, c))
+	}
+	return out
+}
+
+func (s *serviceSpec) note(text string) { s.Note = strings.TrimPrefix(s.Note+"; "+text, "; ") }
+
+// external routes to an address outside the allocation.
+func (s *serviceSpec) external(block *model.Service, port string) error {
+	number, err := strconv.ParseUint(port, 10, 16)
+	if err != nil {
+		return fmt.Errorf("no port has the label %q: declare it in the group's network block", port)
+	}
+	s.Port, s.Route.VirtualPort = int(number), cmp.Or(block.VirtualPort, int(number))
+	if s.Route.Local, s.Route.Remote = endpoint(s.Address, s.Port), remote(s.Address, s.Port); s.Route.Local == "" {
+		s.note("the virtual address does not lead to a host name: give address an IP address")
+	}
+	return nil
+}
+
+// route sets what is announced of a service in the allocation, and the ways to it.
+func (v *resolver) route(out *serviceSpec, s *model.Service, need network.Need) error {
+	at, advertise, err := v.locate(need.Task, need.Port)
+	if err != nil {
+		return err
+	}
+	out.owner = cmp.Or(out.Task, at.Task, need.Task)
+	inside := s.AddressMode == "driver" || strings.HasPrefix(s.AddressMode, "alloc") || s.AddressMode != "host" && advertise
+	if out.Address == "" && at.Address != "" && inside {
+		out.Address, out.Port = at.Address, at.Port
+	} else {
+		out.Address, out.Port = cmp.Or(out.Address, at.HostIP), cmp.Or(at.HostPort, at.Port)
+	}
+	if s.AddressMode == "alloc_ipv6" {
+		out.note("the allocation has no IPv6 address: its IPv4 address is announced")
+	}
+	if need.Port == "" {
+		return nil
+	}
+	if need.Sidecar { // callers know the service's port, not local_service_port
+		if own, _, err := v.locate(need.Task, v.of.Expand(need.Task, s.PortLabel)); err == nil {
+			at.Fixed = cmp.Or(own.Fixed, at.Fixed)
+		}
+	}
+	route := &out.Route
+	route.VirtualPort, route.Remote = cmp.Or(s.VirtualPort, at.Fixed, defaultVirtualPort), remote(at.HostIP, at.HostPort)
+	switch {
+	case at.Path != "":
+		route.Local, out.port = endpoint(at.Address, at.Port), insideTarget(at, need.Sidecar)
+	case at.Address != "" && (advertise || at.HostPort == 0): // in a network of its driver
+		if route.Local = endpoint(at.Address, at.Port); advertise {
+			route.Remote = route.Local
+		}
+	default:
+		route.Local, out.port = endpoint(at.HostIP, at.HostPort), &network.Target{Hosts: []string{at.HostIP}, Port: at.HostPort}
+	}
+	switch {
+	case route.Local == "":
+		out.note("no connection reaches it: its network has no address")
+	case route.Remote == "" && at.HostPort == 0:
+		out.note("other nodes do not reach it: no port of its node leads to it")
+	}
+	return nil
+}
+
+// locate finds a port, also in a network that the task's driver has made. advertise tells that
+// the driver wants its address announced.
+func (v *resolver) locate(task, port string) (at hold.Port, advertise bool, err error) {
+	if v.given.Locate == nil {
+		return at, false, fmt.Errorf("this node does not manage networks")
+	}
+	if at, err = v.given.Locate(task, port); err != nil {
+		return at, false, err
+	}
+	granted := at.HostIP != ""
+	if !granted || net.ParseIP(at.HostIP).IsUnspecified() {
+		at.HostIP = v.nodeAddress()
+	}
+	for _, t := range v.r.tasks {
+		if n := t.network; n != nil && n.IP != "" && at.Path == "" && (t.task.Name == task || len(v.r.tasks) == 1) {
+			at.Fixed = cmp.Or(n.PortMap[port], at.Fixed)
+			at.Address, at.Port, advertise = n.IP, cmp.Or(at.Fixed, at.Port), n.AutoAdvertise
+			if !granted {
+				at.HostPort = 0
+			}
+		}
+	}
+	return at, advertise, nil
+}
+
+func (v *resolver) nodeAddress() string { return v.node.Attributes["unique.network.ip-address"] }
+
+// insideTarget is a port as seen in its own network namespace.
+func insideTarget(at hold.Port, loopback bool) *network.Target {
+	t := &network.Target{Path: at.Path, Port: at.Port}
+	if loopback || at.Address == "" {
+		t.Hosts = []string{"127.0.0.1"}
+	}
+	if at.Address != "" {
+		t.Hosts = append(t.Hosts, at.Address)
+	}
+	return t
+}
+
+// endpoint is "address:port"; "" without an IP address or a port.
+func endpoint(address string, port int) string {
+	ip, err := netip.ParseAddr(address)
+	if err != nil || port == 0 {
+		return ""
+	}
+	return netip.AddrPortFrom(ip, uint16(port)).String()
+}
+
+// remote is endpoint for other nodes, where a loopback address would mean themselves.
+func remote(address string, port int) string {
+	if net.ParseIP(address).IsLoopback() {
+		return ""
+	}
+	return endpoint(address, port)
+}

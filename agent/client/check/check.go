@@ -1,0 +1,192 @@
+// Package check runs the health checks of services.
+//
+// A Probe asks once. A Monitor repeats it and turns its results into a status.
+//
+// Contract:
+//
+//   - A probe is due every interval. Until the first success there are early probes in
+//     between. These can make an instance ready, and never count against it.
+//   - Failures never make an instance ready, whatever failures_before_warning says.
+//   - Output is bounded and holds no value of a request header.
+package check
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// maxOutput bounds the output that the node keeps, maxLine what it reports.
+	maxOutput = 4 << 10
+	maxLine   = 200
+	// The pause between early probes is this share of the check's age, and at least earlyPause.
+	// A script costs a process, so it pauses longer.
+	earlyShare       = 8
+	earlyPause       = 25 * time.Millisecond
+	earlyScriptPause = 250 * time.Millisecond
+)
+
+// Result is the answer to one probe.
+type Result struct {
+	Status string
+	Output string
+	Code   int // HTTP status
+	At     time.Time
+}
+
+// Line is the output as one short line.
+func (r Result) Line() string {
+	words := strings.FieldsFunc(r.Output, func(c rune) bool { return c == ' ' || !unicode.IsPrint(c) })
+	return clip(strings.Join(words, " "), maxLine)
+}
+
+func clip(text string, size int) string {
+	if len(text) > size {
+		text = text[:size] + "..."
+	}
+	return strings.ToValidUTF8(text, "")
+}
+
+// State is a check's last change. It is kept on disk: fields are only added.
+type State struct {
+	model.CheckState
+	// Probed is false while the status is the initial one.
+	Probed bool
+}
+
+// Ready tells whether an instance with this status gets connections.
+func Ready(status string) bool { return status == model.CheckPassing || status == model.CheckWarning }
+
+// Monitor follows one check of one instance.
+type Monitor struct {
+	spec  *model.ServiceCheck
+	probe Probe
+
+	mu   sync.Mutex
+	last Result
+
+	// Run owns the rest. The counts are of results in a row.
+	state                        State
+	successes, failures, strikes int
+}
+
+// NewMonitor makes a monitor that goes on from a state.
+func NewMonitor(spec *model.ServiceCheck, probe Probe, from State) *Monitor {
+	return &Monitor{spec: spec, probe: probe, state: from, last: Result{Status: from.Status, Output: from.Output, At: time.Unix(0, from.Since)}}
+}
+
+// Last is the newest result. Any goroutine may ask.
+func (m *Monitor) Last() Result {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.last
+}
+
+// Run probes until ctx ends. It calls changed with each new state, and restart when
+// check_restart's limit is reached.
+func (m *Monitor) Run(ctx context.Context, changed func(State), restart func()) {
+	began := time.Now()
+	early, due := true, began.Add(m.spec.Interval)
+	if m.state.Probed { // an earlier run of the agent has seen the instance start
+		early, due = false, began
+	}
+	for {
+		at := time.Now()
+		r := m.once(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		counts := !at.Before(due) || r.Status == model.CheckPassing
+		// Early warnings must not add up to success_before_passing.
+		if (counts || r.Status == model.CheckWarning && m.successes == 0) && m.take(r) {
+			changed(m.state)
+		}
+		if counts {
+			due = at.Add(m.spec.Interval)
+			if m.strike(r, at.Sub(began)) {
+				restart()
+			}
+		}
+		wait := time.Until(due)
+		if early = early && r.Status != model.CheckPassing; early {
+			wait = min(wait, m.pause(time.Since(began)))
+		}
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// pause is the time to the next early probe.
+func (m *Monitor) pause(age time.Duration) time.Duration {
+	if m.spec.Type == "script" {
+		return max(age/earlyShare, earlyScriptPause)
+	}
+	return max(age/earlyShare, earlyPause)
+}
+
+func (m *Monitor) once(ctx context.Context) Result {
+	deadline := time.Now().Add(m.spec.Timeout)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	r := m.probe(ctx)
+	r.At, r.Output = time.Now(), clip(r.Output, maxOutput)
+	if r.Status == model.CheckCritical && r.Code == 0 && !r.At.Before(deadline) {
+		r.Output = fmt.Sprintf("no answer within the timeout of %v", m.spec.Timeout)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.last = r
+	return r
+}
+
+// take counts a result, and tells whether the state has changed.
+func (m *Monitor) take(r Result) bool {
+	if Ready(r.Status) {
+		m.successes, m.failures = m.successes+1, 0
+	} else {
+		m.successes, m.failures = 0, m.failures+1
+	}
+	status, probed := r.Status, true
+	switch critical := max(1, m.spec.FailuresBeforeCritical); {
+	case m.successes >= max(1, m.spec.SuccessBeforePassing), m.failures >= critical:
+	case m.failures >= cmp.Or(m.spec.FailuresBeforeWarning, critical) && Ready(m.state.Status):
+		status, probed = model.CheckWarning, m.state.Probed
+	default:
+		return false
+	}
+	if status == m.state.Status && probed == m.state.Probed {
+		return false
+	}
+	m.state.Status, m.state.Probed, m.state.Since, m.state.Output = status, probed, r.At.UnixNano(), ""
+	if status != model.CheckPassing {
+		m.state.Output = r.Line()
+	}
+	return true
+}
+
+// strike counts a result for check_restart, and tells whether the limit is reached.
+func (m *Monitor) strike(r Result, age time.Duration) bool {
+	policy := m.spec.CheckRestart
+	if policy == nil || policy.Limit <= 0 || age < policy.Grace {
+		return false
+	}
+	bad := func(status string) bool {
+		return status == model.CheckCritical || status == model.CheckWarning && !policy.IgnoreWarnings
+	}
+	if !bad(r.Status) || !bad(m.state.Status) {
+		m.strikes = 0
+		return false
+	}
+	m.strikes++
+	return m.strikes%policy.Limit == 0
+}

@@ -1,0 +1,59 @@
+package network
+
+import (
+	"bufio"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+)
+
+// The states of the kernel's socket tables in which a socket waits for anybody.
+const (
+	tcpListening   = "0A"
+	udpUnconnected = "07"
+)
+
+// Open tells whether a TCP socket listens at the target, or a UDP socket is bound to it.
+// It reads the kernel's tables, because some programs log or count an empty connection.
+func (t *Target) Open() (open bool) {
+	err := within(t.Path, func() error {
+		open = t.listed("tcp", tcpListening) || t.listed("tcp6", tcpListening) || t.listed("udp", udpUnconnected) || t.listed("udp6", udpUnconnected)
+		return nil
+	})
+	return err == nil && open
+}
+
+func (t *Target) listed(table, state string) bool {
+	f, err := os.Open("/proc/thread-self/net/" + table)
+	if err != nil {
+		return false // a kernel without IPv6 has no such table
+	}
+	defer f.Close()
+	port := fmt.Sprintf(":%04X", t.Port)
+	rows := bufio.NewScanner(f)
+	for rows.Scan(); rows.Scan(); { // the first row is the heading
+		row := strings.Fields(rows.Text())
+		if len(row) < 4 || state == tcpListening && row[3] != state {
+			break // listeners come before connections
+		}
+		if address, ok := strings.CutSuffix(row[1], port); ok && row[3] == state {
+			if ip := tableIP(address); ip.IsUnspecified() || slices.Contains(t.Hosts, ip.String()) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// tableIP reads an address that is printed as 32-bit words of the machine.
+func tableIP(text string) net.IP {
+	ip, _ := hex.DecodeString(text)
+	for i := 0; i+4 <= len(ip); i += 4 {
+		binary.NativeEndian.PutUint32(ip[i:], binary.BigEndian.Uint32(ip[i:]))
+	}
+	return ip
+}

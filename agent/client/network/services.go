@@ -1,0 +1,248 @@
+package network
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/client/hold"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// Need is what one service block asks of its allocation's networks.
+type Need struct {
+	// Task is the task that the block is in or names; "" for none.
+	Task string
+	// Port is the label or number that connections lead to; "" for none.
+	Port string
+	// External is set where address and port number name something outside the allocation.
+	External bool
+	// Sidecar is set for a sidecar_service, whose program may listen at localhost only.
+	Sidecar   bool
+	Upstreams []plugins.Upstream
+}
+
+// NeedOf reads a service block of a task, or of the group ("").
+func NeedOf(a hold.Alloc, task string, s *model.Service) Need {
+	task = cmp.Or(task, s.TaskName)
+	text := func(v any) string {
+		s, _ := v.(string)
+		if a.Expand == nil {
+			return s
+		}
+		return a.Expand(task, s)
+	}
+	n := Need{Task: task, Port: text(s.PortLabel)}
+	sidecar, ok := s.Connect["SidecarService"].(map[string]any)
+	if !ok {
+		n.External = s.Address != "" && n.Port != "" && grantOf(a, nil, task, n.Port) == nil
+		return n
+	}
+	n.Sidecar = true
+	proxy, _ := sidecar["Proxy"].(map[string]any)
+	if port, _ := number(proxy["LocalServicePort"]); port > 0 {
+		n.Port = strconv.Itoa(port)
+	}
+	upstreams, _ := elements(proxy["Upstreams"]) // the servers have validated the block
+	for _, v := range upstreams {
+		u, _ := v.(map[string]any)
+		if port, _ := number(u["LocalBindPort"]); port > 0 {
+			n.Upstreams = append(n.Upstreams, plugins.Upstream{
+				Address: text(u["LocalBindAddress"]), Port: port,
+				Namespace: cmp.Or(text(u["DestinationNamespace"]), a.Alloc.Namespace), Service: text(u["DestinationName"]),
+			})
+		}
+	}
+	return n
+}
+
+// Needs are those of all service blocks. The networks change only when these do.
+func Needs(a hold.Alloc) []Need {
+	var out []Need
+	for task, s := range a.Services() {
+		out = append(out, NeedOf(a, task, s))
+	}
+	return out
+}
+
+// planServices adds the ports and upstreams of services to the networks.
+func planServices(a hold.Alloc, nets []*Net) {
+	for _, need := range Needs(a) {
+		if n := nets[0]; n.Mode == plugins.NetGroup && !n.Request.Isolated {
+			for _, u := range need.Upstreams {
+				if !slices.Contains(n.Request.Upstreams, u) {
+					n.Request.Upstreams = append(n.Request.Upstreams, u)
+				}
+			}
+		}
+		if need.Port == "" || need.External {
+			continue
+		}
+		n, at, err := locate(a, nets, need.Task, need.Port)
+		if err != nil || n == nil || n.Request.Isolated {
+			continue // the runner meets the same error, and reports it
+		}
+		label := chosenLabel(at.Port)
+		if at.HostPort == 0 && !slices.ContainsFunc(n.Request.Ports, func(p plugins.PublishedPort) bool { return p.Label == label }) {
+			n.Request.Ports = append(n.Request.Ports, plugins.PublishedPort{Label: label, To: at.Port, MembersOnly: true})
+		}
+		for i, p := range n.Request.Ports {
+			if need.Sidecar && cmp.Or(p.To, p.HostPort) == at.Port {
+				n.Request.Ports[i].Loopback = true
+			}
+		}
+	}
+}
+
+// chosenLabel names the host port that the plugin chooses for a port inside.
+func chosenLabel(inside int) string { return "service." + strconv.Itoa(inside) }
+
+// upstreamEnv tells tasks where their upstreams are.
+func upstreamEnv(upstreams []plugins.Upstream) map[string]string {
+	if len(upstreams) == 0 {
+		return nil
+	}
+	env := map[string]string{}
+	for _, u := range upstreams {
+		ip, port := cmp.Or(u.Address, "127.0.0.1"), strconv.Itoa(u.Port)
+		env["NOMAD_UPSTREAM_IP_"+u.Service] = ip
+		env["NOMAD_UPSTREAM_PORT_"+u.Service] = port
+		env["NOMAD_UPSTREAM_ADDR_"+u.Service] = net.JoinHostPort(ip, port)
+	}
+	return env
+}
+
+// locator is hold.Given.Locate for networks that are attached.
+func locator(a hold.Alloc, nets []*Net, got []*plugins.NetworkStatus) func(task, port string) (hold.Port, error) {
+	return func(task, port string) (hold.Port, error) {
+		n, at, err := locate(a, nets, task, port)
+		if err != nil || n == nil {
+			return at, err
+		}
+		status := got[slices.Index(nets, n)]
+		at.Path, at.HostPort = status.Path, cmp.Or(at.HostPort, status.Chosen[chosenLabel(at.Port)])
+		at.Address, _, _ = strings.Cut(status.Address, "/")
+		if n.Mode == plugins.NetTask && port != "" {
+			at.Task = n.Tasks[0]
+		}
+		return at, nil
+	}
+}
+
+// locate finds a port by label or number, and its network: nil is the machine's.
+func locate(a hold.Alloc, nets []*Net, task, port string) (*Net, hold.Port, error) {
+	homes := homesOf(a.Group, nets, task)
+	if port == "" {
+		return homes[0], hold.Port{}, nil
+	}
+	var at hold.Port
+	if p := grantOf(a, nets, task, port); p != nil {
+		at = hold.Port{Port: p.Value, Fixed: max(0, p.To), HostIP: p.HostIP, HostPort: p.Value}
+		if at.Fixed == 0 && static(a.Group, p) {
+			at.Fixed = p.Value
+		}
+		if n, to := publisher(nets, p); n != nil {
+			at.Port, at.Fixed = cmp.Or(to, p.Value), cmp.Or(to, at.Fixed)
+			return n, at, nil
+		}
+		if slices.Contains(homes, nil) || p.To <= 0 && slices.ContainsFunc(a.Group.Tasks, func(t *model.Task) bool { return netOf(nets, t.Name) == nil }) {
+			return nil, at, nil
+		}
+		at = hold.Port{Port: cmp.Or(at.Fixed, p.Value), Fixed: at.Fixed} // no container publishes it
+	} else if number, err := strconv.Atoi(port); err == nil && number > 0 && number <= model.MaxPort {
+		at = hold.Port{Port: number, Fixed: number}
+	} else {
+		return nil, at, fmt.Errorf("no port has the label %q: declare it in the group's network block", port)
+	}
+	if len(homes) > 1 {
+		return nil, at, fmt.Errorf("the tasks are in different networks, and none publishes port %q: set task to the one that listens", port)
+	}
+	if homes[0] == nil {
+		at.HostPort = at.Port
+	}
+	return homes[0], at, nil
+}
+
+// grantOf finds a granted port by its label, else by its number inside, else by that on the machine.
+func grantOf(a hold.Alloc, nets []*Net, task, port string) *model.PortMapping {
+	var best *model.PortMapping
+	granted, rank := ports(a.Alloc), 0
+	for i := range granted {
+		p, r := &granted[i], 0
+		n, to := publisher(nets, p)
+		switch {
+		case task != "" && !p.For(task):
+		case p.Label == port && p.Task == task:
+			r = 4
+		case p.Label == port:
+			r = 3
+		case task != "" && n != netOf(nets, task):
+		case cmp.Or(to, p.To) > 0 && strconv.Itoa(cmp.Or(to, p.To)) == port:
+			r = 2
+		case strconv.Itoa(p.Value) == port:
+			r = 1
+		}
+		if r > rank {
+			best, rank = p, r
+		}
+	}
+	return best
+}
+
+// publisher is the network that a granted port leads to, and its PublishedPort.To.
+func publisher(nets []*Net, p *model.PortMapping) (*Net, int) {
+	for _, n := range nets {
+		for _, q := range n.Request.Ports {
+			if q.Label == p.Label && q.HostPort == p.Value {
+				return n, q.To
+			}
+		}
+	}
+	return nil, 0
+}
+
+// netOf is a task's network; nil is the machine's.
+func netOf(nets []*Net, task string) *Net {
+	for _, n := range nets {
+		if slices.Contains(n.Tasks, task) {
+			return n
+		}
+	}
+	return nil
+}
+
+// homesOf lists the network of a task, or those of the main tasks (""). There is at least one.
+func homesOf(g *model.TaskGroup, nets []*Net, task string) []*Net {
+	var homes []*Net
+	for _, t := range g.Tasks {
+		if n := netOf(nets, t.Name); (t.Name == task || task == "" && t.Lifecycle == nil) && !slices.Contains(homes, n) {
+			homes = append(homes, n)
+		}
+	}
+	if len(homes) == 0 {
+		return []*Net{nil}
+	}
+	return homes
+}
+
+// static tells whether the job file gives the number of a granted port.
+func static(g *model.TaskGroup, p *model.PortMapping) bool {
+	networks := g.Networks
+	for _, t := range g.Tasks {
+		if t.Name == p.Task && t.Resources != nil {
+			networks = t.Resources.Networks
+		}
+	}
+	for _, n := range networks {
+		for _, q := range n.ReservedPorts {
+			if q.Label == p.Label {
+				return true
+			}
+		}
+	}
+	return false
+}
