@@ -28,6 +28,7 @@ import (
 	"github.com/steppe-project/steppe/command/quota"
 	"github.com/steppe-project/steppe/command/scaling"
 	"github.com/steppe-project/steppe/command/server"
+	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/system"
 	"github.com/steppe-project/steppe/command/whatif"
 )
@@ -46,6 +47,7 @@ func Tree() []*base.Command {
 		namespace.Apply, namespace.Delete, namespace.Inspect, namespace.List, namespace.Status,
 		quota.Apply, quota.Delete, quota.Init, quota.Inspect, quota.List, quota.Status,
 		scaling.PolicyList, scaling.PolicyInfo,
+		service.List, service.Info, service.Delete, service.Renumber,
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,
 		server.Members, server.Join, server.Leave, server.ForceLeave,
 		operator.RaftList, operator.RaftRemove, operator.RaftTransfer, operator.SnapshotSave, operator.SnapshotRestore,

@@ -175,6 +175,9 @@ type Server struct {
 	// given up when the disk is full so that operators can act: 1 to 16384, at most
 	// a sixteenth of the file system is taken. Default 64.
 	DiskReserveMB int `hcl:"disk_reserve_mb,optional"`
+	// ServiceRange holds the virtual addresses of services. Default: the range that the cluster
+	// has, else model.DefaultServiceRange.
+	ServiceRange string `hcl:"service_range,optional"`
 	// JobTrackedVersions is the number of versions of each job that are kept, 1 to 64.
 	// The newest stable one and those with a tag are kept beyond it. Default 6.
 	JobTrackedVersions int `hcl:"job_tracked_versions,optional"`

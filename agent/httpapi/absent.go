@@ -122,10 +122,6 @@ func (s *Server) laterRoutes() []Route {
 	empty := (*request).emptyList
 	variables := later("variables are")
 	return []Route{
-		get("/v1/services", "No service is registered yet: the catalogue comes later.", empty),
-		get("/v1/service/{name}", "No service is registered yet.", empty),
-		every("/v1/service/{name}/{id}", "No service is registered yet.", missing("service registration")),
-		get("/v1/job/{id}/services", "No service is registered yet.", empty),
 		get("/v1/allocation/{id}/checks", "No checks yet.", func(*request) (any, error) { return struct{}{}, nil }),
 		get("/v1/job/{id}/actions", "No actions yet.", empty),
 		get("/v1/vars", "No variables yet.", empty),

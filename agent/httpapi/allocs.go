@@ -12,7 +12,6 @@ func (s *Server) allocRoutes() []Route {
 		get("/v1/allocations", "List allocations.", s.listAllocs),
 		get("/v1/allocation/{id}", "Read an allocation with its job.", s.getAlloc),
 		put("/v1/allocation/{id}/stop", "Stop an allocation; another is placed.", s.stopAlloc),
-		get("/v1/allocation/{id}/services", "List an allocation's service registrations.", s.allocServices),
 	}
 }
 
@@ -83,12 +82,4 @@ func (s *Server) stopAlloc(q *request) (any, error) {
 		EvalID string
 		Index  uint64
 	}{out.EvalID, out.Index}, nil
-}
-
-// allocServices is empty until the catalogue comes: registrations are derived.
-func (s *Server) allocServices(q *request) (any, error) {
-	if _, err := s.getAlloc(q); err != nil {
-		return nil, err
-	}
-	return []any{}, nil
 }

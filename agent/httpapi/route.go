@@ -121,7 +121,7 @@ func (s *Server) table() []Route {
 	var all []Route
 	for _, part := range [][]Route{
 		s.jobRoutes(), s.allocRoutes(), s.nodeRoutes(), s.tenancyRoutes(), s.evalRoutes(), s.clientRoutes(), s.agentRoutes(),
-		s.operatorRoutes(), s.keyringRoutes(), s.signingRoutes(), s.whatIfRoutes(), s.deploymentRoutes(), s.statusRoutes(), s.absentRoutes(),
+		s.operatorRoutes(), s.keyringRoutes(), s.signingRoutes(), s.whatIfRoutes(), s.deploymentRoutes(), s.serviceRoutes(), s.statusRoutes(), s.absentRoutes(),
 	} {
 		all = append(all, part...)
 	}

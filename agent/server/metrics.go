@@ -153,10 +153,54 @@ func (m *metrics) register(r prometheus.Registerer, s *Server) error {
 		}
 		return 0
 	})
-	for _, c := range all {
+	for _, c := range append(all, catalogFigures{s.deps.Store}) {
 		if err := r.Register(c); err != nil {
 			return model.Errorf(model.CodeInternal, "%w", err)
 		}
 	}
 	return nil
+}
+
+// catalogFigures counts the catalogue at each scrape.
+type catalogFigures struct{ store *state.Store }
+
+var (
+	servicesDesc  = prometheus.NewDesc("steppe_catalog_services", "Services with a registered instance.", nil, nil)
+	unreadyDesc   = prometheus.NewDesc("steppe_catalog_services_unready", "Services with registered instances of which none is ready.", nil, nil)
+	instancesDesc = prometheus.NewDesc("steppe_catalog_instances", "Registered service instances.", []string{"status"}, nil)
+	usedDesc      = prometheus.NewDesc("steppe_catalog_addresses_used", "Virtual addresses that are given out.", nil, nil)
+	freeDesc      = prometheus.NewDesc("steppe_catalog_addresses_free", "Virtual addresses that are left in the range.", nil, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (catalogFigures) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{servicesDesc, unreadyDesc, instancesDesc, usedDesc, freeDesc} {
+		ch <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c catalogFigures) Collect(ch chan<- prometheus.Metric) {
+	gauge := func(d *prometheus.Desc, n int, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), labels...)
+	}
+	snap := c.store.Snapshot()
+	all, ready, instances := map[[2]string]bool{}, map[[2]string]bool{}, map[string]int{}
+	for r := range snap.AllRegistrations() {
+		key := [2]string{r.Namespace, r.ServiceName}
+		all[key] = true
+		if r.Ready() {
+			ready[key] = true
+		}
+		instances[r.Status]++
+	}
+	gauge(servicesDesc, len(all))
+	gauge(unreadyDesc, len(all)-len(ready))
+	for _, status := range []string{model.CheckPassing, model.CheckWarning, model.CheckCritical, model.CheckPending} {
+		gauge(instancesDesc, instances[status], status)
+	}
+	gauge(usedDesc, snap.Count(state.TableServiceAddresses))
+	if snap.ServiceNetwork() != nil { // zero would raise alerts before the first service
+		gauge(freeDesc, snap.FreeAddresses())
+	}
 }

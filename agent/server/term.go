@@ -28,6 +28,10 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	if s.deps.Store.Snapshot().SchedulerConfig().RestoreHold {
 		s.deps.Logger.Warn(model.RestoreHoldText)
 	}
+	if snap := s.deps.Store.Snapshot(); control.Renumbers(snap, s.cfg.ServiceRange) {
+		s.deps.Logger.Warn("service_range is not in force, because services would lose their addresses; to move them run: steppe service renumber "+s.cfg.ServiceRange,
+			"in_force", snap.ServiceNetwork().Range)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.schedulers.govern(nil, nil)

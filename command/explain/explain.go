@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
@@ -22,8 +23,8 @@ const codes = "\n\nExit codes: 0 everything that is wanted has a place, 2 someth
 
 // Explain is "explain".
 var Explain = &base.Command{
-	Name: "explain", Synopsis: "Explain why instances are where they are, or nowhere", Args: "JOB|ALLOC|EVAL", MinArgs: 1, MaxArgs: 1,
-	Long:    long + " The argument is a job, or the id of an allocation or evaluation, or the beginning of one." + codes,
+	Name: "explain", Synopsis: "Explain why instances are where they are, or nowhere", Args: "JOB|SERVICE|ALLOC|EVAL", MinArgs: 1, MaxArgs: 1,
+	Long:    long + " For a service, and for each of a job, it says why endpoints are missing and what would help. The argument is a job, a service, or the id of an allocation or evaluation, or the beginning of one." + codes + " For a service: 2 when no instance is ready.",
 	Example: "steppe explain web\nsteppe explain 8f2c\nsteppe explain -json web",
 	New:     func() base.Runner { return &command{} },
 }
@@ -44,6 +45,9 @@ type command struct {
 func (c *command) Flags(fs *flag.FlagSet) { c.DataFlags(fs) }
 
 func (c *command) Run(ctx context.Context, o *base.IO, args []string) error {
+	if s := c.service(ctx, o, args[0]); s != nil {
+		return c.explainService(o, s)
+	}
 	e, err := c.ask(ctx, o, args[0])
 	if err != nil {
 		return err
@@ -57,6 +61,33 @@ func (c *command) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	c.print(o, e, status)
 	return missing(e)
+}
+
+// service returns the service of exactly that name, unless a job has the name too. ask reports
+// the errors.
+func (c *command) service(ctx context.Context, o *base.IO, name string) *insight.Service {
+	if c.evalOnly || name == "" {
+		return nil
+	}
+	if _, _, err := o.Client.Jobs().Get(ctx, name, nil); err == nil || model.CodeOf(err) != model.CodeNotFound {
+		return nil
+	}
+	found, _, err := o.Client.Services().Status(ctx, name, "", nil)
+	if err != nil || len(found.Services) != 1 {
+		return nil
+	}
+	return found.Services[0]
+}
+
+func (c *command) explainService(o *base.IO, s *insight.Service) error {
+	done, err := o.Data(c.DataOptions, s)
+	if !done {
+		service.Show(o, s, s.Instances, c.Verbose)
+	}
+	if s.Ready == 0 {
+		return or(err, &base.Exit{Code: base.ExitPlacement})
+	}
+	return err
 }
 
 func or(err, other error) error {
@@ -101,7 +132,7 @@ func (c *command) ask(ctx context.Context, o *base.IO, text string) (*insight.Ex
 	}
 	found, err := o.Job(ctx, text)
 	if model.CodeOf(err) == model.CodeNotFound {
-		return nil, model.Errorf(model.CodeNotFound, "no job, allocation or evaluation %q. See: steppe job status", text)
+		return nil, model.Errorf(model.CodeNotFound, "no job, allocation or evaluation %q. See: steppe job status, steppe service list", text)
 	}
 	if err != nil {
 		return nil, err
@@ -148,6 +179,10 @@ func (c *command) print(o *base.IO, e *insight.Explanation, s status) {
 	}
 	for _, g := range e.Groups {
 		c.group(o, e, g)
+	}
+	for _, s := range e.Services {
+		o.Title(service.Line(s))
+		service.Problems(o.Print, s)
 	}
 }
 

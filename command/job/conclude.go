@@ -10,6 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/model"
 )
@@ -36,6 +37,7 @@ func (f *follower) conclude(ctx context.Context, v *view, p *progress) error {
 			return nil
 		}
 		f.display.final(base.Green, "%s", success(v.job, p))
+		f.services(ctx, v.job, p)
 		return nil
 	case gone:
 		what := "is stopped"
@@ -86,6 +88,18 @@ func (f *follower) conclude(ctx context.Context, v *view, p *progress) error {
 	}
 	f.display.final(base.Red, "Job %q stands still: %s of %d wanted. See: steppe job status %s", id, p.summary(), p.desired, id)
 	return &base.Exit{Code: base.ExitError}
+}
+
+// services says where the job's services are reached, and what keeps instances out.
+func (f *follower) services(ctx context.Context, job *model.Job, p *progress) {
+	if batch(job) || p.desired == 0 {
+		return
+	}
+	list := service.OfJob(ctx, f.o, job)
+	for _, s := range list {
+		f.o.Say("%s", service.Line(s))
+	}
+	service.Problems(f.o.Say, list...)
 }
 
 // runAgain says how a job that has ended is run anew.

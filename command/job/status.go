@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/deployment"
+	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/model"
 )
@@ -20,7 +21,7 @@ import (
 // Status is "job status".
 var Status = &base.Command{
 	Name: "job status", Synopsis: "List jobs, or show one", Args: "[JOB]", MaxArgs: 1,
-	Long:    "A job is shown with the counts of its groups, its addresses, its allocations, and why some have failed or are not placed; one that launches others with its children. What has ended is complete (by itself, with success), failed, stopped (it was told to end) or lost (with its node).",
+	Long:    "A job is shown with the counts of its groups, its addresses and services, its allocations, and why some have failed or are not placed; one that launches others with its children. What has ended is complete (by itself, with success), failed, stopped (it was told to end) or lost (with its node).",
 	Example: "steppe job status\nsteppe job status -evals web",
 	New:     func() base.Runner { return &status{} },
 }
@@ -120,6 +121,10 @@ func (s *status) details(ctx context.Context, o *base.IO, job *model.Job, list [
 	o.Table([]string{"Task Group", "Queued", "Starting", "Running", "Failed", "Complete", "Lost", "Unknown", "Stopped"}, rows)
 	bounds(o, job)
 	s.addresses(o, list)
+	if services := service.OfJob(ctx, o, job); len(services) > 0 {
+		o.Title("Services")
+		service.Table(o, services, s.Verbose)
+	}
 	evals, _, err := o.Client.Jobs().Evaluations(ctx, job.ID, q)
 	if err != nil {
 		return err

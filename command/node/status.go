@@ -68,6 +68,10 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 		"Drain", base.YesNo(n.DrainStrategy != nil), "Eligibility", n.SchedulingEligibility, "Status", n.Status,
 		"Status Description", base.Dash(n.StatusDescription), "Address", base.Dash(n.HTTPAddr), "Version", base.Dash(n.Attributes[model.AttrSteppeVersion]),
 	)
+	if problem := n.Attributes[model.AttrServicesProblem]; problem != "" {
+		o.Title("Services")
+		o.Print("This node cannot balance connections: %s", base.Clean(problem))
+	}
 	if d := n.LastDrain; d != nil {
 		o.Title("Last Drain")
 		fields := []string{"Status", d.Status, "Began", base.Time(d.StartedAt), "Changed", base.Time(d.UpdatedAt)}

@@ -24,7 +24,7 @@ type rule struct {
 
 var rules = []rule{
 	{pkgs: "model/...", ban: []string{"context", "sync", "net", "os", "log", "math/rand", "io/fs"}, only: []string{"model"},
-		why: "the words of the domain are pure: no clock, no dice, no input or output"},
+		except: []string{"net/netip"}, why: "the words of the domain are pure: no clock, no dice, no input or output"},
 	{pkgs: "model", only: []string{"model/feature"}, why: "apply uses it, so it must not depend on a machine's time zones as model/cron does"},
 	{pkgs: "model/tenancy", ban: []string{"time"}, why: "who may ask for how much is decided in apply"},
 	{pkgs: "model/feature", ban: []string{"context", "sync", "net", "os", "log", "math/rand", "io/fs", "time"}, only: []string{"-"},
@@ -34,7 +34,7 @@ var rules = []rule{
 	{pkgs: "sched/...", only: []string{"model", "sched"}, ban: []string{"context", "log", "log/slog", "os", "net", "sync", "crypto/rand", "math/rand", "github.com/google/uuid", "github.com/hashicorp/go-memdb"},
 		except: []string{"math/rand/v2"}, why: "a decision is a function of its arguments"},
 	{pkgs: "fsm/...", only: []string{"model", "fsm"}, ban: []string{"model/cron", "model/rules", "net", "os", "log", "log/slog", "crypto/rand", "math/rand", "github.com/google/uuid", "github.com/hashicorp/raft"},
-		why: "apply is a function of state and entry, on every server the same"},
+		except: []string{"net/netip"}, why: "apply is a function of state and entry, on every server the same"},
 	{pkgs: "plugins/wire", only: []string{"plugins"}, why: "the wire knows only the contract"},
 	{pkgs: "plugins/proxy", only: []string{"plugins"}, why: "a client of the wire"},
 	{pkgs: "plugins/serve", only: []string{"plugins"}, why: "what a driver author links"},

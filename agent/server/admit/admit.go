@@ -25,6 +25,8 @@ type Config struct {
 	Proposer Proposer
 	// Region is this cluster's; jobs of others are refused.
 	Region string
+	// ServiceRange is this server's setting; "" means the default.
+	ServiceRange string
 	// Now is the clock that stamps.
 	Now func() time.Time
 	// Seen, when set, is told of every node that registers: a sign of life. It
@@ -71,6 +73,8 @@ func (d *Desk) Register(srv *rpc.Server) {
 	handle(d, srv, msg.EvalDelete, d.evalDelete)
 	handle(d, srv, msg.SigningKeyRotate, d.signingKeyRotate)
 	handle(d, srv, msg.SigningKeyDelete, d.signingKeyDelete)
+	handle(d, srv, msg.ServiceDelete, d.serviceDelete)
+	handle(d, srv, msg.ServiceRenumber, d.serviceRenumber)
 	handle(d, srv, msg.AllocStop, d.allocStop)
 	handle(d, srv, msg.NodeRegisterAt, d.nodeRegister)
 	handle(d, srv, msg.NodeAwayAt, d.nodeAway)

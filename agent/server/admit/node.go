@@ -228,7 +228,7 @@ func (d *Desk) updateAllocs(snap *state.Snapshot, r *msg.NodeUpdateAllocsRequest
 		if snap.FeatureLevel() < feature.Networks {
 			up = withoutImages(up)
 		}
-		cmd.Updates = append(cmd.Updates, up)
+		cmd.Updates = append(cmd.Updates, boundServices(up, snap.FeatureLevel()))
 		job := snap.Job(a.Namespace, a.JobID)
 		if key := [2]string{a.Namespace, a.JobID}; !asked[key] && callsForReplacement(a, up, job) {
 			asked[key] = true

@@ -1,6 +1,8 @@
 package events
 
 import (
+	"cmp"
+
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )
@@ -22,6 +24,9 @@ const (
 	typeDeployment       = "DeploymentStatusUpdate"
 	typePoolUpserted     = "NodePoolUpserted"
 	typePoolDeleted      = "NodePoolDeleted"
+
+	typeServiceRegistered   = "ServiceRegistration"
+	typeServiceDeregistered = "ServiceDeregistration"
 )
 
 // of is a change as an event; false for one that has none.
@@ -44,6 +49,8 @@ func of(c *state.Change) (model.Event, bool) {
 		}
 	case state.TableNodePools:
 		return ofPool(c)
+	case state.TableRegistrations:
+		return ofService(c)
 	}
 	return model.Event{}, false
 }
@@ -137,5 +144,22 @@ func ofPool(c *state.Change) (model.Event, bool) {
 	}
 	return model.Event{
 		Topic: model.TopicNodePool, Type: kind, Key: pool.Name, Index: c.Index, Payload: map[string]any{"NodePool": pool},
+	}, true
+}
+
+// ofService follows readiness, because the API lists ready instances only.
+func ofService(c *state.Change) (model.Event, bool) {
+	before, _ := c.Before.(*model.ServiceRegistration)
+	r, _ := c.After.(*model.ServiceRegistration)
+	kind := typeServiceRegistered
+	if r == nil || !r.Ready() {
+		if before == nil || !before.Ready() {
+			return model.Event{}, false
+		}
+		kind, r = typeServiceDeregistered, cmp.Or(r, before)
+	}
+	return model.Event{
+		Topic: model.TopicService, Type: kind, Key: r.ID, Namespace: r.Namespace, FilterKeys: []string{r.JobID, r.ServiceName},
+		Index: c.Index, Payload: map[string]any{"Service": r},
 	}, true
 }

@@ -46,7 +46,7 @@ const (
 
 // tables are those whose changes are events.
 var tables = []state.Table{
-	state.TableJobs, state.TableAllocs, state.TableEvals, state.TableNodes, state.TableDeployments, state.TableNodePools,
+	state.TableJobs, state.TableAllocs, state.TableEvals, state.TableNodes, state.TableDeployments, state.TableNodePools, state.TableRegistrations,
 }
 
 // Config is what Streams need.

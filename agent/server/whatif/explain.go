@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/fleet"
+	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/insight"
 	"github.com/steppe-project/steppe/sched"
@@ -64,6 +65,7 @@ func (d *Handlers) explainJob(basis *fleet.Basis, namespace, id string) (*insigh
 	if e == nil {
 		return nil, model.Errorf(model.CodeNotFound, "job %q not found in namespace %q", id, namespace)
 	}
+	e.Services = query.Services(basis.Snapshot, namespace, id, "")
 	return e, nil
 }
 

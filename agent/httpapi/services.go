@@ -1,0 +1,87 @@
+package httpapi
+
+import (
+	"net/http"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+func (s *Server) serviceRoutes() []Route {
+	return []Route{
+		get("/v1/services", "List the services that have a ready instance, by namespace.", s.listServices),
+		get("/v1/services/status", "Describe services: address, names, all instances with their checks, and why endpoints are missing; `name` and `job` select.", s.serviceStatus),
+		put("/v1/services/renumber", "Move the virtual addresses into the `Range` that the servers are configured with.", s.renumberServices),
+		get("/v1/service/{name}", "List a service's ready instances; `choose` picks some, the same ones for the same key.", func(q *request) (any, error) {
+			return q.registrations(&msg.ServiceQuery{Name: q.r.PathValue("name"), Choose: q.param("choose")})
+		}),
+		{Path: "/v1/service/{name}/{id}", Doc: "Take an instance out of the catalogue.", Methods: map[string]Handler{http.MethodDelete: s.deleteRegistration}},
+		get("/v1/job/{id}/services", "List a job's ready service instances.", func(q *request) (any, error) {
+			return q.registrations(&msg.ServiceQuery{JobID: q.r.PathValue("id")})
+		}),
+		get("/v1/allocation/{id}/services", "List an allocation's ready service instances.", func(q *request) (any, error) {
+			return q.registrations(&msg.ServiceQuery{AllocID: q.r.PathValue("id")})
+		}),
+	}
+}
+
+func (s *Server) listServices(q *request) (any, error) {
+	out, err := msg.ServiceList.Call(q.r.Context(), q.servers(), &msg.ServiceQuery{QueryOptions: q.query})
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	for _, ns := range out.Namespaces {
+		for _, stub := range ns.Services {
+			stub.Tags = orEmpty(stub.Tags)
+		}
+	}
+	return orEmpty(out.Namespaces), nil
+}
+
+func (q *request) registrations(r *msg.ServiceQuery) (any, error) {
+	r.QueryOptions = q.query
+	out, err := msg.ServiceRegistrations.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	shown := make([]model.ServiceRegistration, len(out.Registrations))
+	for i, row := range out.Registrations {
+		shown[i] = *row
+		shown[i].Tags = orEmpty(row.Tags)
+	}
+	return shown, nil
+}
+
+func (s *Server) serviceStatus(q *request) (any, error) {
+	out, err := msg.ServiceStatus.Call(q.r.Context(), q.servers(), &msg.ServiceQuery{QueryOptions: q.query, Name: q.param("name"), JobID: q.param("job")})
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	out.Catalog.Services = orEmpty(out.Catalog.Services)
+	return out.Catalog, nil
+}
+
+func (s *Server) deleteRegistration(q *request) (any, error) {
+	out, err := msg.ServiceDelete.Call(q.r.Context(), q.servers(), &msg.ServiceDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), ID: q.r.PathValue("id")})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return nil, nil
+}
+
+func (s *Server) renumberServices(q *request) (any, error) {
+	var body model.ServiceNetwork
+	if err := q.body(&body, false); err != nil {
+		return nil, err
+	}
+	out, err := msg.ServiceRenumber.Call(q.r.Context(), q.servers(), &msg.ServiceRenumberRequest{WriteOptions: q.writeOptions(), Range: body.Range})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return nil, nil
+}

@@ -1,0 +1,89 @@
+package admit
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// Bounds of the services in one allocation's report. Every server and node keeps them.
+const (
+	maxReportedServices = 512
+	maxReportedBytes    = 512 << 10
+	maxCheckOutput      = 512
+)
+
+// boundServices is a report with the services that the servers keep. The rest of a report must
+// get through, so an excess is cut off and not refused. The node's own report is left as it is.
+func boundServices(up *model.AllocUpdate, level feature.Level) *model.AllocUpdate {
+	if len(up.Services) == 0 {
+		return up
+	}
+	out := *up
+	out.Services = nil
+	if level < feature.Services {
+		return &out
+	}
+	room, cut := maxReportedBytes, false
+	for _, reported := range up.Services {
+		if reported == nil {
+			continue
+		}
+		s := *reported
+		s.Checks = nil
+		for _, c := range reported.Checks {
+			if c != nil {
+				short := *c
+				short.Output = strings.ToValidUTF8(c.Output[:min(len(c.Output), maxCheckOutput)], "")
+				s.Checks = append(s.Checks, &short)
+			}
+		}
+		if s.Msgsize() > room || len(out.Services) == maxReportedServices {
+			cut = true
+			continue
+		}
+		room -= s.Msgsize()
+		out.Services = append(out.Services, &s)
+	}
+	if cut {
+		out.ClientDescription += fmt.Sprintf(" (some services are not registered: an allocation has at most %d, of %d KiB together)", maxReportedServices, maxReportedBytes>>10)
+	}
+	return &out
+}
+
+func (d *Desk) serviceDelete(ctx context.Context, r *msg.ServiceDeleteRequest) (*msg.WriteMeta, error) {
+	// Below the feature level there are no registrations, so older servers never get the command.
+	snap := d.cfg.Store.Snapshot()
+	if snap.Registration(r.RequestNamespace(), r.Name, r.ID) == nil && !wasDone(snap, r.RequestID) {
+		return nil, model.Errorf(model.CodeNotFound, "service registration not found")
+	}
+	out, err := d.propose(ctx, r.RequestID, &fsm.DeleteRegistration{Namespace: r.RequestNamespace(), Name: r.Name, ID: r.ID})
+	if err != nil {
+		return nil, err
+	}
+	return &msg.WriteMeta{Index: out.Index}, nil
+}
+
+// serviceRenumber accepts the leader's setting only, which was compared with its routes at start.
+func (d *Desk) serviceRenumber(ctx context.Context, r *msg.ServiceRenumberRequest) (*msg.WriteMeta, error) {
+	if err := fsm.Gate(feature.Services, d.cfg.Store.Snapshot().FeatureLevel()); err != nil {
+		return nil, err
+	}
+	if _, err := model.ParseServiceRange(r.Range); err != nil {
+		return nil, err
+	}
+	if setting := cmp.Or(d.cfg.ServiceRange, model.DefaultServiceRange); r.Range != setting {
+		return nil, model.Errorf(model.CodeConflict, "the leader's service_range is %s: set service_range = %q on all servers and restart them first", setting, r.Range)
+	}
+	out, err := d.propose(ctx, r.RequestID, &fsm.SettleAddresses{Range: r.Range, Renumber: true})
+	if err != nil {
+		return nil, err
+	}
+	return &msg.WriteMeta{Index: out.Index}, nil
+}

@@ -1,0 +1,297 @@
+package query
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/insight"
+)
+
+// maxServiceProblems bounds what is said of single instances: a thousand fail for few reasons.
+const maxServiceProblems = 8
+
+// Services describes services and says why they lack endpoints. An empty namespace, job or name
+// means all. With a job, only that job's instances count.
+func Services(snap *state.Snapshot, namespace, jobID, name string) []*insight.Service {
+	d := &describer{snap: snap, name: name, found: map[model.NamespacedID]*insight.Service{}}
+	for j := range snap.Jobs(state.Range{Namespace: namespace, Prefix: jobID}) {
+		if j.ID == jobID || jobID == "" && !j.IsFinishedChild() && d.mayDeclare(j) {
+			d.job(j)
+		}
+	}
+	if jobID == "" {
+		d.undeclared(namespace)
+	}
+	if len(d.found) == 0 {
+		return nil
+	}
+	out := slices.SortedFunc(maps.Values(d.found), func(a, b *insight.Service) int {
+		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
+	})
+	nodes := nodeProblems(snap)
+	for _, s := range out {
+		d.finish(s)
+		s.Problems = append(s.Problems, nodes...)
+	}
+	return out
+}
+
+type describer struct {
+	snap  *state.Snapshot
+	name  string
+	found map[model.NamespacedID]*insight.Service
+}
+
+// mayDeclare spares reading the allocations of jobs that cannot have the service.
+func (d *describer) mayDeclare(j *model.Job) bool {
+	for _, g := range j.TaskGroups {
+		for t, s := range g.EachService {
+			if name, final := j.ServiceName(g, t, s); d.name == "" || !final || name == d.name {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// service returns the description of a service. One that was not asked for is not kept.
+func (d *describer) service(namespace, name, job string) *insight.Service {
+	key := model.NamespacedID{Namespace: namespace, ID: name}
+	s := d.found[key]
+	if s == nil {
+		s = &insight.Service{Namespace: namespace, Name: name}
+		if d.name == "" || d.name == name {
+			d.found[key] = s
+		}
+	}
+	if job != "" && !slices.Contains(s.Jobs, job) {
+		s.Jobs = append(s.Jobs, job)
+	}
+	return s
+}
+
+func problem(remedy, format string, args ...any) *insight.ServiceProblem {
+	return &insight.ServiceProblem{Reason: fmt.Sprintf(format, args...), Remedy: remedy}
+}
+
+func note(s *insight.Service, p *insight.ServiceProblem) {
+	if p != nil && len(s.Problems) < maxServiceProblems && !slices.ContainsFunc(s.Problems, func(o *insight.ServiceProblem) bool { return *o == *p }) {
+		s.Problems = append(s.Problems, p)
+	}
+}
+
+func (d *describer) job(j *model.Job) {
+	byGroup := map[string][]*model.Allocation{}
+	for a := range d.snap.AllocsByJob(j.Namespace, j.ID) {
+		byGroup[a.TaskGroup] = append(byGroup[a.TaskGroup], a)
+		for _, s := range a.Services {
+			d.instance(a, s)
+		}
+	}
+	for _, g := range j.TaskGroups {
+		idle := d.idle(j, g, byGroup[g.Name])
+		for t, block := range g.EachService {
+			name, final := j.ServiceName(g, t, block)
+			if idle != nil {
+				note(d.service(j.Namespace, name, j.ID), idle)
+				continue
+			}
+			reports := func(s *model.AllocService) bool { return s.Name == name || !final && (t == nil || s.Task == t.Name) }
+			for _, a := range byGroup[g.Name] {
+				if !a.Terminal() && !slices.ContainsFunc(a.Services, reports) {
+					note(d.service(j.Namespace, name, j.ID), d.silent(j, a, t))
+				}
+			}
+		}
+	}
+}
+
+// undeclared adds what no present job names: the instances of older versions, and kept addresses.
+func (d *describer) undeclared(namespace string) {
+	for r := range d.snap.AllRegistrations() {
+		if namespace != "" && r.Namespace != namespace || d.name != "" && r.ServiceName != d.name {
+			continue
+		}
+		if j := d.snap.Job(r.Namespace, r.JobID); j != nil && d.mayDeclare(j) {
+			continue
+		}
+		a := d.snap.Alloc(r.AllocID)
+		for _, s := range a.Services {
+			if s.ID == r.ID && s.Name == r.ServiceName {
+				d.instance(a, s)
+			}
+		}
+	}
+	if len(d.found) == 0 && d.snap.ServiceAddress(namespace, d.name, "") != nil {
+		note(d.service(namespace, d.name, ""), problem("run a job with a service of this name", "no job has this service any more; its address is kept for %.0f days", model.ServiceAddressRetention.Hours()/24))
+	}
+}
+
+// idle says why a group has no live allocation; nil when it has one.
+func (d *describer) idle(j *model.Job, g *model.TaskGroup, allocs []*model.Allocation) *insight.ServiceProblem {
+	switch {
+	case j.Stop:
+		return problem("steppe job start "+j.ID, "job %q is stopped", j.ID)
+	case j.IsTemplate():
+		return problem("see its launches with steppe job status "+j.ID, "job %q has instances only while one of its launches runs", j.ID)
+	case g.Count == 0:
+		return problem(fmt.Sprintf("steppe job scale %s %s 1", j.ID, g.Name), "group %q of job %q has count 0", g.Name, j.ID)
+	case slices.ContainsFunc(allocs, func(a *model.Allocation) bool { return !a.Terminal() }):
+		return nil
+	}
+	placing := "steppe explain " + j.ID + " says what would place it"
+	if len(allocs) > 0 {
+		switch a := slices.MaxFunc(allocs, func(a, b *model.Allocation) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) }); {
+		case a.ClientStatus == model.ClientLost:
+			return problem("bring the node back; "+placing, "%s was lost with node %s and is not replaced yet", a.Name, a.NodeName)
+		case a.ClientStatus == model.ClientFailed && a.JobVersion == j.Version:
+			return problem(look(a), "%s has failed and is not replaced yet", a.Name)
+		case a.ClientStatus == model.ClientComplete && !a.ServerTerminal():
+			return problem("steppe job start "+j.ID, "group %q of job %q has completed", g.Name, j.ID)
+		}
+	}
+	return problem(placing, "group %q of job %q is not placed", g.Name, j.ID)
+}
+
+func look(a *model.Allocation) string { return fmt.Sprintf("see steppe alloc status %.8s", a.ID) }
+
+// unreachable says that the servers have no contact with an allocation; nil when they have.
+func (d *describer) unreachable(a *model.Allocation) *insight.ServiceProblem {
+	status := "purged"
+	if n := d.snap.Node(a.NodeID); n != nil {
+		if status = n.Status; status != model.NodeStatusDown && status != model.NodeStatusDisconnected {
+			if a.ClientStatus != model.ClientUnknown {
+				return nil
+			}
+			status = "back and has not reported yet"
+		}
+	}
+	return problem("bring the node back, or wait for the replacement", "%s is on node %s, which is %s", a.Name, a.NodeName, status)
+}
+
+// silent says why a live allocation does not report a service of its group, or of task t.
+func (d *describer) silent(j *model.Job, a *model.Allocation, t *model.Task) *insight.ServiceProblem {
+	if p := d.unreachable(a); p != nil {
+		return p
+	}
+	switch {
+	case d.snap.Node(a.NodeID).Attributes[model.AttrServices] == "":
+		return problem("upgrade that agent", "%s is on node %s, whose agent is too old to register services", a.Name, a.NodeName)
+	case d.snap.FeatureLevel() < feature.Services:
+		return nil // finish says it
+	case a.JobVersion != j.Version:
+		return problem("see steppe job status "+j.ID, "%s still runs version %d of the job", a.Name, a.JobVersion)
+	case t != nil && a.TaskStates[t.Name] != nil && a.TaskStates[t.Name].State == "dead":
+		return problem(look(a), "task %q of %s has ended", t.Name, a.Name)
+	}
+	return problem("wait, or "+look(a), "%s on node %s is starting or restarting", a.Name, a.NodeName)
+}
+
+func (d *describer) instance(a *model.Allocation, reported *model.AllocService) {
+	s, route := d.service(a.Namespace, reported.Name, a.JobID), reported.Route
+	i := &insight.ServiceInstance{AllocService: *reported, JobID: a.JobID, AllocID: a.ID, NodeID: a.NodeID, NodeName: a.NodeName}
+	s.Instances, s.Headless = append(s.Instances, i), s.Headless || route.Headless
+	if route.VirtualPort != 0 && !slices.Contains(s.Ports, route.VirtualPort) {
+		s.Ports = append(s.Ports, route.VirtualPort)
+	}
+	row := d.snap.Registration(a.Namespace, i.Name, i.ID)
+	switch {
+	case a.ServerTerminal():
+		i.Out = "stopping"
+	case i.Deleted:
+		i.Out = "deleted"
+		note(s, problem(fmt.Sprintf("steppe alloc stop %.8s replaces it", a.ID), "the registration of %s was deleted", a.Name))
+	case row == nil:
+		i.Out = "unreachable"
+		note(s, d.unreachable(a))
+	case row.Ready():
+		i.Ready = true
+		s.Ready++
+	default:
+		failing(s, a, reported)
+	}
+	if row == nil {
+		return
+	}
+	if own := d.snap.ServiceAddress(a.Namespace, i.Name, route.Instance); route.Instance != "" && own != nil {
+		i.VirtualAddress = own.Address
+	} else if route.Instance != "" && d.snap.ServiceNetwork() != nil {
+		note(s, d.usedUp(a.Name))
+	}
+	switch {
+	case route.VirtualPort == 0:
+		note(s, problem("set port in the service block", "the service has no port in job %q, so its address leads nowhere", a.JobID))
+	case route.Local == "" && route.Remote == "":
+		note(s, problem("announce an IPv4 address and a port", "the virtual address cannot lead to %q, which %s announces", i.Address, a.Name))
+	case route.Remote == "" && d.snap.Count(state.TableNodes) > 1:
+		note(s, problem("give the service a port of the group's network block, on an address that other nodes reach", "%s is reached from node %s only", a.Name, a.NodeName))
+	}
+}
+
+// failing notes the checks that keep an instance from being ready.
+func failing(s *insight.Service, a *model.Allocation, reported *model.AllocService) {
+	said := false
+	for _, c := range reported.Checks {
+		switch {
+		case c == nil || c.Status == model.CheckPassing || c.Status == model.CheckWarning:
+			continue
+		case c.Status == model.CheckPending && c.Output == "":
+			note(s, problem("wait", "check %q of %s on node %s has not passed yet", c.Name, a.Name, a.NodeName))
+		default:
+			note(s, problem(fmt.Sprintf("fix the task or the check; see steppe alloc checks %.8s", a.ID),
+				"check %q of %s on node %s fails: %s", c.Name, a.Name, a.NodeName, cmp.Or(c.Output, "no output")))
+		}
+		said = true
+	}
+	if !said {
+		note(s, problem("wait, or "+look(a), "%s on node %s is starting or restarting", a.Name, a.NodeName))
+	}
+}
+
+func (d *describer) usedUp(who string) *insight.ServiceProblem {
+	return problem("widen service_range on the servers, or purge jobs whose services are not needed",
+		"%s has no virtual address: the range %s is used up", who, d.snap.ServiceNetwork().Range)
+}
+
+func (d *describer) finish(s *insight.Service) {
+	slices.Sort(s.Ports)
+	slices.SortFunc(s.Instances, func(a, b *insight.ServiceInstance) int {
+		return cmp.Or(strings.Compare(a.NodeName, b.NodeName), strings.Compare(a.ID, b.ID))
+	})
+	switch address := d.snap.ServiceAddress(s.Namespace, s.Name, ""); {
+	case d.snap.FeatureLevel() < feature.Services:
+		s.Problems = append(s.Problems, problem("upgrade all servers; see steppe operator feature list",
+			"the catalogue needs feature level %d, and the cluster is at %d", feature.Services, d.snap.FeatureLevel()))
+	case address != nil:
+		long := s.Name + "." + s.Namespace
+		s.Address, s.Names = address.Address, []string{s.Name, long, long + ".svc.steppe"}
+	case d.snap.ServiceNetwork() != nil && d.snap.FreeAddresses() == 0:
+		s.Problems = append(s.Problems, d.usedUp("the service"))
+	}
+}
+
+// nodeProblems names the nodes from which no service is reached, one line for each cause.
+func nodeProblems(snap *state.Snapshot) []*insight.ServiceProblem {
+	byCause := map[string][]*model.Node{}
+	for n := range snap.Nodes(state.Range{}) {
+		if cause := n.Attributes[model.AttrServicesProblem]; cause != "" && n.Status != model.NodeStatusDown {
+			byCause[cause] = append(byCause[cause], n)
+		}
+	}
+	var out []*insight.ServiceProblem
+	for _, cause := range slices.Sorted(maps.Keys(byCause))[:min(len(byCause), maxServiceProblems)] {
+		nodes := byCause[cause]
+		who := nodes[0].Name
+		if len(nodes) > 1 {
+			who += fmt.Sprintf(" and %d more", len(nodes)-1)
+		}
+		out = append(out, problem("until that is mended, dial the addresses of the instances from there", "node %s cannot balance connections: %s", who, cause))
+	}
+	return out
+}

@@ -1,0 +1,161 @@
+package query
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/insight"
+)
+
+// pageOf cuts a page out of a list in any order. The list is sorted by its tokens.
+func pageOf[T any](list []*T, o *msg.QueryOptions, token func(*T) string) ([]*T, string, error) {
+	sign := 1
+	if o.Reverse {
+		sign = -1
+	}
+	slices.SortFunc(list, func(a, b *T) int { return sign * strings.Compare(token(a), token(b)) })
+	return page(slices.Values(list), o, func(row *T) bool { return o.NextToken == "" || sign*strings.Compare(token(row), o.NextToken) >= 0 }, token)
+}
+
+// serviceList lists the services that have a ready instance. The filter selects instances.
+func (q *Queries) serviceList(ctx context.Context, r *msg.ServiceQuery) (*msg.ServiceListResponse, error) {
+	keep := func(s *model.ServiceRegistration) bool {
+		return s.Ready() && visible(&r.QueryOptions, s.Namespace) && strings.HasPrefix(s.ServiceName, r.Prefix)
+	}
+	paging := r.QueryOptions
+	paging.Filter = ""
+	return run(ctx, q, &r.QueryOptions, table(state.TableRegistrations),
+		func(m *msg.ServiceListResponse) *msg.QueryMeta { return &m.QueryMeta },
+		func(snap *state.Snapshot) (result[msg.ServiceListResponse], error) {
+			rows, _, err := page(snap.AllRegistrations(), &msg.QueryOptions{Filter: r.Filter}, keep, nil)
+			if err != nil {
+				return result[msg.ServiceListResponse]{}, err
+			}
+			rows, next, err := pageOf(oneForEachService(rows), &paging, func(s *model.ServiceRegistration) string { return s.Namespace + "." + s.ServiceName })
+			resp := &msg.ServiceListResponse{}
+			for i, s := range rows {
+				if i == 0 || rows[i-1].Namespace != s.Namespace {
+					resp.Namespaces = append(resp.Namespaces, &model.NamespaceServices{Namespace: s.Namespace})
+				}
+				last := resp.Namespaces[len(resp.Namespaces)-1]
+				slices.Sort(s.Tags)
+				last.Services = append(last.Services, &model.ServiceStub{ServiceName: s.ServiceName, Tags: slices.Compact(s.Tags)})
+			}
+			return result[msg.ServiceListResponse]{resp, snap.TableIndex(state.TableRegistrations), next}, err
+		})
+}
+
+// oneForEachService merges sorted registrations into new rows with the tags of all instances.
+func oneForEachService(rows []*model.ServiceRegistration) []*model.ServiceRegistration {
+	var out []*model.ServiceRegistration
+	for i, s := range rows {
+		if i == 0 || rows[i-1].Namespace != s.Namespace || rows[i-1].ServiceName != s.ServiceName {
+			out = append(out, &model.ServiceRegistration{Namespace: s.Namespace, ServiceName: s.ServiceName})
+		}
+		last := out[len(out)-1]
+		last.Tags = append(last.Tags, s.Tags...)
+	}
+	return out
+}
+
+// serviceRegistrations lists ready instances only: existing clients send traffic to all they get.
+func (q *Queries) serviceRegistrations(ctx context.Context, r *msg.ServiceQuery) (*msg.RegistrationsResponse, error) {
+	number, key, _ := strings.Cut(r.Choose, "|")
+	count, err := strconv.Atoi(number)
+	if r.Choose != "" && (err != nil || count < 0 || key == "") {
+		return nil, model.Errorf(model.CodeInvalid, "choose %q must have the form <count>|<key>, such as 2|abc", r.Choose)
+	}
+	topics := table(state.TableRegistrations)
+	if ns := namespaceOf(&r.QueryOptions); ns != "" && r.Name != "" {
+		topics = []state.Topic{state.TopicService(ns, r.Name)}
+	}
+	return run(ctx, q, &r.QueryOptions, topics,
+		func(m *msg.RegistrationsResponse) *msg.QueryMeta { return &m.QueryMeta },
+		func(snap *state.Snapshot) (result[msg.RegistrationsResponse], error) {
+			list, err := registrations(snap, r)
+			if err == nil {
+				list, _, err = page(slices.Values(list), &msg.QueryOptions{Filter: r.Filter}, (*model.ServiceRegistration).Ready, nil)
+			}
+			if err != nil {
+				return result[msg.RegistrationsResponse]{}, err
+			}
+			if r.Choose != "" {
+				list = choose(list, count, key)
+			}
+			list, next, err := pageOf(list, &r.QueryOptions, func(s *model.ServiceRegistration) string { return s.Namespace + "." + s.ID })
+			return result[msg.RegistrationsResponse]{&msg.RegistrationsResponse{Registrations: list}, snap.TableIndex(state.TableRegistrations), next}, err
+		})
+}
+
+// registrations returns those of the allocation, job or service that is asked about.
+func registrations(snap *state.Snapshot, r *msg.ServiceQuery) ([]*model.ServiceRegistration, error) {
+	var out []*model.ServiceRegistration
+	add := func(a *model.Allocation) {
+		for _, s := range a.Services {
+			if row := snap.Registration(a.Namespace, s.Name, s.ID); row != nil {
+				out = append(out, row)
+			}
+		}
+	}
+	switch {
+	case r.AllocID != "":
+		a := snap.Alloc(r.AllocID)
+		if a == nil {
+			return nil, model.Errorf(model.CodeNotFound, "alloc not found")
+		}
+		add(a)
+	default:
+		for ns := range snap.Namespaces(state.Range{}) {
+			if !visible(&r.QueryOptions, ns.Name) {
+				continue
+			}
+			out = slices.AppendSeq(out, snap.Registrations(ns.Name, r.Name))
+			for a := range snap.AllocsByJob(ns.Name, r.JobID) {
+				add(a)
+			}
+		}
+	}
+	return out, nil
+}
+
+// choose picks instances by rendezvous hashing, so a key keeps its instances while they last.
+func choose(list []*model.ServiceRegistration, count int, key string) []*model.ServiceRegistration {
+	rank := make(map[*model.ServiceRegistration][]byte, len(list))
+	for _, s := range list {
+		sum := sha256.Sum256([]byte(key + "|" + s.ID))
+		rank[s] = sum[:]
+	}
+	slices.SortFunc(list, func(a, b *model.ServiceRegistration) int { return bytes.Compare(rank[a], rank[b]) })
+	return list[:min(count, len(list))]
+}
+
+func (q *Queries) serviceStatus(ctx context.Context, r *msg.ServiceQuery) (*msg.ServiceStatusResponse, error) {
+	tables := []state.Table{state.TableJobs, state.TableAllocs, state.TableNodes, state.TableServiceAddresses, state.TableServiceNetwork}
+	var topics []state.Topic
+	for _, t := range tables {
+		topics = append(topics, state.TopicTable(t))
+	}
+	return run(ctx, q, &r.QueryOptions, topics,
+		func(m *msg.ServiceStatusResponse) *msg.QueryMeta { return &m.QueryMeta },
+		func(snap *state.Snapshot) (res result[msg.ServiceStatusResponse], err error) {
+			c := &insight.Catalog{
+				Range:         cmp.Or(snap.ServiceNetwork(), &model.ServiceNetwork{}).Range,
+				AddressesUsed: snap.Count(state.TableServiceAddresses), AddressesFree: snap.FreeAddresses(),
+			}
+			list := slices.DeleteFunc(Services(snap, namespaceOf(&r.QueryOptions), r.JobID, r.Name), func(s *insight.Service) bool { return !strings.HasPrefix(s.Name, r.Prefix) })
+			c.Services, res.next, err = pageOf(list, &r.QueryOptions, func(s *insight.Service) string { return s.Namespace + "." + s.Name })
+			res.resp = &msg.ServiceStatusResponse{Catalog: c}
+			for _, t := range tables {
+				res.index = max(res.index, snap.TableIndex(t))
+			}
+			return res, err
+		})
+}

@@ -1,0 +1,60 @@
+package api
+
+import (
+	"context"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/insight"
+)
+
+// Services are the calls on the service catalogue.
+type Services struct{ c *Client }
+
+// Services returns the calls on the service catalogue.
+func (c *Client) Services() Services { return Services{c} }
+
+// List lists the services that have a ready instance.
+func (s Services) List(ctx context.Context, q *Query) ([]*model.NamespaceServices, Meta, error) {
+	var out []*model.NamespaceServices
+	m, err := s.c.Get(ctx, "/v1/services", q, &out)
+	return out, m, err
+}
+
+// Get lists the ready instances of a service; q.Params may have "choose".
+func (s Services) Get(ctx context.Context, name string, q *Query) ([]*model.ServiceRegistration, Meta, error) {
+	return s.registrations(ctx, "/v1/service/"+esc(name), q)
+}
+
+// OfJob lists the ready instances of a job's services.
+func (s Services) OfJob(ctx context.Context, id string, q *Query) ([]*model.ServiceRegistration, Meta, error) {
+	return s.registrations(ctx, "/v1/job/"+esc(id)+"/services", q)
+}
+
+// OfAllocation lists the ready instances of an allocation's services.
+func (s Services) OfAllocation(ctx context.Context, id string, q *Query) ([]*model.ServiceRegistration, Meta, error) {
+	return s.registrations(ctx, "/v1/allocation/"+esc(id)+"/services", q)
+}
+
+func (s Services) registrations(ctx context.Context, path string, q *Query) ([]*model.ServiceRegistration, Meta, error) {
+	var out []*model.ServiceRegistration
+	m, err := s.c.Get(ctx, path, q, &out)
+	return out, m, err
+}
+
+// Status describes services with their addresses and all instances, ready or not. An empty name
+// or job means all.
+func (s Services) Status(ctx context.Context, name, job string, q *Query) (*insight.Catalog, Meta, error) {
+	var out insight.Catalog
+	m, err := s.c.Get(ctx, "/v1/services/status", with(q, "name", name, "job", job), &out)
+	return &out, m, err
+}
+
+// Delete takes an instance out of the catalogue. Its tasks go on.
+func (s Services) Delete(ctx context.Context, name, id string, q *Query) (Meta, error) {
+	return s.c.Delete(ctx, "/v1/service/"+esc(name)+"/"+esc(id), q, nil)
+}
+
+// Renumber moves the virtual addresses into the range that the servers are configured with.
+func (s Services) Renumber(ctx context.Context, cidr string, q *Query) (Meta, error) {
+	return s.c.Put(ctx, "/v1/services/renumber", q, model.ServiceNetwork{Range: cidr}, nil)
+}
