@@ -1,0 +1,107 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+type plugin struct {
+	plugins.Network
+	sync.Mutex
+	told    []string
+	refusal error
+	done    chan struct{}
+	foreign bool
+}
+
+func (p *plugin) set(change func()) { p.Lock(); defer p.Unlock(); change() }
+
+func (p *plugin) SyncServices(_ context.Context, u *plugins.ServiceUpdate) error {
+	p.Lock()
+	defer p.Unlock()
+	line := map[bool]string{true: "full", false: "change"}[u.Full]
+	for _, s := range u.Services {
+		for _, e := range s.Endpoints {
+			if e.Ready {
+				line += " " + e.Target.String()
+			}
+		}
+	}
+	p.told = append(p.told, line)
+	return p.refusal
+}
+
+func endpoint(node int, ready bool) []*msg.CatalogEndpoint {
+	return []*msg.CatalogEndpoint{{Name: "web", ID: fmt.Sprint(node), NodeID: fmt.Sprint(node), Ready: ready,
+		Route: model.ServiceRoute{VirtualPort: 80, Local: "172.26.64.2:80", Remote: fmt.Sprintf("192.0.2.%d:20000", node)}}}
+}
+
+func TestPluginFollows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &plugin{done: make(chan struct{})}
+		c := New(Config{
+			NodeID: "1", Marker: filepath.Join(t.TempDir(), "marker"), Replaced: func() {}, ProblemChanged: func() {}, Logger: slog.New(slog.DiscardHandler),
+			Plugin: func(context.Context) (plugins.Network, <-chan struct{}, error) {
+				p.Lock()
+				defer p.Unlock()
+				return p, p.done, nil
+			},
+			Foreign: func() bool { p.Lock(); defer p.Unlock(); return p.foreign },
+		})
+		go c.Run(t.Context())
+		expect := func(why string, after time.Duration, want string) {
+			t.Helper()
+			time.Sleep(after + time.Millisecond)
+			p.Lock()
+			defer p.Unlock()
+			if got := strings.Join(p.told, "; "); got != want {
+				t.Fatalf("%s: told %q, not %q", why, got, want)
+			}
+			p.told = nil
+		}
+		const own, other = " 172.26.64.2:80", " 192.0.2.2:20000"
+		c.Apply(&msg.CatalogUpdate{Index: 1, Full: true, More: true, Endpoints: endpoint(1, true)})
+		expect("half a catalogue", time.Minute, "")
+		c.Apply(&msg.CatalogUpdate{Index: 1, Endpoints: endpoint(2, true)})
+		expect("the whole", 0, "full"+own+other)
+		p.set(func() { close(p.done); p.done = make(chan struct{}) })
+		expect("a new process", 0, "full"+own+other)
+
+		c.Apply(&msg.CatalogUpdate{Index: 2, Nodes: []*msg.CatalogNode{{ID: "2", Away: true}}})
+		expect("a quick restart", time.Second, "")
+		expect("a node that stays away", doubtAfter, "change"+own)
+		c.Apply(&msg.CatalogUpdate{Index: 3, Endpoints: endpoint(1, false)})
+		expect("no better choice", 0, "change"+other)
+
+		p.set(func() { p.refusal = errors.New("overlap") })
+		c.Apply(&msg.CatalogUpdate{Index: 4, Endpoints: endpoint(1, true), Nodes: []*msg.CatalogNode{{ID: "2"}}})
+		expect("back", 0, "change"+own+other)
+		if index, _ := c.Synced(); index != 4 || c.Problem() != "overlap" {
+			t.Errorf("index %d, problem %q", index, c.Problem())
+		}
+		p.set(func() { p.refusal = nil })
+		expect("after a refusal", retryPause, "full"+own+other)
+
+		p.set(func() { p.foreign = true })
+		c.Apply(&msg.CatalogUpdate{Index: 1, Full: true})
+		if expect("another cluster", time.Minute, ""); !c.InUse() || c.Problem() != "" {
+			t.Errorf("in use %v, problem %q", c.InUse(), c.Problem())
+		}
+		p.set(func() { p.foreign = false })
+		if expect("adopted", lookAgain, "full"); c.InUse() {
+			t.Error("in use without services")
+		}
+	})
+}
