@@ -43,7 +43,7 @@ const MaxSpecBytes = 1024
 // Spec is one expression.
 type Spec struct {
 	expr   *cronexpr.Expression
-	fields fields
+	fields *fields // a pointer keeps Spec comparable
 	// hourly is true when every hour matches.
 	hourly bool
 }
@@ -66,7 +66,7 @@ func Parse(text string) (*Spec, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%q is not a cron expression: %w", text, err)
 	}
-	s := &Spec{expr: expr, fields: f, hourly: everyHour(f.hours())}
+	s := &Spec{expr: expr, fields: &f, hourly: everyHour(f.hours())}
 	if s.expr.Next(probe).IsZero() {
 		return nil, fmt.Errorf("%q never comes true", text)
 	}
