@@ -171,6 +171,7 @@ func (c *Client) assemble(ctx context.Context) error {
 		DB: c.store, Drivers: c.drivers, Reports: c.reports, Node: c.board.current, Region: cfg.Region, Base: cfg.AllocDir,
 		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout, ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()),
 		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Hold: hold.Set{c.nets}, Sweep: driverset.Sweep, Place: driverset.Place, Logger: c.log,
+		Withdrawn: func(ctx context.Context, allocID string, ids []string) { c.session.Withdrawn(ctx, allocID, ids) },
 	})
 	if err := c.allocs.Restore(c.store.Contents()); err != nil {
 		c.log.Error("not everything could be restored", "error", err)
@@ -183,7 +184,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	}, c.allocs, c.log)
 	c.catalog = catalog.New(catalog.Config{
 		NodeID: id, Marker: filepath.Join(cfg.StateDir, "has-services"), Plugin: c.networks.Running, Foreign: c.lease.IsForeign,
-		Replaced: func() {}, ProblemChanged: c.describe, Logger: c.log,
+		Replaced: c.allocs.ReportServices, ProblemChanged: c.describe, Logger: c.log,
 	})
 	c.host = stats.NewHost(cfg.AllocDir, facts.Resources.Cpu.CpuShares)
 	c.session = session.New(session.Config{
