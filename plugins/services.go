@@ -1,9 +1,30 @@
 package plugins
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
+	"strings"
 )
+
+const (
+	// HostResolver is where programs on the machine's network ask for the names of services.
+	// It is a loopback address, so that they go on to their next server at once while none runs.
+	HostResolver = "127.0.0.153"
+	// ServiceDomain ends the full name of a service: web.default.svc.steppe.
+	ServiceDomain = "svc.steppe"
+)
+
+// SearchDomains puts the domain of a namespace before others, in place of any other namespace's.
+func SearchDomains(namespace string, others []string) []string {
+	out := []string{cmp.Or(namespace, "default") + "." + ServiceDomain}
+	for _, domain := range others {
+		if !strings.HasSuffix(domain, "."+ServiceDomain) {
+			out = append(out, domain)
+		}
+	}
+	return out
+}
 
 // ServiceBalancer makes the cluster's services reachable on a machine, by virtual address
 // and by name. What it was told last stays in force while the agent is away.

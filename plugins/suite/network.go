@@ -1,6 +1,7 @@
 package suite
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -138,6 +139,9 @@ var networkCases = []struct {
 	{"port-held", casePortHeld},
 	{"isolated", caseIsolated},
 	{"detach", caseDetach},
+	{"services", caseServices},
+	{"upstreams", caseUpstreams},
+	{"chosen-port", caseChosenPort},
 	{"crash", caseNetworkCrash},
 }
 
@@ -201,6 +205,14 @@ func own(t *testing.T, n plugins.Network) *ownNetwork {
 	out := &ownNetwork{n, closer}
 	t.Cleanup(out.Crash)
 	return out
+}
+
+// SyncServices implements plugins.ServiceBalancer as the proxy does.
+func (n *ownNetwork) SyncServices(ctx context.Context, u *plugins.ServiceUpdate) error {
+	if b, ok := n.Network.(plugins.ServiceBalancer); ok {
+		return b.SyncServices(ctx, u)
+	}
+	return errors.ErrUnsupported
 }
 
 // Crash does what the death of a process would.

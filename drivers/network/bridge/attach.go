@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -24,17 +25,19 @@ type network struct {
 	mu     sync.Mutex
 	record *record // nil: there is none
 	// held are the ports of this machine that the network has.
-	held map[plugins.PublishedPort]*holding
+	held map[netip.AddrPort]*holding
+	// inside are the rules that this process has put into the namespace; guarded by mu alone.
+	inside firewall.Inside
 	// complaint is what was last logged of it; guarded by Driver.mu.
 	complaint string
 }
 
 // letGo gives up the hold on the ports that are not in keep.
 func (n *network) letGo(keep []plugins.PublishedPort) {
-	for p, h := range n.held {
-		if !slices.Contains(keep, p) {
+	for at, h := range n.held {
+		if !slices.ContainsFunc(keep, func(p plugins.PublishedPort) bool { return hostAddr(p) == at }) {
 			h.release()
-			delete(n.held, p)
+			delete(n.held, at)
 		}
 	}
 }
@@ -44,7 +47,7 @@ func (d *Driver) take(id string) *network {
 	d.mu.Lock()
 	n := d.networks[id]
 	if n == nil {
-		n = &network{id: id, held: map[plugins.PublishedPort]*holding{}}
+		n = &network{id: id, held: map[netip.AddrPort]*holding{}}
 		d.networks[id] = n
 	}
 	n.users++
@@ -66,7 +69,12 @@ func (d *Driver) release(n *network) {
 func (d *Driver) set(n *network, r *record) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	n.record = r
+	if n.record != nil {
+		delete(d.byAddress, n.record.Address)
+	}
+	if n.record = r; r != nil {
+		d.byAddress[r.Address] = r
+	}
 }
 
 // Attach implements plugins.NetworkAttacher.
@@ -102,12 +110,20 @@ func (d *Driver) check(r *plugins.NetworkRequest) error {
 		return errors.New("it is isolated and cannot publish ports")
 	}
 	seen := map[firewall.Port]string{}
+	chosen := map[string]bool{}
 	for _, p := range r.Ports {
-		if p.HostPort < 1 || p.HostPort > 65535 || p.To < 0 || p.To > 65535 {
+		if p.HostPort < 0 || p.HostPort == 0 && (!p.MembersOnly || p.To == 0) || p.HostPort > 65535 || p.To < 0 || p.To > 65535 {
 			return fmt.Errorf("port %d to %d (%q) is not within 1 to 65535", p.HostPort, p.To, p.Label)
 		}
 		if addr, err := netip.ParseAddr(p.HostIP); p.HostIP != "" && (err != nil || !addr.Unmap().Is4() && !addr.IsUnspecified()) {
 			return fmt.Errorf("port %d (%q) is to listen at %q, which is no IPv4 address", p.HostPort, p.Label, p.HostIP)
+		}
+		if p.HostPort == 0 {
+			if chosen[p.Label] {
+				return fmt.Errorf("two of its ports without a number have the label %q", p.Label)
+			}
+			chosen[p.Label] = true
+			continue
 		}
 		key := firewall.Port{Addr: hostIP(p), Port: uint16(p.HostPort)}
 		if other, ok := seen[key]; ok {
@@ -115,12 +131,12 @@ func (d *Driver) check(r *plugins.NetworkRequest) error {
 		}
 		seen[key] = p.Label
 	}
-	return nil
+	return checkUpstreams(r)
 }
 
 // attach makes what is missing of a network.
 func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
-	next := &record{Isolated: r.Isolated, Ports: r.Ports}
+	next := &record{Isolated: r.Isolated, Ports: slices.Clone(r.Ports), Namespace: r.Namespace, Upstreams: slices.Clone(r.Upstreams)}
 	if n.record != nil {
 		if n.record.Isolated != r.Isolated {
 			return errors.New("it is there already, and of the other kind: isolated or not")
@@ -144,11 +160,14 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 		}
 		next.Address = addr
 	}
-	has, err := d.holdAll(n, r.Ports)
+	err := d.choosePorts(n, next)
+	if err == nil {
+		next.Ports, err = d.holdAll(n, next.Ports)
+	}
 	if err != nil {
+		n.letGo(n.record.Ports)
 		return err
 	}
-	next.Ports = has
 	was := n.record
 	d.set(n, next)
 	if err := d.files.write(d.files.record(n.id), next); err != nil {
@@ -158,10 +177,13 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 	if err != nil {
 		return err
 	}
+	if !isNamespace(d.files.namespace(n.id)) {
+		n.inside = firewall.Inside{}
+	}
 	if err := d.connect(n.id, next.Address, bridge); err != nil {
 		return err
 	}
-	return d.publish(n, was)
+	return errors.Join(d.ruleInside(n), d.publish(n, was), d.serve())
 }
 
 // isolate makes a namespace that has a loopback only.
@@ -203,7 +225,7 @@ func (d *Driver) connect(id string, addr netip.Addr, b bridge) error {
 func (d *Driver) holdAll(n *network, ports []plugins.PublishedPort) ([]plugins.PublishedPort, error) {
 	var has, bound []plugins.PublishedPort
 	for _, p := range ports {
-		if n.held[p] != nil {
+		if n.held[hostAddr(p)] != nil {
 			has = append(has, p)
 			continue
 		}
@@ -213,15 +235,15 @@ func (d *Driver) holdAll(n *network, ports []plugins.PublishedPort) ([]plugins.P
 		}
 		if err != nil {
 			for _, p := range bound {
-				n.held[p].release()
-				delete(n.held, p)
+				n.held[hostAddr(p)].release()
+				delete(n.held, hostAddr(p))
 			}
 			if other := d.sibling(n, p); other != "" {
 				return nil, plugins.Recoverable(fmt.Errorf("port %d (%q) is taken by network %q", p.HostPort, p.Label, other))
 			}
 			return nil, err
 		}
-		n.held[p], bound, has = h, append(bound, p), append(has, p)
+		n.held[hostAddr(p)], bound, has = h, append(bound, p), append(has, p)
 	}
 	return has, nil
 }
@@ -247,13 +269,9 @@ func (d *Driver) sibling(n *network, p plugins.PublishedPort) string {
 // more.
 func (d *Driver) publish(n *network, was *record) error {
 	if was != nil {
-		var gone []plugins.PublishedPort
-		for _, p := range was.Ports {
-			if !slices.Contains(n.record.Ports, p) {
-				gone = append(gone, p)
-			}
-		}
-		if err := d.firewall.Withdraw(keys(gone)); err != nil {
+		kept := keys(n.record.Ports)
+		gone := slices.DeleteFunc(keys(was.Ports), func(k firewall.Port) bool { return slices.Contains(kept, k) })
+		if err := d.firewall.Withdraw(gone); err != nil {
 			return err
 		}
 		n.letGo(n.record.Ports)
@@ -288,7 +306,7 @@ func elements(id string, r *record) map[firewall.Port]firewall.Target {
 			to = p.HostPort
 		}
 		for _, proto := range protocols {
-			out[firewall.Port{Proto: proto, Addr: hostIP(p), Port: uint16(p.HostPort)}] = firewall.Target{Addr: r.Address, Port: uint16(to), Network: id}
+			out[firewall.Port{Proto: proto, Addr: hostIP(p), Port: uint16(p.HostPort)}] = firewall.Target{Addr: r.Address, Port: uint16(to), Network: id, MembersOnly: p.MembersOnly}
 		}
 	}
 	return out
@@ -300,7 +318,8 @@ func (d *Driver) status(n *network) *plugins.NetworkStatus {
 		return s
 	}
 	s.Interface, s.Address = inner, n.record.Address.String()
-	s.Gateway, s.DNS = d.used().gateway().String(), dns(resolvConfs)
+	s.Gateway, s.DNS = d.used().gateway().String(), innerDNS(n.record.Namespace)
+	s.Chosen = maps.Clone(n.record.Chosen)
 	return s
 }
 
@@ -333,7 +352,7 @@ func (d *Driver) detach(n *network) error {
 		return err
 	}
 	d.set(n, nil)
-	return d.down()
+	return errors.Join(d.down(), d.serve())
 }
 
 // Attached implements plugins.NetworkAttacher.

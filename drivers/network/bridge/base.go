@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/drivers/network/vip"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -120,7 +121,7 @@ func othersForward() bool {
 		return true
 	}
 	for _, l := range links {
-		if l.Type() == "bridge" {
+		if l.Type() == "bridge" && !vip.IsLink(l.Attrs().Name) {
 			return true
 		}
 	}

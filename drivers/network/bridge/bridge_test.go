@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -657,16 +656,15 @@ func TestDNS(t *testing.T) {
 	}
 	stub := write("stub", "# local\nnameserver 127.0.0.53\noptions edns0 trust-ad\nsearch example.org lan\n")
 	behind := write("behind", "nameserver 192.0.2.53\nnameserver 2001:db8::53\nnameserver fe80::1%eth0\nsearch other\n")
-	plain := write("plain", "domain a\nnameserver 192.0.2.1\nnameserver 127.0.0.1\n")
-	got := dns([]string{stub, behind})
-	if got == nil || !slices.Equal(got.Servers, []string{"192.0.2.53"}) || !slices.Equal(got.Searches, []string{"example.org", "lan"}) || !slices.Equal(got.Options, []string{"edns0", "trust-ad"}) {
-		t.Errorf("behind a stub: %+v", got)
-	}
-	if got := dns([]string{plain, behind}); got == nil || !slices.Equal(got.Servers, []string{"192.0.2.1"}) || !slices.Equal(got.Searches, []string{"a"}) {
-		t.Errorf("%+v", got)
-	}
-	if got := dns([]string{stub, filepath.Join(dir, "none")}); got != nil {
-		t.Errorf("without a usable server: %+v", got)
+	plain := write("plain", "domain a\nnameserver 127.0.0.153\nnameserver 192.0.2.1\nnameserver here\nnameserver 127.0.0.1\n")
+	for path, want := range map[string]string{
+		stub:                       "[127.0.0.53:53 192.0.2.53:53 [2001:db8::53]:53 [fe80::1%eth0]:53] [example.org lan]",
+		plain:                      "[192.0.2.1:53 127.0.0.1:53] [a]",
+		filepath.Join(dir, "none"): "[] []",
+	} {
+		if got := fmt.Sprint(machineServers(path, behind)); got != want {
+			t.Errorf("%s: %s, want %s", path, got, want)
+		}
 	}
 }
 
@@ -677,6 +675,8 @@ func TestConfig(t *testing.T) {
 		"no range":      {"bridge_network_subnet": "here"},
 		"IPv6":          {"bridge_network_subnet": "fd00::/64"},
 		"a small range": {"bridge_network_subnet": "10.0.0.0/30"},
+		"a host name":   {"dns_forwarders": []string{"dns.example"}},
+		"a loop":        {"dns_forwarders": []string{plugins.HostResolver}},
 		"an unknown":    {"bridge_name": "x"},
 	} {
 		packed, err := msgp.AppendIntf(nil, conf)

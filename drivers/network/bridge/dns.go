@@ -1,53 +1,98 @@
 package bridge
 
 import (
+	"cmp"
+	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// resolvConfs are the files that tell of the machine's name servers. Where the first
-// names a stub of this machine only, the next one has what is behind it.
-var resolvConfs = []string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"}
+const (
+	resolvConf = "/etc/resolv.conf"
+	// resolvedConf has the servers behind resolvedStub, the address of systemd-resolved.
+	resolvedConf = "/run/systemd/resolve/resolv.conf"
+	resolvedStub = "127.0.0.53"
 
-// dns are the name servers of this machine that work from inside of a network: not
-// those at a loopback address, nor those of IPv6. It is nil when there is none.
-func dns(paths []string) *plugins.DNSConfig {
-	var first *plugins.DNSConfig
-	for _, path := range paths {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			continue
-		}
-		c := parseResolvConf(string(text))
-		if first == nil {
-			first = c
-		}
-		if len(c.Servers) > 0 {
-			// The machine's own file says how names are searched.
-			c.Searches, c.Options = first.Searches, first.Options
-			return c
-		}
-	}
-	return nil
+	defaultNamespace = "default"
+)
+
+// innerDNS is the resolv.conf of a network. It has no second server, because musl asks all
+// at once and believes the first denial. The namespace's domain is searched first, so that
+// the name of a service waits for no forwarder.
+func innerDNS(namespace string) *plugins.DNSConfig {
+	c := readResolvConf(resolvConf)
+	c.Servers, c.Searches = []string{firewall.Resolver.String()}, plugins.SearchDomains(namespace, c.Searches)
+	return c
 }
 
-// parseResolvConf reads a resolv.conf(5) without the servers that only the machine
-// itself reaches.
-func parseResolvConf(text string) *plugins.DNSConfig {
+// asker finds the namespace of who asks the name server.
+func (d *Driver) asker(addr netip.Addr) (string, bool) {
+	if addr.IsLoopback() || addr == firewall.Resolver {
+		return "", true
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if r := d.byAddress[addr]; r != nil {
+		return cmp.Or(r.Namespace, defaultNamespace), true
+	}
+	return "", false
+}
+
+// forwarders are the configured servers, else the machine's, and the machine's search domains.
+func (d *Driver) forwarders() ([]netip.AddrPort, []string) {
+	servers, searches := machineServers(resolvConf, resolvedConf)
+	if own := d.settings().forwarders; len(own) > 0 {
+		servers = own
+	}
+	return servers, searches
+}
+
+// machineServers lists the machine's name servers but ours. Those behind systemd-resolved
+// come last: they serve when it sends our questions back.
+func machineServers(path, resolvedPath string) (servers []netip.AddrPort, searches []string) {
+	c := readResolvConf(path)
+	if slices.Contains(c.Servers, resolvedStub) {
+		c.Servers = append(c.Servers, readResolvConf(resolvedPath).Servers...)
+	}
+	for _, text := range c.Servers {
+		if server, err := parseForwarder(text); err == nil && !slices.Contains(servers, server) {
+			servers = append(servers, server)
+		}
+	}
+	return servers, c.Searches
+}
+
+func parseForwarder(text string) (netip.AddrPort, error) {
+	server, _ := netip.ParseAddrPort(text)
+	if addr, err := netip.ParseAddr(text); err == nil {
+		server = netip.AddrPortFrom(addr, firewall.DNSPort)
+	}
+	if server.Port() == 0 {
+		return server, fmt.Errorf("%q is no address such as 192.0.2.53 or 192.0.2.53:5353", text)
+	}
+	if addr := server.Addr().Unmap(); server.Port() == firewall.DNSPort && (addr == firewall.Resolver || addr == firewall.HostResolver) {
+		return server, fmt.Errorf("%s is the node's own name server, so questions would loop: name another", text)
+	}
+	return server, nil
+}
+
+// readResolvConf reads a resolv.conf(5); a missing file is an empty one.
+func readResolvConf(path string) *plugins.DNSConfig {
 	c := &plugins.DNSConfig{}
-	for line := range strings.Lines(text) {
+	text, _ := os.ReadFile(path)
+	for line := range strings.Lines(string(text)) {
 		words := strings.Fields(line)
 		if len(words) < 2 {
 			continue
 		}
 		switch words[0] {
 		case "nameserver":
-			if addr, err := netip.ParseAddr(words[1]); err == nil && addr.Unmap().Is4() && !addr.Unmap().IsLoopback() && !addr.IsUnspecified() {
-				c.Servers = append(c.Servers, addr.Unmap().String())
-			}
+			c.Servers = append(c.Servers, words[1])
 		case "search", "domain": // the last one counts
 			c.Searches = words[1:]
 		case "options":

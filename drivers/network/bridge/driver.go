@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/steppe-project/steppe/drivers/network/dns"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/drivers/network/vip"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/serve"
@@ -24,8 +26,9 @@ const (
 
 // The defaults of the configuration.
 const (
-	defaultBridge = "steppe0"
-	defaultSubnet = "172.26.64.0/20"
+	defaultBridge  = "steppe0"
+	defaultSubnet  = "172.26.64.0/20"
+	defaultMaxPort = 32000
 )
 
 // Driver implements plugins.Network.
@@ -34,6 +37,7 @@ type Driver struct {
 	log      *slog.Logger
 	firewall *firewall.Table
 	sweeper  sweeper
+	services services
 
 	// base is held while the bridge, the rules and the machine's settings are made,
 	// compared or removed. It is taken before mu.
@@ -44,12 +48,14 @@ type Driver struct {
 	bridge bridge
 
 	// mu guards what follows, and is not held over calls to the kernel.
-	mu       sync.Mutex
-	config   config
-	networks map[string]*network
-	last     netip.Addr
-	changed  chan struct{} // closed and replaced when a fingerprint may change
-	stop     func()        // nil before the first SetConfig
+	mu        sync.Mutex
+	config    config
+	networks  map[string]*network
+	byAddress map[netip.Addr]*record
+	last      netip.Addr
+	portTurn  int           // counts the ports that were chosen
+	changed   chan struct{} // closed and replaced when a fingerprint may change
+	stop      func()        // nil before the first SetConfig
 
 	watching sync.WaitGroup
 
@@ -65,6 +71,9 @@ type config struct {
 	subnet          netip.Prefix
 	hairpin         bool
 	allowAgentPorts bool
+	forwarders      []netip.AddrPort
+	// minPort and maxPort bound the dynamic ports, which the scheduler gives out.
+	minPort, maxPort int
 }
 
 // New returns the driver for the network namespace of this process. It keeps its
@@ -77,7 +86,10 @@ func New(dir string) *Driver {
 	log := serve.Logger(Name)
 	return &Driver{
 		files: files{dir}, log: log, firewall: rules, sweeper: sweeper{firewall: rules, log: log},
-		networks: map[string]*network{}, changed: make(chan struct{}),
+		networks: map[string]*network{}, byAddress: map[netip.Addr]*record{}, changed: make(chan struct{}),
+		services: services{
+			balancer: vip.New(dir, log), names: dns.NewNames(), unsaved: make(chan struct{}, 1), all: map[plugins.ServiceName]*plugins.Service{},
+		},
 	}
 }
 
@@ -93,6 +105,7 @@ func (d *Driver) ConfigSchema(context.Context) (*plugins.Spec, error) {
 		"bridge_network_subnet":       plugins.WithDefault(plugins.Attr("bridge_network_subnet", "string", false), `"`+defaultSubnet+`"`),
 		"bridge_network_hairpin_mode": plugins.WithDefault(plugins.Attr("bridge_network_hairpin_mode", "bool", false), "true"),
 		"allow_agent_ports":           plugins.WithDefault(plugins.Attr("allow_agent_ports", "bool", false), "false"),
+		"dns_forwarders":              plugins.Attr("dns_forwarders", "list(string)", false),
 	}}, nil
 }
 
@@ -103,6 +116,13 @@ func parseConfig(msgpack []byte) (config, error) {
 	b := settings.Parse(msgpack)
 	c := config{bridge: b.String("bridge_network_name"), hairpin: b.Bool("bridge_network_hairpin_mode"), allowAgentPorts: b.Bool("allow_agent_ports")}
 	subnet := b.String("bridge_network_subnet")
+	for _, text := range b.Strings("dns_forwarders") {
+		server, err := parseForwarder(text)
+		if err != nil {
+			return c, fmt.Errorf("dns_forwarders: %w", err)
+		}
+		c.forwarders = append(c.forwarders, server)
+	}
 	if err := b.Err(); err != nil {
 		return c, err
 	}

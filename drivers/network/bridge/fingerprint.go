@@ -54,8 +54,8 @@ func (d *Driver) fingerprint() *plugins.Fingerprint {
 		}
 	}
 	words := append([]string{"Healthy"}, firewall.Legacy(c.bridge)...)
-	if dns(resolvConfs) == nil {
-		words = append(words, "no name server of this machine works from inside of containers: they resolve names only where the job's dns block names servers")
+	if servers, _ := d.forwarders(); len(servers) == 0 {
+		words = append(words, "this machine has no name server, so containers resolve services only: set client { dns_forwarders }")
 	}
 	name, subnet := c.bridge, c.subnet.String()
 	if used := d.used(); used.Bridge != "" && (used.Bridge != c.bridge || used.Subnet != c.subnet) {
@@ -68,6 +68,8 @@ func (d *Driver) fingerprint() *plugins.Fingerprint {
 			"network.bridge.name":         {String: &name},
 			"network.bridge.subnet":       {String: &subnet},
 			"network.bridge.hairpin_mode": {Bool: &c.hairpin},
+			"network.dns.address":         {String: new(plugins.HostResolver)},
+			"network.dns.bridge_address":  {String: new(firewall.Resolver.String())},
 		},
 	}
 }
@@ -156,7 +158,7 @@ func (d *Driver) missing(n *network) []string {
 		out = append(out, fmt.Sprintf("its link %s is not on the bridge, or down", a.Name))
 	}
 	for _, p := range n.record.Ports {
-		if n.held[p] == nil {
+		if n.held[hostAddr(p)] == nil {
 			out = append(out, fmt.Sprintf("port %d (%q) is taken by another program of this machine%s", p.HostPort, p.Label, holder(p.HostPort, "tcp")))
 		}
 	}

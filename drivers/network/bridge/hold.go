@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -16,16 +17,25 @@ type holding struct{ tcp, udp int }
 
 // hold binds the sockets of a port.
 func hold(p plugins.PublishedPort) (*holding, error) {
+	h, proto, err := bindBoth(p)
+	if err != nil {
+		return nil, taken(p, proto, err)
+	}
+	return h, nil
+}
+
+// bindBoth binds the sockets of a port, or names the protocol that failed.
+func bindBoth(p plugins.PublishedPort) (*holding, string, error) {
 	tcp, err := bind(p, unix.SOCK_STREAM)
 	if err != nil {
-		return nil, taken(p, "tcp", err)
+		return nil, "tcp", err
 	}
 	udp, err := bind(p, unix.SOCK_DGRAM)
 	if err != nil {
 		unix.Close(tcp)
-		return nil, taken(p, "udp", err)
+		return nil, "udp", err
 	}
-	return &holding{tcp, udp}, nil
+	return &holding{tcp, udp}, "", nil
 }
 
 func (h *holding) release() {
@@ -107,4 +117,61 @@ func taken(p plugins.PublishedPort, proto string, err error) error {
 		return fmt.Errorf("port %d (%q): %w", p.HostPort, p.Label, err)
 	}
 	return plugins.Recoverable(err)
+}
+
+func hostAddr(p plugins.PublishedPort) netip.AddrPort {
+	return netip.AddrPortFrom(hostIP(p), uint16(p.HostPort))
+}
+
+// choosePorts gives the ports of next that have no number the one that they had, or a free one.
+func (d *Driver) choosePorts(n *network, next *record) error {
+	for i := range next.Ports {
+		p := &next.Ports[i]
+		if p.HostPort != 0 {
+			continue
+		}
+		if p.HostPort = n.record.Chosen[p.Label]; p.HostPort == 0 {
+			free, h, err := d.holdFree(*p, next.Ports)
+			if err != nil {
+				return err
+			}
+			*p, n.held[hostAddr(free)] = free, h
+		}
+		if next.Chosen == nil {
+			next.Chosen = map[string]int{}
+		}
+		next.Chosen[p.Label] = p.HostPort
+	}
+	return nil
+}
+
+// portWindow is how many ports above the dynamic ones are used in turn, so that none is used
+// again at once. By default they end below the kernel's ephemeral ports, at 32767.
+const portWindow = 767
+
+// holdFree binds a port in the window, else above it, else below the dynamic ports.
+func (d *Driver) holdFree(p plugins.PublishedPort, others []plugins.PublishedPort) (plugins.PublishedPort, *holding, error) {
+	d.mu.Lock()
+	c, turn := d.config, d.portTurn
+	d.portTurn++
+	d.mu.Unlock()
+	for i := range 65535 {
+		if i < portWindow {
+			i = (i + turn) % portWindow
+		}
+		if p.HostPort = c.maxPort + 1 + i; p.HostPort > 65535 {
+			p.HostPort = c.minPort - (p.HostPort - 65535)
+		}
+		if p.HostPort < 1024 || slices.ContainsFunc(others, func(o plugins.PublishedPort) bool { return o.HostPort == p.HostPort }) {
+			continue
+		}
+		h, proto, err := bindBoth(p)
+		if err == nil {
+			return p, h, nil
+		}
+		if !errors.Is(err, unix.EADDRINUSE) {
+			return p, nil, taken(p, proto, err)
+		}
+	}
+	return p, nil, plugins.Recoverable(fmt.Errorf("no port outside of the dynamic ones is free for %q: set a lower max_dynamic_port", p.Label))
 }

@@ -1,12 +1,14 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -22,8 +24,9 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 	if err != nil {
 		return err
 	}
+	next.minPort, next.maxPort = c.MinPort, cmp.Or(c.MaxPort, defaultMaxPort)
 	d.mu.Lock()
-	changed := d.config != next
+	changed := !reflect.DeepEqual(d.config, next)
 	d.config = next
 	first := d.stop == nil
 	var ctx context.Context
@@ -35,11 +38,14 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 		if err := d.load(); err != nil {
 			return err
 		}
+		d.loadServices()
 	}
 	if changed {
 		d.resume()
 	}
 	if first {
+		d.followUpstreams()
+		d.watching.Go(func() { d.keep(ctx) })
 		d.watching.Go(func() { d.watch(ctx) })
 	}
 	d.look()
@@ -85,12 +91,13 @@ func (d *Driver) Close() error {
 		stop()
 	}
 	d.watching.Wait()
+	err := d.services.close()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, n := range d.networks {
 		n.letGo(nil)
 	}
-	return d.firewall.Close()
+	return errors.Join(err, d.firewall.Close())
 }
 
 // load finds the networks of an earlier process: by their records, by their
@@ -133,7 +140,8 @@ func (d *Driver) load() error {
 		if isNamespace(d.files.namespace(id)) {
 			d.firewall.Know(elements(id, r))
 		}
-		d.networks[id] = &network{id: id, record: r, held: map[plugins.PublishedPort]*holding{}}
+		d.networks[id] = &network{id: id, record: r, held: map[netip.AddrPort]*holding{}}
+		d.byAddress[r.Address] = r
 		if d.last.Less(r.Address) {
 			d.last = r.Address
 		}

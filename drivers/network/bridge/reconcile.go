@@ -13,10 +13,11 @@ import (
 )
 
 const (
-	// interval is how often the machine is compared with what should be there.
-	interval = 3 * time.Second
-	// perLook is how many comparisons go by between two fingerprints.
-	perLook = 10
+	// interval is how often the rules of services are compared: every lookup depends on them.
+	interval = time.Second
+	// perCompare and perLook are the intervals between two comparisons of all networks, and two fingerprints.
+	perCompare = 3
+	perLook    = 30
 )
 
 // watch compares until ctx ends, whether an agent is there or not.
@@ -24,7 +25,11 @@ func (d *Driver) watch(ctx context.Context) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for n := 0; ; n++ {
-		for _, words := range d.reconcile() {
+		repaired := d.repairServices()
+		if len(repaired) > 0 || n%perCompare == 0 {
+			repaired = append(repaired, d.reconcile()...)
+		}
+		for _, words := range repaired {
 			d.log.Warn("repaired a network", "what", words)
 		}
 		if n%perLook == 0 {
@@ -60,6 +65,7 @@ func (d *Driver) reconcile() []string {
 		return nil
 	}
 	repaired := d.repairBase()
+	d.followUpstreams()
 	links, err := netlink.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		d.log.Error("cannot compare the links of networks", "error", err)

@@ -18,6 +18,10 @@ type record struct {
 	Isolated bool                    `json:"isolated,omitempty"`
 	Address  netip.Addr              `json:"address,omitzero"`
 	Ports    []plugins.PublishedPort `json:"ports,omitempty"`
+	// Chosen are the host ports among Ports that the plugin chose, by label.
+	Chosen    map[string]int     `json:"chosen,omitempty"`
+	Namespace string             `json:"namespace,omitempty"`
+	Upstreams []plugins.Upstream `json:"upstreams,omitempty"`
 }
 
 // common is what is kept of the machine as long as there is a network.
@@ -47,11 +51,13 @@ func bootID() string {
 // files is the plugin's folder.
 //
 //	common.json      the bridge in use
+//	services.json    the last catalogue
 //	records/<id>     one record a network
 //	namespaces/<id>  a mount of its network namespace
 type files struct{ dir string }
 
 func (f files) common() string             { return filepath.Join(f.dir, "common.json") }
+func (f files) services() string           { return filepath.Join(f.dir, "services.json") }
 func (f files) record(id string) string    { return filepath.Join(f.dir, "records", id) }
 func (f files) namespace(id string) string { return filepath.Join(f.dir, "namespaces", id) }
 

@@ -1,10 +1,16 @@
 package bridge
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
+	"slices"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/drivers/network/vip"
 )
 
 // private are the ranges from which another one is proposed.
@@ -25,7 +31,7 @@ type route struct {
 // routes lists the machine's routes but the default one and those of a link.
 func routes(without string) ([]route, error) {
 	list, err := netlink.RouteList(nil, netlink.FAMILY_V4)
-	if err != nil {
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil, fmt.Errorf("routes of this machine: %w", err)
 	}
 	own := -1
@@ -64,6 +70,45 @@ func overlap(c config) error {
 		return fmt.Errorf("%s: set bridge_network_subnet = %q, which is free", text, free)
 	}
 	return fmt.Errorf("%s: set bridge_network_subnet to one that is free", text)
+}
+
+// checkRange refuses a range of virtual addresses that would hide real ones.
+func checkRange(addresses netip.Prefix, c config) error {
+	const remedy = "set server { service_range } to a range that no node has a route to"
+	if !addresses.Addr().Is4() {
+		return fmt.Errorf("services have no range of IPv4 addresses: %s", remedy)
+	}
+	all, err := routes("")
+	if err != nil {
+		return err
+	}
+	for _, r := range all {
+		if !r.to.Overlaps(addresses) {
+			continue
+		}
+		where := ""
+		if link, err := netlink.LinkByIndex(r.link); err == nil {
+			if vip.IsLink(link.Attrs().Name) {
+				continue
+			}
+			where = " over " + link.Attrs().Name
+		}
+		return fmt.Errorf("the range %s of services overlaps this machine's route to %s%s: %s", addresses, r.to, where, remedy)
+	}
+	if addresses.Overlaps(c.subnet) {
+		return fmt.Errorf("the range %s of services overlaps the range %s of bridge %s: %s", addresses, c.subnet, c.bridge, remedy)
+	}
+	own, err := localAddrs()
+	if err != nil {
+		return err
+	}
+	own[firewall.Resolver], own[firewall.HostResolver] = true, true
+	for _, addr := range slices.SortedFunc(maps.Keys(own), netip.Addr.Compare) {
+		if addresses.Contains(addr) {
+			return fmt.Errorf("the range %s of services overlaps this machine's address %s: %s", addresses, addr, remedy)
+		}
+	}
+	return nil
 }
 
 func conflict(subnet netip.Prefix, all []route) *route {

@@ -19,10 +19,19 @@ const (
 	dockerUser = "DOCKER-USER"
 )
 
-// isForeign tells whether a chain decides on forwarded IPv4 packets and is of
+func hooked(c *nftables.Chain, hook *nftables.ChainHook) bool {
+	return c.Hooknum != nil && *c.Hooknum == *hook
+}
+
+// filters tells whether a chain sees packets of containers: forwarded ones, or those for the name server.
+func filters(c *nftables.Chain) bool {
+	return c.Type == nftables.ChainTypeFilter && (hooked(c, nftables.ChainHookForward) || hooked(c, nftables.ChainHookInput))
+}
+
+// isForeign tells whether a chain decides on IPv4 packets of containers and is of
 // somebody who drops some.
 func isForeign(c *nftables.Chain, own string) bool {
-	if c.Hooknum == nil || *c.Hooknum != *nftables.ChainHookForward || c.Table.Name == own {
+	if !filters(c) || c.Table.Name == own {
 		return false
 	}
 	if c.Table.Family != nftables.TableFamilyIPv4 && c.Table.Family != nftables.TableFamilyINet {
@@ -39,7 +48,7 @@ func (f *Table) doors(chains []*nftables.Chain) []*nftables.Chain {
 			continue
 		}
 		for _, other := range chains {
-			if other.Name == dockerUser && *other.Table == *c.Table {
+			if other.Name == dockerUser && *other.Table == *c.Table && hooked(c, nftables.ChainHookForward) {
 				c = other
 			}
 		}
@@ -56,6 +65,14 @@ func (f *Table) mark() []byte {
 // passes are the rules that let the bridge through.
 func (f *Table) passes(c *nftables.Chain) []*nftables.Rule {
 	name := append([]byte(f.rules.Bridge), 0)
+	if hooked(c, nftables.ChainHookInput) {
+		match := []expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: name}}
+		if c.Table.Family == nftables.TableFamilyINet {
+			match = append(match, &expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.NFPROTO_IPV4}})
+		}
+		match = append(match, single(destAddr, Resolver)...)
+		return []*nftables.Rule{{Table: c.Table, Chain: c, UserData: f.mark(), Exprs: append(match, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept})}}
+	}
 	var out []*nftables.Rule
 	for _, key := range []expr.MetaKey{expr.MetaKeyIIFNAME, expr.MetaKeyOIFNAME} {
 		out = append(out, &nftables.Rule{Table: c.Table, Chain: c, UserData: f.mark(), Exprs: []expr.Any{
@@ -126,8 +143,7 @@ func (f *Table) shut() error {
 	err := f.ask(func(c *nftables.Conn) error {
 		chains, err := c.ListChains()
 		for _, chain := range chains {
-			forwards := chain.Hooknum != nil && *chain.Hooknum == *nftables.ChainHookForward
-			if !forwards && chain.Name != dockerUser || chain.Table.Name == f.table().Name {
+			if !filters(chain) && chain.Name != dockerUser || chain.Table.Name == f.table().Name {
 				continue
 			}
 			found, readErr := f.marked(c, chain)

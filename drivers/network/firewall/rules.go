@@ -3,6 +3,7 @@ package firewall
 import (
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -111,45 +112,105 @@ func agentPorts() []expr.Any {
 	}
 }
 
-var loopback = netip.MustParsePrefix("127.0.0.0/8")
+// single is "ip saddr ADDR" or "ip daddr ADDR".
+func single(offset uint32, addr netip.Addr) []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: addr.AsSlice()},
+	}
+}
 
-// addRules adds the chains and rules of a bridge.
-func addRules(c *nftables.Conn, t *nftables.Table, ports *nftables.Set, r Config) {
-	chain := func(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority *nftables.ChainPriority, rules ...[][]expr.Any) {
+// protocol is "meta l4proto PROTO".
+func protocol(proto byte) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{proto}}}
+}
+
+// toPort is "th dport PORT".
+func toPort(port uint16) []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: destPort, Len: 2},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.BigEndian.PutUint16(port)},
+	}
+}
+
+// dnat is "dnat to ADDR:PORT".
+func dnat(to netip.AddrPort) []expr.Any {
+	return []expr.Any{
+		&expr.Immediate{Register: 1, Data: to.Addr().AsSlice()},
+		&expr.Immediate{Register: 2, Data: binaryutil.BigEndian.PutUint16(to.Port())},
+		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1, RegProtoMin: 2, Specified: true},
+	}
+}
+
+// fromOneOf is "ip saddr @SET".
+func fromOneOf(set *nftables.Set) []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: sourceAddr, Len: 4},
+		&expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID},
+	}
+}
+
+var (
+	loopback  = netip.MustParsePrefix("127.0.0.0/8")
+	localhost = netip.MustParseAddr("127.0.0.1")
+	protocols = []byte{unix.IPPROTO_TCP, unix.IPPROTO_UDP}
+)
+
+// rule is the pieces of one rule.
+type rule [][]expr.Any
+
+// chainsOf gives a function that adds a chain with its rules to a table.
+func chainsOf(c *nftables.Conn, t *nftables.Table) func(string, nftables.ChainType, *nftables.ChainHook, *nftables.ChainPriority, ...rule) {
+	return func(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority *nftables.ChainPriority, rules ...rule) {
 		ch := c.AddChain(&nftables.Chain{Name: name, Table: t, Type: kind, Hooknum: hook, Priority: priority})
-		for _, parts := range rules {
-			rule := &nftables.Rule{Table: t, Chain: ch}
-			for _, p := range parts {
-				rule.Exprs = append(rule.Exprs, p...)
-			}
-			c.AddRule(rule)
+		for _, pieces := range rules {
+			c.AddRule(&nftables.Rule{Table: t, Chain: ch, Exprs: slices.Concat(pieces...)})
 		}
 	}
-	type all = [][]expr.Any
+}
+
+// guardLoopback drops the packets from outside that route_localnet would let in.
+func guardLoopback(c *nftables.Conn, t *nftables.Table) {
+	foreign, drop := ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, "lo"), verdict(expr.VerdictDrop, "")
+	chainsOf(c, t)("loopback", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw,
+		rule{foreign, address(destAddr, loopback), drop},
+		rule{foreign, address(sourceAddr, loopback), drop})
+}
+
+// The chains that look published ports up.
+const (
+	publishChain = "publish"
+	membersChain = "publish-members"
+)
+
+// addRules adds the chains and rules of a bridge.
+func addRules(c *nftables.Conn, t *nftables.Table, r Config) {
+	chain := chainsOf(c, t)
 	drop, masquerade := verdict(expr.VerdictDrop, ""), []expr.Any{&expr.Masq{}}
-	foreign := ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, "lo")
 	fromBridge, notFromBridge := ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, r.Bridge), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, r.Bridge)
 	toBridge, notToBridge := ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, r.Bridge), ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, r.Bridge)
 	ours := address(sourceAddr, r.Subnet)
 
-	chain("loopback", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw,
-		all{foreign, address(destAddr, loopback), drop},
-		all{foreign, address(sourceAddr, loopback), drop})
-	// A port that listens at the machine's loopback is for containers, too: they reach it
-	// at the bridge's address.
-	chain("publish", "", nil, nil, all{lead(ports, netip.Addr{})}, all{lead(ports, netip.IPv4Unspecified())},
-		all{address(destAddr, netip.PrefixFrom(r.Subnet.Addr().Next(), 32)), lead(ports, netip.AddrFrom4([4]byte{127, 0, 0, 1}))})
-	publish := all{toMachine(), verdict(expr.VerdictJump, "publish")}
-	chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, publish)
-	chain("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest, publish)
+	guardLoopback(c, t)
+	for _, name := range []string{publishChain, membersChain} {
+		ports := portMap(t, name == membersChain)
+		// A port that listens at the machine's loopback is for containers, too: they reach it
+		// at the bridge's address.
+		chain(name, "", nil, nil, rule{lead(ports, netip.Addr{})}, rule{lead(ports, netip.IPv4Unspecified())},
+			rule{single(destAddr, r.Subnet.Addr().Next()), lead(ports, localhost)})
+	}
+	publish, forMembers := rule{toMachine(), verdict(expr.VerdictJump, publishChain)}, append(toMachine(), verdict(expr.VerdictJump, membersChain)...)
+	chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest,
+		publish, rule{fromOneOf(memberSet(t)), forMembers}, rule{fromBridge, forMembers})
+	chain("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest, publish, rule{forMembers})
 	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
-		all{toBridge, address(sourceAddr, loopback), masquerade},
-		all{ours, notToBridge, masquerade},
-		all{ours, toBridge, translated(expr.CmpOpNeq), masquerade})
+		rule{toBridge, address(sourceAddr, loopback), masquerade},
+		rule{ours, notToBridge, masquerade},
+		rule{ours, toBridge, translated(expr.CmpOpNeq), masquerade})
 	chain("unpublished", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter,
-		all{toBridge, notFromBridge, opens(), translated(expr.CmpOpEq), drop})
+		rule{toBridge, notFromBridge, opens(), translated(expr.CmpOpEq), drop})
 	if !r.AllowAgentPorts {
 		chain("agent", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter,
-			all{fromBridge, agentPorts(), {&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}}})
+			rule{fromBridge, agentPorts(), {&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}}})
 	}
 }

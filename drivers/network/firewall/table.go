@@ -2,7 +2,6 @@ package firewall
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -23,43 +22,8 @@ type Table struct {
 	// in which all was found as it should be.
 	handles  handles
 	verified uint32
-	// conn stays open: the kernel lets a socket wait when it is closed after a removal.
-	conn *nftables.Conn
-}
-
-// ask runs questions, and whatever else, over the connection.
-func (f *Table) ask(questions func(c *nftables.Conn) error) error {
-	if f.conn == nil {
-		conn, err := nftables.New(nftables.AsLasting())
-		if err != nil {
-			return fmt.Errorf("nftables: %w", err)
-		}
-		f.conn = conn
-	}
-	if err := questions(f.conn); err != nil {
-		// Answers to the rest may still come, and what was built be left.
-		return errors.Join(fmt.Errorf("nftables: %w", err), f.hangUp())
-	}
-	return nil
-}
-
-// run sends what build makes, in one transaction.
-func (f *Table) run(build func(c *nftables.Conn) error) error {
-	return f.ask(func(c *nftables.Conn) error {
-		if err := build(c); err != nil {
-			return err
-		}
-		return c.Flush()
-	})
-}
-
-func (f *Table) hangUp() error {
-	if f.conn == nil {
-		return nil
-	}
-	conn := f.conn
-	f.conn = nil
-	return conn.CloseLasting()
+	members  []netip.Addr // sorted
+	socket
 }
 
 // Close ends the connection; the rules stay.
@@ -89,14 +53,13 @@ type Target struct {
 	Addr    netip.Addr
 	Port    uint16
 	Network string
+	// MembersOnly ports accept this machine, its containers and the members.
+	MembersOnly bool
 }
 
 // New gives the table of a bridge in the network namespace of this process; Install
 // makes it.
 func New() *Table { return &Table{ports: map[Port]Target{}} }
-
-// maxElements bounds the elements of one message.
-const maxElements = 100
 
 func (k Port) bytes() []byte {
 	a := k.Addr.As4()
@@ -111,13 +74,23 @@ func element(k Port, v Target) nftables.SetElement {
 	return nftables.SetElement{Key: k.bytes(), Val: append(a[:], service(v.Port)...), Comment: v.Network}
 }
 
+const tablePrefix = "steppe-"
+
 func (f *Table) table() *nftables.Table {
-	return &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "steppe-" + f.rules.Bridge}
+	return &nftables.Table{Family: nftables.TableFamilyIPv4, Name: tablePrefix + f.rules.Bridge}
 }
 
-func portMap(t *nftables.Table) *nftables.Set {
+func memberSet(t *nftables.Table) *nftables.Set {
+	return &nftables.Set{Table: t, ID: 3, Name: "members", KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
+}
+
+func portMap(t *nftables.Table, membersOnly bool) *nftables.Set {
+	id, name := uint32(1), "ports"
+	if membersOnly {
+		id, name = 2, "member-ports"
+	}
 	return &nftables.Set{
-		Table: t, Name: "ports", IsMap: true, KeyByteOrder: binaryutil.BigEndian,
+		Table: t, ID: id, Name: name, IsMap: true, KeyByteOrder: binaryutil.BigEndian,
 		KeyType:  nftables.MustConcatSetType(nftables.TypeInetProto, nftables.TypeIPAddr, nftables.TypeInetService),
 		DataType: nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService),
 	}
@@ -135,15 +108,13 @@ func (f *Table) Install(r Config) error {
 func (f *Table) replace() error {
 	err := f.run(func(c *nftables.Conn) error {
 		t := f.table()
-		c.AddTable(t) // so that there is one to delete
-		c.DelTable(t)
+		dropTable(c, t)
 		c.AddTable(t)
-		set := portMap(t)
-		if err := c.AddSet(set, nil); err != nil {
+		if err := errors.Join(c.AddSet(portMap(t, false), nil), c.AddSet(portMap(t, true), nil), c.AddSet(memberSet(t), nil)); err != nil {
 			return err
 		}
-		addRules(c, t, set, f.rules)
-		return addElements(c, set, f.ports)
+		addRules(c, t, f.rules)
+		return errors.Join(f.changePorts(c.SetAddElements, f.ports), chunked(c.SetAddElements, memberSet(t), membersBut(f.members, nil)))
 	})
 	if err != nil {
 		return err
@@ -165,21 +136,47 @@ func (f *Table) Know(ports map[Port]Target) {
 	maps.Copy(f.ports, ports)
 }
 
-// addElements adds ports to the map, some in each message.
-func addElements(c *nftables.Conn, set *nftables.Set, ports map[Port]Target) error {
-	all := make([]nftables.SetElement, 0, len(ports))
+// changePorts adds or deletes ports, each in its map.
+func (f *Table) changePorts(change func(*nftables.Set, []nftables.SetElement) error, ports map[Port]Target) error {
+	all := map[bool][]nftables.SetElement{}
 	for k, v := range ports {
-		all = append(all, element(k, v))
+		all[v.MembersOnly] = append(all[v.MembersOnly], element(k, v))
 	}
-	for some := range slices.Chunk(all, maxElements) {
-		if err := c.SetAddElements(set, some); err != nil {
-			return err
-		}
-	}
-	return nil
+	return errors.Join(chunked(change, portMap(f.table(), false), all[false]), chunked(change, portMap(f.table(), true), all[true]))
 }
 
-// Publish adds ports. Where the kernel refuses them because its table is not what
+// SetMembers names the machines that reach ports with MembersOnly.
+func (f *Table) SetMembers(members []netip.Addr) error {
+	next := slices.DeleteFunc(slices.Clone(members), func(a netip.Addr) bool { return !a.Is4() })
+	slices.SortFunc(next, netip.Addr.Compare)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	was := f.members
+	if f.members = slices.Compact(next); !f.exists {
+		return nil
+	}
+	err := f.run(func(c *nftables.Conn) error {
+		set := memberSet(f.table())
+		return errors.Join(chunked(c.SetDeleteElements, set, membersBut(was, f.members)), chunked(c.SetAddElements, set, membersBut(f.members, was)))
+	})
+	if err == nil {
+		return nil
+	}
+	return f.replace()
+}
+
+// membersBut gives the elements of the members that a sorted list does not have.
+func membersBut(members, but []netip.Addr) []nftables.SetElement {
+	var out []nftables.SetElement
+	for _, a := range members {
+		if _, found := slices.BinarySearchFunc(but, a, netip.Addr.Compare); !found {
+			out = append(out, nftables.SetElement{Key: a.AsSlice()})
+		}
+	}
+	return out
+}
+
+// Publish adds or changes ports. Where the kernel refuses them because its table is not what
 // it should be, the table is replaced.
 func (f *Table) Publish(ports map[Port]Target) error {
 	if len(ports) == 0 {
@@ -187,8 +184,17 @@ func (f *Table) Publish(ports map[Port]Target) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	maps.Copy(f.ports, ports)
-	if f.run(func(c *nftables.Conn) error { return addElements(c, portMap(f.table()), ports) }) == nil {
+	moved := map[Port]Target{}
+	for k, v := range ports {
+		if was, ok := f.ports[k]; ok && was != v {
+			moved[k] = was
+		}
+		f.ports[k] = v
+	}
+	err := f.run(func(c *nftables.Conn) error {
+		return errors.Join(f.changePorts(c.SetDeleteElements, moved), f.changePorts(c.SetAddElements, ports))
+	})
+	if err == nil {
 		return nil
 	}
 	return f.replace()
@@ -198,25 +204,17 @@ func (f *Table) Publish(ports map[Port]Target) error {
 func (f *Table) Withdraw(ports []Port) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var gone []nftables.SetElement
+	gone := map[Port]Target{}
 	for _, k := range ports {
 		if v, ok := f.ports[k]; ok {
-			gone = append(gone, element(k, v))
+			gone[k] = v
 			delete(f.ports, k)
 		}
 	}
 	if len(gone) == 0 || !f.exists {
 		return nil
 	}
-	err := f.run(func(c *nftables.Conn) error {
-		for some := range slices.Chunk(gone, maxElements) {
-			if err := c.SetDeleteElements(portMap(f.table()), some); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err == nil {
+	if f.run(func(c *nftables.Conn) error { return f.changePorts(c.SetDeleteElements, gone) }) == nil {
 		return nil
 	}
 	return f.replace()
@@ -231,8 +229,7 @@ func (f *Table) Remove(bridge string) error {
 		return err
 	}
 	err := f.run(func(c *nftables.Conn) error {
-		c.AddTable(f.table()) // so that there is one to delete
-		c.DelTable(f.table())
+		dropTable(c, f.table())
 		return nil
 	})
 	f.exists = f.exists && err != nil

@@ -79,20 +79,25 @@ func (f *Table) same(c *nftables.Conn, chains []*nftables.Chain) (bool, error) {
 	if err != nil || len(found) == 0 || !maps.EqualFunc(found, f.handles, slices.Equal) {
 		return false, err
 	}
-	elements, err := c.GetSetElements(portMap(f.table()))
-	if err != nil {
-		return false, err
-	}
-	if len(elements) != len(f.ports) {
-		return false, nil
-	}
-	for _, e := range elements {
-		k, v, ok := parseElement(e)
-		if want, has := f.ports[k]; !ok || !has || want.Addr != v.Addr || want.Port != v.Port {
-			return false, nil
+	ports := map[Port]Target{}
+	for _, membersOnly := range []bool{false, true} {
+		elements, err := c.GetSetElements(portMap(f.table(), membersOnly))
+		if err != nil {
+			return false, err
+		}
+		for _, e := range elements {
+			k, v, _ := parseElement(e)
+			v.MembersOnly, v.Network = membersOnly, f.ports[k].Network
+			ports[k] = v
 		}
 	}
-	return true, nil
+	elements, err := c.GetSetElements(memberSet(f.table()))
+	members := make([]netip.Addr, len(elements))
+	for i, e := range elements {
+		members[i], _ = netip.AddrFromSlice(e.Key)
+	}
+	slices.SortFunc(members, netip.Addr.Compare)
+	return maps.Equal(ports, f.ports) && slices.Equal(members, f.members), err
 }
 
 // read gives the rules of the table as the kernel has them; none when there is no table.

@@ -1,0 +1,235 @@
+package bridge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/drivers/network/dns"
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/drivers/network/vip"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// services is the catalogue and what serves it. Balancer and name server run while there
+// is a service, or a network on the bridge.
+type services struct {
+	balancer *vip.Balancer
+	names    *dns.Names
+	unsaved  chan struct{}
+	saving   sync.Mutex // taken before mu
+
+	// mu is taken after network.mu and before Driver.base.
+	mu        sync.Mutex
+	all       map[plugins.ServiceName]*plugins.Service
+	addresses netip.Prefix // invalid without services
+	members   []netip.Addr
+	server    *dns.Server
+	rules     firewall.ServicesConfig // what the balancer was last told
+	present   bool                    // the kernel may have something of the balancer
+	complaint string
+}
+
+var _ plugins.ServiceBalancer = (*Driver)(nil)
+
+// SyncServices implements plugins.ServiceBalancer.
+func (d *Driver) SyncServices(_ context.Context, u *plugins.ServiceUpdate) error {
+	if !isRoot() {
+		if len(u.Services) == 0 {
+			return nil
+		}
+		return errors.New("virtual addresses and names of services need root: start the agent as root")
+	}
+	s := &d.services
+	s.mu.Lock()
+	var refusal error
+	if next := cmp.Or(u.Range.Masked(), s.addresses); (len(u.Services) > 0 || !u.Full && len(s.all) > 0) && (u.Full || next != s.addresses) {
+		// A range in use goes on when a route comes later. A new one is not taken, and no name leads into it.
+		if refusal = checkRange(next, d.settings()); refusal != nil && next != s.addresses {
+			u = &plugins.ServiceUpdate{Full: true, Members: s.membersAfter(u)}
+		}
+	}
+	err := d.update(u)
+	empty := len(s.all) == 0
+	s.mu.Unlock()
+	d.followUpstreams()
+	if empty {
+		return errors.Join(refusal, err, d.save())
+	}
+	select {
+	case s.unsaved <- struct{}{}:
+	default:
+	}
+	return errors.Join(refusal, err)
+}
+
+func (s *services) membersAfter(u *plugins.ServiceUpdate) []netip.Addr {
+	if u.Full || len(u.Members) > 0 {
+		return u.Members
+	}
+	return s.members
+}
+
+// update takes an update into the catalogue, the kernel and the names. services.mu is held.
+func (d *Driver) update(u *plugins.ServiceUpdate) error {
+	s := &d.services
+	removed := u.Removed
+	if u.Full {
+		removed = slices.Collect(maps.Keys(s.all))
+	}
+	for _, name := range removed {
+		delete(s.all, name)
+	}
+	for _, service := range u.Services {
+		s.all[service.ServiceName] = service
+	}
+	if s.addresses = cmp.Or(u.Range.Masked(), s.addresses); len(s.all) == 0 {
+		s.addresses = netip.Prefix{}
+	}
+	var err error
+	if s.members = s.membersAfter(u); u.Full || len(u.Members) > 0 {
+		err = d.firewall.SetMembers(s.members)
+	}
+	// A name is given out when its address works, but a new server must deny none.
+	if s.server == nil {
+		s.names.Update(u.Services, removed)
+	} else {
+		defer s.names.Update(u.Services, removed)
+	}
+	return errors.Join(err, d.balance(u.Services, removed))
+}
+
+// serve starts or ends balancer and name server after a change of the networks.
+func (d *Driver) serve() error {
+	d.services.mu.Lock()
+	defer d.services.mu.Unlock()
+	return d.balance(nil, nil)
+}
+
+// balance passes a change on to the kernel. services.mu is held.
+func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceName) error {
+	s := &d.services
+	if len(s.all) == 0 && !d.inUse() {
+		if !s.present {
+			return nil
+		}
+		err := s.balancer.Remove()
+		s.stopServer()
+		s.present = err != nil
+		return err
+	}
+	if s.server == nil {
+		s.present = true
+		if err := s.balancer.Prepare(uplinkMTU()); err != nil {
+			return err
+		}
+		server, err := dns.Listen(firewall.Resolver, dns.Config{Names: s.names, Asker: d.asker, Forwarders: d.forwarders, Log: d.log})
+		if err != nil {
+			return err
+		}
+		s.server, changed = server, slices.Collect(maps.Values(s.all))
+	}
+	rules := firewall.ServicesConfig{
+		Bridge: cmp.Or(d.used().Bridge, d.settings().bridge), Range: s.addresses, ResolverUDP: s.server.UDP, ResolverTCP: s.server.TCP,
+	}
+	if rules == s.rules && len(changed)+len(removed) == 0 {
+		return nil
+	}
+	s.rules = rules
+	return s.balancer.Sync(rules, changed, removed)
+}
+
+func (s *services) stopServer() {
+	if s.server != nil {
+		s.server.Close()
+	}
+	s.server, s.rules = nil, firewall.ServicesConfig{}
+}
+
+func (s *services) close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopServer()
+	return s.balancer.Close()
+}
+
+// repairServices repairs rules, link and route of the balancer, and lists what was missing.
+func (d *Driver) repairServices() (repaired []string) {
+	s := &d.services
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.present {
+		return nil
+	}
+	err := d.balance(nil, nil)
+	if err == nil && s.server != nil {
+		repaired, err = s.balancer.Reconcile()
+	}
+	if err != nil && err.Error() != s.complaint {
+		d.log.Error("cannot repair the addresses and names of services", "error", err)
+	}
+	s.complaint = fmt.Sprint(err)
+	return repaired
+}
+
+// loadServices serves the catalogue of an earlier process, or removes what that has left.
+func (d *Driver) loadServices() {
+	if !isRoot() {
+		return
+	}
+	s := &d.services
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u := &plugins.ServiceUpdate{}
+	if !d.files.read(d.files.services(), u) || slices.Contains(u.Services, nil) {
+		u = &plugins.ServiceUpdate{}
+	}
+	s.present = s.balancer.Present()
+	if err := d.update(u); err != nil {
+		d.log.Error("cannot serve the services of an earlier process", "error", err)
+	}
+}
+
+// savePause is the least time between two writes of the catalogue.
+const savePause = 50 * time.Millisecond
+
+// keep writes the catalogue after changes, until ctx ends.
+func (d *Driver) keep(ctx context.Context) {
+	for ctx.Err() == nil || len(d.services.unsaved) > 0 {
+		select {
+		case <-d.services.unsaved:
+		case <-ctx.Done():
+			continue
+		}
+		began := time.Now()
+		if err := d.save(); err != nil {
+			d.log.Warn("cannot keep the services for the next process", "error", err)
+		}
+		select {
+		case <-time.After(max(savePause, 10*time.Since(began))): // a large catalogue takes a tenth of a core
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (d *Driver) save() error {
+	s := &d.services
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	s.mu.Lock()
+	u := &plugins.ServiceUpdate{Full: true, Range: s.addresses, Members: s.members, Services: slices.Collect(maps.Values(s.all))}
+	s.mu.Unlock()
+	if len(u.Services) == 0 {
+		return remove(d.files.services())
+	}
+	if err := d.files.prepare(); err != nil {
+		return err
+	}
+	return d.files.write(d.files.services(), u)
+}

@@ -1,0 +1,212 @@
+package dns
+
+import (
+	"cmp"
+	"encoding/hex"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/net/publicsuffix"
+
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	defaultNamespace = "default"
+	// addrZone has a name for each address, in hexadecimal: an SRV record needs one.
+	addrZone = "addr.steppe"
+)
+
+// Names finds services by name. It is safe for concurrent use.
+type Names struct {
+	mu sync.RWMutex
+	// services are keyed in lower case. Of names that differ in case only, the lower one is first.
+	services map[plugins.ServiceName][]*plugins.Service
+}
+
+// NewNames knows no service.
+func NewNames() *Names { return &Names{services: map[plugins.ServiceName][]*plugins.Service{}} }
+
+func folded(n plugins.ServiceName) plugins.ServiceName {
+	return plugins.ServiceName{Namespace: strings.ToLower(n.Namespace), Name: strings.ToLower(n.Name)}
+}
+
+// Update replaces some services and removes others, at once. The services must not change afterwards.
+func (n *Names) Update(services []*plugins.Service, removed []plugins.ServiceName) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, name := range removed {
+		n.remove(name)
+	}
+	for _, s := range services {
+		n.remove(s.ServiceName)
+		key := folded(s.ServiceName)
+		n.services[key] = append(n.services[key], s)
+		slices.SortFunc(n.services[key], func(a, b *plugins.Service) int {
+			return cmp.Or(cmp.Compare(b.Namespace, a.Namespace), cmp.Compare(b.Name, a.Name))
+		})
+	}
+}
+
+func (n *Names) remove(name plugins.ServiceName) {
+	key := folded(name)
+	n.services[key] = slices.DeleteFunc(n.services[key], func(s *plugins.Service) bool { return s.ServiceName == name })
+	if len(n.services[key]) == 0 {
+		delete(n.services, key)
+	}
+}
+
+// below gives what stands before a zone in a name.
+func below(name, zone string) (string, bool) {
+	if name == zone {
+		return "", true
+	}
+	return strings.CutSuffix(name, "."+zone)
+}
+
+func cutLast(name, separator string) (before, last string) {
+	i := strings.LastIndex(name, separator)
+	return name[:max(i, 0)], name[i+1:]
+}
+
+// privateDomains are top-level domains that sites use for themselves.
+var privateDomains = []string{"corp", "example", "home", "internal", "intranet", "lan", "local", "localdomain", "private", "test"}
+
+// mayBePublic tells whether a name ends in a top-level domain that is in use elsewhere.
+func mayBePublic(name string) bool {
+	_, top := cutLast(name, ".")
+	suffix, icann := publicsuffix.PublicSuffix(name)
+	return icann || suffix != top || slices.Contains(privateDomains, top)
+}
+
+// find looks a lower-case name up for a namespace. zone is set if the name is in one of ours.
+func (n *Names) find(name, asker string) (found *match, zone string) {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	l := lookup{n, cmp.Or(asker, defaultNamespace)}
+	if text, ok := below(name, addrZone); ok && text != "" {
+		b, err := hex.DecodeString(text)
+		if addr, ok := netip.AddrFromSlice(b); ok && err == nil {
+			found = &match{service: &plugins.Service{Address: addr}}
+		}
+		return found, "steppe"
+	}
+	for _, zone := range []string{plugins.ServiceDomain, "svc.cluster.local", "svc"} {
+		if rest, ok := below(name, zone); ok {
+			found = l.qualified(rest)
+			if found == nil && zone == "svc" {
+				found = l.in(l.asker, name) // a service may be called svc
+			}
+			if found == nil && !strings.Contains(rest, ".") {
+				found = parent
+			}
+			return found, zone
+		}
+	}
+	if rest, ok := below(name, "consul"); ok {
+		return cmp.Or(l.consul(rest), l.in(l.asker, name), parents[name]), "consul"
+	}
+	if _, ok := below(name, "localhost"); ok {
+		return nil, ""
+	}
+	found = cmp.Or(l.in(l.asker, name), l.qualified(name))
+	for _, zone := range []string{"steppe", "cluster.local", defaultNamespace} {
+		if _, ok := below(name, zone); ok {
+			return cmp.Or(found, parents[name]), zone
+		}
+	}
+	return found, ""
+}
+
+// parent is a name without records. Some resolvers would take its denial for that of all names below it.
+var (
+	parent  = &match{service: &plugins.Service{}}
+	parents = map[string]*match{"steppe": parent, addrZone: parent, "cluster.local": parent, "consul": parent, "service.consul": parent}
+)
+
+// lookup is the view of one namespace; Names.mu is held.
+type lookup struct {
+	names *Names
+	asker string
+}
+
+func (l lookup) service(namespace, name string) *plugins.Service {
+	// The asker's namespace and the default one never mean another that differs in case.
+	exact := ""
+	if strings.EqualFold(namespace, l.asker) {
+		exact = l.asker
+	} else if namespace == defaultNamespace {
+		exact = namespace
+	}
+	for _, s := range l.names.services[plugins.ServiceName{Namespace: strings.ToLower(namespace), Name: name}] {
+		if exact == "" || s.Namespace == exact {
+			return s
+		}
+	}
+	return nil
+}
+
+// qualified finds a name that ends in its namespace.
+func (l lookup) qualified(name string) *match {
+	rest, namespace := cutLast(name, ".")
+	return l.in(namespace, rest)
+}
+
+// in finds db, 0.db, db-0.db, db-0, _db._tcp and _port._tcp.db in a namespace.
+func (l lookup) in(namespace, name string) *match {
+	if s := l.service(namespace, name); s != nil {
+		return &match{service: s}
+	}
+	instance := func(service, id string) *match {
+		s := l.service(namespace, service)
+		if s == nil || id == "" || !s.Instances[id].IsValid() && !slices.ContainsFunc(s.Endpoints, func(e plugins.Endpoint) bool { return e.Instance == id }) {
+			return nil
+		}
+		return &match{service: s, instance: id}
+	}
+	for i, c := range name {
+		if c != '.' {
+			continue
+		}
+		head, service := name[:i], name[i+1:]
+		if m := instance(service, strings.TrimPrefix(head, service+"-")); m != nil {
+			return m
+		}
+		if proto, rest, _ := strings.Cut(service, "."); strings.HasPrefix(head, "_") && (proto == "_tcp" || proto == "_udp") {
+			if s := l.service(namespace, cmp.Or(rest, head[1:])); s != nil {
+				return &match{service: s}
+			}
+		}
+	}
+	return instance(cutLast(name, "-"))
+}
+
+// consul finds NAME.service and NAME.service.DATACENTER, where NAME may also be TAG.web or
+// _web._TAG. These names have no namespace: the asker's is tried, then the default one.
+func (l lookup) consul(name string) *match {
+	rest, ok := below(name, "service")
+	if !ok {
+		name, _ = cutLast(name, ".")
+		if rest, ok = below(name, "service"); !ok {
+			return nil
+		}
+	}
+	tag, service, _ := strings.Cut(rest, ".")
+	if head, last := cutLast(rest, "."); strings.HasPrefix(head, "_") && strings.HasPrefix(last, "_") {
+		tag, service = last[1:], head[1:]
+	}
+	for _, namespace := range []string{l.asker, defaultNamespace} {
+		if m := l.in(namespace, rest); m != nil {
+			return m
+		}
+		if s := l.service(namespace, service); s != nil {
+			if m := (&match{service: s, tag: tag}); slices.ContainsFunc(s.Endpoints, m.tagged) {
+				return m
+			}
+			return nil
+		}
+	}
+	return nil
+}

@@ -1,0 +1,121 @@
+package dns
+
+import (
+	"encoding/hex"
+	"math"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/miekg/dns"
+
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// Seconds for which an answer may be kept. A virtual address stays; instances and denials change.
+const (
+	addressTTL  = 5
+	changingTTL = 1
+)
+
+// match is what a name means: a service, one of its instances, or those with a tag.
+type match struct {
+	service       *plugins.Service
+	instance, tag string
+}
+
+func (m *match) tagged(e plugins.Endpoint) bool {
+	return m.tag == "" || slices.ContainsFunc(e.Tags, func(tag string) bool { return strings.EqualFold(tag, m.tag) })
+}
+
+// endpoints are in random order, because most clients take the first record.
+func (m *match) endpoints() []*plugins.Endpoint {
+	var out []*plugins.Endpoint
+	for i, e := range m.service.Endpoints {
+		if m.instance != "" && e.Instance == m.instance || m.instance == "" && e.Ready && m.tagged(e) {
+			out = append(out, &m.service.Endpoints[i])
+		}
+	}
+	rand.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })
+	return out
+}
+
+func (m *match) addresses() (addrs []netip.Addr, ttl uint32) {
+	s := m.service
+	hasPort := len(s.Endpoints) == 0 || slices.ContainsFunc(s.Endpoints, func(e plugins.Endpoint) bool { return e.Port != 0 })
+	virtual := s.Address
+	if m.instance != "" {
+		virtual = s.Instances[m.instance]
+	} else if s.Headless || m.tag != "" {
+		virtual = netip.Addr{}
+	}
+	if hasPort && virtual.IsValid() {
+		return []netip.Addr{virtual}, addressTTL
+	}
+	seen := map[netip.Addr]bool{}
+	for _, e := range m.endpoints() {
+		addr := s.Instances[e.Instance]
+		if !hasPort || !addr.IsValid() {
+			addr = e.Announced.Addr()
+		}
+		if addr.IsValid() && !seen[addr] {
+			seen[addr], addrs = true, append(addrs, addr)
+		}
+	}
+	return addrs, changingTTL
+}
+
+func header(name string, kind uint16, ttl uint32) dns.RR_Header {
+	return dns.RR_Header{Name: name, Rrtype: kind, Class: dns.ClassINET, Ttl: ttl}
+}
+
+func addressRecord(name string, addr netip.Addr, ttl uint32) dns.RR {
+	if addr.Is4() {
+		return &dns.A{Hdr: header(name, dns.TypeA, ttl), A: addr.AsSlice()}
+	}
+	return &dns.AAAA{Hdr: header(name, dns.TypeAAAA, ttl), AAAA: addr.AsSlice()}
+}
+
+func (m *match) srv(name string) (answer, extra []dns.RR) {
+	seen, named := map[netip.AddrPort]bool{}, map[netip.Addr]bool{}
+	for _, e := range m.endpoints() {
+		if !e.Announced.IsValid() || seen[e.Announced] {
+			continue
+		}
+		addr := e.Announced.Addr()
+		target := hex.EncodeToString(addr.AsSlice()) + "." + addrZone + "."
+		answer = append(answer, &dns.SRV{
+			Hdr: header(name, dns.TypeSRV, changingTTL), Priority: 1, Weight: uint16(max(0, min(e.Weight, math.MaxUint16))), Port: e.Announced.Port(), Target: target,
+		})
+		if !named[addr] {
+			extra = append(extra, addressRecord(target, addr, addressTTL))
+		}
+		seen[e.Announced], named[addr] = true, true
+	}
+	return answer, extra
+}
+
+// answer answers for a match; nil is a name that does not exist.
+func (m *match) answer(q *dns.Msg, zone string) *dns.Msg {
+	out := reply(q, dns.RcodeSuccess)
+	out.Authoritative = true
+	switch question := q.Question[0]; {
+	case m == nil:
+		out.Rcode = dns.RcodeNameError
+	case question.Qclass != dns.ClassINET && question.Qclass != dns.ClassANY:
+	case question.Qtype == dns.TypeSRV:
+		out.Answer, out.Extra = m.srv(question.Name)
+	default:
+		addrs, ttl := m.addresses()
+		for _, addr := range addrs {
+			if r := addressRecord(question.Name, addr, ttl); question.Qtype == r.Header().Rrtype || question.Qtype == dns.TypeANY {
+				out.Answer = append(out.Answer, r)
+			}
+		}
+	}
+	if len(out.Answer) == 0 { // caches take the life of a denial from this record
+		out.Ns = []dns.RR{&dns.SOA{Hdr: header(zone+".", dns.TypeSOA, changingTTL), Ns: "ns.steppe.", Mbox: "hostmaster.steppe.", Serial: 1, Minttl: changingTTL}}
+	}
+	return out
+}

@@ -1,0 +1,194 @@
+// Package dns is a node's name server: it answers for services and forwards the rest.
+//
+//	names := dns.NewNames()
+//	names.Update(services, nil)
+//	s, err := dns.Listen(addr, dns.Config{Names: names, Asker: namespaceOf, Forwarders: list, Log: log})
+//
+// Invariants:
+//
+//   - The zones steppe, svc, default, cluster.local and consul are never forwarded.
+//   - A service hides no public name from the machine or from another namespace. A short name
+//     that ends like a public one is a service's only after a forwarder has denied it.
+//   - No other name of a service waits for a forwarder.
+//   - Questions in flight and TCP connections are bounded.
+package dns
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/miekg/dns"
+	"golang.org/x/net/netutil"
+)
+
+const (
+	// maxDatagram is the largest answer over UDP: common networks do not fragment it.
+	maxDatagram    = 1232
+	maxConnections = 1024
+	// readBuffer takes a burst of some thousand questions.
+	readBuffer = 4 << 20
+)
+
+// Config is what a server works with.
+type Config struct {
+	Names *Names
+	// Asker gives the namespace of a container, "" for the machine, and false for a stranger.
+	Asker func(netip.Addr) (namespace string, ok bool)
+	// Forwarders gives the servers for other names, and the machine's search domains.
+	// It is called at most once a second.
+	Forwarders func() (servers []netip.AddrPort, searches []string)
+	Log        *slog.Logger
+}
+
+// Server answers over UDP and TCP.
+type Server struct {
+	// UDP and TCP are the ports of its sockets.
+	UDP, TCP uint16
+
+	config  Config
+	forward *forwarding
+	servers []*dns.Server
+	serving sync.WaitGroup
+}
+
+// Listen serves at free ports of addr until Close.
+func Listen(addr netip.Addr, c Config) (*Server, error) {
+	udp, err := net.ListenUDP("udp4", &net.UDPAddr{IP: addr.AsSlice()})
+	if err != nil {
+		return nil, fmt.Errorf("name server: %w", err)
+	}
+	tcp, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: addr.AsSlice()})
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("name server: %w", err), udp.Close())
+	}
+	_ = udp.SetReadBuffer(readBuffer) // a smaller one works, too
+	s := &Server{
+		UDP: addrOf(udp.LocalAddr()).Port(), TCP: addrOf(tcp.Addr()).Port(), config: c, forward: newForwarding(c),
+		servers: []*dns.Server{{PacketConn: udp, UDPSize: maxDatagram}, {Listener: netutil.LimitListener(timedListener{tcp}, maxConnections), MaxTCPQueries: -1}},
+	}
+	for _, server := range s.servers {
+		started := make(chan struct{})
+		server.Handler, server.NotifyStartedFunc = dns.HandlerFunc(s.serve), sync.OnceFunc(func() { close(started) })
+		s.serving.Go(func() {
+			defer server.NotifyStartedFunc()
+			if err := server.ActivateAndServe(); err != nil {
+				c.Log.Error("the name server has ended", "error", err)
+			}
+		})
+		<-started
+	}
+	return s, nil
+}
+
+// Close ends the server and its questions in flight.
+func (s *Server) Close() {
+	s.forward.cancel()
+	for _, server := range s.servers {
+		_ = server.Shutdown() // it fails if the server has ended already
+	}
+	s.serving.Wait()
+	s.forward.probes.Wait()
+}
+
+func addrOf(a net.Addr) netip.AddrPort {
+	return a.(interface{ AddrPort() netip.AddrPort }).AddrPort()
+}
+
+func (s *Server) serve(w dns.ResponseWriter, q *dns.Msg) {
+	network := w.RemoteAddr().Network()
+	m := s.answer(q, addrOf(w.RemoteAddr()).Addr().Unmap(), network)
+	size := dns.MinMsgSize
+	if opt := q.IsEdns0(); opt != nil {
+		size = min(int(opt.UDPSize()), maxDatagram)
+		if m.IsEdns0() == nil {
+			m.SetEdns0(maxDatagram, opt.Do())
+		}
+	}
+	if network == "tcp" {
+		size = dns.MaxMsgSize
+	}
+	m.Truncate(size)
+	if w.WriteMsg(m) != nil {
+		_ = w.Close() // the client asks again
+	}
+}
+
+func reply(q *dns.Msg, code int) *dns.Msg {
+	m := new(dns.Msg).SetRcode(q, code)
+	m.RecursionAvailable = true
+	return m
+}
+
+func (s *Server) answer(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
+	namespace, known := s.config.Asker(from)
+	switch {
+	case !known:
+		return reply(q, dns.RcodeRefused)
+	case len(q.Question) != 1:
+		return reply(q, dns.RcodeFormatError)
+	case q.Opcode != dns.OpcodeQuery, q.Question[0].Qtype == dns.TypeAXFR, q.Question[0].Qtype == dns.TypeIXFR:
+		return reply(q, dns.RcodeNotImplemented)
+	}
+	name := strings.ToLower(strings.TrimSuffix(q.Question[0].Name, "."))
+	if s.forward.returned(name) {
+		return reply(q, dns.RcodeNameError)
+	}
+	found, zone := s.config.Names.find(name, namespace)
+	if zone != "" {
+		return found.answer(q, zone)
+	}
+	if found == nil || asksForZone(q.Question[0].Qtype) {
+		return s.forward.ask(q, from, network)
+	}
+	if !strings.Contains(name, ".") || found.service.Namespace == namespace {
+		return found.answer(q, name)
+	}
+	servers, searches := s.forward.current()
+	for _, domain := range searches {
+		// Resolvers try these names for every short one, so even a free one is not a service's.
+		if _, ok := below(name, strings.ToLower(strings.TrimSuffix(domain, "."))); ok {
+			return s.forward.ask(q, from, network)
+		}
+	}
+	if len(servers) > 0 && mayBePublic(name) {
+		if m := s.forward.ask(q, from, network); m.Rcode != dns.RcodeNameError || len(m.Answer) > 0 {
+			return m
+		}
+	}
+	return found.answer(q, name)
+}
+
+// asksForZone tells the questions of resolvers about a domain such as "com" from those for a service of that name.
+func asksForZone(kind uint16) bool {
+	return kind == dns.TypeNS || kind == dns.TypeSOA || kind == dns.TypeDS || kind == dns.TypeDNSKEY
+}
+
+// writeTimeout ends a connection whose client does not read. The library sets no such deadline.
+const writeTimeout = 2 * time.Second
+
+type timedListener struct{ net.Listener }
+
+// Accept implements net.Listener.
+func (l timedListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return timedConn{c}, nil
+}
+
+type timedConn struct{ net.Conn }
+
+// Write implements net.Conn.
+func (c timedConn) Write(b []byte) (int, error) {
+	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(b)
+}

@@ -1,0 +1,52 @@
+package firewall
+
+import (
+	"errors"
+	"net/netip"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+)
+
+// Inside are the rules within a network's own namespace. They do what a sidecar proxy would.
+type Inside struct {
+	// Upstreams lead from a local address, or from all with 0.0.0.0, to a virtual one.
+	// An invalid destination has no rule, so its connections are refused.
+	Upstreams map[netip.AddrPort]netip.AddrPort
+	// Loopback are the ports whose connections from outside go to 127.0.0.1.
+	Loopback []uint16
+}
+
+// Install replaces the rules in the network namespace of the calling thread. The chains
+// stay when they are empty, because open connections are translated only while there are some.
+func (in Inside) Install() error {
+	var local, incoming []rule
+	for _, proto := range protocols {
+		for from, to := range in.Upstreams {
+			at := single(destAddr, from.Addr())
+			if from.Addr().IsUnspecified() {
+				at = toMachine()
+			}
+			if to.IsValid() {
+				local = append(local, rule{at, protocol(proto), toPort(from.Port()), dnat(to)})
+			}
+		}
+		for _, port := range in.Loopback {
+			incoming = append(incoming, rule{toMachine(), protocol(proto), toPort(port), dnat(netip.AddrPortFrom(localhost, port))})
+		}
+	}
+	var s socket
+	err := s.run(func(c *nftables.Conn) error {
+		t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "steppe"}
+		dropTable(c, t)
+		c.AddTable(t)
+		guardLoopback(c, t)
+		chain := chainsOf(c, t)
+		chain("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest, local...)
+		chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, incoming...)
+		chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
+			rule{ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, "lo"), address(sourceAddr, loopback), {&expr.Masq{}}})
+		return nil
+	})
+	return errors.Join(err, s.hangUp())
+}

@@ -1,0 +1,379 @@
+package firewall
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// The addresses of the node's name server. Rules lead their port 53 to its sockets, so that
+// other programs can bind port 53.
+var (
+	// Resolver is asked by containers. It is also the source of the machine's connections to services.
+	Resolver = netip.MustParseAddr("169.254.53.53")
+	// HostResolver is asked by programs of the machine.
+	HostResolver = netip.MustParseAddr(plugins.HostResolver)
+)
+
+// DNSPort is the port that is asked at Resolver and HostResolver.
+const DNSPort = 53
+
+// Slots maps a virtual address and port to its targets. A connection takes one slot at
+// random, so a target with more weight has several.
+type Slots map[netip.AddrPort][]netip.AddrPort
+
+// ServicesConfig is what the rules for services depend on.
+type ServicesConfig struct {
+	Bridge string
+	// Range is invalid while there are no services.
+	Range netip.Prefix
+	// ResolverUDP and ResolverTCP are the ports of the name server's sockets at Resolver.
+	ResolverUDP, ResolverTCP uint16
+}
+
+// Services is the table that balances virtual addresses, in two lookups:
+//
+//	map services    240.96.0.1 . 80     → jump pick-3
+//	chain pick-3    draws a slot from 0 to 2; all services with three slots share it
+//	map endpoints   240.96.0.1 . 80 . 2 → 172.26.64.2 . 8080
+//
+// It is not safe for concurrent use.
+type Services struct {
+	socket
+	table               *nftables.Table
+	services, endpoints *nftables.Set
+	config              ServicesConfig
+	// chains describe the installed chains as the kernel gave them back.
+	chains map[string]string
+	// verified is the generation in which the table was last known to be right.
+	verified uint32
+}
+
+// NewServices gives the table of a name; Install makes it.
+func NewServices(name string) *Services {
+	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: name}
+	pair := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService)
+	// nft lists only types of a fixed size, and a mark is a number in the machine's byte order.
+	slot := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService, nftables.TypeMark)
+	return &Services{
+		table:     t,
+		services:  &nftables.Set{Table: t, ID: 1, Name: "services", IsMap: true, KeyType: pair, DataType: nftables.TypeVerdict},
+		endpoints: &nftables.Set{Table: t, ID: 2, Name: "endpoints", IsMap: true, KeyType: slot, DataType: pair},
+	}
+}
+
+// Close ends the connection; the rules stay.
+func (s *Services) Close() error { return s.hangUp() }
+
+// Remove removes the table; none is fine.
+func (s *Services) Remove() error {
+	return s.run(func(c *nftables.Conn) error {
+		dropTable(c, s.table)
+		return nil
+	})
+}
+
+// Install replaces the table in one transaction.
+func (s *Services) Install(config ServicesConfig, slots Slots) error {
+	s.config, s.chains = config, map[string]string{}
+	var err error
+	if s.verified, err = generation(); err != nil {
+		return err
+	}
+	err = s.commit(func(c *nftables.Conn) error {
+		dropTable(c, s.table)
+		c.AddTable(s.table)
+		if err := errors.Join(c.AddSet(s.services, nil), c.AddSet(s.endpoints, nil)); err != nil {
+			return err
+		}
+		s.addRules(c)
+		for _, n := range s.missingPicks(slots) {
+			s.addPick(c, n)
+		}
+		return s.changeElements(c, nil, slots)
+	})
+	if err != nil {
+		return err
+	}
+	return s.noteChains()
+}
+
+// Change gives the keys of next their slots, in one transaction; none removes a key.
+// was has the slots that are installed.
+func (s *Services) Change(was, next Slots) error {
+	// New chains come first: a packet that is under way during a commit would find them empty.
+	if missing := s.missingPicks(next); len(missing) > 0 {
+		err := s.commit(func(c *nftables.Conn) error {
+			for _, n := range missing {
+				s.addPick(c, n)
+			}
+			return nil
+		})
+		if err := errors.Join(err, s.noteChains()); err != nil {
+			return err
+		}
+	}
+	return s.commit(func(c *nftables.Conn) error { return s.changeElements(c, was, next) })
+}
+
+// Lead has this table decide on the machine's own connections before those of other agents.
+// The kernel runs the newest of the chains with one priority first.
+func (s *Services) Lead() error {
+	return s.commit(func(c *nftables.Conn) error {
+		local := &nftables.Chain{Table: s.table, Name: "local"}
+		c.FlushChain(local)
+		c.DelChain(local)
+		s.addLocal(c)
+		return nil
+	})
+}
+
+// commit runs a transaction. The table stays verified if nobody else has made one.
+func (s *Services) commit(build func(c *nftables.Conn) error) error {
+	if err := s.run(build); err != nil {
+		return err
+	}
+	now, err := generation()
+	if now == s.verified+1 {
+		s.verified = now
+	}
+	return err
+}
+
+func pickName(slots int) string { return fmt.Sprint("pick-", slots) }
+
+func (s *Services) missingPicks(slots Slots) []int {
+	missing := map[int]bool{}
+	for _, targets := range slots {
+		if n := len(targets); n > 0 && s.chains[pickName(n)] == "" {
+			missing[n] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(missing))
+}
+
+// destination loads "ip daddr . th dport".
+func destination() []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: destAddr, Len: 4},
+		&expr.Payload{DestRegister: second, Base: expr.PayloadBaseTransportHeader, Offset: destPort, Len: 2},
+	}
+}
+
+func (s *Services) addPick(c *nftables.Conn, slots int) {
+	draw := func(n int) rule {
+		return rule{destination(), {
+			&expr.Numgen{Register: third, Modulus: uint32(n), Type: unix.NFT_NG_RANDOM},
+			&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: s.endpoints.Name, SetID: s.endpoints.ID},
+			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: first, RegProtoMin: second, Specified: true},
+		}}
+	}
+	// The second rule serves a packet whose slot went away between the two lookups.
+	chainsOf(c, s.table)(pickName(slots), "", nil, nil, draw(slots), draw(1))
+}
+
+// beforePorts runs a chain before that of published ports, which may have port 53 of all addresses.
+var beforePorts = nftables.ChainPriorityRef(*nftables.ChainPriorityNATDest - 10)
+
+func (s *Services) addRules(c *nftables.Conn) {
+	chain := chainsOf(c, s.table)
+	lookup := []expr.Any{&expr.Lookup{SourceRegister: first, IsDestRegSet: true, SetName: s.services.Name, SetID: s.services.ID}}
+	var balance []rule
+	for _, proto := range protocols {
+		port := s.config.ResolverUDP
+		if proto == unix.IPPROTO_TCP {
+			port = s.config.ResolverTCP
+		}
+		balance = append(balance, rule{protocol(proto), destination(), lookup})
+		for _, addr := range []netip.Addr{Resolver, HostResolver} {
+			balance = append(balance, rule{single(destAddr, addr), protocol(proto), toPort(DNSPort), dnat(netip.AddrPortFrom(Resolver, port))})
+		}
+	}
+	chain("balance", "", nil, nil, balance...)
+	var refuse []rule
+	if r := s.config.Range; r.IsValid() {
+		const portUnreachable = 3
+		refuse = []rule{
+			{address(destAddr, r), protocol(unix.IPPROTO_TCP), {&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}}},
+			{address(destAddr, r), {&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: portUnreachable}}},
+		}
+	}
+	chain("refuse", "", nil, nil, refuse...)
+	s.addLocal(c)
+	chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts,
+		rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictJump, "balance")})
+	chain("unbalanced", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
+		rule{opens(), verdict(expr.VerdictJump, "refuse")})
+	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
+		rule{single(sourceAddr, Resolver), ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, "lo"), {&expr.Masq{}}})
+	chain("resolver", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter,
+		rule{single(destAddr, Resolver), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, "lo"), opens(), translated(expr.CmpOpEq), verdict(expr.VerdictDrop, "")})
+}
+
+func (s *Services) addLocal(c *nftables.Conn) {
+	chainsOf(c, s.table)("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, beforePorts,
+		rule{verdict(expr.VerdictJump, "balance")}, rule{verdict(expr.VerdictJump, "refuse")})
+}
+
+func pairBytes(a netip.AddrPort) []byte { return append(a.Addr().AsSlice(), service(a.Port())...) }
+
+func slotBytes(a netip.AddrPort, slot int) []byte {
+	return append(pairBytes(a), binaryutil.NativeEndian.PutUint32(uint32(slot))...)
+}
+
+func parsePair(b []byte) netip.AddrPort {
+	if len(b) < 6 {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte(b)), binary.BigEndian.Uint16(b[4:]))
+}
+
+func (s *Services) changeElements(c *nftables.Conn, was, next Slots) error {
+	var oldServices, newServices, oldSlots, newSlots []nftables.SetElement
+	for key, targets := range next {
+		before := was[key]
+		if len(before) != len(targets) && len(before) > 0 {
+			oldServices = append(oldServices, nftables.SetElement{Key: pairBytes(key)})
+		}
+		if len(before) != len(targets) && len(targets) > 0 {
+			newServices = append(newServices, nftables.SetElement{Key: pairBytes(key), VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: pickName(len(targets))}})
+		}
+		for i, target := range before {
+			if i >= len(targets) || targets[i] != target {
+				oldSlots = append(oldSlots, nftables.SetElement{Key: slotBytes(key, i)})
+			}
+		}
+		for i, target := range targets {
+			if i >= len(before) || before[i] != target {
+				newSlots = append(newSlots, nftables.SetElement{Key: slotBytes(key, i), Val: pairBytes(target)})
+			}
+		}
+	}
+	return errors.Join(
+		chunked(c.SetDeleteElements, s.services, oldServices), chunked(c.SetDeleteElements, s.endpoints, oldSlots),
+		chunked(c.SetAddElements, s.endpoints, newSlots), chunked(c.SetAddElements, s.services, newServices))
+}
+
+// noteChains remembers the chains that were just added.
+func (s *Services) noteChains() error {
+	return s.ask(func(c *nftables.Conn) error { return s.readChains(c, s.chains) })
+}
+
+// readChains adds the chains that into does not have yet.
+func (s *Services) readChains(c *nftables.Conn, into map[string]string) error {
+	chains, err := c.ListChainsOfTableFamily(s.table.Family)
+	if err != nil {
+		return err
+	}
+	for _, ch := range chains {
+		if ch.Table.Name != s.table.Name || into[ch.Name] != "" {
+			continue
+		}
+		rules, err := c.GetRules(s.table, ch)
+		if err != nil {
+			return err
+		}
+		parts := []any{ch.Policy}
+		for _, r := range rules {
+			parts = append(parts, r.Exprs)
+		}
+		text, err := json.Marshal(parts)
+		if err != nil {
+			return err
+		}
+		into[ch.Name] = string(text)
+	}
+	return nil
+}
+
+// Untouched tells, by one question, that nobody else has changed any rule of the machine.
+func (s *Services) Untouched() bool {
+	now, err := generation()
+	return err == nil && now == s.verified
+}
+
+// Has tells whether the kernel has the installed rules and exactly these slots.
+func (s *Services) Has(slots Slots) bool {
+	// A listing can miss elements while the kernel resizes a map, so a difference counts the second time.
+	for range 2 {
+		now, err := generation()
+		if err == nil && s.ask(func(c *nftables.Conn) error { return s.compare(c, slots) }) == nil {
+			s.verified = now
+			return true
+		}
+	}
+	return false
+}
+
+var errChanged = errors.New("the table was changed")
+
+func (s *Services) compare(c *nftables.Conn, slots Slots) error {
+	if t, err := c.ListTableOfFamily(s.table.Name, s.table.Family); err != nil || t.Flags != 0 {
+		return errChanged // gone or dormant
+	}
+	chains := map[string]string{}
+	if err := s.readChains(c, chains); err != nil || !maps.Equal(chains, s.chains) {
+		return errChanged
+	}
+	services, err := c.GetSetElements(s.services)
+	if err != nil || len(services) != len(slots) {
+		return errChanged
+	}
+	total := 0
+	for _, e := range services {
+		n := len(slots[parsePair(e.Key)])
+		// The library leaves a verdict undecoded.
+		if !bytes.Contains(e.Val, []byte(pickName(n)+"\x00")) {
+			return errChanged
+		}
+		total += n
+	}
+	endpoints, err := c.GetSetElements(s.endpoints)
+	if err != nil || len(endpoints) != total {
+		return errChanged
+	}
+	for _, e := range endpoints {
+		targets, slot := slots[parsePair(e.Key)], binary.NativeEndian.Uint32(e.Key[len(e.Key)-4:])
+		if slot >= uint32(len(targets)) || targets[slot] != parsePair(e.Val) {
+			return errChanged
+		}
+	}
+	return nil
+}
+
+// Published reads where the ports lead that any agent of this machine has published.
+func (s *Services) Published() (map[netip.AddrPort]netip.AddrPort, error) {
+	out := map[netip.AddrPort]netip.AddrPort{}
+	err := s.ask(func(c *nftables.Conn) error {
+		chains, err := c.ListChainsOfTableFamily(s.table.Family)
+		for _, ch := range chains {
+			if !strings.HasPrefix(ch.Table.Name, tablePrefix) || ch.Name != publishChain && ch.Name != membersChain {
+				continue
+			}
+			elements, err := c.GetSetElements(portMap(ch.Table, ch.Name == membersChain))
+			if err != nil {
+				return err
+			}
+			for _, e := range elements {
+				if k, v, ok := parseElement(e); ok {
+					out[netip.AddrPortFrom(k.Addr, k.Port)] = netip.AddrPortFrom(v.Addr, v.Port)
+				}
+			}
+		}
+		return err
+	})
+	return out, err
+}

@@ -1,0 +1,99 @@
+package vip
+
+import (
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+)
+
+// staleFlows chooses, among the flows to some destinations, those that the kernel would go
+// on sending to the wrong place.
+type staleFlows struct {
+	balancer *Balancer
+	keys     map[netip.AddrPort]bool
+	ranges   map[netip.Prefix]bool
+}
+
+func addrPort(ip net.IP, port uint16) netip.AddrPort {
+	addr, _ := netip.AddrFromSlice(ip)
+	return netip.AddrPortFrom(addr.Unmap(), port)
+}
+
+// MatchConntrackFlow implements netlink.CustomConntrackFilter.
+func (s *staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
+	key, target := addrPort(f.Forward.DstIP, f.Forward.DstPort), addrPort(f.Reverse.SrcIP, f.Reverse.SrcPort)
+	chosen := s.keys[key]
+	for r := range s.ranges {
+		chosen = chosen || r.Contains(key.Addr())
+	}
+	if !chosen {
+		return false
+	}
+	if f.Forward.Protocol != unix.IPPROTO_UDP {
+		return key == target // it began while the rules were gone
+	}
+	b := s.balancer
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return target != netip.AddrPortFrom(firewall.Resolver, b.config.ResolverUDP) && !slices.Contains(b.slots[key], target)
+}
+
+func lostTarget(was, now []netip.AddrPort) bool {
+	has := map[netip.AddrPort]bool{}
+	for _, t := range now {
+		has[t] = true
+	}
+	return slices.ContainsFunc(was, func(t netip.AddrPort) bool { return !has[t] })
+}
+
+func (b *Balancer) sweepAll() {
+	b.sweep(func(s *staleFlows) {
+		s.ranges[b.config.Range] = true
+		s.keys[netip.AddrPortFrom(firewall.Resolver, firewall.DNSPort)] = true
+		s.keys[netip.AddrPortFrom(firewall.HostResolver, firewall.DNSPort)] = true
+	})
+}
+
+// sweep adds to the next deletion of flows, which begins when mu is released. Nobody waits
+// for it, because the kernel lists all flows of the machine.
+func (b *Balancer) sweep(add func(*staleFlows)) {
+	if b.stale == nil {
+		b.stale = &staleFlows{balancer: b, keys: map[netip.AddrPort]bool{}, ranges: map[netip.Prefix]bool{}}
+	}
+	add(b.stale)
+	if !b.sweeping {
+		b.sweeping = true
+		b.sweeps.Go(b.deleteFlows)
+	}
+}
+
+// sweepPause gathers the changes of a busy cluster.
+const sweepPause = 100 * time.Millisecond
+
+func (b *Balancer) deleteFlows() {
+	for round := 0; ; round++ {
+		b.mu.Lock()
+		if round > 0 && b.stale != nil {
+			b.mu.Unlock()
+			time.Sleep(sweepPause)
+			b.mu.Lock()
+		}
+		stale := b.stale
+		b.stale, b.sweeping = nil, stale != nil
+		b.mu.Unlock()
+		if stale == nil {
+			return
+		}
+		_, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, stale)
+		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) && !errors.Is(err, unix.ENOENT) {
+			b.log.Warn("datagrams to services may go astray until their clients pause", "error", err)
+		}
+	}
+}

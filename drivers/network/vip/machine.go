@@ -1,0 +1,152 @@
+package vip
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+)
+
+const linkPrefix = "stsvc-"
+
+// IsLink tells whether a link is that of some agent's balancer.
+func IsLink(name string) bool { return strings.HasPrefix(name, linkPrefix) }
+
+// Present tells whether the balancer's link is there. It is made first and removed last.
+func (b *Balancer) Present() bool {
+	_, err := netlink.LinkByName(b.link)
+	return err == nil
+}
+
+// Prepare makes the link, which has the address firewall.Resolver. The machine's connections
+// to services take their segment size from mtu.
+func (b *Balancer) Prepare(mtu int) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mtu = mtu
+	_, err := b.ensureLink()
+	return err
+}
+
+func ipNet(p netip.Prefix) *net.IPNet {
+	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)}
+}
+
+// ensureLink makes what is missing of link, address and route, and lists it. The link is
+// a bridge without ports, because not every kernel has dummy links.
+func (b *Balancer) ensureLink() (made []string, err error) {
+	link, err := netlink.LinkByName(b.link)
+	if errors.As(err, &netlink.LinkNotFoundError{}) {
+		link = &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: b.link, TxQLen: -1, MTU: b.mtu}}
+		err = netlink.LinkAdd(link)
+	}
+	if err == nil && link.Attrs().Flags&net.FlagUp == 0 {
+		made = append(made, fmt.Sprintf("link %s is gone or down", b.link))
+		_ = os.WriteFile("/proc/sys/net/ipv6/conf/"+b.link+"/disable_ipv6", []byte("1"), 0) // the kernel may have no IPv6
+		err = errors.Join(netlink.LinkSetARPOff(link), netlink.LinkSetUp(link))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("link %s for services: %w", b.link, err)
+	}
+	added := func(what string, failure error) {
+		if failure == nil {
+			made = append(made, what+" is gone")
+		} else if !errors.Is(failure, unix.EEXIST) {
+			err = errors.Join(err, fmt.Errorf("%s: %w", what, failure))
+		}
+	}
+	added("the name server's address", netlink.AddrAdd(link, &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(firewall.Resolver, 32)), Scope: unix.RT_SCOPE_LINK}))
+	if index := link.Attrs().Index; b.config.Range.IsValid() {
+		// The metric keeps the routes of several agents apart.
+		added("the route to services", netlink.RouteAdd(&netlink.Route{
+			LinkIndex: index, Priority: index, Dst: ipNet(b.config.Range), Src: firewall.Resolver.AsSlice(), Scope: netlink.SCOPE_LINK,
+		}))
+	}
+	return made, err
+}
+
+// dropOldRoutes removes the route of an earlier range.
+func (b *Balancer) dropOldRoutes() error {
+	link, err := netlink.LinkByName(b.link)
+	if err != nil {
+		return fmt.Errorf("link %s for services: %w", b.link, err)
+	}
+	routes, err := netlink.RouteList(link, netlink.FAMILY_V4)
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return fmt.Errorf("routes of this machine: %w", err)
+	}
+	for _, r := range routes {
+		if r.Dst.String() == b.config.Range.String() {
+			continue
+		}
+		r.Flags = 0 // the kernel refuses the flags that it reports
+		if err := netlink.RouteDel(&r); err != nil {
+			return fmt.Errorf("removing the route to %s: %w", r.Dst, err)
+		}
+	}
+	return nil
+}
+
+func (b *Balancer) removeLink() error {
+	link, err := netlink.LinkByName(b.link)
+	if err == nil {
+		err = netlink.LinkDel(link)
+	}
+	if err != nil && !errors.As(err, &netlink.LinkNotFoundError{}) {
+		return fmt.Errorf("removing link %s: %w", b.link, err)
+	}
+	return nil
+}
+
+// machine is what the balancer knows of published ports and other agents. Both change with
+// the machine's rules only.
+type machine struct {
+	addrs     map[netip.Addr]bool
+	published map[netip.AddrPort]netip.AddrPort
+	shared    bool // another agent balances here, too
+	unread    bool // the last reading met a change, and is repeated
+}
+
+func (m *machine) read(b *Balancer) {
+	if !b.config.Range.IsValid() {
+		*m = machine{}
+		return
+	}
+	addrs, addrErr := netlink.AddrList(nil, netlink.FAMILY_V4)
+	published, err := b.table.Published()
+	if err != nil || addrErr != nil {
+		m.unread = true
+		return
+	}
+	*m = machine{addrs: map[netip.Addr]bool{}, published: published}
+	for _, a := range addrs {
+		addr, _ := netip.AddrFromSlice(a.IP)
+		m.addrs[addr.Unmap()] = true
+		m.shared = m.shared || IsLink(a.Label) && a.Label != b.link
+	}
+}
+
+// direct replaces targets that are published ports of this machine by their containers.
+// The kernel translates a connection once only, so it would not follow the second step.
+func (m *machine) direct(targets []netip.AddrPort) []netip.AddrPort {
+	out := slices.Clone(targets)
+	for i, t := range targets {
+		if !t.Addr().IsLoopback() && !m.addrs[t.Addr()] {
+			continue
+		}
+		if to, ok := m.published[t]; ok {
+			out[i] = to
+		} else if to, ok := m.published[netip.AddrPortFrom(netip.IPv4Unspecified(), t.Port())]; ok {
+			out[i] = to
+		}
+	}
+	return out
+}

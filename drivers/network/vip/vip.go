@@ -1,0 +1,235 @@
+// Package vip balances the virtual addresses of services in the kernel, for the machine and
+// for the containers on one bridge.
+//
+//	b := vip.New(dir, log)
+//	err := b.Sync(config, changed, removed)
+//	repaired, err := b.Reconcile() // every second
+//
+// Invariants:
+//
+//   - A change touches the elements of its services only, in one transaction.
+//   - The range is routed to a link without ports, so no packet for it leaves the machine,
+//     with or without rules. With rules, a connection that has no target is refused.
+//   - Open TCP connections keep their target. UDP flows leave a target that is gone.
+//   - Each agent of a machine has its own table and link. The machine's own connections
+//     follow the agent that was told of a change last.
+package vip
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// Balancer keeps the kernel in step with the services. It is safe for concurrent use.
+type Balancer struct {
+	log  *slog.Logger
+	link string
+
+	mu     sync.Mutex
+	table  *firewall.Services
+	config firewall.ServicesConfig
+	mtu    int
+	// installed is false before the first Sync and after an error: the table is then replaced.
+	installed bool
+	// planned are the slots as the catalogue has them, slots as the kernel should.
+	planned map[plugins.ServiceName]firewall.Slots
+	slots   firewall.Slots
+	// owners guard an address that went to a new service before its old one was removed.
+	owners  map[netip.AddrPort]plugins.ServiceName
+	machine machine
+
+	stale    *staleFlows // waits for the sweep
+	sweeping bool
+	sweeps   sync.WaitGroup
+}
+
+// New gives the balancer of the agent whose networks are kept in dir. It touches nothing.
+func New(dir string, log *slog.Logger) *Balancer {
+	id := fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(dir)))
+	return &Balancer{
+		log: log, link: linkPrefix + id, table: firewall.NewServices("steppe-services-" + id),
+		planned: map[plugins.ServiceName]firewall.Slots{}, slots: firewall.Slots{}, owners: map[netip.AddrPort]plugins.ServiceName{},
+	}
+}
+
+// Sync replaces some services and removes others. After an error Reconcile tries again.
+func (b *Balancer) Sync(config firewall.ServicesConfig, services []*plugins.Service, removed []plugins.ServiceName) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if config != b.config {
+		b.sweep(func(s *staleFlows) { s.ranges[b.config.Range] = true })
+		b.config, b.installed = config, false
+	}
+	touched := map[netip.AddrPort]bool{}
+	for _, name := range removed {
+		b.plan(name, nil, touched)
+	}
+	for _, s := range services {
+		b.plan(s.ServiceName, slotsOf(s), touched)
+	}
+	repaired, err := b.apply(touched)
+	for _, words := range repaired {
+		b.log.Warn("repaired a network", "what", words)
+	}
+	if err == nil && b.machine.shared {
+		err = b.table.Lead()
+	}
+	return err
+}
+
+func (b *Balancer) plan(name plugins.ServiceName, slots firewall.Slots, touched map[netip.AddrPort]bool) {
+	for key := range b.planned[name] {
+		if b.owners[key] == name {
+			delete(b.owners, key)
+			touched[key] = true
+		}
+	}
+	delete(b.planned, name)
+	for key := range slots {
+		b.planned[name], b.owners[key], touched[key] = slots, name, true
+	}
+}
+
+// Reconcile repairs what others have changed since a Sync, and lists it.
+func (b *Balancer) Reconcile() ([]string, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.apply(map[netip.AddrPort]bool{})
+}
+
+// apply compares the kernel, and brings the touched keys there.
+func (b *Balancer) apply(touched map[netip.AddrPort]bool) ([]string, error) {
+	repaired, err := b.ensureLink()
+	if !b.installed {
+		repaired, err = nil, errors.Join(err, b.dropOldRoutes())
+	}
+	if !b.installed || !b.table.Untouched() || b.machine.unread {
+		if b.installed && !b.table.Has(b.slots) {
+			b.installed, repaired = false, append(repaired, "the rules of services are gone or were changed")
+		}
+		b.machine.read(b)
+		for key := range b.owners {
+			touched[key] = true
+		}
+	}
+	next := firewall.Slots{}
+	for key := range touched {
+		if targets := b.machine.direct(b.planned[b.owners[key]][key]); !slices.Equal(targets, b.slots[key]) {
+			next[key] = targets
+		}
+	}
+	if b.installed && len(next) > 0 && b.table.Change(b.slots, next) != nil {
+		b.installed = false
+	}
+	for key, targets := range next {
+		if lostTarget(b.slots[key], targets) {
+			b.sweep(func(s *staleFlows) { s.keys[key] = true })
+		}
+		if b.slots[key] = targets; len(targets) == 0 {
+			delete(b.slots, key)
+		}
+	}
+	if !b.installed {
+		if failure := b.table.Install(b.config, b.slots); failure != nil {
+			return nil, errors.Join(err, fmt.Errorf("rules of services (they need the kernel modules nft_nat, nft_numgen and nft_reject_ipv4): %w", failure))
+		}
+		b.installed = true
+		b.sweepAll()
+	}
+	return repaired, err
+}
+
+// Remove takes rules, route and link away, also those of an earlier process.
+func (b *Balancer) Remove() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.sweepAll()
+	b.config, b.installed = firewall.ServicesConfig{}, false
+	clear(b.planned)
+	clear(b.slots)
+	clear(b.owners)
+	if err := b.table.Remove(); err != nil {
+		return err
+	}
+	return b.removeLink()
+}
+
+// Close ends the balancer's work; the kernel goes on.
+func (b *Balancer) Close() error {
+	b.sweeps.Wait()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.table.Close()
+}
+
+// slotsOf plans the addresses of a service.
+func slotsOf(s *plugins.Service) firewall.Slots {
+	groups := map[netip.AddrPort][]plugins.Endpoint{}
+	for _, e := range s.Endpoints {
+		if e.Port < 1 || e.Port > 65535 || !e.Target.Addr().Is4() || e.Target.Port() == 0 {
+			continue
+		}
+		if key := netip.AddrPortFrom(s.Address, uint16(e.Port)); key.Addr().Is4() && e.Ready {
+			groups[key] = append(groups[key], e)
+		}
+		if key := netip.AddrPortFrom(s.Instances[e.Instance], uint16(e.Port)); key.Addr().Is4() {
+			groups[key] = append(groups[key], e)
+		}
+	}
+	out := firewall.Slots{}
+	for key, group := range groups {
+		group = prefer(group, func(e plugins.Endpoint) bool { return e.Weight > 0 })
+		if s.PreferLocal {
+			group = prefer(group, func(e plugins.Endpoint) bool { return e.Local })
+		}
+		out[key] = weigh(group)
+	}
+	return out
+}
+
+// prefer keeps the better endpoints if there are some.
+func prefer(group []plugins.Endpoint, better func(plugins.Endpoint) bool) []plugins.Endpoint {
+	if !slices.ContainsFunc(group, better) {
+		return group
+	}
+	return slices.DeleteFunc(group, func(e plugins.Endpoint) bool { return !better(e) })
+}
+
+// Weights are exact up to exactSlots slots, or slotsPerTarget for each target. Beyond that they are rounded.
+const (
+	exactSlots     = 256
+	slotsPerTarget = 8
+	maxWeight      = 65535
+)
+
+// weigh gives each target slots by its weight, at least one.
+func weigh(group []plugins.Endpoint) []netip.AddrPort {
+	weights := map[netip.AddrPort]int{}
+	for _, e := range group {
+		weights[e.Target] = max(weights[e.Target], min(e.Weight, maxWeight), 1)
+	}
+	sum, divisor := 0, 0
+	for _, w := range weights {
+		sum += w
+		for w != 0 {
+			divisor, w = w, divisor%w
+		}
+	}
+	total := min(sum/divisor, max(exactSlots, slotsPerTarget*len(weights)))
+	var out []netip.AddrPort
+	for _, target := range slices.SortedFunc(maps.Keys(weights), netip.AddrPort.Compare) {
+		for range max(1, (weights[target]*total+sum/2)/sum) {
+			out = append(out, target)
+		}
+	}
+	return out
+}
