@@ -272,7 +272,7 @@ func (c *Client) describe() {
 	}
 	attrs[model.AttrServices] = "1"
 	if problem := c.catalog.Problem(); problem != "" {
-		attrs["unique.steppe.services.problem"] = problem
+		attrs[model.AttrServicesProblem] = problem
 	}
 	c.board.drivers(infos, attrs)
 }
