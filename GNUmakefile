@@ -50,6 +50,7 @@ accept: setup ## what takes long: a thousand simulated clusters, many purges, co
 	GOGC=400 $(GO) test ./sim -run '^TestSeeds$$' -count=1 -timeout 30m -sim.seeds=1000
 	$(GO) test ./internal/faults -run '^TestLargeJobs$$' -count=1 -timeout 30m -v -large-jobs 2000
 	$(GO) test ./internal/e2e -run '^TestScriptsWithOwnAgents$$/^unit$$' -count=1 -timeout 30m -containers 50
+	$(GO) test ./internal/faults -run '^TestServices$$' -count=1 -v -timeout 30m -service-load 30s -service-kills 20
 	./compat/suite.sh
 	$(GO) test ./internal/faults -run '^TestPackageUpgrade$$' -count=1 -v -timeout 30m -upgrades 20 -upgrade-pause 10s
 

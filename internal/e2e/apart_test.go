@@ -1,20 +1,18 @@
 package e2e
 
 import (
-	"archive/tar"
 	"bytes"
-	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"syscall"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/faults"
 )
 
 // apartVar marks a test process that runs in a network namespace of its own, and tells
@@ -81,32 +79,5 @@ func nothingLeft() error {
 // cmdArchive writes an image with the program guest, as docker save does.
 func cmdArchive(ts *testscript.TestScript, neg bool, args []string) {
 	usage(ts, neg, args, 2, "archive FILE NAME")
-	program, err := os.ReadFile(filepath.Join(filepath.Dir(binary), "guest"))
-	ts.Check(err)
-	layer, err := tarOf(map[string][]byte{"bin/guest": program})
-	ts.Check(err)
-	config, err := json.Marshal(map[string]any{
-		"architecture": runtime.GOARCH, "os": "linux", "config": map[string]any{"Env": []string{"PATH=/bin"}},
-		"rootfs": map[string]any{"type": "layers", "diff_ids": []string{fmt.Sprintf("sha256:%x", sha256.Sum256(layer))}},
-	})
-	ts.Check(err)
-	manifest, err := json.Marshal([]map[string]any{{"Config": "config.json", "RepoTags": []string{args[1]}, "Layers": []string{"layer.tar"}}})
-	ts.Check(err)
-	archive, err := tarOf(map[string][]byte{"config.json": config, "layer.tar": layer, "manifest.json": manifest})
-	ts.Check(err)
-	ts.Check(os.WriteFile(ts.MkAbs(args[0]), archive, 0o600))
-}
-
-func tarOf(files map[string][]byte) ([]byte, error) {
-	var b bytes.Buffer
-	w := tar.NewWriter(&b)
-	for name, data := range files {
-		if err := w.WriteHeader(&tar.Header{Name: name, Size: int64(len(data)), Mode: 0o755, Typeflag: tar.TypeReg}); err != nil {
-			return nil, err
-		}
-		if _, err := w.Write(data); err != nil {
-			return nil, err
-		}
-	}
-	return b.Bytes(), w.Close()
+	ts.Check(faults.WriteImage(ts.MkAbs(args[0]), args[1], filepath.Join(filepath.Dir(binary), "guest")))
 }

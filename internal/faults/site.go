@@ -219,7 +219,7 @@ func (s *Site) close() {
 	for _, a := range s.agents {
 		a.reap()
 	}
-	errs = append(errs, s.killAll(), s.removeGroups(), s.unmount())
+	errs = append(errs, s.killAll(), s.removeGroups(), s.unmount(), s.removeNetworks())
 	if s.kind == Namespaces {
 		for _, a := range s.agents {
 			errs = append(errs, s.removeSpace(a.Name))
@@ -230,6 +230,29 @@ func (s *Site) close() {
 	if err := errors.Join(errs...); err != nil {
 		s.t.Errorf("the site was not removed cleanly: %v", err)
 	}
+}
+
+// removeNetworks removes the network plugins' records and namespaces, as a boot would.
+func (s *Site) removeNetworks() error {
+	owners, err := filepath.Glob("/run/steppe/networks/*/owner")
+	errs := []error{err}
+	for _, file := range owners {
+		if owner, err := os.ReadFile(file); err != nil || !strings.HasPrefix(string(owner), s.dir+"/") {
+			continue
+		}
+		spaces, _ := filepath.Glob(filepath.Join(filepath.Dir(file), "namespaces", "*"))
+		for _, path := range spaces {
+			_ = unix.Unmount(path, unix.MNT_DETACH) // removing tells of one that stays
+		}
+		files, _ := filepath.Glob(filepath.Join(filepath.Dir(file), "*"))
+		for _, path := range files {
+			if path != file {
+				errs = append(errs, os.RemoveAll(path))
+			}
+		}
+		errs = append(errs, os.Remove(file)) // last: another agent may take the place now
+	}
+	return errors.Join(errs...)
 }
 
 func (s *Site) removeSpace(name string) error {

@@ -1,0 +1,47 @@
+package faults
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+)
+
+// WriteImage writes an image with one static program in /bin, as docker save does.
+func WriteImage(file, name, program string) error {
+	content, err := os.ReadFile(program)
+	if err != nil {
+		return err
+	}
+	layer, err := tarOf(map[string][]byte{"bin/" + filepath.Base(program): content})
+	if err != nil {
+		return err
+	}
+	const config = `{"architecture": %q, "os": "linux", "config": {"Env": ["PATH=/bin"]}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`
+	archive, err := tarOf(map[string][]byte{
+		"config.json":   fmt.Appendf(nil, config, runtime.GOARCH, sha256.Sum256(layer)),
+		"manifest.json": fmt.Appendf(nil, `[{"Config": "config.json", "RepoTags": [%q], "Layers": ["layer.tar"]}]`, name),
+		"layer.tar":     layer,
+	})
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, archive, 0o600)
+}
+
+func tarOf(files map[string][]byte) ([]byte, error) {
+	var b bytes.Buffer
+	w := tar.NewWriter(&b)
+	for name, data := range files {
+		if err := w.WriteHeader(&tar.Header{Name: name, Size: int64(len(data)), Mode: 0o755, Typeflag: tar.TypeReg}); err != nil {
+			return nil, err
+		}
+		if _, err := w.Write(data); err != nil {
+			return nil, err
+		}
+	}
+	return b.Bytes(), w.Close()
+}

@@ -1,0 +1,109 @@
+// Command web is the service of the tests, and its client. It answers with its allocation's
+// id by HTTP and UDP, and asks other services when it is told to.
+//
+//	web PORT [RESOLVER]
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+func main() {
+	if len(os.Args) > 2 {
+		net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(_ context.Context, network, _ string) (net.Conn, error) {
+			return net.Dial(network, os.Args[2]+":53")
+		}}
+	}
+	self, address := []byte(os.Getenv("NOMAD_ALLOC_ID")), ":"+os.Args[1]
+	udp, err := net.ListenPacket("udp4", address)
+	if err != nil {
+		log.Fatal(err)
+	}
+	go func() {
+		for buf := make([]byte, 64); ; {
+			if _, from, err := udp.ReadFrom(buf); err == nil {
+				udp.WriteTo(self, from)
+			}
+		}
+	}()
+	var sick, enough atomic.Bool
+	var failed atomic.Int64
+	http.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { w.Write(self) })
+	http.HandleFunc("/health", func(w http.ResponseWriter, _ *http.Request) {
+		if sick.Load() {
+			failed.Add(1)
+			http.Error(w, "sick", http.StatusServiceUnavailable)
+		}
+	})
+	http.HandleFunc("/sick", func(http.ResponseWriter, *http.Request) { // returns when a check has failed
+		before := failed.Load()
+		for sick.Store(true); failed.Load() == before; {
+			time.Sleep(time.Millisecond)
+		}
+	})
+	http.HandleFunc("/well", func(http.ResponseWriter, *http.Request) { sick.Store(false) })
+	http.HandleFunc("/enough", func(http.ResponseWriter, *http.Request) { enough.Store(true) })
+	http.HandleFunc("/lookup", func(w http.ResponseWriter, r *http.Request) {
+		found, _ := net.LookupHost(r.FormValue("name"))
+		json.NewEncoder(w).Encode(found)
+	})
+	// /ask counts the answers to n requests; without n it goes on until /enough.
+	http.HandleFunc("/ask", func(w http.ResponseWriter, r *http.Request) {
+		n, _ := strconv.Atoi(r.FormValue("n"))
+		every, _ := time.ParseDuration(r.FormValue("every"))
+		patience, _ := time.ParseDuration(r.FormValue("patience"))
+		var wg sync.WaitGroup
+		var mu sync.Mutex
+		answers, start := map[string]int{}, time.Now()
+		for i := 0; i < n || n == 0 && !enough.Swap(false); i++ {
+			time.Sleep(time.Until(start.Add(time.Duration(i) * every)))
+			wg.Go(func() {
+				answer, err := ask(r.FormValue("net"), r.FormValue("to"), patience)
+				if err != nil {
+					answer = []byte("error at " + time.Now().Format("15:04:05.0: ") + err.Error())
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				answers[string(answer)]++
+			})
+		}
+		wg.Wait()
+		json.NewEncoder(w).Encode(answers)
+	})
+	log.Fatal(http.ListenAndServe(address, nil))
+}
+
+// ask looks the name up, and makes a new connection.
+func ask(network, address string, patience time.Duration) ([]byte, error) {
+	if network == "tcp" {
+		client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+		resp, err := client.Get("http://" + address)
+		if err != nil {
+			return nil, err
+		}
+		defer resp.Body.Close()
+		return io.ReadAll(resp.Body)
+	}
+	conn, err := net.DialTimeout(network, address, patience)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(patience))
+	buf := make([]byte, 64)
+	if _, err := conn.Write(buf); err != nil {
+		return nil, err
+	}
+	n, err := conn.Read(buf)
+	return buf[:n], err
+}
