@@ -67,6 +67,9 @@ type CheckState struct {
 	Status string
 	Output string `msg:",omitempty" json:",omitempty"` // one short line, unless it passes
 	Since  int64  // unix ns
+	// Unmet keeps the allocation from counting as healthy, as on_update says. Ignored checks never do.
+	Unmet   bool `msg:",omitempty" json:",omitempty"`
+	Ignored bool `msg:",omitempty" json:",omitempty"`
 }
 
 // ServiceRegistration is one instance in the catalogue. It is derived from an AllocService

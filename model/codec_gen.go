@@ -4344,12 +4344,20 @@ func (z CheckRestart) Msgsize() (s int) {
 func (z *CheckState) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Output == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Unmet == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Ignored == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -4370,6 +4378,16 @@ func (z *CheckState) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Since"
 		o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
 		o = msgp.AppendInt64(o, z.Since)
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Unmet"
+			o = append(o, 0xa5, 0x55, 0x6e, 0x6d, 0x65, 0x74)
+			o = msgp.AppendBool(o, z.Unmet)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Ignored"
+			o = append(o, 0xa7, 0x49, 0x67, 0x6e, 0x6f, 0x72, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Ignored)
+		}
 	}
 	return
 }
@@ -4416,6 +4434,18 @@ func (z *CheckState) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Since")
 				return
 			}
+		case "Unmet":
+			z.Unmet, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Unmet")
+				return
+			}
+		case "Ignored":
+			z.Ignored, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ignored")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -4430,7 +4460,7 @@ func (z *CheckState) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CheckState) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.StringPrefixSize + len(z.Output) + 6 + msgp.Int64Size
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.StringPrefixSize + len(z.Output) + 6 + msgp.Int64Size + 6 + msgp.BoolSize + 8 + msgp.BoolSize
 	return
 }
 

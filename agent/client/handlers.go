@@ -27,6 +27,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ClientLogs, c.logs)
 	rpc.HandleStream(srv, msg.ClientOutput, c.output)
 	rpc.Handle(srv, msg.ClientAllocStats, c.allocStats)
+	rpc.Handle(srv, msg.ClientAllocChecks, c.allocChecks)
 	rpc.Handle(srv, msg.ClientAllocRestart, c.allocRestart)
 	rpc.Handle(srv, msg.ClientAllocSignal, c.allocSignal)
 	rpc.Handle(srv, msg.ClientStats, c.hostStats)
@@ -172,6 +173,15 @@ func (c *Client) allocStats(ctx context.Context, req *msg.AllocFileRequest) (*ms
 		usages[l.Task] = usage
 	}
 	return &msg.AllocStatsResponse{Stats: stats.Sum(usages, time.Now())}, nil
+}
+
+func (c *Client) allocChecks(ctx context.Context, req *msg.AllocFileRequest) (*msg.AllocChecksResponse, error) {
+	r, err := c.allocs.Get(req.AllocID)
+	if err != nil {
+		return nil, err
+	}
+	checks, err := r.Checks(ctx)
+	return &msg.AllocChecksResponse{Checks: checks}, err
 }
 
 func (c *Client) allocRestart(ctx context.Context, req *msg.AllocRestartRequest) (*msg.WriteMeta, error) {

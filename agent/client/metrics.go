@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -70,6 +71,7 @@ func (f *figures) Collect(out chan<- prometheus.Metric) {
 	}}
 	runners := f.c.allocs.All()
 	s.allocations(runners)
+	s.checks(runners, f.c.cfg.PublishAllocs)
 	if f.c.cfg.PublishNode {
 		f.host(ctx, s)
 	}
@@ -104,6 +106,34 @@ func (s *scrape) allocations(runners []*alloc.Runner) {
 	s.gauge("unallocated_cpu", "MHz that tasks may still get.", float64(cpus-cpu))
 	s.gauge("unallocated_memory", "MB of memory that tasks may still get.", float64(mb-memory))
 	s.gauge("unallocated_disk", "MB of disk that tasks may still get.", float64(diskMB-disk))
+}
+
+// checks counts the health checks by status: the node's, and on request each allocation's.
+func (s *scrape) checks(runners []*alloc.Runner, each bool) {
+	total := map[string]int{model.CheckPassing: 0, model.CheckWarning: 0, model.CheckCritical: 0, model.CheckPending: 0}
+	d := prometheus.NewDesc("nomad_client_allocs_checks", "Health checks of an allocation.", append([]string{"service", "check", "status"}, taskLabels...), nil)
+	type key struct{ task, service, check, status string }
+	for _, r := range runners {
+		a, last, own := r.Assigned().Alloc, r.Status(), map[key]int{}
+		if last == nil {
+			continue
+		}
+		for _, service := range last.Services {
+			for _, c := range service.Checks {
+				total[c.Status]++
+				own[key{service.Task, service.Name, strings.ToValidUTF8(c.Name, ""), c.Status}]++
+			}
+		}
+		if !each {
+			continue
+		}
+		for k, n := range own {
+			s.out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(n), k.service, k.check, k.status, a.ID, s.node.Name, a.JobID, a.Namespace, k.task, a.TaskGroup)
+		}
+	}
+	for status, n := range total {
+		s.gaugeOf("checks", "Health checks on this node.", "status", status, float64(n))
+	}
 }
 
 // stateOf names what an allocation counts as.

@@ -122,7 +122,6 @@ func (s *Server) laterRoutes() []Route {
 	empty := (*request).emptyList
 	variables := later("variables are")
 	return []Route{
-		get("/v1/allocation/{id}/checks", "No checks yet.", func(*request) (any, error) { return struct{}{}, nil }),
 		get("/v1/job/{id}/actions", "No actions yet.", empty),
 		get("/v1/vars", "No variables yet.", empty),
 		get("/v1/var/{path...}", "No variables yet.", missing("variable")).with(http.MethodPut, variables).with(http.MethodDelete, variables),

@@ -26,7 +26,8 @@ func (s *Server) clientRoutes() []Route {
 		get("/v1/client/allocation/{alloc}/stats", "Read an allocation's resource usage.", s.allocStats),
 		put("/v1/client/allocation/{alloc}/restart", "Restart the tasks of an allocation in place.", s.allocRestart),
 		put("/v1/client/allocation/{alloc}/signal", "Signal the tasks of an allocation.", s.allocSignal),
-		here(get("/v1/client/allocation/{alloc}/checks", "Read an allocation's health checks.", s.allocChecks))[0],
+		get("/v1/client/allocation/{alloc}/checks", "Read an allocation's health checks.", s.allocChecks),
+		get("/v1/allocation/{alloc}/checks", "Read an allocation's health checks.", s.allocChecks),
 		get("/v1/client/allocation/{alloc}/gc", "Remove an ended allocation's directory.", writes(s.allocGC)),
 		stream("/v1/client/allocation/{alloc}/exec", "Run a command beside a task, by websocket.", s.allocExec),
 		stream("/v1/client/allocation/{alloc}/forward", "Connect to a port of an allocation, by websocket.", s.allocForward),
@@ -320,12 +321,30 @@ func (s *Server) allocSignal(q *request) (any, error) {
 	return struct{}{}, err
 }
 
-// allocChecks is empty until services have health checks.
+// allocChecks answers by check id. Status has the three words that API clients know, and Health has Steppe's.
 func (s *Server) allocChecks(q *request) (any, error) {
-	if _, err := q.allocID(); err != nil {
+	id, err := q.allocID()
+	if err != nil {
 		return nil, err
 	}
-	return map[string]any{}, nil
+	resp, err := msg.ClientAllocChecks.Call(q.r.Context(), q.callerFor(id), &msg.AllocFileRequest{QueryOptions: q.query, AllocID: id})
+	if err != nil {
+		return nil, err
+	}
+	type result struct {
+		*msg.CheckResult
+		Mode, Status, Health string
+	}
+	words := map[string]string{model.CheckPassing: "success", model.CheckWarning: "success", model.CheckCritical: "failure", model.CheckPending: "pending"}
+	out := map[string]result{}
+	for _, c := range resp.Checks {
+		mode := "healthiness"
+		if c.OnUpdate == "ignore" {
+			mode = "readiness"
+		}
+		out[c.ID] = result{c, mode, words[c.Status], c.Status}
+	}
+	return out, nil
 }
 
 func (s *Server) allocGC(q *request) (any, error) {

@@ -20,7 +20,7 @@ import (
 // Status is "alloc status".
 var Status = &base.Command{
 	Name: "alloc status", Synopsis: "Show an allocation", Args: "[ALLOC]", MaxArgs: 1,
-	Long:    "Shows where an allocation runs, what it was granted and what happened to its tasks. With -verbose it also shows how the best nodes scored when its group was placed. ALLOC is an id or the beginning of one; without it, -json and -t print the list of all.",
+	Long:    "Shows where an allocation runs, what it was granted, its services and checks, and what happened to its tasks. With -verbose it also shows how the best nodes scored when its group was placed. ALLOC is an id or the beginning of one; without it, -json and -t print the list of all.",
 	Example: "steppe alloc status 8f3a\nsteppe alloc status -stats 8f3a",
 	New:     func() base.Runner { return &status{} },
 }
@@ -81,6 +81,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	o.Fields(fields...)
 	ports(o, a)
+	services(o, a)
 	if s.Verbose && a.Metrics != nil && len(a.Metrics.ScoreMetaData) > 0 {
 		o.Title("Placement Metrics")
 		o.Table(scores(a.Metrics.ScoreMetaData))

@@ -61,11 +61,13 @@ func TaskStanding(a *model.AllocListStub, task string) Standing {
 // lastEnd reads the events of a task's newest run that has ended. cause is why it ended by
 // itself. told is set when it was killed, or kept from its restart.
 func lastEnd(st *model.TaskState) (cause string, told bool) {
-	killing := false
+	killing, unhealthy := false, ""
 	for _, e := range st.Events {
 		switch e.Type {
 		case model.EventStarted:
-			killing = false
+			killing, unhealthy = false, ""
+		case model.EventRestartSignal:
+			unhealthy = e.RestartReason
 		case model.EventKilling:
 			killing = true
 		case model.EventKilled, model.EventRestarting:
@@ -73,7 +75,7 @@ func lastEnd(st *model.TaskState) (cause string, told bool) {
 		case model.EventDriverFailure, model.EventSetupFailure, model.EventFailedValidation:
 			cause, told = e.DisplayMessage, false
 		case model.EventTerminated:
-			if cause, told = "", killing; !killing {
+			if cause, told = unhealthy, killing; !killing {
 				cause = exitText(e)
 			}
 		}

@@ -125,7 +125,7 @@ func wellAt(a *model.Allocation) (time.Time, bool) {
 		return at, true
 	}
 	since, runs := reconcile.StartedAt(a)
-	if u := a.Job.DeploymentStrategy(g); runs && !a.Unhealthy() && u != nil {
+	if u := a.Job.DeploymentStrategy(g); runs && !a.Unhealthy() && u != nil && u.HealthCheck == model.HealthCheckManual {
 		return since.Add(u.HealthyDeadline), true
 	}
 	return time.Time{}, false

@@ -90,7 +90,7 @@ type counter struct {
 // healthy tells whether an instance has run long enough; one that will have is
 // looked at again then.
 func (c *counter) healthy(a *model.Allocation) bool {
-	since, ok := reconcile.StartedAt(a)
+	since, ok := reconcile.PassingSince(a, c.policy.HealthCheck)
 	if !ok {
 		return false
 	}

@@ -46,6 +46,9 @@ func (r *reader) runsAgain(a *model.Allocation, job *model.Job, g *model.TaskGro
 		return true, time.Time{} // it began, which is what was asked for
 	}
 	since, runs, u := runsSince(a, job, g)
+	if condition == model.ConditionStarted {
+		_, runs = reconcile.StartedAt(a)
+	}
 	if !runs || !r.again(a) {
 		return false, time.Time{}
 	}

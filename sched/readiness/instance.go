@@ -72,13 +72,12 @@ func HealthyAt(a *model.Allocation, job *model.Job, g *model.TaskGroup) (time.Ti
 	return since.Add(max(u.MinHealthyTime, u.HealthyDeadline)), true
 }
 
-// runsSince is since when all tasks of an instance run, false when one does not, and what
-// its group says of health.
+// runsSince is since when all tasks of an instance run and pass their checks, false when one
+// does not, and what its group says of health.
 func runsSince(a *model.Allocation, job *model.Job, g *model.TaskGroup) (time.Time, bool, *model.UpdateStrategy) {
 	if own := reconcile.Find(a.Job, g.Name); own != nil {
 		g = own
 	}
-	since, runs := reconcile.StartedAt(a)
 	u := g.Update
 	if u == nil {
 		u = job.Update
@@ -86,5 +85,6 @@ func runsSince(a *model.Allocation, job *model.Job, g *model.TaskGroup) (time.Ti
 	if u == nil {
 		u = model.NewUpdateStrategy()
 	}
+	since, runs := reconcile.PassingSince(a, u.HealthCheck)
 	return since, runs, u
 }

@@ -138,7 +138,7 @@ func (s *Search) candidates(job *model.Job, g *model.TaskGroup, allocs []*model.
 		if a.TaskGroup != g.Name || a.Terminal() || a.JobVersion != job.Version || a.Migrating() || a.IsCanary() || a.Unhealthy() {
 			continue
 		}
-		since, ok := reconcile.StartedAt(a)
+		since, ok := reconcile.PassingSince(a, policy.HealthCheck)
 		if n := s.state.Node(a.NodeID); ok && !since.Add(policy.MinHealthyTime).After(s.now) && n != nil && n.Ready() && !s.budgets.Keeps(a) {
 			out = append(out, a)
 		}

@@ -60,7 +60,7 @@ func (r *roll) observe(a *model.Allocation) {
 		r.judge(a)
 		return
 	}
-	started, ok := StartedAt(a)
+	started, ok := PassingSince(a, u.HealthCheck)
 	at := started.Add(max(u.MinHealthyTime, r.stagger(u)))
 	if ok && !at.After(r.in.Now) {
 		return
@@ -216,6 +216,29 @@ func StartedAt(a *model.Allocation) (time.Time, bool) {
 	}
 	if told := time.Unix(0, a.ModifyTime).UTC(); since.IsZero() || since.After(told) {
 		since = told
+	}
+	return since, true
+}
+
+// PassingSince is StartedAt for a health_check setting: with "checks" the allocation's checks
+// have to pass too, and its services without checks have to be ready.
+func PassingSince(a *model.Allocation, healthCheck string) (time.Time, bool) {
+	since, runs := StartedAt(a)
+	if !runs || healthCheck != model.HealthCheckChecks {
+		return since, runs
+	}
+	for _, s := range a.Services {
+		if len(s.Checks) == 0 && s.Status == model.CheckPending {
+			return time.Time{}, false
+		}
+		for _, c := range s.Checks {
+			if c.Unmet {
+				return time.Time{}, false
+			}
+			if !c.Ignored { // the node's clock may be ahead
+				since = later(since, time.Unix(0, min(c.Since, a.ModifyTime)).UTC())
+			}
+		}
 	}
 	return since, true
 }

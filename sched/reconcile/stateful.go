@@ -124,7 +124,7 @@ func (s *ordinals) judge(a *model.Allocation) (well, broken bool) {
 	if u == nil {
 		u = model.NewUpdateStrategy()
 	}
-	since, runs := StartedAt(a)
+	since, runs := PassingSince(a, u.HealthCheck)
 	if s.deployment.Active() && a.DeploymentID == s.deployment.ID {
 		return runs && a.Healthy(), a.Unhealthy()
 	}

@@ -32,9 +32,10 @@ type agent struct {
 	// silent is for how long the node's lease has not been confirmed.
 	silent atomic.Int64
 	// boot: the machine has booted before the agent starts; gate is what is held then.
-	boot bool
-	gate Gate
-	hold hold.Hold
+	boot      bool
+	gate      Gate
+	hold      hold.Hold
+	withdrawn func(context.Context, string, []string)
 
 	mu     sync.Mutex
 	latest map[string]*model.AllocUpdate
@@ -68,7 +69,7 @@ func (a *agent) start() {
 				a.silent.Store(int64(time.Hour))
 			}
 		},
-		Boot: a.boot, Gate: a.gate, Hold: a.hold,
+		Boot: a.boot, Gate: a.gate, Hold: a.hold, Withdrawn: a.withdrawn,
 		MaxKillTimeout: time.Second, ParallelStarts: 4, Logger: slog.New(slog.NewTextHandler(a.t.Output(), nil)),
 	})
 	if err := a.set.Restore(store.Contents()); err != nil {

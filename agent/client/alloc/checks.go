@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/check"
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -26,6 +27,13 @@ type checkSpec struct {
 	probe check.Probe
 	// err is why it can never pass.
 	err error
+}
+
+func (c *checkSpec) ignored() bool { return c.OnUpdate == "ignore" }
+
+// met tells whether a state lets the allocation count as healthy. An initial status does not.
+func (c *checkSpec) met(s check.State) bool {
+	return c.ignored() || s.Probed && (s.Status == model.CheckPassing || s.Status == model.CheckWarning && c.OnUpdate == "ignore_warnings")
 }
 
 // check resolves a check block of a service.
@@ -151,10 +159,14 @@ func (r *Runner) startCheck(s *service, c *checkSpec, from check.State) monitor 
 	m := check.NewMonitor(&c.ServiceCheck, c.probe, from)
 	changed := func(state check.State) {
 		r.postWhile(ctx, func() {
-			if was := s.Checks[c.id]; was.Probed || state.Status != model.CheckPassing {
+			was := s.Checks[c.id]
+			if was.Probed || state.Status != model.CheckPassing {
 				r.log.Info("check changed its status", "service", s.spec.Name, "check", c.Name, "status", state.Status)
 			}
 			s.Checks[c.id], r.services.dirty = state, true
+			if !was.Probed && !c.met(state) { // later changes would crowd out the task's history
+				r.tell(s.Owner, task.Event(model.EventService, time.Now(), "The "+s.describe(c)))
+			}
 		})
 	}
 	restart := func() {
@@ -182,7 +194,7 @@ func (s *service) describe(c *checkSpec) string {
 // checkHealth is what the services mean for a deployment now.
 func (r *Runner) checkHealth() checkHealth {
 	all := &r.services
-	if all.stale {
+	if all.stale || all.refused {
 		return checkHealth{failing: "the allocation's network is not ready"}
 	}
 	var h checkHealth
@@ -193,14 +205,14 @@ func (r *Runner) checkHealth() checkHealth {
 		s := all.live[spec.ID]
 		h.opening = h.opening || s != nil && len(spec.checks) == 0 && !s.ready()
 		for _, c := range spec.checks {
-			if c.OnUpdate == "ignore" {
+			if c.ignored() {
 				continue
 			}
 			if s == nil {
 				return checkHealth{failing: fmt.Sprintf("service %q is not registered: %v", spec.Name, cmp.Or(spec.err, errNotRunning))}
 			}
 			state := s.Checks[c.id]
-			if !state.Probed || !check.Ready(state.Status) || state.Status == model.CheckWarning && c.OnUpdate != "ignore_warnings" {
+			if !c.met(state) {
 				return checkHealth{failing: s.describe(c)}
 			}
 			if since := time.Unix(0, state.Since); since.After(h.since) {

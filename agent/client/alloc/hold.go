@@ -82,7 +82,7 @@ func (r *Runner) renewHold(b build) error {
 	if back := h.given == nil && !h.maybe; !back && (h.given == nil || !reflect.DeepEqual(h.needs, network.Needs(of))) {
 		err = r.takeHold(of)
 	}
-	held, known := r.heldEvent(), h.given != nil
+	held, known := r.heldEvent(), h.given != nil && err == nil
 	<-h.lock // before the post: the loop takes the lock at the allocation's end
 	if known {
 		r.post(held)

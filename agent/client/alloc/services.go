@@ -139,6 +139,7 @@ func (r *Runner) syncServices(o Order) bool {
 	if !all.used {
 		return false
 	}
+	told := len(all.told)
 	if all.stale && !o.stop() {
 		r.resolveServices()
 	}
@@ -152,10 +153,7 @@ func (r *Runner) syncServices(o Order) bool {
 			r.runService(s, spec)
 		}
 	}
-	changed := all.dirty
-	if changed {
-		r.publishServices()
-	}
+	changed := all.dirty && r.publishServices() || len(all.told) > told
 	r.markRouted(o)
 	r.core.seeChecks(r.checkHealth())
 	return changed
@@ -171,6 +169,8 @@ func (r *Runner) resolveServices() {
 		if all.given == nil || !all.refused {
 			return
 		}
+	} else {
+		all.refused = false
 	}
 	v := r.resolver(r.holdAlloc(buildOf(all.assigned)), all.given)
 	all.specs, all.stale, r.core.checks = nil, false, checkHealth{}
@@ -202,8 +202,11 @@ func (r *Runner) attachServices() {
 		err := r.renewHold(b)
 		if err != nil {
 			r.postWhile(r.ctx, func() {
+				if !all.refused {
+					r.tell("", task.Event(model.EventService, time.Now(), fmt.Sprintf("The network is not as the services need it, trying again: %v", err)))
+					r.report(false)
+				}
 				all.refused = true
-				r.tellOnce("", fmt.Sprintf("The network is not as the services need it, trying again: %v", err))
 			})
 			select {
 			case <-time.After(attachPause):
@@ -223,7 +226,7 @@ func (r *Runner) tellOnce(owner, text string) {
 	if all.told == nil {
 		all.told = map[string]bool{}
 	}
-	all.told[text], all.dirty = true, true
+	all.told[text] = true
 	r.tell(owner, task.Event(model.EventService, time.Now(), text))
 }
 
@@ -272,6 +275,7 @@ func (s *service) render() *model.AllocService {
 	}
 	for _, c := range s.spec.checks {
 		state := s.Checks[c.id].CheckState
+		state.Unmet, state.Ignored = !c.met(s.Checks[c.id]), c.ignored()
 		out.Checks = append(out.Checks, &state)
 		if slices.Index(worstFirst, state.Status) < slices.Index(worstFirst, out.Status) {
 			out.Status = state.Status
@@ -284,8 +288,9 @@ func (s *service) render() *model.AllocService {
 }
 
 // publishServices makes the list for reports, and keeps it for the next run of the agent.
-func (r *Runner) publishServices() {
-	all := &r.services
+// It tells whether the list has changed.
+func (r *Runner) publishServices() bool {
+	all, before := &r.services, r.services.reported
 	all.reported, all.dirty = nil, false
 	var records []db.ServiceRecord
 	for _, id := range slices.Sorted(maps.Keys(all.live)) {
@@ -303,6 +308,7 @@ func (r *Runner) publishServices() {
 	if err != nil && r.ctx.Err() == nil {
 		r.log.Error("cannot keep the state of services", "error", err)
 	}
+	return !reflect.DeepEqual(before, all.reported)
 }
 
 // markRouted tells the core which tasks may still get new connections.

@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
 // Ordinals evaluates a stateful job after a change that an ordinal may wait for. That is when an
@@ -99,8 +100,10 @@ func affectsOrdinals(before, after *model.Allocation) bool {
 	if before.ClientTerminal() != after.ClientTerminal() {
 		return true
 	}
+	_, passed := reconcile.PassingSince(before, model.HealthCheckChecks)
+	_, passes := reconcile.PassingSince(after, model.HealthCheckChecks)
 	return !after.ClientTerminal() &&
-		(before.ClientStatus != after.ClientStatus || before.Healthy() != after.Healthy() ||
+		(passed != passes || before.ClientStatus != after.ClientStatus || before.Healthy() != after.Healthy() ||
 			before.Unhealthy() != after.Unhealthy() || !maps.EqualFunc(before.TaskStates, after.TaskStates, sameTaskState))
 }
 

@@ -42,6 +42,7 @@ func New(cfg Config) *Routes { return &Routes{cfg: cfg} }
 func (t *Routes) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientFSList, call(t, msg.ClientFSList, fileNode))
 	rpc.Handle(srv, msg.ClientFSStat, call(t, msg.ClientFSStat, fileNode))
+	rpc.Handle(srv, msg.ClientAllocChecks, call(t, msg.ClientAllocChecks, fileNode))
 	rpc.Handle(srv, msg.ClientAllocStats, call(t, msg.ClientAllocStats, fileNode))
 	rpc.Handle(srv, msg.ClientAllocRestart, call(t, msg.ClientAllocRestart,
 		func(r *msg.AllocRestartRequest) (string, string) { return r.AllocID, "" }))

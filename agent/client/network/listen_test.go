@@ -1,0 +1,40 @@
+package network
+
+import (
+	"net"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestOpen(t *testing.T) {
+	// The address is this test's own, so another test's socket is not seen at it.
+	const host = "127.0.24.1"
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte(net.ParseIP(host).To4())}); err != nil {
+		t.Fatal(err)
+	}
+	name, _ := unix.Getsockname(fd)
+	tcp := &Target{Hosts: []string{host}, Port: name.(*unix.SockaddrInet4).Port}
+	if tcp.listed("tcp", tcpListening) {
+		t.Error("a TCP port is open before it listens")
+	}
+	if err := unix.Listen(fd, 1); err != nil || !tcp.Open() {
+		t.Errorf("a TCP port that listens is not open: %v", err)
+	}
+	if tcp.Hosts[0] = "127.0.24.2"; tcp.listed("tcp", tcpListening) {
+		t.Error("it is open at another address")
+	}
+	udp, err := net.ListenUDP("udp", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer udp.Close()
+	if !(&Target{Hosts: []string{host}, Port: udp.LocalAddr().(*net.UDPAddr).Port}).Open() {
+		t.Error("a UDP port at all addresses is not open")
+	}
+}
