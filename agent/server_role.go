@@ -64,6 +64,9 @@ func connsOf(limit *int) int {
 
 // newServer builds the server role; nothing runs yet but the Raft host.
 func (a *Agent) newServer() error {
+	if err := a.checkServiceRange(); err != nil {
+		return err
+	}
 	s := &serverRole{store: state.New()}
 	a.srv = s
 	conns := connsOf(a.cfg.Limits.RPCMaxConns)

@@ -27,7 +27,49 @@ const patience = 60 * time.Second
 
 var address string
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+// apart is set for the tests' process in a network namespace of its own.
+const apart = "STEPPE_COMPAT_APART"
+
+// TestMain keeps the routes and rules of services off the machine: as root it runs the tests
+// again in a new network namespace.
+func TestMain(m *testing.M) {
+	if os.Geteuid() != 0 || os.Getenv(apart) != "" {
+		os.Exit(run(m))
+	}
+	os.Exit(runApart())
+}
+
+func runApart() int {
+	dir, err := os.MkdirTemp("", "steppe-compat")
+	if err == nil {
+		defer os.RemoveAll(dir)
+		var bin string
+		if bin, err = binary(dir); err == nil { // the build may need the network
+			cmd := exec.Command("unshare", append([]string{"--net", "sh", "-c", `ip link set lo up && exec "$@"`, "-"}, os.Args...)...)
+			cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), apart+"=1", "STEPPE_BIN="+bin), os.Stdout, os.Stderr
+			err = cmd.Run()
+		}
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return 0
+}
+
+// binary is STEPPE_BIN, else one that is built into dir.
+func binary(dir string) (string, error) {
+	if bin := os.Getenv("STEPPE_BIN"); bin != "" {
+		return bin, nil
+	}
+	bin := filepath.Join(dir, "steppe")
+	build := exec.Command("go", "build", "-buildvcs=false", "-tags=seccomp,netgo,osusergo,runc_nocriu", "-o", bin, ".")
+	build.Dir = ".."
+	if out, err := build.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build: %w\n%s", err, out)
+	}
+	return bin, nil
+}
 
 // run builds the binary, starts one dev agent for all tests and ends it.
 func run(m *testing.M) int {
@@ -37,15 +79,10 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	bin := os.Getenv("STEPPE_BIN")
-	if bin == "" {
-		bin = filepath.Join(dir, "steppe")
-		build := exec.Command("go", "build", "-buildvcs=false", "-tags=seccomp,netgo,osusergo,runc_nocriu", "-o", bin, ".")
-		build.Dir = ".."
-		if out, err := build.CombinedOutput(); err != nil {
-			fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
-			return 1
-		}
+	bin, err := binary(dir)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
 	}
 	ports := freePorts(3)
 	conf := filepath.Join(dir, "ports.hcl")

@@ -22,7 +22,7 @@ This version reads these parts of the job language but does not act on them. A j
 submitted, with the name and the place.
 
 Connect blocks run without a proxy and without mutual TLS. These parts of them are refused: gateways, transparent proxies, upstreams
-on a socket or in another datacenter, peer or partition, and a listener or local service port that only a proxy could serve.
+on a socket or in another datacenter, peer or partition, and an exposed listener or a local service address that only a proxy could serve.
 
 | block and attribute | instead |
 |---|---|

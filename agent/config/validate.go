@@ -1,9 +1,11 @@
 package config
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -285,6 +287,7 @@ func (k *checker) server() (warnings []string) {
 		k.bad("server.default_scheduler_config.scheduler_algorithm", "%q is not binpack or spread", a)
 	}
 	k.seats()
+	k.serviceRange()
 	if s.JobTrackedVersions < 1 || s.JobTrackedVersions > maxJobVersions {
 		k.bad("server.job_tracked_versions", "%d is not between 1 and %d", s.JobTrackedVersions, maxJobVersions)
 	}
@@ -301,6 +304,22 @@ func (k *checker) server() (warnings []string) {
 		k.bad("server.job_default_priority", "%d: another default than 50 is not supported by this version", s.JobDefaultPriority)
 	}
 	return warnings
+}
+
+// defaultBridgeSubnet is the range that the bridge of a node has without a setting.
+const defaultBridgeSubnet = "172.26.64.0/20"
+
+func (k *checker) serviceRange() {
+	if k.c.Server.ServiceRange == "" {
+		return
+	}
+	p, err := model.ParseServiceRange(k.c.Server.ServiceRange)
+	bridge, _ := netip.ParsePrefix(cmp.Or(k.c.Client.BridgeNetworkSubnet, defaultBridgeSubnet)) // checked with the client
+	if err != nil {
+		k.bad("server.service_range", "%v", err)
+	} else if p.Overlaps(bridge) {
+		k.bad("server.service_range", "%s overlaps %s, the range of the nodes' bridge: choose a range such as %s", p, bridge, model.DefaultServiceRange)
+	}
 }
 
 // Ways to activate feature levels.

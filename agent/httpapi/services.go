@@ -13,20 +13,27 @@ func (s *Server) serviceRoutes() []Route {
 		get("/v1/services/status", "Describe services: address, names, all instances with their checks, and why endpoints are missing; `name` and `job` select.", s.serviceStatus),
 		put("/v1/services/renumber", "Move the virtual addresses into the `Range` that the servers are configured with.", s.renumberServices),
 		get("/v1/service/{name}", "List a service's ready instances; `choose` picks some, the same ones for the same key.", func(q *request) (any, error) {
-			return q.registrations(&msg.ServiceQuery{Name: q.r.PathValue("name"), Choose: q.param("choose")})
+			return s.registrations(q, &msg.ServiceQuery{Name: q.r.PathValue("name"), Choose: q.param("choose")})
 		}),
 		{Path: "/v1/service/{name}/{id}", Doc: "Take an instance out of the catalogue.", Methods: map[string]Handler{http.MethodDelete: s.deleteRegistration}},
 		get("/v1/job/{id}/services", "List a job's ready service instances.", func(q *request) (any, error) {
-			return q.registrations(&msg.ServiceQuery{JobID: q.r.PathValue("id")})
+			return s.registrations(q, &msg.ServiceQuery{JobID: q.r.PathValue("id")})
 		}),
 		get("/v1/allocation/{id}/services", "List an allocation's ready service instances.", func(q *request) (any, error) {
-			return q.registrations(&msg.ServiceQuery{AllocID: q.r.PathValue("id")})
+			return s.registrations(q, &msg.ServiceQuery{AllocID: q.r.PathValue("id")})
 		}),
 	}
 }
 
+// noCatalog tells whether a call found nothing to ask, as with servers older than the catalogue.
+// Their cluster has no registrations.
+func noCatalog(err error) bool { return err != nil && model.CodeOf(err) == model.CodeNotFound }
+
 func (s *Server) listServices(q *request) (any, error) {
 	out, err := msg.ServiceList.Call(q.r.Context(), q.servers(), &msg.ServiceQuery{QueryOptions: q.query})
+	if noCatalog(err) {
+		return q.emptyList()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -39,9 +46,17 @@ func (s *Server) listServices(q *request) (any, error) {
 	return orEmpty(out.Namespaces), nil
 }
 
-func (q *request) registrations(r *msg.ServiceQuery) (any, error) {
+func (s *Server) registrations(q *request, r *msg.ServiceQuery) (any, error) {
 	r.QueryOptions = q.query
 	out, err := msg.ServiceRegistrations.Call(q.r.Context(), q.servers(), r)
+	if noCatalog(err) {
+		if r.AllocID != "" {
+			if _, err := s.getAlloc(q); err != nil {
+				return nil, err
+			}
+		}
+		return q.emptyList()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -66,6 +81,9 @@ func (s *Server) serviceStatus(q *request) (any, error) {
 
 func (s *Server) deleteRegistration(q *request) (any, error) {
 	out, err := msg.ServiceDelete.Call(q.r.Context(), q.servers(), &msg.ServiceDeleteRequest{WriteOptions: q.writeOptions(), Name: q.r.PathValue("name"), ID: q.r.PathValue("id")})
+	if noCatalog(err) {
+		return nil, model.Errorf(model.CodeNotFound, "service registration not found")
+	}
 	if err != nil {
 		return nil, err
 	}

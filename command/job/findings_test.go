@@ -43,7 +43,7 @@ func TestValidateFinds(t *testing.T) {
 		{job: `constraint { attribute = "${attr.x}" }`, exit: 1, line: 2, want: "value is missing"},
 		{task: `lifecycle { hook = "prestart" }`, exit: 1, line: 3, want: "main task"},
 		{group: check, exit: 1, line: 5, want: "needs a task"},
-		{task: check, line: 11, want: "are not run"},
+		{task: check},
 		{job: "vault {}", exit: 1, line: 2, want: "vault is not supported"},
 		{task: `scaling "cpu" { max = 5 }`, exit: 1, line: 10, want: "scaling is not supported"},
 		{task: "identity { env = true }", exit: 1, line: 10, want: "identity is not supported"},

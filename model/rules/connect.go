@@ -86,7 +86,7 @@ func (c *checker) connects() {
 				c.add(p.Attr("sidecar_service"), "the service of a task cannot have a sidecar_service", "move the service block to the group")
 			default:
 				p = p.Attr("sidecar_service").Attr("proxy")
-				c.proxy(p, g, s, &k.SidecarService.Proxy)
+				c.proxy(p, g, &k.SidecarService.Proxy)
 				for i, u := range k.SidecarService.Proxy.Upstreams {
 					c.destination(p.Index("upstreams", i), &u)
 					c.listener(p.Index("upstreams", i), g, &u, bound)
@@ -100,15 +100,15 @@ func (c *checker) unsupported(p model.Path, name, hint string) {
 	c.add(p.Attr(name), name+" is not supported by this version", hint)
 }
 
-func (c *checker) proxy(p model.Path, g *model.TaskGroup, s *model.Service, x *proxy) {
+func (c *checker) proxy(p model.Path, g *model.TaskGroup, x *proxy) {
 	if x.TransparentProxy != nil {
 		c.unsupported(p, "transparent_proxy", "delete it and dial services by name, such as web:8080")
 	}
 	if !slices.Contains([]string{"", "127.0.0.1", "localhost", "0.0.0.0"}, x.LocalServiceAddress) {
 		c.unsupported(p, "local_service_address", "set the address of the service instead")
 	}
-	if n := x.LocalServicePort; n != 0 && n != innerPort(g, s.PortLabel) {
-		c.add(p.Attr("local_service_port"), "local_service_port differs from the port of the service, and no proxy leads there", fmt.Sprintf(`port = "%d" in the service`, n))
+	if n := x.LocalServicePort; n < 0 || n > model.MaxPort {
+		c.add(p.Attr("local_service_port"), fmt.Sprintf("a port must be 1 to %d, not %d", model.MaxPort, n), "")
 	}
 	for i, e := range x.Expose.Paths {
 		if e.LocalPathPort != innerPort(g, e.ListenerPort) {
@@ -163,7 +163,7 @@ func (c *checker) listener(p model.Path, g *model.TaskGroup, u *upstream, bound 
 		c.add(p.Attr("local_bind_address"), strconv.Quote(u.LocalBindAddress)+" is not an IPv4 loopback address", "delete it: the default is 127.0.0.1")
 	case u.LocalBindPort < 1 || u.LocalBindPort > model.MaxPort:
 		c.add(p.Attr("local_bind_port"), fmt.Sprintf("a port must be 1 to %d, not %d", model.MaxPort, u.LocalBindPort), "")
-	case bound[at] != "":
+	case bound[at] != "" && bound[at] != to:
 		c.add(p.Attr("local_bind_port"), at+" already leads to "+bound[at], "another port")
 	}
 	bound[at] = to
@@ -204,7 +204,7 @@ func (c *checker) noMesh() {
 	if first == "" {
 		return
 	}
-	text := "connect runs without a proxy: there is no mutual TLS and there are no intentions, and a service must listen on more than localhost"
+	text := "connect runs without a proxy: there is no mutual TLS and there are no intentions"
 	if len(idle) > 0 {
 		text += "; without effect: " + strings.Join(slices.Sorted(maps.Keys(idle)), ", ")
 	}

@@ -36,6 +36,9 @@ func TestFencePolicy(t *testing.T) {
 }
 
 func TestChanged(t *testing.T) {
+	connected := func(upstreams ...any) []*model.Service {
+		return []*model.Service{{Connect: map[string]any{"SidecarService": map[string]any{"Proxy": map[string]any{"Upstreams": upstreams}}}}}
+	}
 	task := func(j *model.Job) *model.Task { return j.TaskGroups[0].Tasks[0] }
 	for name, tc := range map[string]struct {
 		change func(j *model.Job)
@@ -53,6 +56,8 @@ func TestChanged(t *testing.T) {
 		"update":           {func(j *model.Job) { j.TaskGroups[0].Update = &model.UpdateStrategy{MaxParallel: 2} }, false},
 		"restart":          {func(j *model.Job) { task(j).RestartPolicy = &model.RestartPolicy{Attempts: 2} }, false},
 		"reschedule":       {func(j *model.Job) { j.TaskGroups[0].ReschedulePolicy = &model.ReschedulePolicy{} }, false},
+		"sidecar":          {func(j *model.Job) { j.TaskGroups[0].Services = connected() }, false},
+		"upstream":         {func(j *model.Job) { j.TaskGroups[0].Services = connected(map[string]any{"DestinationName": "db"}) }, true},
 		"scaling": {func(j *model.Job) {
 			j.TaskGroups[0].Scaling = &model.ScalingPolicy{Max: 9, Policy: map[string]any{"a": 1}}
 		}, false},

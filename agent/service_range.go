@@ -1,0 +1,56 @@
+package agent
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// checkServiceRange refuses a range whose addresses this machine reaches elsewhere already.
+// The default gives a warning only: the cluster may have another range, or no services at all.
+func (a *Agent) checkServiceRange() error {
+	setting := a.cfg.Server.ServiceRange
+	p, err := model.ParseServiceRange(cmp.Or(setting, model.DefaultServiceRange))
+	if err != nil {
+		return err
+	}
+	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
+	if err != nil {
+		a.log.Warn("server.service_range cannot be compared with the machine's routes", "error", err)
+		return nil
+	}
+	to, found := overlappingRoute(p, routes, ownRoute)
+	if !found {
+		return nil
+	}
+	err = fmt.Errorf("server.service_range: %s overlaps this machine's route to %s: set a range that no machine of the cluster routes", p, to)
+	if setting != "" {
+		return err
+	}
+	a.log.Warn(err.Error())
+	return nil
+}
+
+// overlappingRoute passes over default routes, which some tunnels split into two halves.
+func overlappingRoute(p netip.Prefix, routes []netlink.Route, own func(*netlink.Route) bool) (netip.Prefix, bool) {
+	for i := range routes {
+		to, err := netip.ParsePrefix(routes[i].Dst.String())
+		if err == nil && to.Bits() > 1 && to.Overlaps(p) && !own(&routes[i]) {
+			return to, true
+		}
+	}
+	return netip.Prefix{}, false
+}
+
+// ownRoute tells the network plugin's route for the virtual addresses. It outlives the agent,
+// so it may be that of the range before a widening.
+func ownRoute(r *netlink.Route) bool {
+	link, err := netlink.LinkByIndex(r.LinkIndex)
+	return err == nil && r.Protocol != unix.RTPROT_KERNEL && strings.HasPrefix(link.Attrs().Alias, "steppe ")
+}
