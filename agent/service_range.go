@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/model"
 )
@@ -52,5 +51,5 @@ func overlappingRoute(p netip.Prefix, routes []netlink.Route, own func(*netlink.
 // so it may be that of the range before a widening.
 func ownRoute(r *netlink.Route) bool {
 	link, err := netlink.LinkByIndex(r.LinkIndex)
-	return err == nil && r.Protocol != unix.RTPROT_KERNEL && strings.HasPrefix(link.Attrs().Alias, "steppe ")
+	return err == nil && strings.HasPrefix(link.Attrs().Name, "stsvc-")
 }

@@ -60,8 +60,9 @@ type Allocation struct {
 	ModifyTime            int64
 	ReportOrder           uint64 `json:"-"`                           // Order of the newest report taken in; 0: none had one
 	UnknownSince          int64  `msg:",omitempty" json:",omitempty"` // unix ns: when its node was lost, of one that is unknown
-	// Services are those of the newest report; feature level Services.
-	Services []*AllocService `msg:",omitempty" json:",omitempty"`
+	// Services are those of the newest report; feature level Services. Existing clients read a
+	// map under the JSON name "Services".
+	Services []*AllocService `msg:",omitempty" json:"ServiceStates,omitempty"`
 }
 
 // ServerTerminal: the servers want it ended.

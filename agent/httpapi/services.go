@@ -27,7 +27,9 @@ func (s *Server) serviceRoutes() []Route {
 
 // noCatalog tells whether a call found nothing to ask, as with servers older than the catalogue.
 // Their cluster has no registrations.
-func noCatalog(err error) bool { return err != nil && model.CodeOf(err) == model.CodeNotFound }
+func noCatalog(err error) bool {
+	return err != nil && model.CodeOf(err) == model.CodeNotFound
+}
 
 func (s *Server) listServices(q *request) (any, error) {
 	out, err := msg.ServiceList.Call(q.r.Context(), q.servers(), &msg.ServiceQuery{QueryOptions: q.query})
