@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
-	"strings"
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/steppe-project/steppe/drivers/network/vip"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -51,5 +51,5 @@ func overlappingRoute(p netip.Prefix, routes []netlink.Route, own func(*netlink.
 // so it may be that of the range before a widening.
 func ownRoute(r *netlink.Route) bool {
 	link, err := netlink.LinkByIndex(r.LinkIndex)
-	return err == nil && strings.HasPrefix(link.Attrs().Name, "stsvc-")
+	return err == nil && vip.IsLink(link.Attrs().Name)
 }
