@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/drivers/network/vip"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -82,7 +83,7 @@ func announced(configured, bound string) (string, error) {
 func loopbackOnly() bool {
 	links, err := net.Interfaces()
 	return err == nil && !slices.ContainsFunc(links, func(l net.Interface) bool {
-		return l.Flags&(net.FlagBroadcast|net.FlagPointToPoint) != 0
+		return l.Flags&(net.FlagBroadcast|net.FlagPointToPoint) != 0 && !vip.IsLink(l.Name)
 	})
 }
 

@@ -143,7 +143,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.ChrootEnv = cl.ChrootEnv
 	conf.Bridge = client.Bridge{
 		Name: cl.BridgeNetworkName, Subnet: cl.BridgeNetworkSubnet, AgentPorts: cl.BridgeNetworkAgentPorts,
-		NoHairpin: cl.BridgeNetworkHairpin != nil && !*cl.BridgeNetworkHairpin,
+		NoHairpin: cl.BridgeNetworkHairpin != nil && !*cl.BridgeNetworkHairpin, DNSForwarders: cl.DNSForwarders,
 	}
 	r := cl.Reserved
 	conf.Reserved = client.Reserved{MHz: r.CPU, Cores: r.Cores, MemoryMB: r.Memory, DiskMB: r.Disk, Ports: r.ReservedPorts}

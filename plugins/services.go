@@ -3,6 +3,7 @@ package plugins
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/netip"
 	"strings"
 )
@@ -11,9 +12,26 @@ const (
 	// HostResolver is where programs on the machine's network ask for the names of services.
 	// It is a loopback address, so that they go on to their next server at once while none runs.
 	HostResolver = "127.0.0.153"
+	// BridgeResolver is where tasks with a network of their own ask.
+	BridgeResolver = "169.254.53.53"
 	// ServiceDomain ends the full name of a service: web.default.svc.steppe.
 	ServiceDomain = "svc.steppe"
 )
+
+// ParseForwarder reads the address, with or without a port, of a server for names that are no service's.
+func ParseForwarder(text string) (netip.AddrPort, error) {
+	server, _ := netip.ParseAddrPort(text)
+	if addr, err := netip.ParseAddr(text); err == nil {
+		server = netip.AddrPortFrom(addr, 53)
+	}
+	if server.Port() == 0 {
+		return server, fmt.Errorf("%q is no address such as 192.0.2.53 or 192.0.2.53:5353", text)
+	}
+	if addr := server.Addr().Unmap().String(); server.Port() == 53 && (addr == BridgeResolver || addr == HostResolver) {
+		return server, fmt.Errorf("%s is the node's own name server, so questions would loop: name another", text)
+	}
+	return server, nil
+}
 
 // SearchDomains puts the domain of a namespace before others, in place of any other namespace's.
 func SearchDomains(namespace string, others []string) []string {

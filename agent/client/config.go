@@ -90,13 +90,15 @@ type Bridge struct {
 	NoHairpin    bool
 	// AgentPorts lets containers reach the ports of the machine's agent.
 	AgentPorts bool
+	// DNSForwarders replace the name servers of the machine behind the node's own.
+	DNSForwarders []string
 }
 
 // config is the bridge's plugin configuration.
 func (b Bridge) config(p *network.Place) map[string]any {
 	return map[string]any{
 		"bridge_network_name": cmp.Or(b.Name, p.Bridge), "bridge_network_subnet": cmp.Or(b.Subnet, p.Subnet),
-		"bridge_network_hairpin_mode": !b.NoHairpin, "allow_agent_ports": b.AgentPorts,
+		"bridge_network_hairpin_mode": !b.NoHairpin, "allow_agent_ports": b.AgentPorts, "dns_forwarders": b.DNSForwarders,
 	}
 }
 

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"github.com/steppe-project/steppe/plugins"
 	"net"
 	"net/netip"
 	"path/filepath"
@@ -63,6 +64,11 @@ func (k *checker) client() {
 	}
 	if p, err := netip.ParsePrefix(cl.BridgeNetworkSubnet); cl.BridgeNetworkSubnet != "" && (err != nil || !p.Addr().Is4()) {
 		k.bad("client.bridge_network_subnet", "%q is not a range of IPv4 addresses such as 172.26.64.0/20", cl.BridgeNetworkSubnet)
+	}
+	for _, text := range cl.DNSForwarders {
+		if _, err := plugins.ParseForwarder(text); err != nil {
+			k.bad("client.dns_forwarders", "%v", err)
+		}
 	}
 	for _, v := range cl.HostVolumes {
 		if !filepath.IsAbs(v.Path) {

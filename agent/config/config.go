@@ -275,6 +275,9 @@ type Client struct {
 	// BridgeNetworkAgentPorts lets containers reach ports 4646 to 4649 of this machine,
 	// where anybody can have programs started as root. Default false.
 	BridgeNetworkAgentPorts bool `hcl:"bridge_network_allow_agent_ports,optional"`
+	// DNSForwarders are asked for names that are no service's, as "address" or "address:port".
+	// Default: the servers of /etc/resolv.conf.
+	DNSForwarders []string `hcl:"dns_forwarders,optional"`
 
 	Reserved     *Reserved      `hcl:"reserved,block"`
 	HostVolumes  []*HostVolume  `hcl:"host_volume,block"`

@@ -77,16 +77,16 @@ func (p *planner) files() error {
 	return nil
 }
 
-// dns is what the group's network says, else the job, else the machine.
+// dns is what the task says, else its network, else the machine.
 func (p *planner) dns(ownNetwork bool) *plugins.DNSConfig {
 	d := plugins.DNSConfig{}
 	if p.c.DNS != nil {
 		d = *p.c.DNS
 	}
-	if len(d.Servers) == 0 {
+	if len(p.t.dnsServers) > 0 {
 		d.Servers = p.t.dnsServers
 	}
-	d.Searches = slices.Concat(d.Searches, p.t.dnsSearch)
+	d.Searches = slices.Concat(p.t.dnsSearch, d.Searches)
 	d.Options = slices.Concat(d.Options, p.t.dnsOption)
 	if len(d.Servers) > 0 {
 		return &d
@@ -103,6 +103,11 @@ func (p *planner) dns(ownNetwork bool) *plugins.DNSConfig {
 			d.Options = of.Options
 		}
 		break
+	}
+	if !ownNetwork { // the machine's servers stay, for the times without any service
+		d.Servers = slices.Insert(slices.DeleteFunc(d.Servers, func(s string) bool { return s == plugins.HostResolver }), 0, plugins.HostResolver)
+		d.Searches = plugins.SearchDomains(p.c.Namespace, d.Searches)
+		d.Options = slices.DeleteFunc(d.Options, func(o string) bool { return o == "rotate" })
 	}
 	return &d
 }

@@ -43,7 +43,7 @@ var rules = []rule{
 	{pkgs: "api/...", only: []string{"model", "api", "internal/textfile"}, ban: []string{"github.com/hashicorp/go-memdb", "google.golang.org/grpc"}, why: "the public SDK speaks model over HTTP"},
 	{pkgs: "internal/textfile", only: []string{"-"}, why: "the SDK and the configuration read files through it"},
 	{pkgs: "internal/jobcheck", only: []string{"model", "plugins", "drivers"}, why: "the CLI and the HTTP API ask it, and it needs no agent"},
-	{pkgs: "agent/config", only: []string{"internal/textfile", "model"}, why: "configuration is read by others, not the other way round"},
+	{pkgs: "agent/config", only: []string{"internal/textfile", "model", "plugins"}, why: "configuration is read by others, not the other way round"},
 	{pkgs: "agent/rpc/...", only: []string{"model", "agent/rpc"}, why: "transport carries messages and knows nobody who sends them"},
 	{pkgs: "agent/consensus", only: []string{"model", "fsm", "internal", "agent/consensus/diskspace", "agent/consensus/checksum", "agent/consensus/segments", "agent/consensus/logstore"}, why: "the raft host replicates bytes"},
 	{pkgs: "agent/consensus/segments", only: []string{"internal/durable", "agent/consensus/checksum"}, why: "files know nothing of what is in them"},

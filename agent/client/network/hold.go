@@ -102,6 +102,8 @@ func give(given *hold.Given, a hold.Alloc, n *Net, got *plugins.NetworkStatus, d
 	address, _, _ := strings.Cut(got.Address, "/")
 	if dns == nil {
 		dns = got.DNS
+	} else if len(dns.Servers) == 0 && got.DNS != nil {
+		dns = &plugins.DNSConfig{Servers: got.DNS.Servers, Searches: slices.Concat(dns.Searches, got.DNS.Searches), Options: slices.Concat(got.DNS.Options, dns.Options)}
 	}
 	for _, name := range n.Tasks {
 		t := given.Tasks[name]

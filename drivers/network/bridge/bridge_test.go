@@ -42,6 +42,7 @@ func configure(t testing.TB, d *Driver, conf map[string]any) {
 func configured(t testing.TB, dir string, conf map[string]any) *Driver {
 	t.Helper()
 	d := New(dir)
+	d.said.Do(func() {}) // the line would split those of benchmarks
 	configure(t, d, conf)
 	t.Cleanup(func() {
 		if err := d.Close(); err != nil {
@@ -500,6 +501,14 @@ func TestLegacy(t *testing.T) {
 	if !strings.Contains(words, "iptables-legacy -I FORWARD -i steppe0 -j ACCEPT") {
 		t.Errorf("remarks %q", words)
 	}
+	run(t, "iptables-legacy", "-P", "INPUT", "DROP")
+	defer run(t, "iptables-legacy", "-P", "INPUT", "ACCEPT")
+	defer run(t, "iptables-legacy", "-F", "INPUT")
+	const command = "iptables-legacy -I INPUT -i steppe0 -d 169.254.53.53 -j ACCEPT"
+	if words := strings.Join(firewall.Legacy("steppe0"), ""); !strings.Contains(words, command) {
+		t.Errorf("remarks %q", words)
+	}
+	run(t, strings.Fields(command)...)
 	for _, flag := range []string{"-i", "-o"} {
 		run(t, "iptables-legacy", "-I", "FORWARD", flag, "steppe0", "-j", "ACCEPT")
 	}

@@ -2,7 +2,6 @@ package bridge
 
 import (
 	"cmp"
-	"fmt"
 	"net/netip"
 	"os"
 	"slices"
@@ -60,25 +59,11 @@ func machineServers(path, resolvedPath string) (servers []netip.AddrPort, search
 		c.Servers = append(c.Servers, readResolvConf(resolvedPath).Servers...)
 	}
 	for _, text := range c.Servers {
-		if server, err := parseForwarder(text); err == nil && !slices.Contains(servers, server) {
+		if server, err := plugins.ParseForwarder(text); err == nil && !slices.Contains(servers, server) {
 			servers = append(servers, server)
 		}
 	}
 	return servers, c.Searches
-}
-
-func parseForwarder(text string) (netip.AddrPort, error) {
-	server, _ := netip.ParseAddrPort(text)
-	if addr, err := netip.ParseAddr(text); err == nil {
-		server = netip.AddrPortFrom(addr, firewall.DNSPort)
-	}
-	if server.Port() == 0 {
-		return server, fmt.Errorf("%q is no address such as 192.0.2.53 or 192.0.2.53:5353", text)
-	}
-	if addr := server.Addr().Unmap(); server.Port() == firewall.DNSPort && (addr == firewall.Resolver || addr == firewall.HostResolver) {
-		return server, fmt.Errorf("%s is the node's own name server, so questions would loop: name another", text)
-	}
-	return server, nil
 }
 
 // readResolvConf reads a resolv.conf(5); a missing file is an empty one.

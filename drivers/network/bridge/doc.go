@@ -31,12 +31,15 @@
 //   - What others remove of bridge, links, addresses, routes, settings and rules is
 //     back within seconds, and in the log. A namespace that is gone is left to Attach.
 //   - With the last network everything goes: bridge, table, settings, records.
+//   - The balancer (package vip) and the name server (package dns) run while there is a
+//     service or a network on the bridge. The next process serves the last catalogue.
+//   - Upstreams and loopback ports are rules inside the network's own namespace.
 //
 // Where docker, ufw or firewalld drop forwarded packets, the bridge is let through by
 // rules in their chains (package firewall). Tables of iptables-legacy are not changed: the
 // fingerprint and Check name the command that helps.
 //
 // Ports are published at IPv4 addresses only, and containers have no IPv6.
-// bridge_network_hairpin_mode = false keeps a container from its own published ports
-// where the kernel shows bridged packets to iptables (br_netfilter).
+// bridge_network_hairpin_mode = false keeps a container from its own published ports and
+// service where the kernel shows bridged packets to iptables (br_netfilter).
 package bridge

@@ -117,7 +117,7 @@ func parseConfig(msgpack []byte) (config, error) {
 	c := config{bridge: b.String("bridge_network_name"), hairpin: b.Bool("bridge_network_hairpin_mode"), allowAgentPorts: b.Bool("allow_agent_ports")}
 	subnet := b.String("bridge_network_subnet")
 	for _, text := range b.Strings("dns_forwarders") {
-		server, err := parseForwarder(text)
+		server, err := plugins.ParseForwarder(text)
 		if err != nil {
 			return c, fmt.Errorf("dns_forwarders: %w", err)
 		}

@@ -69,7 +69,7 @@ func (d *Driver) fingerprint() *plugins.Fingerprint {
 			"network.bridge.subnet":       {String: &subnet},
 			"network.bridge.hairpin_mode": {Bool: &c.hairpin},
 			"network.dns.address":         {String: new(plugins.HostResolver)},
-			"network.dns.bridge_address":  {String: new(firewall.Resolver.String())},
+			"network.dns.bridge_address":  {String: new(plugins.BridgeResolver)},
 		},
 	}
 }

@@ -1,5 +1,6 @@
 // Package firewall keeps the nftables rules of one bridge that containers are on:
 // published ports, masquerading, and what containers and other machines do not reach.
+// Services is the table of virtual addresses, Inside that within a network.
 //
 //	t := firewall.New()
 //	err := t.Install(firewall.Config{Bridge: "steppe0", Subnet: subnet})
@@ -11,5 +12,6 @@
 // Invariants: a table changes in one transaction, or not at all; a published port is
 // one element of one map; the table of a bridge is called "steppe-" and the bridge's
 // name, and no other table is touched but to let the bridge through chains that drop
-// forwarded packets, in the form in which their owners read it; Remove undoes that.
+// forwarded packets or DNS questions, in the form in which their owners read it;
+// Remove undoes that.
 package firewall

@@ -14,7 +14,7 @@ import (
 
 // The tables of iptables-legacy are not nftables' and are changed only as a whole, by
 // its own program. They are read here, to name the command that helps where their
-// chain FORWARD drops packets. What follows is the layout of linux/netfilter_ipv4/ip_tables.h.
+// chain FORWARD or INPUT drops packets. What follows is the layout of linux/netfilter_ipv4/ip_tables.h.
 const (
 	getInfo    = 64 // IPT_SO_GET_INFO
 	getEntries = 65 // IPT_SO_GET_ENTRIES
@@ -30,19 +30,20 @@ const (
 	minEntry                  = 112
 	verdictAt                 = 32
 
+	inputHook   = 1
 	forwardHook = 2
 	legacyDrop  = -1 // -NF_DROP - 1
 	legacyOK    = -2 // -NF_ACCEPT - 1
 )
 
-// legacy are the entries of the filter table from the chain FORWARD on.
+// legacy are the entries of the filter table with one of its chains.
 type legacy struct {
 	entries       []byte
-	first, policy uint32 // where FORWARD begins, and where its policy is
+	first, policy uint32 // where the chain begins, and where its policy is
 }
 
 // readLegacy reads the filter table, if iptables-legacy has made one.
-func readLegacy() (*legacy, error) {
+func readLegacy(hook int) (*legacy, error) {
 	names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names")
 	if err != nil || !slices.Contains(strings.Fields(string(names)), "filter") {
 		return nil, nil
@@ -65,7 +66,7 @@ func readLegacy() (*legacy, error) {
 	if err := sockopt(fd, getEntries, all); err != nil {
 		return nil, err
 	}
-	return &legacy{entries: all[entriesStart:], first: word(1 + forwardHook), policy: word(6 + forwardHook)}, nil
+	return &legacy{entries: all[entriesStart:], first: word(1 + hook), policy: word(6 + hook)}, nil
 }
 
 // sockopt is getsockopt(2) for a buffer that goes both ways.
@@ -80,9 +81,9 @@ func sockopt(fd, option int, buffer []byte) error {
 }
 
 // drops tells whether the chain drops packets that no rule of it accepts by the name
-// of the bridge, in both directions.
-func (l *legacy) drops(bridge string) bool {
-	in, out := false, false
+// of the bridge, in both directions unless incoming.
+func (l *legacy) drops(bridge string, incoming bool) bool {
+	in, out := false, incoming
 	for at := l.first; uint64(at)+minEntry <= uint64(len(l.entries)); {
 		e := l.entries[at:]
 		target, next := binary.NativeEndian.Uint16(e[targetAt:]), binary.NativeEndian.Uint16(e[nextAt:])
@@ -108,12 +109,16 @@ func named(field []byte, name string) bool {
 
 // Legacy are words on what keeps packets from the bridge and cannot be mended here.
 func Legacy(bridge string) []string {
-	l, err := readLegacy()
+	forward, err := readLegacy(forwardHook)
 	if err != nil {
 		return []string{err.Error()}
 	}
-	if l == nil || !l.drops(bridge) {
-		return nil
+	var words []string
+	if forward != nil && forward.drops(bridge, false) {
+		words = append(words, fmt.Sprintf("iptables-legacy drops packets of containers: run iptables-legacy -I FORWARD -i %s -j ACCEPT and iptables-legacy -I FORWARD -o %s -j ACCEPT", bridge, bridge))
 	}
-	return []string{fmt.Sprintf("iptables-legacy drops packets of containers: run iptables-legacy -I FORWARD -i %s -j ACCEPT and iptables-legacy -I FORWARD -o %s -j ACCEPT", bridge, bridge)}
+	if input, err := readLegacy(inputHook); err == nil && input != nil && input.drops(bridge, true) {
+		words = append(words, fmt.Sprintf("iptables-legacy drops the DNS questions of containers: run iptables-legacy -I INPUT -i %s -d %s -j ACCEPT", bridge, Resolver))
+	}
+	return words
 }

@@ -3,7 +3,6 @@ package firewall
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -23,7 +22,7 @@ import (
 // other programs can bind port 53.
 var (
 	// Resolver is asked by containers. It is also the source of the machine's connections to services.
-	Resolver = netip.MustParseAddr("169.254.53.53")
+	Resolver = netip.MustParseAddr(plugins.BridgeResolver)
 	// HostResolver is asked by programs of the machine.
 	HostResolver = netip.MustParseAddr(plugins.HostResolver)
 )
@@ -90,7 +89,7 @@ func (s *Services) Remove() error {
 func (s *Services) Install(config ServicesConfig, slots Slots) error {
 	s.config, s.chains = config, map[string]string{}
 	var err error
-	if s.verified, err = generation(); err != nil {
+	if s.verified, err = s.generation(); err != nil {
 		return err
 	}
 	err = s.commit(func(c *nftables.Conn) error {
@@ -146,7 +145,7 @@ func (s *Services) commit(build func(c *nftables.Conn) error) error {
 	if err := s.run(build); err != nil {
 		return err
 	}
-	now, err := generation()
+	now, err := s.generation()
 	if now == s.verified+1 {
 		s.verified = now
 	}
@@ -217,10 +216,33 @@ func (s *Services) addRules(c *nftables.Conn) {
 		rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictJump, "balance")})
 	chain("unbalanced", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
 		rule{opens(), verdict(expr.VerdictJump, "refuse")})
-	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
-		rule{single(sourceAddr, Resolver), ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, "lo"), {&expr.Masq{}}})
+	s.addSources(c)
 	chain("resolver", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter,
 		rule{single(destAddr, Resolver), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, "lo"), opens(), translated(expr.CmpOpEq), verdict(expr.VerdictDrop, "")})
+	// Between two processes of the plugin a refusal would fail a container's lookup. After silence it asks again.
+	chain("resolver-away", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter,
+		rule{protocol(unix.IPPROTO_ICMP), single(sourceAddr, Resolver), ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictDrop, "")})
+}
+
+// addSources gives connections a source that their target answers rightly. A UDP server of this
+// machine that listens at 0.0.0.0 answers from the address nearest to its client, and the kernel
+// takes only an answer from the target's address. So its clients appear at that address.
+func (s *Services) addSources(c *nftables.Conn) {
+	if !s.config.Range.IsValid() {
+		return
+	}
+	fromTarget := []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: destAddr, Len: 4},
+		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1},
+	}
+	balanced := address(destAddr, s.config.Range)
+	balanced[0] = &expr.Ct{Register: 1, Key: expr.CtKeyDST} // "ct original daddr"
+	chain := chainsOf(c, s.table)
+	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
+		rule{balanced, ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, "lo"), fromTarget},
+		rule{balanced, single(sourceAddr, Resolver), {&expr.Masq{}}})
+	chain("arriving", nftables.ChainTypeNAT, nftables.ChainHookInput, nftables.ChainPriorityNATSource,
+		rule{balanced, protocol(unix.IPPROTO_UDP), fromTarget})
 }
 
 func (s *Services) addLocal(c *nftables.Conn) {
@@ -282,26 +304,16 @@ func (s *Services) readChains(c *nftables.Conn, into map[string]string) error {
 		if ch.Table.Name != s.table.Name || into[ch.Name] != "" {
 			continue
 		}
-		rules, err := c.GetRules(s.table, ch)
-		if err != nil {
+		if into[ch.Name], err = s.describe(ch); err != nil {
 			return err
 		}
-		parts := []any{ch.Policy}
-		for _, r := range rules {
-			parts = append(parts, r.Exprs)
-		}
-		text, err := json.Marshal(parts)
-		if err != nil {
-			return err
-		}
-		into[ch.Name] = string(text)
 	}
 	return nil
 }
 
 // Untouched tells, by one question, that nobody else has changed any rule of the machine.
 func (s *Services) Untouched() bool {
-	now, err := generation()
+	now, err := s.generation()
 	return err == nil && now == s.verified
 }
 
@@ -309,7 +321,7 @@ func (s *Services) Untouched() bool {
 func (s *Services) Has(slots Slots) bool {
 	// A listing can miss elements while the kernel resizes a map, so a difference counts the second time.
 	for range 2 {
-		now, err := generation()
+		now, err := s.generation()
 		if err == nil && s.ask(func(c *nftables.Conn) error { return s.compare(c, slots) }) == nil {
 			s.verified = now
 			return true

@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,7 +12,10 @@ import (
 )
 
 // socket stays open: the kernel lets a socket wait when it is closed after a removal.
-type socket struct{ conn *nftables.Conn }
+type socket struct {
+	conn *nftables.Conn
+	raw  *netlink.Conn // that of conn, for questions that the library does not have
+}
 
 // maxTransaction bounds the bytes of a transaction, which is one datagram, and of its answers.
 const maxTransaction = 128 << 20
@@ -34,7 +38,10 @@ func enlarge(c *netlink.Conn) error {
 // ask runs questions, and whatever else, over the connection.
 func (s *socket) ask(questions func(c *nftables.Conn) error) error {
 	if s.conn == nil {
-		conn, err := nftables.New(nftables.AsLasting(), nftables.WithSockOptions(enlarge))
+		conn, err := nftables.New(nftables.AsLasting(), nftables.WithSockOptions(func(c *netlink.Conn) error {
+			s.raw = c
+			return enlarge(c)
+		}))
 		if err != nil {
 			return fmt.Errorf("nftables: %w", err)
 		}
@@ -83,4 +90,56 @@ func chunked(change func(*nftables.Set, []nftables.SetElement) error, set *nftab
 func dropTable(c *nftables.Conn, t *nftables.Table) {
 	c.AddTable(t) // so that there is one to delete
 	c.DelTable(t)
+}
+
+// query sends a request of nftables, and gives the attributes of each answer by their type.
+func (s *socket) query(kind int, flags netlink.HeaderFlags, attrs ...netlink.Attribute) ([]map[uint16][]byte, error) {
+	header := []byte{unix.NFPROTO_IPV4, unix.NFNETLINK_V0, 0, 0}
+	data, err := netlink.MarshalAttributes(attrs)
+	if err != nil {
+		return nil, err
+	}
+	answers, err := s.raw.Execute(netlink.Message{
+		Header: netlink.Header{Type: netlink.HeaderType(unix.NFNL_SUBSYS_NFTABLES<<8 | kind), Flags: netlink.Request | flags}, Data: append(header, data...),
+	})
+	out := make([]map[uint16][]byte, len(answers))
+	for i, a := range answers {
+		d, err := netlink.NewAttributeDecoder(a.Data[len(header):])
+		if err != nil {
+			return nil, err
+		}
+		for out[i] = map[uint16][]byte{}; d.Next(); {
+			out[i][d.Type()] = d.Bytes()
+		}
+	}
+	return out, err
+}
+
+// generation is the number of the last change of any rule in this network namespace.
+func (s *socket) generation() (id uint32, err error) {
+	err = s.ask(func(*nftables.Conn) error {
+		answers, err := s.query(unix.NFT_MSG_GETGEN, 0)
+		if err != nil {
+			return err
+		}
+		if len(answers) != 1 || len(answers[0][unix.NFTA_GEN_ID]) != 4 {
+			return errors.New("the kernel does not say which generation its rules are of")
+		}
+		id = binary.BigEndian.Uint32(answers[0][unix.NFTA_GEN_ID])
+		return nil
+	})
+	return id, err
+}
+
+// describe gives the policy and the rules of a chain in the kernel's own bytes, for comparison.
+// The library does not decode every expression.
+func (s *socket) describe(ch *nftables.Chain) (string, error) {
+	rules, err := s.query(unix.NFT_MSG_GETRULE, netlink.Dump,
+		netlink.Attribute{Type: unix.NFTA_RULE_TABLE, Data: []byte(ch.Table.Name + "\x00")},
+		netlink.Attribute{Type: unix.NFTA_RULE_CHAIN, Data: []byte(ch.Name + "\x00")})
+	text := fmt.Append(nil, ch.Policy != nil && *ch.Policy == nftables.ChainPolicyDrop)
+	for _, r := range rules {
+		text = append(text, r[unix.NFTA_RULE_EXPRESSIONS]...)
+	}
+	return string(text), err
 }

@@ -8,31 +8,7 @@ import (
 	"slices"
 
 	"github.com/google/nftables"
-	"github.com/vishvananda/netlink/nl"
-	"golang.org/x/sys/unix"
 )
-
-// generation is the number of the last change of any rule in this network namespace.
-func generation() (uint32, error) {
-	req := nl.NewNetlinkRequest(unix.NFNL_SUBSYS_NFTABLES<<8|unix.NFT_MSG_GETGEN, 0)
-	req.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: nl.NFNETLINK_V0})
-	answers, err := req.Execute(unix.NETLINK_NETFILTER, 0)
-	if err != nil {
-		return 0, fmt.Errorf("nftables: %w", err)
-	}
-	for _, a := range answers {
-		attrs, err := nl.ParseRouteAttr(a[nl.SizeofNfgenmsg:])
-		if err != nil {
-			return 0, fmt.Errorf("nftables: %w", err)
-		}
-		for _, attr := range attrs {
-			if attr.Attr.Type == unix.NFTA_GEN_ID && len(attr.Value) == 4 {
-				return binary.BigEndian.Uint32(attr.Value), nil
-			}
-		}
-	}
-	return 0, fmt.Errorf("nftables: the kernel does not say which generation its rules are of")
-}
 
 // handles are the numbers that the kernel gave to the rules of each chain. A rule
 // that was removed and made again has another one.
@@ -44,7 +20,7 @@ type handles map[string][]uint64
 func (f *Table) Differences() ([]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	now, err := generation()
+	now, err := f.generation()
 	if err != nil || now == f.verified {
 		return nil, err
 	}

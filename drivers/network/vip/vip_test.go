@@ -1,0 +1,41 @@
+package vip
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+
+	"github.com/steppe-project/steppe/plugins"
+)
+
+func TestSlots(t *testing.T) {
+	type endpoints = []plugins.Endpoint
+	for name, c := range map[string]struct {
+		preferLocal       bool
+		endpoints         endpoints
+		service, instance string // slots of each endpoint
+	}{
+		"equal weights":   {false, endpoints{{Ready: true, Weight: 100}, {Ready: true, Weight: 100, Local: true}}, "[1 1]", "[0 0]"},
+		"weights":         {false, endpoints{{Ready: true, Weight: 30}, {Ready: true, Weight: 20}}, "[3 2]", "[0 0]"},
+		"extreme weights": {false, endpoints{{Ready: true, Weight: 1 << 30}, {Ready: true, Weight: 1}}, "[256 1]", "[0 0]"},
+		"weight zero":     {false, endpoints{{Ready: true}, {Ready: true, Weight: 1}}, "[0 1]", "[0 0]"},
+		"local":           {true, endpoints{{Ready: true, Instance: "0"}, {Ready: true, Local: true}}, "[0 1]", "[1 0]"},
+		"local not ready": {true, endpoints{{Ready: true}, {Local: true, Instance: "0"}}, "[1 0]", "[0 1]"},
+	} {
+		addr := netip.MustParseAddr("240.96.0.1")
+		for i := range c.endpoints {
+			c.endpoints[i].Port, c.endpoints[i].Target = 80, netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), uint16(i+1))
+		}
+		unusable := endpoints{{Port: 80, Ready: true, Weight: 1}, {Port: 80, Ready: true, Weight: 1, Target: netip.MustParseAddrPort("[2001:db8::1]:1")}}
+		slots := slotsOf(&plugins.Service{Address: addr, Instances: map[string]netip.Addr{"0": addr.Next()}, PreferLocal: c.preferLocal, Endpoints: append(unusable, c.endpoints...)})
+		for at, want := range map[netip.Addr]string{addr: c.service, addr.Next(): c.instance} {
+			var counts [2]int
+			for _, target := range slots[netip.AddrPortFrom(at, 80)] {
+				counts[target.Port()-1]++
+			}
+			if fmt.Sprint(counts) != want {
+				t.Errorf("%s: %s has the slots %v, want %s", name, at, counts, want)
+			}
+		}
+	}
+}
