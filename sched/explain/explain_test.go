@@ -65,6 +65,7 @@ func TestRemedies(t *testing.T) {
 		"pool":       {job(small), []*model.Node{changed(func(n *model.Node) { n.NodePool = "gpu" })}, `set node_pool to "gpu"`},
 		"down":       {job(small), []*model.Node{changed(func(n *model.Node) { n.Status = model.NodeStatusDown })}, "have node n1 take work again: node is down"},
 		"driver":     {with(func(j *model.Job) { j.TaskGroups[0].Tasks[0].Driver = "docker" }), []*model.Node{n1}, "enable the driver docker"},
+		"old agent":  {with(func(j *model.Job) { j.TaskGroups[0].Services = []*model.Service{{Headless: true}} }), []*model.Node{n1}, "upgrade the agent of a client such as node n1"},
 		"constraint": {with(func(j *model.Job) {
 			j.Constraints = []*model.Constraint{{LTarget: "${attr.kernel.name}", Operand: "=", RTarget: "windows"}}
 		}), []*model.Node{n1}, "remove the constraint ${attr.kernel.name} = windows"},
