@@ -122,7 +122,7 @@ func result(t *testing.T, done <-chan error) error {
 
 func TestFollowingANewService(t *testing.T) {
 	t.Parallel()
-	s := service()
+	s := serviceJob()
 	s.eval.Status = model.EvalPending
 	st, o, talk := newStage(t, s)
 	done := begin(t.Context(), o)
@@ -155,7 +155,7 @@ func TestFollowingANewService(t *testing.T) {
 
 func TestFollowingWhatRunsAlready(t *testing.T) {
 	t.Parallel()
-	s := service().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, nil)
+	s := serviceJob().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, nil)
 	for _, a := range s.allocs {
 		a.CreateIndex = 5
 	}
@@ -170,7 +170,7 @@ func TestFollowingWhatRunsAlready(t *testing.T) {
 
 func TestATaskThatFailsSoonAfterItRan(t *testing.T) {
 	t.Parallel()
-	s := service().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, nil)
+	s := serviceJob().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, nil)
 	st, o, talk := newStage(t, s)
 	st.logs = "one\ntwo\x1b[2J\n"
 	done := begin(t.Context(), o)
@@ -200,7 +200,7 @@ func TestATaskThatFailsSoonAfterItRan(t *testing.T) {
 // worth a word.
 func TestServersThatDoNotAnswerForAWhile(t *testing.T) {
 	t.Parallel()
-	s := service().alloc(0, model.ClientPending, nil).alloc(1, model.ClientRunning, nil)
+	s := serviceJob().alloc(0, model.ClientPending, nil).alloc(1, model.ClientRunning, nil)
 	st, o, talk := newStage(t, s)
 	done := begin(t.Context(), o)
 	time.AfterFunc(100*time.Millisecond, func() { st.change(func() { st.down = true }) })
@@ -236,7 +236,7 @@ func TestRefusalsAreNotRetried(t *testing.T) {
 
 func TestInterruptedFollowing(t *testing.T) {
 	t.Parallel()
-	s := service().alloc(0, model.ClientPending, nil)
+	s := serviceJob().alloc(0, model.ClientPending, nil)
 	_, o, talk := newStage(t, s)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := begin(ctx, o)
@@ -251,7 +251,7 @@ func TestInterruptedFollowing(t *testing.T) {
 
 func TestFollowingAStop(t *testing.T) {
 	t.Parallel()
-	s := service().alloc(0, model.ClientRunning, func(a *model.AllocListStub) { a.DesiredStatus = model.DesiredStop })
+	s := serviceJob().alloc(0, model.ClientRunning, func(a *model.AllocListStub) { a.DesiredStatus = model.DesiredStop })
 	s.job, s.eval.TriggeredBy = nil, model.TriggerJobDeregister
 	st, o, talk := newStage(t, s)
 	once := sync.OnceFunc(func() { st.change(func() { s.allocs[0].ClientStatus = model.ClientComplete }) })
@@ -269,7 +269,7 @@ func TestFollowingAStop(t *testing.T) {
 // Who asked for something else than a stop, and gets one, is told, and so are scripts.
 func TestSomebodyStopsAJobThatIsFollowed(t *testing.T) {
 	t.Parallel()
-	s := service()
+	s := serviceJob()
 	s.job.Stop, s.job.JobModifyIndex = true, 12
 	_, o, talk := newStage(t, s)
 	if err := Follow(t.Context(), o, "j", "", "e", false); code(err) != base.ExitError || !strings.Contains(talk.String(), "somebody stopped it meanwhile") {
@@ -293,7 +293,7 @@ func (w word) Write(p []byte) (int, error) {
 // Of many instances groups are counted, on a terminal and without.
 func TestManyInstancesAreCounted(t *testing.T) {
 	t.Parallel()
-	s := service()
+	s := serviceJob()
 	s.job.TaskGroups[0].Count = mostRows + 5
 	for i := range mostRows + 5 {
 		s.alloc(i, model.ClientRunning, func(a *model.AllocListStub) { a.CreateIndex = 5 })

@@ -17,9 +17,9 @@ var created = time.Unix(1700000000, 0)
 // scene is a view under construction.
 type scene struct{ view }
 
-// service is a job of one group of two, registered at index 10, and its
+// serviceJob is a job of one group of two, registered at index 10, and its
 // evaluation, complete.
-func service() *scene {
+func serviceJob() *scene {
 	job := &model.Job{
 		ID: "j", Type: model.JobTypeService, Version: 1, JobModifyIndex: 10,
 		TaskGroups: []*model.TaskGroup{{Name: "g", Count: 2, Tasks: []*model.Task{{Name: "t"}}}},
@@ -102,27 +102,27 @@ func TestOutcomesOfDeployments(t *testing.T) {
 		view *scene
 		want outcome
 	}{
-		{"all run and are not healthy yet", service().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentRunning, nil), waiting},
-		{"all are healthy", service().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentSuccessful, nil), reached},
-		{"one of an older version is left", service().alloc(0, run, nil).alloc(1, run, old).deploying(model.DeploymentRunning, nil), waiting},
-		{"it failed", service().alloc(0, run, nil).alloc(1, run, old).deploying(model.DeploymentFailed, nil), undone},
-		{"an instance failed", service().alloc(0, run, nil).alloc(1, fail, nil).deploying(model.DeploymentRunning, nil), failing},
-		{"an instance failed, and the job will go back", service().alloc(0, run, nil).alloc(1, fail, nil).
+		{"all run and are not healthy yet", serviceJob().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentRunning, nil), waiting},
+		{"all are healthy", serviceJob().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentSuccessful, nil), reached},
+		{"one of an older version is left", serviceJob().alloc(0, run, nil).alloc(1, run, old).deploying(model.DeploymentRunning, nil), waiting},
+		{"it failed", serviceJob().alloc(0, run, nil).alloc(1, run, old).deploying(model.DeploymentFailed, nil), undone},
+		{"an instance failed", serviceJob().alloc(0, run, nil).alloc(1, fail, nil).deploying(model.DeploymentRunning, nil), failing},
+		{"an instance failed, and the job will go back", serviceJob().alloc(0, run, nil).alloc(1, fail, nil).
 			deploying(model.DeploymentRunning, func(s *model.DeploymentState) { s.AutoRevert = true }), waiting},
-		{"the canary is healthy", service().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).deploying(model.DeploymentRunning, waits), ripe},
-		{"the canary is healthy, and promotes itself", service().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).
+		{"the canary is healthy", serviceJob().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).deploying(model.DeploymentRunning, waits), ripe},
+		{"the canary is healthy, and promotes itself", serviceJob().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).
 			deploying(model.DeploymentRunning, func(s *model.DeploymentState) { s.DesiredCanaries, s.AutoPromote = 1, true }), waiting},
-		{"the older version had failed", service().alloc(0, fail, old).alloc(1, run, nil).deploying(model.DeploymentRunning, nil), waiting},
-		{"the canary is healthy, another group is not", service().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).
+		{"the older version had failed", serviceJob().alloc(0, fail, old).alloc(1, run, nil).deploying(model.DeploymentRunning, nil), waiting},
+		{"the canary is healthy, another group is not", serviceJob().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).
 			deploying(model.DeploymentRunning, waits).beside(&model.DeploymentState{DesiredTotal: 1}), waiting},
-		{"the canary and another group are healthy", service().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).
+		{"the canary and another group are healthy", serviceJob().alloc(0, run, old).alloc(1, run, old).alloc(0, run, canary).
 			deploying(model.DeploymentRunning, waits).beside(&model.DeploymentState{DesiredTotal: 1, HealthyAllocs: 1}), ripe},
-		{"a group that is gone had failed", service().alloc(0, run, nil).alloc(1, run, nil).alloc(0, fail, func(a *model.AllocListStub) { a.TaskGroup, a.Name = "was", "j.was[0]" }).
+		{"a group that is gone had failed", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(0, fail, func(a *model.AllocListStub) { a.TaskGroup, a.Name = "was", "j.was[0]" }).
 			deploying(model.DeploymentSuccessful, nil), reached},
-		{"one of more instances than there are now had failed", service().alloc(0, run, nil).alloc(1, run, nil).alloc(2, fail, old).deploying(model.DeploymentSuccessful, nil), reached},
-		{"the deployment had failed before, and all runs", service().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentFailed, nil).endedAt(9), reached},
-		{"the deployment fails now, and all runs", service().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentFailed, nil).endedAt(12), undone},
-		{"the canary is missing", service().alloc(0, run, old).alloc(1, run, old).deploying(model.DeploymentRunning, waits), waiting},
+		{"one of more instances than there are now had failed", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(2, fail, old).deploying(model.DeploymentSuccessful, nil), reached},
+		{"the deployment had failed before, and all runs", serviceJob().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentFailed, nil).endedAt(9), reached},
+		{"the deployment fails now, and all runs", serviceJob().alloc(0, run, nil).alloc(1, run, nil).deploying(model.DeploymentFailed, nil).endedAt(12), undone},
+		{"the canary is missing", serviceJob().alloc(0, run, old).alloc(1, run, old).deploying(model.DeploymentRunning, waits), waiting},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if got := measure(&c.view.view).outcome; got != c.want {
@@ -164,81 +164,81 @@ func TestOutcomes(t *testing.T) {
 		view *scene
 		want outcome
 	}{
-		{"nothing is decided", func() *scene { s := service(); s.eval.Status = model.EvalPending; return s }(), waiting},
-		{"the evaluation failed", func() *scene { s := service(); s.eval.Status = model.EvalFailed; return s }(), refused},
-		{"all start", service().alloc(0, pend, nil).alloc(1, pend, nil), waiting},
-		{"one starts", service().alloc(0, run, nil).alloc(1, pend, nil), waiting},
-		{"all run", service().alloc(0, run, nil).alloc(1, run, nil), reached},
-		{"one of an older version is left", service().alloc(0, run, nil).alloc(1, run, old).with(after("r", 3*time.Second)), waiting},
-		{"an older one is being stopped", service().alloc(0, run, nil).alloc(1, run, nil).alloc(1, run, func(a *model.AllocListStub) { old(a); leaving(a) }), waiting},
-		{"an older one has ended", service().alloc(0, run, nil).alloc(1, run, nil).alloc(1, end, func(a *model.AllocListStub) { old(a); leaving(a) }), reached},
-		{"a task restarts", service().alloc(0, run, nil).alloc(1, run, restarts(1)), waiting},
-		{"a task restarts all the time", service().alloc(0, run, nil).alloc(1, run, restarts(maxTries)), failing},
-		{"a task has yet to start", service().alloc(0, run, nil).alloc(1, run, restarts(0)), waiting},
-		{"one failed for good", service().alloc(0, run, nil).alloc(1, fail, nil), failing},
-		{"one failed, another starts", service().alloc(0, pend, nil).alloc(1, fail, nil), waiting},
-		{"one failed and is tried again soon", service().alloc(0, run, nil).alloc(1, fail, follow("f")).with(after("f", 5*time.Second)), waiting},
-		{"one failed and is tried again late", service().alloc(0, run, nil).alloc(1, fail, follow("f")).with(after("f", 30*time.Second)), failing},
-		{"one failed and was replaced", service().alloc(0, run, nil).alloc(1, fail, leaving).alloc(1, run, nil), reached},
-		{"one fails again and again", service().alloc(0, run, nil).alloc(1, fail, leaving).alloc(1, fail, leaving).
+		{"nothing is decided", func() *scene { s := serviceJob(); s.eval.Status = model.EvalPending; return s }(), waiting},
+		{"the evaluation failed", func() *scene { s := serviceJob(); s.eval.Status = model.EvalFailed; return s }(), refused},
+		{"all start", serviceJob().alloc(0, pend, nil).alloc(1, pend, nil), waiting},
+		{"one starts", serviceJob().alloc(0, run, nil).alloc(1, pend, nil), waiting},
+		{"all run", serviceJob().alloc(0, run, nil).alloc(1, run, nil), reached},
+		{"one of an older version is left", serviceJob().alloc(0, run, nil).alloc(1, run, old).with(after("r", 3*time.Second)), waiting},
+		{"an older one is being stopped", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(1, run, func(a *model.AllocListStub) { old(a); leaving(a) }), waiting},
+		{"an older one has ended", serviceJob().alloc(0, run, nil).alloc(1, run, nil).alloc(1, end, func(a *model.AllocListStub) { old(a); leaving(a) }), reached},
+		{"a task restarts", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(1)), waiting},
+		{"a task restarts all the time", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(maxTries)), failing},
+		{"a task has yet to start", serviceJob().alloc(0, run, nil).alloc(1, run, restarts(0)), waiting},
+		{"one failed for good", serviceJob().alloc(0, run, nil).alloc(1, fail, nil), failing},
+		{"one failed, another starts", serviceJob().alloc(0, pend, nil).alloc(1, fail, nil), waiting},
+		{"one failed and is tried again soon", serviceJob().alloc(0, run, nil).alloc(1, fail, follow("f")).with(after("f", 5*time.Second)), waiting},
+		{"one failed and is tried again late", serviceJob().alloc(0, run, nil).alloc(1, fail, follow("f")).with(after("f", 30*time.Second)), failing},
+		{"one failed and was replaced", serviceJob().alloc(0, run, nil).alloc(1, fail, leaving).alloc(1, run, nil), reached},
+		{"one fails again and again", serviceJob().alloc(0, run, nil).alloc(1, fail, leaving).alloc(1, fail, leaving).
 			alloc(1, fail, follow("f")).with(after("f", 5*time.Second)), failing},
-		{"a service's task ended by itself", service().alloc(0, run, nil).alloc(1, end, nil), failing},
-		{"the scheduler has yet to look at the failed one", service().alloc(0, run, nil).alloc(1, fail, nil).
+		{"a service's task ended by itself", serviceJob().alloc(0, run, nil).alloc(1, end, nil), failing},
+		{"the scheduler has yet to look at the failed one", serviceJob().alloc(0, run, nil).alloc(1, fail, nil).
 			with(&model.Evaluation{ID: "x", Status: model.EvalPending}), waiting},
-		{"a node is away", service().alloc(0, run, nil).alloc(1, model.ClientUnknown, nil), waiting},
-		{"not all could be placed", func() *scene { s := service().alloc(0, run, nil); s.eval.FailedTGAllocs = lacking(); return s }(), unplaced},
-		{"not all could be placed, one starts", func() *scene { s := service().alloc(0, pend, nil); s.eval.FailedTGAllocs = lacking(); return s }(), waiting},
+		{"a node is away", serviceJob().alloc(0, run, nil).alloc(1, model.ClientUnknown, nil), waiting},
+		{"not all could be placed", func() *scene { s := serviceJob().alloc(0, run, nil); s.eval.FailedTGAllocs = lacking(); return s }(), unplaced},
+		{"not all could be placed, one starts", func() *scene { s := serviceJob().alloc(0, pend, nil); s.eval.FailedTGAllocs = lacking(); return s }(), waiting},
 		{"the rest was placed later", func() *scene {
-			s := service().alloc(0, run, nil).alloc(1, run, nil)
+			s := serviceJob().alloc(0, run, nil).alloc(1, run, nil)
 			s.eval.FailedTGAllocs = lacking()
 			return s.with(&model.Evaluation{ID: "b", Status: model.EvalComplete, ModifyIndex: 30})
 		}(), reached},
 		{"a roll has no room", func() *scene {
-			s := service().alloc(0, run, nil).alloc(1, run, old)
+			s := serviceJob().alloc(0, run, nil).alloc(1, run, old)
 			s.with(&model.Evaluation{ID: "r", Status: model.EvalComplete, ModifyIndex: 30, FailedTGAllocs: lacking()})
 			return s.with(&model.Evaluation{ID: "b", Status: model.EvalBlocked, ModifyIndex: 30, FailedTGAllocs: lacking()})
 		}(), unplaced},
 		{"a partition spares one", func() *scene {
-			s := service().alloc(0, run, old).alloc(1, run, nil)
+			s := serviceJob().alloc(0, run, old).alloc(1, run, nil)
 			s.job.TaskGroups[0].Stateful = &model.StatefulConfig{Partition: 1}
 			return s
 		}(), reached},
 		{"one that the partition does not spare is left", func() *scene {
-			s := service().alloc(0, run, nil).alloc(1, run, old)
+			s := serviceJob().alloc(0, run, nil).alloc(1, run, old)
 			s.job.TaskGroups[0].Stateful = &model.StatefulConfig{Partition: 1}
 			return s
 		}(), stalled},
-		{"count 0", func() *scene { s := service(); s.job.TaskGroups[0].Count = 0; return s }(), reached},
-		{"nothing is under way", service().alloc(0, run, nil), stalled},
-		{"stopping", func() *scene { s := service().alloc(0, run, leaving); s.job.Stop = true; return s }(), waiting},
-		{"stopped", func() *scene { s := service().alloc(0, end, leaving); s.job.Stop = true; return s }(), gone},
+		{"count 0", func() *scene { s := serviceJob(); s.job.TaskGroups[0].Count = 0; return s }(), reached},
+		{"nothing is under way", serviceJob().alloc(0, run, nil), stalled},
+		{"stopping", func() *scene { s := serviceJob().alloc(0, run, leaving); s.job.Stop = true; return s }(), waiting},
+		{"stopped", func() *scene { s := serviceJob().alloc(0, end, leaving); s.job.Stop = true; return s }(), gone},
 		{"stopped, its node is away", func() *scene {
-			s := service().alloc(0, model.ClientUnknown, leaving)
+			s := serviceJob().alloc(0, model.ClientUnknown, leaving)
 			s.job.Stop = true
 			return s
 		}(), gone},
-		{"purged, one is still being stopped", func() *scene { s := service().alloc(0, run, leaving); s.job = nil; return s }(), waiting},
-		{"purged", func() *scene { s := service(); s.job = nil; return s }(), gone},
-		{"somebody registered another", func() *scene { s := service().alloc(0, pend, nil); s.job.JobModifyIndex = 12; return s }(), superseded},
+		{"purged, one is still being stopped", func() *scene { s := serviceJob().alloc(0, run, leaving); s.job = nil; return s }(), waiting},
+		{"purged", func() *scene { s := serviceJob(); s.job = nil; return s }(), gone},
+		{"somebody registered another", func() *scene { s := serviceJob().alloc(0, pend, nil); s.job.JobModifyIndex = 12; return s }(), superseded},
 
-		{"a batch runs", service().typed(model.JobTypeBatch).alloc(0, run, nil).alloc(1, end, nil), waiting},
-		{"a batch has completed", service().typed(model.JobTypeBatch).alloc(0, end, nil).alloc(1, end, nil), reached},
-		{"a batch failed, another instance runs", service().typed(model.JobTypeBatch).alloc(0, run, nil).alloc(1, fail, nil), failing},
-		{"a batch has completed in an earlier version", service().typed(model.JobTypeBatch).alloc(0, end, old).alloc(1, end, nil), reached},
+		{"a batch runs", serviceJob().typed(model.JobTypeBatch).alloc(0, run, nil).alloc(1, end, nil), waiting},
+		{"a batch has completed", serviceJob().typed(model.JobTypeBatch).alloc(0, end, nil).alloc(1, end, nil), reached},
+		{"a batch failed, another instance runs", serviceJob().typed(model.JobTypeBatch).alloc(0, run, nil).alloc(1, fail, nil), failing},
+		{"a batch has completed in an earlier version", serviceJob().typed(model.JobTypeBatch).alloc(0, end, old).alloc(1, end, nil), reached},
 		{"a batch has no room for all", func() *scene {
-			s := service().typed(model.JobTypeBatch).alloc(0, run, nil)
+			s := serviceJob().typed(model.JobTypeBatch).alloc(0, run, nil)
 			s.eval.FailedTGAllocs = lacking()
 			return s
 		}(), unplaced},
 
-		{"a system job runs on all nodes", service().typed(model.JobTypeSystem).alloc(0, run, nil).
+		{"a system job runs on all nodes", serviceJob().typed(model.JobTypeSystem).alloc(0, run, nil).
 			alloc(0, run, func(a *model.AllocListStub) { a.NodeID = "n2" }), reached},
-		{"a system job starts on one", service().typed(model.JobTypeSystem).alloc(0, run, nil).
+		{"a system job starts on one", serviceJob().typed(model.JobTypeSystem).alloc(0, run, nil).
 			alloc(0, pend, func(a *model.AllocListStub) { a.NodeID = "n2" }), waiting},
-		{"a system job without nodes", service().typed(model.JobTypeSystem), reached},
-		{"a closed node keeps the older version", service().typed(model.JobTypeSystem).alloc(0, run, nil).
+		{"a system job without nodes", serviceJob().typed(model.JobTypeSystem), reached},
+		{"a closed node keeps the older version", serviceJob().typed(model.JobTypeSystem).alloc(0, run, nil).
 			alloc(0, run, func(a *model.AllocListStub) { old(a); a.NodeID = "n2" }), reached},
-		{"sysbatch is done", service().typed(model.JobTypeSysbatch).alloc(0, end, nil), reached},
+		{"sysbatch is done", serviceJob().typed(model.JobTypeSysbatch).alloc(0, end, nil), reached},
 	} {
 		p := measure(&c.view.view)
 		if p.outcome != c.want {
@@ -249,7 +249,7 @@ func TestOutcomes(t *testing.T) {
 
 // Restarts that a task had before it was followed are not held against it.
 func TestEarlierRestartsDoNotCount(t *testing.T) {
-	s := service().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, func(a *model.AllocListStub) {
+	s := serviceJob().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, func(a *model.AllocListStub) {
 		a.CreateIndex = 5
 		a.TaskStates["t"] = &model.TaskState{State: model.TaskPending, Restarts: 7, StartedAt: created}
 	})
@@ -269,7 +269,7 @@ func TestEveryViewHasAMeaning(t *testing.T) {
 	statuses := []string{model.ClientPending, model.ClientRunning, model.ClientComplete, model.ClientFailed, model.ClientLost, model.ClientUnknown}
 	types := []string{model.JobTypeService, model.JobTypeBatch, model.JobTypeSystem, model.JobTypeSysbatch}
 	rapid.Check(t, func(t *rapid.T) {
-		s := service().typed(rapid.SampledFrom(types).Draw(t, "type"))
+		s := serviceJob().typed(rapid.SampledFrom(types).Draw(t, "type"))
 		s.job.TaskGroups[0].Count = rapid.IntRange(0, 4).Draw(t, "count")
 		for range rapid.IntRange(0, 6).Draw(t, "allocs") {
 			s.alloc(rapid.IntRange(0, 4).Draw(t, "index"), rapid.SampledFrom(statuses).Draw(t, "status"), func(a *model.AllocListStub) {
@@ -336,7 +336,7 @@ func TestWaitingIsNoFailure(t *testing.T) {
 
 // TestOldCanary: a canary that failed in an update that was given up says nothing of the job.
 func TestOldCanary(t *testing.T) {
-	s := service().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, nil).alloc(0, model.ClientFailed, func(a *model.AllocListStub) {
+	s := serviceJob().alloc(0, model.ClientRunning, nil).alloc(1, model.ClientRunning, nil).alloc(0, model.ClientFailed, func(a *model.AllocListStub) {
 		a.JobVersion, a.DeploymentStatus = 0, &model.AllocDeploymentStatus{Canary: true}
 	})
 	if p := measure(&s.view); len(p.instances) != 2 {
