@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/model/acl"
 )
 
 // Peer is who sent a request.
@@ -25,6 +26,39 @@ type Peer struct {
 	// Region is that of the agent, as its certificate says; "" without encryption,
 	// with an operator's certificates, or for an agent of an earlier version.
 	Region string
+	// Role is what an authority that clients do not hold vouches for; else RoleAny.
+	Role Role
+	// AgentID is the agent that the cluster's own authority vouches for, else "".
+	AgentID string
+}
+
+// Role is what a peer's certificate proves.
+type Role uint8
+
+// The roles.
+const (
+	// RoleAny is a peer whose certificate cannot tell a server from a client, or has none.
+	RoleAny Role = iota
+	RoleClient
+	RoleServer
+)
+
+type principalCtx struct{}
+
+// WithPrincipal notes for whom a request is answered.
+func WithPrincipal(ctx context.Context, p *acl.Principal) context.Context {
+	return context.WithValue(ctx, principalCtx{}, p)
+}
+
+// unguarded is the caller where no guard has named one: access control is off.
+var unguarded = &acl.Principal{Kind: acl.KindAnonymous, Management: true}
+
+// PrincipalOf returns for whom the request of ctx is answered; never nil.
+func PrincipalOf(ctx context.Context) *acl.Principal {
+	if p, ok := ctx.Value(principalCtx{}).(*acl.Principal); ok {
+		return p
+	}
+	return unguarded
 }
 
 type peerCtx struct{}

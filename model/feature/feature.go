@@ -103,10 +103,12 @@ const (
 	Counts Level = 24
 	// Services keeps the catalogue and virtual addresses: older servers have neither table.
 	Services Level = 25
+	// Access keeps tokens, policies and join tokens: older servers would answer everybody.
+	Access Level = 26
 )
 
 // Newest is the level that this binary understands, and all below it.
-const Newest = Services
+const Newest = Access
 
 // Description says what a level brings.
 type Description struct {
@@ -143,6 +145,7 @@ func All() []Description {
 		{Holds, "holds", "Every leader waits for an agent that was told to end, and for the operator after another cluster's snapshot was restored."},
 		{Counts, "counts", "A count that was scaled stays when a job file is run again with the same count."},
 		{Services, "services", "Services are registered, and have virtual addresses and names."},
+		{Access, "access", "Access control, join tokens and the identities of tasks."},
 	}
 }
 

@@ -1,0 +1,64 @@
+package state
+
+import (
+	"iter"
+	"strings"
+
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// The tables of access control.
+const (
+	TableACLSettings Table = "acl_settings"
+	TableACLPolicies Table = "acl_policies"
+	TableACLRoles    Table = "acl_roles"
+	TableACLTokens   Table = "acl_tokens"
+)
+
+const tokensByDigest = 1
+
+// byText orders rows by one text that is unique.
+func byText[T any](text func(*T) string) index[T] {
+	return index[T]{order: func(a, b *T) int { return strings.Compare(text(a), text(b)) }}
+}
+
+// keyed is the schema of a table that is ordered by its key.
+func keyed[T any](name Table, section byte, key func(*T) string, more ...index[T]) schema[T] {
+	return schema[T]{name: name, section: section, key: key, indexes: append([]index[T]{byText(key)}, more...)}
+}
+
+// get finds a row of a keyed table.
+func (sc *schema[T]) get(s *Snapshot, key string) *T {
+	return sc.tree(s, byKey).Get(func(row *T) int { return strings.Compare(sc.key(row), key) })
+}
+
+// all yields the rows by key.
+func (sc *schema[T]) all(s *Snapshot) iter.Seq[*T] { return sc.tree(s, byKey).Scan(nil, nil, false) }
+
+var (
+	aclSettingsSchema = declare(keyed(TableACLSettings, 36, func(*acl.Settings) string { return "acl" }))
+	aclPolicySchema   = declare(keyed(TableACLPolicies, 37, func(p *acl.Policy) string { return p.Name }))
+	aclRoleSchema     = declare(keyed(TableACLRoles, 38, func(r *acl.Role) string { return r.ID }))
+	aclTokenSchema    = declare(keyed(TableACLTokens, 39, func(t *acl.Token) string { return t.AccessorID }, byText(func(t *acl.Token) string { return t.Digest })))
+)
+
+// ACLSettings returns nil while access control is off.
+func (s *Snapshot) ACLSettings() *acl.Settings { return aclSettingsSchema.get(s, "acl") }
+
+// ACLPolicy returns a policy, or nil.
+func (s *Snapshot) ACLPolicy(name string) *acl.Policy { return aclPolicySchema.get(s, name) }
+
+// ACLPolicies yields the policies by name.
+func (s *Snapshot) ACLPolicies() iter.Seq[*acl.Policy] { return aclPolicySchema.all(s) }
+
+// ACLRole returns a role, or nil.
+func (s *Snapshot) ACLRole(id string) *acl.Role { return aclRoleSchema.get(s, id) }
+
+// ACLToken returns a token, or nil.
+func (s *Snapshot) ACLToken(accessor string) *acl.Token { return aclTokenSchema.get(s, accessor) }
+
+// ACLTokenOf returns the token with this secret, or nil.
+func (s *Snapshot) ACLTokenOf(secret string) *acl.Token {
+	digest := acl.Digest(secret)
+	return aclTokenSchema.tree(s, tokensByDigest).Get(func(t *acl.Token) int { return strings.Compare(t.Digest, digest) })
+}

@@ -1,0 +1,129 @@
+// Package acl says who may do what: tokens, policies, roles and their rules.
+//
+// Contract and invariants:
+//
+//   - What no rule allows is denied.
+//   - Of the patterns that match a name, the closest counts: the name itself, else those
+//     with the most characters that are no star. Their capabilities add up, and deny wins.
+//
+// Example:
+//
+//	if who.May(acl.Namespace, job.Namespace, acl.SubmitJob) { ... }
+package acl
+
+import (
+	"slices"
+	"strings"
+)
+
+//go:generate go tool msgp -file . -o codec_gen.go -tests=false -io=false
+
+// Resource is what a rule is about: the name of its block in a policy.
+type Resource string
+
+// The resources. The first four have names.
+const (
+	Namespace  Resource = "namespace"
+	Variables  Resource = "variables" // named by their namespace, with a path
+	HostVolume Resource = "host_volume"
+	NodePool   Resource = "node_pool"
+	Node       Resource = "node"
+	Agent      Resource = "agent"
+	Operator   Resource = "operator"
+	Quota      Resource = "quota"
+	Plugin     Resource = "plugin"
+)
+
+// Capability is one thing that a rule allows.
+type Capability string
+
+// The capabilities of resources other than namespaces.
+const (
+	Deny           Capability = "deny"
+	List           Capability = "list"
+	Read           Capability = "read"
+	Write          Capability = "write"
+	Delete         Capability = "delete"  // a node pool
+	Destroy        Capability = "destroy" // a variable
+	MountReadOnly  Capability = "mount-readonly"
+	MountReadWrite Capability = "mount-readwrite"
+)
+
+// The capabilities in a namespace.
+const (
+	ListJobs            Capability = "list-jobs"
+	ParseJob            Capability = "parse-job"
+	ReadJob             Capability = "read-job"
+	SubmitJob           Capability = "submit-job"
+	DispatchJob         Capability = "dispatch-job"
+	ReadLogs            Capability = "read-logs"
+	ReadFS              Capability = "read-fs"
+	AllocExec           Capability = "alloc-exec"
+	AllocNodeExec       Capability = "alloc-node-exec"
+	AllocLifecycle      Capability = "alloc-lifecycle"
+	ListScalingPolicies Capability = "list-scaling-policies"
+	ReadScalingPolicy   Capability = "read-scaling-policy"
+	ReadJobScaling      Capability = "read-job-scaling"
+	ScaleJob            Capability = "scale-job"
+	HostVolumeCreate    Capability = "host-volume-create"
+	HostVolumeRegister  Capability = "host-volume-register"
+	HostVolumeRead      Capability = "host-volume-read"
+	HostVolumeDelete    Capability = "host-volume-delete"
+	// ReadServices comes with ReadJob. Workloads have it alone.
+	ReadServices Capability = "read-services"
+)
+
+// Rule is a block of a policy, with all that its words imply written out: policy = "write"
+// has Read, too. Name and Path are patterns in which a star stands for any text.
+type Rule struct {
+	Resource     Resource
+	Name, Path   string
+	Capabilities []Capability
+}
+
+// Rules are those of one or more policies.
+type Rules []Rule
+
+// verdict is what the closest rules say.
+type verdict struct{ matched, allowed, denied bool }
+
+// judge asks the rules for c; "" stands for any capability.
+func (rules Rules) judge(resource Resource, name, path string, c Capability) (v verdict) {
+	var best [2]int
+	for _, r := range rules {
+		if r.Resource != resource {
+			continue
+		}
+		near := [2]int{closeness(r.Name, name), closeness(r.Path, path)}
+		order := slices.Compare(near[:], best[:])
+		if min(near[0], near[1]) < 0 || order < 0 {
+			continue
+		}
+		if order > 0 {
+			best, v = near, verdict{}
+		}
+		v.matched, v.denied = true, v.denied || slices.Contains(r.Capabilities, Deny)
+		v.allowed = !v.denied && (v.allowed || slices.Contains(r.Capabilities, c) || c == "" && len(r.Capabilities) > 0)
+	}
+	return v
+}
+
+// closeness ranks a pattern that matches name; -1 for one that does not.
+func closeness(pattern, name string) int {
+	if pattern == name {
+		return len(name) + 1
+	}
+	first, rest, starred := strings.Cut(pattern, "*")
+	name, ok := strings.CutPrefix(name, first)
+	for ok = ok && starred; ok; {
+		var part string
+		if part, rest, starred = strings.Cut(rest, "*"); !starred {
+			if strings.HasSuffix(name, part) {
+				return len(pattern) - strings.Count(pattern, "*")
+			}
+			break
+		}
+		_, name, ok = strings.Cut(name, part)
+	}
+	return -1
+}

@@ -1,0 +1,75 @@
+package acl
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"time"
+)
+
+// Settings is the row that exists once access control is on. Nothing takes it away.
+type Settings struct {
+	// BootstrapIndex is the entry that made the first management token; 0 before.
+	BootstrapIndex uint64
+	CreateIndex    uint64
+}
+
+// Anonymous is the policy of callers without a token.
+const Anonymous = "anonymous"
+
+// Policy is a named set of rules.
+type Policy struct {
+	Name        string
+	Description string
+	Rules       string // as written
+	Parsed      Rules  `json:"-"`
+	// JobACL gives the policy to the tasks that match its fields that are set.
+	JobACL      *Workload
+	CreateIndex uint64
+	ModifyIndex uint64
+}
+
+// The types of token.
+const (
+	TokenClient     = "client"
+	TokenManagement = "management"
+)
+
+// Token is a secret that stands for policies and roles.
+type Token struct {
+	AccessorID string
+	SecretID   string
+	// Digest finds the token: comparing digests tells nothing of secrets by its time.
+	Digest         string `json:"-"`
+	Name           string
+	Type           string
+	Policies       []string
+	Roles          []*RoleLink
+	Global         bool
+	CreateTime     time.Time
+	ExpirationTime *time.Time    `json:",omitempty"`
+	ExpirationTTL  time.Duration `json:",omitempty"`
+	CreateIndex    uint64
+	ModifyIndex    uint64
+}
+
+// Digest is that of a token's secret.
+func Digest(secret string) string {
+	sum := sha256.Sum256([]byte(secret))
+	return hex.EncodeToString(sum[:])
+}
+
+// RoleLink names a role; the id counts.
+type RoleLink struct{ ID, Name string }
+
+// Role is a named set of policies.
+type Role struct {
+	ID          string
+	Name        string
+	Description string
+	Policies    []*PolicyLink
+	CreateIndex uint64
+	ModifyIndex uint64
+}
+
+// PolicyLink names a policy.
+type PolicyLink struct{ Name string }
