@@ -230,7 +230,7 @@ func (a *Agent) httpPart() *part {
 		conf := httpapi.Config{
 			Servers: a.servers(), Agent: (*face)(a), Region: a.cfg.Region, Gatherer: a.registry,
 			Logger: a.log.With("component", "http"), Headers: a.cfg.HTTPHeaders, Debug: a.cfg.EnableDebug,
-			TLS: a.httpTLSConf, MaxConnsPerIP: conns,
+			TLS: a.httpTLSConf, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer,
 		}
 		if a.cl != nil {
 			conf.Local = a.cl

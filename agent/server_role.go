@@ -157,7 +157,7 @@ func (a *Agent) serverConfig() server.Config {
 	return server.Config{
 		ID: a.id, Addr: a.ends.rpc.advertise, Region: a.cfg.Region, Schedulers: schedulers,
 		LeaseTTL:    config.Duration(s.MinHeartbeatTTL) + config.Duration(s.HeartbeatGrace),
-		Understands: understood(), Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange,
+		Understands: understood(), Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
 		GC: control.GCConfig{
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),
 			BatchEval: config.Duration(s.BatchEvalGCThreshold), Job: config.Duration(s.JobGCThreshold),

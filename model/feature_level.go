@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksIdentity):
+		return feature.Access
 	case slices.ContainsFunc(j.TaskGroups, asksCatalog):
 		return feature.Services
 	case slices.ContainsFunc(j.TaskGroups, asksNetwork):
@@ -41,6 +43,22 @@ func (j *Job) FeatureLevel() feature.Level {
 		return feature.Launches
 	}
 	return feature.Base
+}
+
+// AttrLevel is the newest feature level that a node's agent understands. Agents of 0.1.0 have none.
+const AttrLevel = "steppe.feature_level"
+
+// NodeLevel returns the lowest AttrLevel of agents that run the group rightly; 0 for any agent.
+func (g *TaskGroup) NodeLevel() feature.Level {
+	if asksIdentity(g) {
+		return feature.Access
+	}
+	return 0
+}
+
+// asksIdentity tells whether a task of the group gets a token.
+func asksIdentity(g *TaskGroup) bool {
+	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return len(t.ExposedIdentities()) > 0 })
 }
 
 // asksCatalog tells whether a service of the group has something that older servers refuse or drop.

@@ -44,12 +44,13 @@ var supported = map[string]string{
 	"DNSConfig":          "Servers Searches Options",
 	"Port":               "Label Value To HostNetwork IgnoreCollision",
 	"Task": `Name Driver User Lifecycle Config Constraints Affinities Env Services Resources RestartPolicy DispatchPayload Meta KillTimeout LogConfig
-		Leader ShutdownDelay KillSignal`,
-	"TaskLifecycle":   "Hook Sidecar",
-	"Resources":       "CPU Cores MemoryMB Devices NUMA Networks IOPS",
-	"NUMAResource":    "Affinity",
-	"RequestedDevice": "Name Count Constraints Affinities",
-	"LogConfig":       "MaxFiles MaxFileSizeMB Disabled",
+		Leader ShutdownDelay KillSignal Identity Identities`,
+	"WorkloadIdentity": "Name Audience ChangeMode ChangeSignal Env File Filepath TTL",
+	"TaskLifecycle":    "Hook Sidecar",
+	"Resources":        "CPU Cores MemoryMB Devices NUMA Networks IOPS",
+	"NUMAResource":     "Affinity",
+	"RequestedDevice":  "Name Count Constraints Affinities",
+	"LogConfig":        "MaxFiles MaxFileSizeMB Disabled",
 	"Service": `Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
 		TaggedAddresses TaskName OnUpdate Weights Provider Connect VirtualPort Headless PreferLocal`,
 	"ServiceWeights": "Passing Warning",
@@ -89,9 +90,8 @@ var refusals = []refusal{
 
 	{field: "Task.Artifacts", hint: "fetch it from within the task, in a prestart task for example"},
 	{field: "Task.Templates", hint: "env works; write files from within the task, in a prestart task for example"},
-	{field: "Task.VolumeMounts Task.CSIPluginConfig Task.Identities Task.Schedule", hint: usePlain},
+	{field: "Task.VolumeMounts Task.CSIPluginConfig Task.Schedule WorkloadIdentity.ServiceName WorkloadIdentity.ExtraClaims", hint: usePlain},
 	{field: "Task.ScalingPolicies", hint: "a scaling block of the group scales its count; a task has the cpu and memory that its resources say"},
-	{field: "Task.Identity", accepted: unchangedIdentity, hint: usePlain},
 	{field: "Task.Actions", hint: "steppe exec runs a command in a running task"},
 
 	{field: "Resources.MemoryMaxMB", accepted: notNegative, hint: "write a limit in MB"},
@@ -106,13 +106,6 @@ func knownNetwork(v reflect.Value) bool {
 }
 func notManual(v reflect.Value) bool   { return v.String() != "manual" }
 func notNegative(v reflect.Value) bool { return v.Int() >= 0 }
-
-// unchangedIdentity accepts the identity that every task has anyway.
-func unchangedIdentity(v reflect.Value) bool {
-	w := *v.Interface().(*WorkloadIdentity)
-	w.Name = ""
-	return reflect.ValueOf(w).IsZero()
-}
 
 var refused = func() map[string]refusal {
 	m := make(map[string]refusal, len(refusals))

@@ -102,8 +102,7 @@ func TestUnsupported(t *testing.T) {
 		{"template", func(j *Job) { j.TaskGroups[0].Tasks[0].Templates = []*Template{NewTemplate()} },
 			`job.group["g"].task["t"].template[0]: template is not`},
 		{"default identity", func(j *Job) { j.TaskGroups[0].Tasks[0].Identities = []*WorkloadIdentity{{}} }, ""},
-		{"identity file", func(j *Job) { j.TaskGroups[0].Tasks[0].Identities = []*WorkloadIdentity{{File: true}} },
-			`job.group["g"].task["t"].identity: identity is not`},
+		{"identity file", func(j *Job) { j.TaskGroups[0].Tasks[0].Identities = []*WorkloadIdentity{{File: true}} }, ""},
 		{"connect", func(j *Job) {
 			j.TaskGroups[0].Services = []*Service{{Connect: map[string]any{"Native": true}}}
 		}, ""},

@@ -111,6 +111,7 @@ func (v *validator) tasks(p Path, g *TaskGroup, labels map[string]bool) {
 		v.task(tp, g, t)
 		v.logs(tp.Attr("logs"), t.LogConfig, g.EphemeralDisk)
 		v.services(tp, g, t, t.Services, labels)
+		v.identities(tp, t)
 	}
 }
 

@@ -3,10 +3,12 @@ package client
 import (
 	"maps"
 	"reflect"
+	"strconv"
 	"sync"
 
 	"github.com/steppe-project/steppe/agent/client/fingerprint"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // board holds the node's description as it is now.
@@ -44,6 +46,7 @@ func newBoard(c *Config, id, secret string, f *fingerprint.Facts, reportsFrom ui
 	}
 	attrs := maps.Clone(f.Attributes)
 	attrs["nomad.advertise.address"] = c.HTTPAddr
+	attrs[model.AttrLevel] = strconv.Itoa(int(feature.Newest))
 	n := &model.Node{
 		ID: id, SecretID: secret, Datacenter: c.Datacenter, Name: name, HTTPAddr: c.HTTPAddr, TLSEnabled: c.TLS,
 		Attributes: attrs, NodeResources: f.Resources, Links: map[string]string{}, Meta: maps.Clone(c.Meta),

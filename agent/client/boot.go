@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/coldstart"
 	"github.com/steppe-project/steppe/agent/client/db"
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
@@ -13,7 +14,7 @@ import (
 // openGate finds what has to wait because the machine has booted.
 func (c *Client) openGate() *coldstart.Gate {
 	return coldstart.New(coldstart.Config{
-		Ask:  c.mayBegin,
+		Ask:  atServer(c, msg.NodeMayBegin),
 		Tell: func(id, words string) { c.allocs.Tell(id, words) },
 		Keep: func(r *db.BootRecord) {
 			ctx, cancel := context.WithTimeout(context.Background(), keepTimeout)
@@ -27,11 +28,13 @@ func (c *Client) openGate() *coldstart.Gate {
 	}, c.store.Contents(), c.cfg.bootID())
 }
 
-// mayBegin asks the server of the session, which passes it on to the leader.
-func (c *Client) mayBegin(ctx context.Context, r *msg.NodeMayBeginRequest) (*msg.NodeMayBeginResponse, error) {
-	addr := c.session.Server()
-	if addr == "" {
-		return nil, model.Errorf(model.CodeUnavailable, "no server is known")
+// atServer calls a method at the server of the node's session.
+func atServer[Req, Resp any](c *Client, m rpc.Method[Req, Resp]) func(context.Context, *Req) (*Resp, error) {
+	return func(ctx context.Context, r *Req) (*Resp, error) {
+		addr := c.session.Server()
+		if addr == "" {
+			return nil, model.Errorf(model.CodeUnavailable, "no server is known")
+		}
+		return m.Call(ctx, c.cfg.Servers.At(addr), r)
 	}
-	return msg.NodeMayBegin.Call(ctx, c.cfg.Servers.At(addr), r)
 }

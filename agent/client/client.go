@@ -171,7 +171,7 @@ func (c *Client) assemble(ctx context.Context) error {
 		DB: c.store, Drivers: c.drivers, Reports: c.reports, Node: c.board.current, Region: cfg.Region, Base: cfg.AllocDir,
 		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout, ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()),
 		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Hold: hold.Set{c.nets}, Sweep: driverset.Sweep, Place: driverset.Place, Logger: c.log,
-		Withdrawn: func(ctx context.Context, allocID string, ids []string) { c.session.Withdrawn(ctx, allocID, ids) },
+		Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) { c.session.Withdrawn(ctx, allocID, ids) },
 	})
 	if err := c.allocs.Restore(c.store.Contents()); err != nil {
 		c.log.Error("not everything could be restored", "error", err)

@@ -178,6 +178,8 @@ type Server struct {
 	// ServiceRange holds the virtual addresses of services. Default: the range that the cluster
 	// has, else model.DefaultServiceRange.
 	ServiceRange string `hcl:"service_range,optional"`
+	// OIDCIssuer is the URL at which others find the keys of the identities of tasks.
+	OIDCIssuer string `hcl:"oidc_issuer,optional"`
 	// JobTrackedVersions is the number of versions of each job that are kept, 1 to 64.
 	// The newest stable one and those with a tag are kept beyond it. Default 6.
 	JobTrackedVersions int `hcl:"job_tracked_versions,optional"`

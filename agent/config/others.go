@@ -22,7 +22,7 @@ var others = []other{
 	{block: "acl", names: "token_ttl policy_ttl role_ttl replication_token token_min_expiration_ttl token_max_expiration_ttl", why: noACL},
 	{block: "ui", names: "consul vault label content_security_policy show_cli_hints", why: "this version has no web console"},
 
-	{block: "server", names: "authoritative_region acl_token_gc_threshold oidc_issuer root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold", why: noACL},
+	{block: "server", names: "authoritative_region acl_token_gc_threshold root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold", why: noACL},
 	{block: "server", names: "client_introduction", why: "the encrypt key or certificates decide which clients may join", refuse: true},
 	{block: "server", names: "csi_volume_claim_gc_interval csi_volume_claim_gc_threshold csi_plugin_gc_threshold", why: noVolumes},
 	{block: "server", names: "license_path", why: "Steppe needs no licence"},

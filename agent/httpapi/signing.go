@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
@@ -55,4 +56,14 @@ func (s *Server) deleteSigningKey(q *request) (any, error) {
 	}
 	q.index(out.Index)
 	return out, nil
+}
+
+func (s *Server) discovery(*request) (any, error) {
+	if s.cfg.Issuer == "" {
+		return nil, model.Errorf(model.CodeNotFound, "OIDC Discovery endpoint disabled")
+	}
+	return map[string]any{
+		"issuer": s.cfg.Issuer, "jwks_uri": strings.TrimSuffix(s.cfg.Issuer, "/") + "/.well-known/jwks.json",
+		"id_token_signing_alg_values_supported": []string{"EdDSA"}, "response_types_supported": []string{"code"}, "subject_types_supported": []string{"public"},
+	}, nil
 }

@@ -21,9 +21,7 @@ func (s *Server) statusRoutes() []Route {
 		put("/v1/search/fuzzy", "Find names by part.", s.fuzzySearch),
 		stream("/v1/event/stream", "Follow what changes.", s.events),
 		get("/.well-known/jwks.json", "Read the cluster's public signing keys.", s.jwks),
-		get("/.well-known/openid-configuration", "Not offered.", func(*request) (any, error) {
-			return nil, model.Errorf(model.CodeNotFound, "OIDC Discovery endpoint disabled")
-		}),
+		get("/.well-known/openid-configuration", "Discover the issuer of the identities of tasks, at a server with oidc_issuer.", s.discovery),
 	}
 }
 

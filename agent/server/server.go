@@ -36,12 +36,14 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus/autopilot"
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/catalog"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/events"
 	"github.com/steppe-project/steppe/agent/server/features"
+	"github.com/steppe-project/steppe/agent/server/identity"
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -74,6 +76,8 @@ type Config struct {
 	Initial control.DefaultSettings
 	// ServiceRange is the setting for virtual addresses; "" keeps the cluster's range, or the default.
 	ServiceRange string
+	// Issuer is named in the identities of tasks; it may be empty.
+	Issuer string
 	// GC holds the ages for garbage collection; zero fields mean the defaults.
 	GC control.GCConfig
 	// History is within what versions of jobs are kept; zero fields mean the defaults.
@@ -213,6 +217,7 @@ func (s *Server) register() {
 	}).Register(srv)
 	s.features.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
+	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Now: d.Now}).Sign)
 	s.hub.Register(srv)
 	s.catalog.Register(srv, s.otherServers, d.Now)
 	s.lease.Register(srv)

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/hold"
 	"github.com/steppe-project/steppe/agent/client/report"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -64,6 +65,8 @@ type Deps struct {
 	// Withdrawn returns when all nodes have taken these registrations out, and bounds its own
 	// time. It is called after the report without them is queued; nil: a stop does not wait.
 	Withdrawn func(ctx context.Context, allocID string, registrationIDs []string)
+	// Sign has the servers sign an identity of a task.
+	Sign func(context.Context, *msg.IdentityRequest) (*msg.IdentityResponse, error)
 	// Sweep ends what is left of a task that no driver knows, by its labels.
 	Sweep func(allocID, task string) error
 	// Place makes the control groups that drivers of others expect.

@@ -27,7 +27,8 @@ type startPlan struct {
 	id       string
 	gone     <-chan struct{}
 	recorder *recorder
-	first    bool // the record with this id was written with the assignment
+	first    bool    // the record with this id was written with the assignment
+	tokens   []token // of the task's ExposedIdentities
 }
 
 // build is the part of an assignment that a start needs.
@@ -104,6 +105,9 @@ func (p *startPlan) ready(ctx context.Context) (*driverset.Driver, *plugins.Task
 	if err := p.await(ctx); err != nil {
 		return nil, nil, err
 	}
+	if err := p.awaitTokens(ctx); err != nil {
+		return nil, nil, err
+	}
 	given, err := p.r.acquireHold(ctx, p.assigned)
 	if err != nil {
 		return nil, nil, err
@@ -159,9 +163,13 @@ func (p *startPlan) prepare(ctx context.Context, given *hold.Given) (*driverset.
 	b := &hook.Build{
 		TaskID: p.id, Alloc: p.assigned.alloc, Job: p.assigned.job, Group: p.assigned.group, Task: p.task,
 		Node: r.deps.Node(), Region: r.deps.Region, Dir: r.dir, Caps: driver.Caps, Schema: driver.Schema, HostEnv: r.deps.HostEnv, Given: given.Task(p.task.Name),
+		Tokens: p.tokenEnv(),
 	}
 	if err := hook.Prepare(ctx, b); err != nil {
 		return nil, nil, err
+	}
+	if err := p.keepTokens(); err != nil {
+		return nil, nil, plugins.Recoverable(fmt.Errorf("identity: %w", err))
 	}
 	if err := p.mark(ctx); err != nil {
 		return nil, nil, plugins.Recoverable(err)

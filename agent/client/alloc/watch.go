@@ -30,6 +30,11 @@ func (r *Runner) follow(index int, driver string, in *instance, recover bool) {
 	f := &follower{r: r, index: index, name: r.tasks[index].task.Name, driver: driver, in: in, began: r.tasks[index].status.LastRestart, recover: recover}
 	ctx := r.ctx
 	r.wg.Go(func() { f.run(ctx) })
+	for _, w := range r.tasks[index].task.ExposedIdentities() {
+		if w.TTL > 0 {
+			r.wg.Go(func() { r.renewToken(f.name, w, in) })
+		}
+	}
 }
 
 func (f *follower) run(ctx context.Context) {

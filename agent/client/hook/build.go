@@ -33,6 +33,8 @@ type Build struct {
 	HostEnv map[string]string
 	// Given is what the task gets of what its allocation holds; nil = nothing.
 	Given *hold.Task
+	// Tokens are the task's signed identities, by variable.
+	Tokens map[string]string
 
 	Env    *Env
 	Config *plugins.TaskConfig

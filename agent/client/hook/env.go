@@ -83,6 +83,9 @@ func newEnv(b *Build, user string) *Env {
 	for k, v := range inOrder(b.given().Env) {
 		e.set(k, v)
 	}
+	for k, v := range inOrder(b.Tokens) {
+		e.set(k, v)
+	}
 	e.addJobEnv(b.Task.Env)
 	return e
 }

@@ -1,0 +1,24 @@
+package msg
+
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+)
+
+//go:generate go tool msgp -file identity.go -tests=false -io=false
+
+// IdentitySign is answered by any server, from its own state.
+var IdentitySign = rpc.Method[IdentityRequest, IdentityResponse]{Name: "Identity.Sign", Idempotent: true, Inside: true}
+
+// IdentityRequest asks for the token of one identity of a task on the asking node.
+type IdentityRequest struct {
+	NodeID, SecretID    string
+	AllocID, Task, Name string
+}
+
+// IdentityResponse is the token. It lasts for TTL; 0 = as long as its allocation.
+type IdentityResponse struct {
+	Token string
+	TTL   time.Duration
+}

@@ -1,0 +1,155 @@
+// Package identity signs and verifies the tokens (JWT) by which tasks say who they are.
+//
+// Contract and invariants:
+//
+//   - A token is signed when the task's node asks: nothing is written, and placing costs nothing.
+//   - A node gets tokens for its own allocations only, until they have ended.
+//   - The API accepts a token of its own audience, until the allocation has ended.
+//
+// Example:
+//
+//	signer := &identity.Signer{Store: store, Region: "global", Now: time.Now}
+//	rpc.Handle(srv, msg.IdentitySign, signer.Sign)
+//	who, err := identity.Verify(store.Snapshot(), token, time.Now())
+package identity
+
+import (
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/subtle"
+	"strings"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// claims have the names that existing verifiers are set up for.
+type claims struct {
+	jwt.Claims
+	Namespace string `json:"nomad_namespace"`
+	JobID     string `json:"nomad_job_id"`
+	AllocID   string `json:"nomad_allocation_id"`
+	Task      string `json:"nomad_task"`
+}
+
+// Signer signs tokens. Issuer may be empty.
+type Signer struct {
+	Store          *state.Store
+	Region, Issuer string
+	Now            func() time.Time
+}
+
+// Sign answers msg.IdentitySign.
+func (s *Signer) Sign(_ context.Context, r *msg.IdentityRequest) (*msg.IdentityResponse, error) {
+	snap := s.Store.Snapshot()
+	node, a := snap.Node(r.NodeID), snap.Alloc(r.AllocID)
+	if node == nil || subtle.ConstantTimeCompare([]byte(node.SecretID), []byte(r.SecretID)) != 1 || a == nil || a.NodeID != node.ID || a.ClientTerminal() {
+		return nil, model.Errorf(model.CodeDenied, "allocation %s does not run on the node that asks", r.AllocID)
+	}
+	w := exposed(a, r.Task, r.Name)
+	if w == nil {
+		return nil, model.Errorf(model.CodeNotFound, "task %q has no identity %q", r.Task, r.Name)
+	}
+	now, job := s.Now(), cmp.Or(a.Job.ParentID, a.JobID)
+	c := claims{Namespace: a.Namespace, JobID: job, AllocID: a.ID, Task: r.Task, Claims: jwt.Claims{
+		ID: rand.Text(), Issuer: s.Issuer, Audience: w.Audience, IssuedAt: jwt.NewNumericDate(now), NotBefore: jwt.NewNumericDate(now),
+		Subject: subject(s.Region, a.Namespace, job, a.TaskGroup, r.Task, w.Name),
+	}}
+	if len(c.Audience) == 0 {
+		c.Audience = jwt.Audience{model.APIAudience}
+	}
+	if w.TTL > 0 {
+		c.Expiry = jwt.NewNumericDate(now.Add(w.TTL + time.Second - 1)) // whole seconds, rounded up
+	}
+	token, err := sign(snap, c)
+	return &msg.IdentityResponse{Token: token, TTL: w.TTL}, err
+}
+
+// subject joins names so that none can pose as several.
+func subject(names ...string) string {
+	escape := strings.NewReplacer("%", "%25", ":", "%3A")
+	for i, name := range names {
+		names[i] = escape.Replace(name)
+	}
+	return strings.Join(names, ":")
+}
+
+func exposed(a *model.Allocation, task, name string) *model.WorkloadIdentity {
+	for _, g := range a.Job.TaskGroups {
+		for _, t := range g.Tasks {
+			for _, w := range t.ExposedIdentities() {
+				if g.Name == a.TaskGroup && t.Name == task && w.Name == name {
+					return w
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func sign(snap *state.Snapshot, c claims) (string, error) {
+	for k := range snap.SigningKeys() {
+		if k.State != "active" {
+			continue
+		}
+		key := jose.SigningKey{Algorithm: jose.EdDSA, Key: jose.JSONWebKey{Key: ed25519.PrivateKey(k.Private), KeyID: k.KeyID}}
+		signer, err := jose.NewSigner(key, new(jose.SignerOptions).WithType("JWT"))
+		if err != nil {
+			return "", err
+		}
+		return jwt.Signed(signer).Claims(c).Serialize()
+	}
+	return "", model.Errorf(model.CodeUnavailable, "the cluster has no signing key yet")
+}
+
+// IsToken tells a task's token from the secret of an ACL token, by its form.
+func IsToken(text string) bool { return strings.Count(text, ".") == 2 }
+
+// Verify returns the task that a token stands for. The error is CodeDenied.
+func Verify(snap *state.Snapshot, token string, now time.Time) (*acl.Principal, error) {
+	refuse := func(why string) (*acl.Principal, error) {
+		return nil, model.Errorf(model.CodeDenied, "Permission denied: the workload identity %s", why)
+	}
+	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.EdDSA})
+	if err != nil {
+		return refuse("is malformed")
+	}
+	var c claims
+	if key := snap.SigningKey(parsed.Headers[0].KeyID); key == nil || parsed.Claims(ed25519.PublicKey(key.Public), &c) != nil {
+		return refuse("was not signed by a key of this region")
+	}
+	a := snap.Alloc(c.AllocID)
+	switch {
+	case !c.Audience.Contains(model.APIAudience):
+		return refuse("is for another audience")
+	case c.Expiry != nil && !now.Before(c.Expiry.Time()):
+		return refuse("has expired")
+	case a == nil || a.ClientTerminal():
+		return refuse("belongs to an allocation that has ended")
+	}
+	who := Of(snap, a, c.Task)
+	if c.Expiry != nil {
+		who.Expires = c.Expiry.Time().UnixNano()
+	}
+	return who, nil
+}
+
+// Of is a task as a principal, with the policies of its job.
+func Of(snap *state.Snapshot, a *model.Allocation, task string) *acl.Principal {
+	w := acl.Workload{Namespace: a.Namespace, JobID: cmp.Or(a.Job.ParentID, a.JobID), Group: a.TaskGroup, Task: task}
+	who := &acl.Principal{Kind: acl.KindWorkload, ID: a.ID, Name: a.Name + "/" + task, Workload: &w}
+	for p := range snap.ACLPolicies() {
+		if j := p.JobACL; j != nil && j.Namespace == w.Namespace && cmp.Or(j.JobID, w.JobID) == w.JobID && cmp.Or(j.Group, w.Group) == w.Group && cmp.Or(j.Task, task) == task {
+			who.Rules = append(who.Rules, p.Parsed...)
+		}
+	}
+	return who
+}

@@ -1,0 +1,84 @@
+package model
+
+import (
+	"path"
+	"strings"
+	"time"
+)
+
+// APIAudience is the audience of identities that the HTTP API accepts, as existing verifiers know it.
+const APIAudience = "nomadproject.io"
+
+// minIdentityTTL bounds how often a node asks for a token.
+const minIdentityTTL = 2 * time.Second
+
+// ExposedIdentities are those that the task gets, as a file or in its environment. Each has its name.
+func (t *Task) ExposedIdentities() []*WorkloadIdentity {
+	if t == nil {
+		return nil
+	}
+	var out []*WorkloadIdentity
+	if w := t.Identity; w != nil && (w.Env || w.File) {
+		named := *w
+		named.Name = DefaultIdentity
+		out = append(out, &named)
+	}
+	for _, w := range t.Identities {
+		if w != nil && (w.Env || w.File) {
+			out = append(out, w)
+		}
+	}
+	return out
+}
+
+// Variable is the name of the token in a task's environment.
+func (w *WorkloadIdentity) Variable() string {
+	if w.Name == DefaultIdentity {
+		return "NOMAD_TOKEN"
+	}
+	return "NOMAD_TOKEN_" + w.Name
+}
+
+// Path is that of the token's file, in the task's directory.
+func (w *WorkloadIdentity) Path() string {
+	switch {
+	case w.Filepath != "":
+		return path.Clean(w.Filepath)
+	case w.Name == DefaultIdentity:
+		return "secrets/nomad_token"
+	}
+	return "secrets/nomad_" + w.Name + ".jwt"
+}
+
+func (v *validator) identities(p Path, t *Task) {
+	if t.Identity != nil {
+		v.identity(p.Attr("identity"), t.Identity)
+	}
+	seen := map[string]bool{}
+	for i, w := range t.Identities {
+		wp := p.Index("identity", i)
+		if !PlainName(w.Name, maxPlainName, "_-") || seen[w.Name] {
+			v.add(wp.Attr("name"), "letters, digits, - and _, once in a task", "%q cannot name an identity", shorten(w.Name))
+		}
+		if seen[w.Name] = true; len(w.Audience) == 0 {
+			v.add(wp.Attr("aud"), `name who accepts it: aud = ["example.org"]`, "the identity %q has no audience", shorten(w.Name))
+		}
+		v.identity(wp, w)
+	}
+}
+
+func (v *validator) identity(p Path, w *WorkloadIdentity) {
+	v.oneOf(p.Attr("change_mode"), w.ChangeMode, "", "noop", "restart", "signal")
+	if w.ChangeMode == "signal" && !validSignal(w.ChangeSignal) {
+		v.add(p.Attr("change_signal"), "such as SIGHUP", "%q is not a signal", shorten(w.ChangeSignal))
+	}
+	if w.TTL != 0 && w.TTL < minIdentityTTL {
+		v.add(p.Attr("ttl"), "", "must be at least %s, but is %s", minIdentityTTL, w.TTL)
+	}
+	if w.Filepath != "" && !w.File {
+		v.add(p.Attr("filepath"), "add file = true", "the identity has a path but no file")
+	}
+	if file := w.Path(); !strings.HasPrefix(file, "secrets/") && !strings.HasPrefix(file, "local/") {
+		v.add(p.Attr("filepath"), "a file below secrets/ or local/", "%q is outside of the task's directories", shorten(w.Filepath))
+	}
+}
