@@ -43,6 +43,9 @@ type NetworkRequest struct {
 	// Namespace is the job's: short names that are asked from inside mean its services.
 	Namespace string
 	Upstreams []Upstream
+	// HostDNS keeps the name server at HostResolver running for the life of an isolated network.
+	// The DNS of its status is then for tasks on the machine's network.
+	HostDNS bool
 }
 
 // Upstream leads from a local port inside a network to a service.
@@ -81,7 +84,7 @@ type NetworkStatus struct {
 	Path string
 	// Interface, Address and Gateway are seen from inside; empty when isolated.
 	Interface, Address, Gateway string
-	// DNS are the name servers that work from inside; nil when isolated.
+	// DNS are the name servers that work from inside; nil when isolated, but see HostDNS.
 	DNS *DNSConfig
 	// Chosen are the host ports that the plugin chose, by label.
 	Chosen map[string]int

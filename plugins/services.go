@@ -1,11 +1,9 @@
 package plugins
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
-	"strings"
 )
 
 const (
@@ -31,17 +29,6 @@ func ParseForwarder(text string) (netip.AddrPort, error) {
 		return server, fmt.Errorf("%s is the node's own name server, so questions would loop: name another", text)
 	}
 	return server, nil
-}
-
-// SearchDomains puts the domain of a namespace before others, in place of any other namespace's.
-func SearchDomains(namespace string, others []string) []string {
-	out := []string{cmp.Or(namespace, "default") + "." + ServiceDomain}
-	for _, domain := range others {
-		if !strings.HasSuffix(domain, "."+ServiceDomain) {
-			out = append(out, domain)
-		}
-	}
-	return out
 }
 
 // ServiceBalancer makes the cluster's services reachable on a machine, by virtual address

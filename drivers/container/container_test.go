@@ -371,13 +371,10 @@ func ownMemory(b *testing.B, d *Driver, all []*plugins.TaskConfig) float64 {
 	return float64(sum) / float64(len(all))
 }
 
-// TestNameServers: a task's own servers win, and the machine's network has the node's first.
+// TestNameServers: a task's own servers win over its network's.
 func TestNameServers(t *testing.T) {
 	d := newDriver(t, nil)
 	c := task(t, d, sh("cat /etc/resolv.conf", "dns_servers", []string{"192.0.2.1"}))
 	c.DNS = &plugins.DNSConfig{Servers: []string{plugins.BridgeResolver}}
 	want(t, d, c, "nameserver 192.0.2.1")
-	c = task(t, d, sh("head -n 1 /etc/resolv.conf; grep -o 'search [^ ]*' /etc/resolv.conf", "network_mode", "host"))
-	c.Namespace = "shop"
-	want(t, d, c, "nameserver 127.0.0.153", "search shop.svc.steppe")
 }

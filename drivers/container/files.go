@@ -104,11 +104,6 @@ func (p *planner) dns(ownNetwork bool) *plugins.DNSConfig {
 		}
 		break
 	}
-	if !ownNetwork { // the machine's servers stay, for the times without any service
-		d.Servers = slices.Insert(slices.DeleteFunc(d.Servers, func(s string) bool { return s == plugins.HostResolver }), 0, plugins.HostResolver)
-		d.Searches = plugins.SearchDomains(p.c.Namespace, d.Searches)
-		d.Options = slices.DeleteFunc(d.Options, func(o string) bool { return o == "rotate" })
-	}
 	return &d
 }
 

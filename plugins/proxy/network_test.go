@@ -68,7 +68,7 @@ func TestNetwork(t *testing.T) {
 	if f := receive(ch); f == nil || f.Health != plugins.Healthy || f.Description != "ready" {
 		t.Errorf("fingerprint %+v", f)
 	}
-	r := &plugins.NetworkRequest{ID: "a", Ports: []plugins.PublishedPort{{Label: "http", HostIP: "192.0.2.7", HostPort: 8080, To: 80, MembersOnly: true, Loopback: true}}}
+	r := &plugins.NetworkRequest{ID: "a", HostDNS: true, Ports: []plugins.PublishedPort{{Label: "http", HostIP: "192.0.2.7", HostPort: 8080, To: 80, MembersOnly: true, Loopback: true}}}
 	r.Namespace, r.Upstreams = "shop", []plugins.Upstream{{Address: "127.0.0.2", Port: 5432, Namespace: "data", Service: "db"}}
 	if got, err := n.Attach(ctx, r); err != nil || !reflect.DeepEqual(got, &attached) || !reflect.DeepEqual(w.asked, r) {
 		t.Errorf("Attach: %+v, %v; the plugin was asked for %+v", got, err, w.asked)

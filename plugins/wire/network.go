@@ -10,7 +10,10 @@ func ToNetworkRequest(r *plugins.NetworkRequest) *network.AttachRequest {
 	if r == nil {
 		return nil
 	}
-	return &network.AttachRequest{Id: r.ID, Isolated: r.Isolated, Ports: each(r.Ports, toPublished), Namespace: r.Namespace, Upstreams: each(r.Upstreams, toUpstream)}
+	return &network.AttachRequest{
+		Id: r.ID, Isolated: r.Isolated, Ports: each(r.Ports, toPublished),
+		Namespace: r.Namespace, Upstreams: each(r.Upstreams, toUpstream), HostDns: r.HostDNS,
+	}
 }
 
 // FromNetworkRequest converts what asks for a network.
@@ -18,7 +21,10 @@ func FromNetworkRequest(p *network.AttachRequest) *plugins.NetworkRequest {
 	if p == nil {
 		return nil
 	}
-	return &plugins.NetworkRequest{ID: p.Id, Isolated: p.Isolated, Ports: each(p.Ports, fromPublished), Namespace: p.Namespace, Upstreams: each(p.Upstreams, fromUpstream)}
+	return &plugins.NetworkRequest{
+		ID: p.Id, Isolated: p.Isolated, Ports: each(p.Ports, fromPublished),
+		Namespace: p.Namespace, Upstreams: each(p.Upstreams, fromUpstream), HostDNS: p.HostDns,
+	}
 }
 
 func toUpstream(u plugins.Upstream) *network.Upstream {

@@ -59,9 +59,12 @@ func (h *Hold) Take(ctx context.Context, a hold.Alloc) (*hold.Given, error) {
 		return nil, err
 	}
 	nets, err := Plan(a, func(driver string) bool { return contained[driver] })
-	if err != nil || len(nets) == 0 {
+	if err != nil {
+		return nil, err
+	}
+	if len(nets) == 0 {
 		given.Locate = locator(a, nil, nil)
-		return given, err
+		return given, h.hostDNS(ctx, a, given, contained)
 	}
 	plugin, err := h.plugin(ctx)
 	if err != nil {
@@ -94,17 +97,55 @@ func (h *Hold) Take(ctx context.Context, a hold.Alloc) (*hold.Given, error) {
 		given.Network = status(got[0])
 	}
 	given.Held, given.Locate = true, locator(a, nets, got)
-	return given, nil
+	return given, h.hostDNS(ctx, a, given, contained)
+}
+
+// hostDNS gives the node's name server to the containers on the machine's network. An
+// isolated network that nobody joins keeps the server running for them. Such containers also
+// run on nodes that can have no networks, with the machine's servers.
+func (h *Hold) hostDNS(ctx context.Context, a hold.Alloc, given *hold.Given, contained map[string]bool) error {
+	var tasks []*hold.Task
+	for _, t := range a.Group.Tasks {
+		if g := given.Tasks[t.Name]; contained[t.Driver] && g.Network == nil && (g.DNS == nil || len(g.DNS.Servers) == 0) {
+			tasks = append(tasks, g)
+		}
+	}
+	if len(tasks) == 0 {
+		return nil
+	}
+	plugin, err := h.plugin(ctx)
+	if err != nil {
+		return err
+	}
+	got, err := plugin.Attach(ctx, &plugins.NetworkRequest{ID: a.Alloc.ID + "_dns", Isolated: true, HostDNS: true, Namespace: a.Alloc.Namespace})
+	if errors.Is(err, plugins.ErrUnavailable) {
+		return plugins.Recoverable(err)
+	}
+	if err != nil {
+		return ctx.Err()
+	}
+	given.Held = true
+	for _, t := range tasks {
+		t.DNS = mergeDNS(t.DNS, got.DNS)
+	}
+	return nil
+}
+
+// mergeDNS gives the job's settings if they name servers, and else adds them to the node's.
+func mergeDNS(job, node *plugins.DNSConfig) *plugins.DNSConfig {
+	if job == nil {
+		return node
+	}
+	if node == nil || len(job.Servers) > 0 {
+		return job
+	}
+	return &plugins.DNSConfig{Servers: node.Servers, Searches: slices.Concat(job.Searches, node.Searches), Options: slices.Concat(node.Options, job.Options)}
 }
 
 // give has the tasks of a network join it.
 func give(given *hold.Given, a hold.Alloc, n *Net, got *plugins.NetworkStatus, dns *plugins.DNSConfig) {
 	address, _, _ := strings.Cut(got.Address, "/")
-	if dns == nil {
-		dns = got.DNS
-	} else if len(dns.Servers) == 0 && got.DNS != nil {
-		dns = &plugins.DNSConfig{Servers: got.DNS.Servers, Searches: slices.Concat(dns.Searches, got.DNS.Searches), Options: slices.Concat(got.DNS.Options, dns.Options)}
-	}
+	dns = mergeDNS(dns, got.DNS)
 	for _, name := range n.Tasks {
 		t := given.Tasks[name]
 		t.Network = &plugins.NetworkIsolation{Mode: n.Mode, Path: got.Path, Hostname: hostname(a), Address: address, Labels: map[string]string{plugins.LabelGateway: got.Gateway}}

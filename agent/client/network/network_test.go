@@ -171,6 +171,27 @@ func TestHold(t *testing.T) {
 	}
 }
 
+func TestHostDNS(t *testing.T) {
+	f := &fake{nets: map[string]bool{}}
+	h, a := holdOn(f), group("", "a:docker", "b:exec")
+	a.Group.Tasks[0].Config["network_mode"] = "host"
+	a.Group.Networks = []*model.NetworkResource{{DNS: &model.DNSConfig{Searches: []string{"example.org"}}}}
+	given, err := h.Take(t.Context(), a)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if dns := given.Task("a").DNS; !given.Held || len(dns.Servers) != 1 || len(dns.Searches) != 1 || len(given.Task("b").DNS.Servers) != 0 {
+		t.Errorf("%+v with %+v", given, dns)
+	}
+	if err := h.Give(t.Context(), allocID); err != nil || len(f.nets) != 0 {
+		t.Errorf("%v, left %v", err, f.nets)
+	}
+	f.fail = allocID
+	if given, err := h.Take(t.Context(), a); err != nil || given.Held {
+		t.Errorf("on a node without networks: %+v, %v", given, err)
+	}
+}
+
 func TestPlace(t *testing.T) {
 	base := t.TempDir()
 	first, err := findPlace(base, "/var/lib/a")

@@ -89,6 +89,9 @@ func (d *Driver) Attach(ctx context.Context, r *plugins.NetworkRequest) (*plugin
 	}
 	fresh := n.record == nil
 	err := d.attach(n, r)
+	if err != nil && r.HostDNS {
+		d.log.Warn("containers on the machine's network do not get the names of services", "error", err)
+	}
 	if err != nil && fresh {
 		err = errors.Join(err, d.detach(n))
 	}
@@ -136,7 +139,7 @@ func (d *Driver) check(r *plugins.NetworkRequest) error {
 
 // attach makes what is missing of a network.
 func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
-	next := &record{Isolated: r.Isolated, Ports: slices.Clone(r.Ports), Namespace: r.Namespace, Upstreams: slices.Clone(r.Upstreams)}
+	next := &record{Isolated: r.Isolated, Ports: slices.Clone(r.Ports), Namespace: r.Namespace, Upstreams: slices.Clone(r.Upstreams), HostDNS: r.HostDNS}
 	if n.record != nil {
 		if n.record.Isolated != r.Isolated {
 			return errors.New("it is there already, and of the other kind: isolated or not")
@@ -151,7 +154,7 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 		if err := d.files.write(d.files.record(n.id), next); err != nil {
 			return err
 		}
-		return d.isolate(n.id)
+		return errors.Join(d.isolate(n.id), d.serve())
 	}
 	if !next.Address.IsValid() {
 		addr, err := d.reserve(n)
@@ -315,10 +318,13 @@ func elements(id string, r *record) map[firewall.Port]firewall.Target {
 func (d *Driver) status(n *network) *plugins.NetworkStatus {
 	s := &plugins.NetworkStatus{ID: n.id, Path: d.files.namespace(n.id)}
 	if n.record.Isolated {
+		if n.record.HostDNS {
+			s.DNS = taskDNS(plugins.HostResolver, n.record.Namespace)
+		}
 		return s
 	}
 	s.Interface, s.Address = inner, n.record.Address.String()
-	s.Gateway, s.DNS = d.used().gateway().String(), innerDNS(n.record.Namespace)
+	s.Gateway, s.DNS = d.used().gateway().String(), taskDNS(plugins.BridgeResolver, n.record.Namespace)
 	s.Chosen = maps.Clone(n.record.Chosen)
 	return s
 }

@@ -20,13 +20,27 @@ const (
 	defaultNamespace = "default"
 )
 
-// innerDNS is the resolv.conf of a network. It has no second server, because musl asks all
+// taskDNS is the resolv.conf of a task. It has no second server, because musl asks all
 // at once and believes the first denial. The namespace's domain is searched first, so that
 // the name of a service waits for no forwarder.
-func innerDNS(namespace string) *plugins.DNSConfig {
+func taskDNS(server, namespace string) *plugins.DNSConfig {
 	c := readResolvConf(resolvConf)
-	c.Servers, c.Searches = []string{firewall.Resolver.String()}, plugins.SearchDomains(namespace, c.Searches)
+	const zone = "." + plugins.ServiceDomain
+	others := slices.DeleteFunc(c.Searches, func(domain string) bool { return strings.HasSuffix(domain, zone) })
+	c.Servers, c.Searches = []string{server}, slices.Insert(others, 0, cmp.Or(namespace, defaultNamespace)+zone)
 	return c
+}
+
+// hasAskers tells whether the tasks of some network count on the name server.
+func (d *Driver) hasAskers() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, n := range d.networks {
+		if r := n.record; r != nil && (!r.Isolated || r.HostDNS) {
+			return true
+		}
+	}
+	return false
 }
 
 // asker finds the namespace of who asks the name server.

@@ -32,7 +32,7 @@
 //     back within seconds, and in the log. A namespace that is gone is left to Attach.
 //   - With the last network everything goes: bridge, table, settings, records.
 //   - The balancer (package vip) and the name server (package dns) run while there is a
-//     service or a network on the bridge. The next process serves the last catalogue.
+//     service or a network that needs names. The next process serves the last catalogue.
 //   - Upstreams and loopback ports are rules inside the network's own namespace.
 //
 // Where docker, ufw or firewalld drop forwarded packets, the bridge is let through by

@@ -22,6 +22,7 @@ type record struct {
 	Chosen    map[string]int     `json:"chosen,omitempty"`
 	Namespace string             `json:"namespace,omitempty"`
 	Upstreams []plugins.Upstream `json:"upstreams,omitempty"`
+	HostDNS   bool               `json:"host_dns,omitempty"`
 }
 
 // common is what is kept of the machine as long as there is a network.

@@ -18,7 +18,7 @@ import (
 )
 
 // services is the catalogue and what serves it. Balancer and name server run while there
-// is a service, or a network on the bridge.
+// is a service, or a network whose tasks ask for names.
 type services struct {
 	balancer *vip.Balancer
 	names    *dns.Names
@@ -115,7 +115,7 @@ func (d *Driver) serve() error {
 // balance passes a change on to the kernel. services.mu is held.
 func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceName) error {
 	s := &d.services
-	if len(s.all) == 0 && !d.inUse() {
+	if len(s.all) == 0 && !d.hasAskers() {
 		if !s.present {
 			return nil
 		}

@@ -303,3 +303,18 @@ func TestResolverAmongOthers(t *testing.T) {
 	resolves(t, s.Path, plugins.BridgeResolver, "s1", "240.96.0.1")
 	resolves(t, threadNamespace, plugins.HostResolver, "s1", "240.96.0.1")
 }
+
+// TestHostDNS: a task on the machine's network has the name server without any service or bridge.
+func TestHostDNS(t *testing.T) {
+	d := started(t, nil)
+	before := state(t, d.files.dir)
+	s, err := d.Attach(t.Context(), &plugins.NetworkRequest{ID: "a", Isolated: true, HostDNS: true, Namespace: "shop"})
+	if err != nil || len(s.DNS.Servers) != 1 || s.DNS.Searches[0] != "shop.svc.steppe" {
+		t.Fatalf("%+v, %v", s, err)
+	}
+	update(t, d, plugins.ServiceUpdate{Full: true})
+	resolves(t, threadNamespace, s.DNS.Servers[0], "c0000201.addr.steppe", "192.0.2.1")
+	if err := d.Detach(t.Context(), "a"); err != nil || state(t, d.files.dir) != before {
+		t.Errorf("Detach: %v, left\n%s", err, state(t, d.files.dir))
+	}
+}
