@@ -58,6 +58,7 @@ func (f *follower) conclude(ctx context.Context, v *view, p *progress) error {
 		if p.count[failed]+p.count[late] > 0 {
 			f.failing(ctx, p)
 		}
+		f.unhealthy(p)
 		f.unplaced(ctx, p)
 		if reverts(p.deployment) || p.deployment.JobVersion == 0 {
 			return &base.Exit{Code: base.ExitError}
@@ -213,6 +214,30 @@ func (f *follower) failing(ctx context.Context, p *progress) {
 		f.o.Say("\n... and %d more.", shown-mostFailed)
 	}
 	f.o.Say("\nLook at: steppe alloc status %s; steppe logs %s", where, where)
+}
+
+// unhealthy names the check of the first instance that was not healthy in time.
+func (f *follower) unhealthy(p *progress) {
+	for _, i := range p.instances {
+		for _, name := range base.Keys(i.TaskStates) {
+			for _, e := range slices.Backward(i.TaskStates[name].Events) {
+				if e.Type == model.EventUnhealthy && i.JobVersion == p.deployment.JobVersion {
+					f.o.Say("\n%s on node %s: %s\nLook at: steppe alloc checks %s", base.Clean(i.Name), base.Clean(i.NodeName), base.Clean(e.DisplayMessage), base.ShortID(i.ID, false))
+					return
+				}
+			}
+		}
+	}
+}
+
+// serviceTrouble is the node's last word on the services of a running instance, as the end of a line.
+func serviceTrouble(a *model.AllocListStub) string {
+	for _, name := range base.Keys(a.TaskStates) {
+		if e := lastEvent(a.TaskStates[name]); e != nil && (e.Type == model.EventService || e.Type == model.EventUnhealthy) {
+			return ": " + base.Clean(e.DisplayMessage)
+		}
+	}
+	return ""
 }
 
 // task tells the last events of a task, and what it said at the end.

@@ -356,6 +356,8 @@ func classify(v *view, a *model.AllocListStub, tries int) instance {
 			}
 		case base.AllocStanding(a).Cause != "": // its other tasks are being stopped
 			i.kind, i.state = starting, base.Failed+trouble(a)
+		default:
+			i.state += serviceTrouble(a)
 		}
 	case model.ClientPending:
 		i.kind, i.state = starting, base.AllocStanding(a).Word+trouble(a)

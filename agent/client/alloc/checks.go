@@ -108,7 +108,7 @@ func (v *resolver) script(task string, c *model.ServiceCheck) check.Probe {
 		}
 		d, err := r.Driver(ctx, live[0])
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%w: %w", plugins.ErrUnavailable, err)
 		}
 		execer, ok := d.Driver.(plugins.ExecTasker)
 		if !ok || !d.Caps.Exec {
@@ -157,6 +157,7 @@ func (r *Runner) runChecks(s *service) {
 func (r *Runner) startCheck(s *service, c *checkSpec, from check.State) monitor {
 	ctx, stop := context.WithCancel(s.ctx)
 	m := check.NewMonitor(&c.ServiceCheck, c.probe, from)
+	complained := false // the loop owns it
 	changed := func(state check.State) {
 		r.postWhile(ctx, func() {
 			was := s.Checks[c.id]
@@ -164,7 +165,9 @@ func (r *Runner) startCheck(s *service, c *checkSpec, from check.State) monitor 
 				r.log.Info("check changed its status", "service", s.spec.Name, "check", c.Name, "status", state.Status)
 			}
 			s.Checks[c.id], r.services.dirty = state, true
-			if !was.Probed && !c.met(state) { // later changes would crowd out the task's history
+			// A failure from the start and its end are events. More would crowd out the task's history.
+			if met := c.met(state); !met && !was.Probed || met && complained {
+				complained = !met
 				r.tell(s.Owner, task.Event(model.EventService, time.Now(), "The "+s.describe(c)))
 			}
 		})

@@ -311,15 +311,16 @@ func (r *Runner) publishServices() bool {
 	return !reflect.DeepEqual(before, all.reported)
 }
 
-// markRouted tells the core which tasks may still get new connections.
+// markRouted tells the core which tasks may still get new connections. During a withdrawal all
+// tasks wait, because the one that serves may need the others.
 func (r *Runner) markRouted(o Order) {
 	all := &r.services
 	all.leaving = slices.DeleteFunc(all.leaving, func(s *service) bool {
 		return r.core.hurried(o) || !slices.ContainsFunc(r.tasks, func(t *taskRun) bool { return t.owns(s.Owner) && t.status.Up() })
 	})
-	routed := slices.AppendSeq(slices.Clone(all.leaving), maps.Values(all.live))
+	live := slices.Collect(maps.Values(all.live))
 	for _, t := range r.tasks {
-		t.routed = slices.ContainsFunc(routed, func(s *service) bool { return s.WasReady && t.owns(s.Owner) })
+		t.routed = len(all.leaving) > 0 || slices.ContainsFunc(live, func(s *service) bool { return s.WasReady && t.owns(s.Owner) })
 	}
 }
 

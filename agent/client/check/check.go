@@ -35,7 +35,7 @@ const (
 
 // Result is the answer to one probe.
 type Result struct {
-	Status string
+	Status string // pending when the probe could not ask
 	Output string
 	Code   int // HTTP status
 	At     time.Time
@@ -151,6 +151,9 @@ func (m *Monitor) once(ctx context.Context) Result {
 
 // take counts a result, and tells whether the state has changed.
 func (m *Monitor) take(r Result) bool {
+	if r.Status == model.CheckPending {
+		return false
+	}
 	if Ready(r.Status) {
 		m.successes, m.failures = m.successes+1, 0
 	} else {

@@ -24,12 +24,13 @@ type spec = model.ServiceCheck
 
 // Each letter of answers is the instance's answer for 5 s of virtual time; the interval is 10 s.
 func TestMonitor(t *testing.T) {
-	statuses := map[byte]string{'p': model.CheckPassing, 'w': model.CheckWarning, 'c': model.CheckCritical}
+	statuses := map[byte]string{'-': model.CheckPending, 'p': model.CheckPassing, 'w': model.CheckWarning, 'c': model.CheckCritical}
 	for name, c := range map[string]struct {
 		spec                spec
 		from, answers, want string
 	}{
 		"early probes do not count":        {spec{CheckRestart: &model.CheckRestart{Limit: 1}}, "pending", "cppp", "5 passing"},
+		"a driver is away":                 {spec{}, "pending", "pp----pp", "0 passing"},
 		"only changes":                     {spec{}, "pending", "ppppccccpp", "0 passing, 20 critical, 40 passing"},
 		"initial status lasts an interval": {spec{}, "passing", "ccc", "10 critical"},
 		"successes in a row":               {spec{SuccessBeforePassing: 3}, "pending", "ppppp", "20 passing"},

@@ -65,6 +65,10 @@ func Network(c *model.ServiceCheck, address string, dial Dial) Probe {
 func Script(run func(context.Context) (*plugins.ExecResult, error)) Probe {
 	return func(ctx context.Context) Result {
 		out, err := run(ctx)
+		if errors.Is(err, plugins.ErrUnavailable) || errors.Is(err, plugins.ErrTaskNotFound) {
+			// A driver that restarts says nothing of the task's health.
+			return Result{Status: model.CheckPending, Output: "the script could not be run: " + err.Error()}
+		}
 		if err != nil {
 			return failure(err)
 		}
