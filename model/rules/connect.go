@@ -184,7 +184,6 @@ func (c *checker) noMesh() {
 			k, _ := connectOf(s) // Problems reports it
 			note("native", k.Native)
 			note("sidecar_task", k.SidecarTask != nil)
-			note("check.expose", slices.ContainsFunc(s.Checks, func(c *model.ServiceCheck) bool { return c.Expose }))
 			side := k.SidecarService
 			if side == nil {
 				return
