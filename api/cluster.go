@@ -78,24 +78,6 @@ func (a Allocations) Stats(ctx context.Context, id string) (*AllocUsage, error) 
 	return &out, err
 }
 
-// AllocCheck is a health check with its newest result.
-type AllocCheck struct {
-	ID, Check, Group, Task, Service string
-	Mode                            string // healthiness, or readiness where updates ignore it
-	Status                          string // success, failure or pending
-	Health                          string // passing, warning, critical or pending
-	Output                          string
-	StatusCode                      int   // of an http check
-	Timestamp                       int64 // unix seconds
-}
-
-// Checks reads the health checks that run in an allocation, by their id.
-func (a Allocations) Checks(ctx context.Context, id string) (map[string]AllocCheck, error) {
-	var out map[string]AllocCheck
-	_, err := a.c.Get(ctx, "/v1/client/allocation/"+esc(id)+"/checks", nil, &out)
-	return out, err
-}
-
 // FileInfo describes a file of an allocation.
 type FileInfo struct {
 	Name        string
