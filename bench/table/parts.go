@@ -48,6 +48,16 @@ var parts = []part{
 		{name: "each further container", unit: " MB", most: 2, find: cell(`\w+, PSS`, "MB")},
 		{name: "100 MB pulled and unpacked", unit: " s", most: 2.4, find: cell(`pull and unpack`, "ms"), scale: 1e-3},
 	}},
+	{name: "services", root: true, commands: []string{
+		goBench("drivers/network/bridge", "Service(Connect|Lookup)$", "{3s,1s}"),
+		goBench("internal/faults", "Services$", "{5x,1x}"),
+	}, rows: []row{
+		{name: "a connection by the virtual address, more than a direct one", unit: " µs", most: 100, find: metric("ServiceConnect", "extra-us")},
+		{name: "lookups on one node", unit: "/s", least: 10_000, find: metric("ServiceLookup", "lookups/s")},
+		{name: "check fails → out on all nodes, worst", unit: " ms", most: 1000, find: metric("Services", "ms/check")},
+		{name: "machine lost → out on all nodes, worst", unit: " ms", most: 5000, find: metric("Services", "ms/loss")},
+		{name: "rules flushed → back, worst", unit: " ms", most: 5000, find: metric("Services", "ms/flush")},
+	}},
 	{name: "scheduler", commands: []string{
 		"GOMAXPROCS=1 " + goBench("sched", "Process1000$", "{3s,1x}"),
 		"GOMAXPROCS=1 " + goBench("sched/place", "Spread$/^datacenters$", "{3s,1x}"),

@@ -111,7 +111,7 @@ func newShop(t testing.TB) *shop {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for i := range 3 {
-		conf := fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q]\n retry_interval = \"1s\"\n}\nclient {\n enabled = true\n%s}\n", subnet+"11", options)
+		conf := fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q]\n}\nclient {\n enabled = true\n%s}\n", subnet+"11", options)
 		s.nodes = append(s.nodes, s.Agent(fmt.Sprintf("n%d", i+1), conf))
 		s.nodes[i].Start()
 	}
@@ -119,7 +119,10 @@ func newShop(t testing.TB) *shop {
 	if err := WriteImage(s.program+".tar", webImage, s.program); err != nil {
 		t.Fatal(err)
 	}
-	s.cli("image", "load", s.program+".tar")
+	s.Await("all nodes have the image", Patience, func() error { // a node is ready a moment before its tunnel
+		_, err := s.nodes[0].CLI("image", "load", s.program+".tar")
+		return err
+	})
 	s.run(fmt.Sprintf(probeJob, s.program))
 	s.update()
 	s.agreed(s.nodes, 2)
@@ -328,12 +331,15 @@ func TestServices(t *testing.T) {
 	t.Parallel()
 	s := newShop(t)
 	address := s.address()
+	builds := []string{filepath.Join(s.dir, "next"), Binary} // another file is another build: its plugins are replaced
+	s.must(exec.Command("cp", Binary, builds[0]).Run())
 	s.deployed()
 	s.underLoad(func() {
 		for end, first := time.Now().Add(*serviceLoad), true; first || time.Now().Before(end); first = false {
 			s.update()
 			for _, a := range s.nodes {
 				a.Signal(syscall.SIGTERM)
+				a.Use(builds[s.version%2])
 				a.Start()
 				s.complete()
 			}

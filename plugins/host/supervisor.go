@@ -41,6 +41,8 @@ type SupervisorConfig struct {
 	// Build changes when the program does; a saved process of another build is
 	// stopped and a new one started.
 	Build string
+	// Overlap configures the new build's process while the old one ends, for a plugin that hands over.
+	Overlap bool
 	// Saved is the process of an earlier run, if there is one.
 	Saved *Reattach
 	// Save keeps what finds the process again, nil when there is none any more.
@@ -81,6 +83,8 @@ type Supervisor struct {
 	status  Status
 	changed chan struct{} // closed and replaced with every change
 	stopped bool
+
+	ending sync.WaitGroup // a process of another build
 }
 
 // NewSupervisor prepares; Run does the work.
@@ -140,6 +144,7 @@ func (s *Supervisor) update(change func()) {
 // running for the next agent, any other one stopped. The error is of that stop:
 // failing processes are started again for ever, and told in Status.
 func (s *Supervisor) Run(ctx context.Context) error {
+	defer s.ending.Wait()
 	defer s.update(func() { s.stopped = true })
 	log := s.config.Options.log()
 	backoff := time.Duration(0)
@@ -182,12 +187,19 @@ func next(d time.Duration) time.Duration {
 // up gives a process that is ready: the saved one if it still runs and is of
 // this build, else a new one.
 func (s *Supervisor) up(ctx context.Context) (*Instance, error) {
-	p := s.reattach(ctx)
+	p, old := s.reattach(ctx)
 	reattached := p != nil
 	if p == nil {
 		s.update(func() { s.status.Starts++ })
 		var err error
-		if p, err = Launch(ctx, s.config.Options); err != nil {
+		if !s.config.Overlap {
+			s.retire(ctx, old)
+		}
+		p, err = Launch(ctx, s.config.Options)
+		if s.config.Overlap {
+			s.ending.Go(func() { s.retire(ctx, old) })
+		}
+		if err != nil {
 			return nil, err
 		}
 		p.reattach.Build = s.config.Build
@@ -209,27 +221,34 @@ func (s *Supervisor) discard(ctx context.Context, p *Process) error {
 	return errors.Join(p.Stop(context.WithoutCancel(ctx)), s.config.Save(nil))
 }
 
-// reattach finds the saved process, once; nil means that a new one is needed.
-func (s *Supervisor) reattach(ctx context.Context) *Process {
+// reattach finds the saved process, once: p if it is of this build, else old.
+func (s *Supervisor) reattach(ctx context.Context) (p, old *Process) {
 	saved := s.config.Saved
 	s.config.Saved = nil
 	if saved == nil {
-		return nil
+		return nil, nil
 	}
-	log := s.config.Options.log()
 	p, err := Attach(ctx, s.config.Options, *saved)
 	if err != nil {
-		log.Info("the plugin's earlier process is not there", "error", err)
-		return nil
+		s.config.Options.log().Info("the plugin's earlier process is not there", "error", err)
+		return nil, nil
 	}
 	if saved.Build == s.config.Build {
-		return p
+		return p, nil
 	}
-	log.Info("stopping the plugin's earlier process, which is of another build", "pid", p.PID())
-	if err := p.Stop(ctx); err != nil {
+	return nil, p
+}
+
+// retire stops a process of another build, if there is one.
+func (s *Supervisor) retire(ctx context.Context, old *Process) {
+	if old == nil {
+		return
+	}
+	log := s.config.Options.log()
+	log.Info("stopping the plugin's earlier process, which is of another build", "pid", old.PID())
+	if err := old.Stop(ctx); err != nil && ctx.Err() == nil {
 		log.Error("stopping the plugin's earlier process", "error", err)
 	}
-	return nil
 }
 
 // configure makes a process ready.

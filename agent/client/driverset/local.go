@@ -124,7 +124,7 @@ const networkName = "network/bridge"
 func (l *Local) Network(dir string, config map[string]any) (*network.Provider, error) {
 	p, err := l.source(networkName, host.SupervisorConfig{
 		Options: host.Options{Name: networkName, Path: host.Self, Args: []string{networkArg, dir}},
-		Config:  config, Build: buildOf(host.Self, config),
+		Config:  config, Build: buildOf(host.Self, config), Overlap: true,
 	})
 	if err != nil {
 		return nil, err

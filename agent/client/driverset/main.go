@@ -35,7 +35,7 @@ var builtin = map[string]func() plugins.Driver{
 //	}
 func Main(args []string) (handled bool) {
 	if len(args) == 3 && args[1] == networkArg {
-		serve.Network(bridge.New(args[2]))
+		bridge.Serve(args[2])
 		return true
 	}
 	if len(args) != 3 || args[1] != mainArg || builtin[args[2]] == nil {

@@ -138,7 +138,7 @@ func (p *Place) Leave() error {
 	defer p.Close()
 	for _, dir := range []string{"records", "namespaces", "."} {
 		if dir == "." {
-			for _, file := range []string{"common.json", "services.json", ownerFile} {
+			for _, file := range []string{"common.json", "services.json", "turn", ownerFile} {
 				if err := os.Remove(filepath.Join(p.Dir, file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 					return err
 				}

@@ -2,7 +2,7 @@
 // namespace with an address on a bridge of this machine, and has ports published at
 // the machine's own addresses. It needs root, netlink and nftables, and no programs.
 //
-//	func main() { serve.Network(bridge.New("/var/lib/steppe/network")) }
+//	func main() { bridge.Serve("/run/steppe/networks/0") }
 //
 // The way of a packet to a published port, here 8080 of the machine to 80 inside:
 //

@@ -59,6 +59,9 @@ type Driver struct {
 
 	watching sync.WaitGroup
 
+	handsOver bool     // see Serve
+	turn      *os.File // locked while this process keeps the networks; mu guards it
+
 	trial sync.Mutex
 	tried bool // a network was made and removed, to see whether it can be
 }

@@ -35,6 +35,9 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 	}
 	d.mu.Unlock()
 	if first {
+		if err := d.awaitTurn(); err != nil {
+			return err
+		}
 		if err := d.load(); err != nil {
 			return err
 		}
@@ -84,6 +87,12 @@ func (d *Driver) settings() config {
 // Close ends what this process does for networks. They stay, but for the hold on
 // their ports, as they would after its death.
 func (d *Driver) Close() error {
+	d.rest()
+	return errors.Join(d.services.close(), d.firewall.Close())
+}
+
+// rest ends the repairs, and the hold on ports.
+func (d *Driver) rest() {
 	d.mu.Lock()
 	stop := d.stop
 	d.mu.Unlock()
@@ -91,13 +100,11 @@ func (d *Driver) Close() error {
 		stop()
 	}
 	d.watching.Wait()
-	err := d.services.close()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, n := range d.networks {
 		n.letGo(nil)
 	}
-	return errors.Join(err, d.firewall.Close())
 }
 
 // load finds the networks of an earlier process: by their records, by their
