@@ -46,7 +46,7 @@ func TestValidateFinds(t *testing.T) {
 		{task: check},
 		{job: "vault {}", exit: 1, line: 2, want: "vault is not supported"},
 		{task: `scaling "cpu" { max = 5 }`, exit: 1, line: 10, want: "scaling is not supported"},
-		{task: "identity { env = true }", exit: 1, line: 10, want: "identity is not supported"},
+		{task: "identity { ttl = \"1s\" }", exit: 1, line: 10, want: "must be at least 2s"},
 	} {
 		text := fmt.Sprintf(file, c.job, c.group, cmp.Or(c.driver, `"exec"`), cmp.Or(c.config, `command = "x"`), c.task)
 		var out, said bytes.Buffer
