@@ -57,6 +57,8 @@ type TLSConfig struct {
 	SkipVerify                                bool
 	// CAPath is a directory of certificates, which counts without CACert.
 	CAPath string
+	// MoreCAs are certificates (PEM) to trust beside the system's. They count without CACert and CAPath.
+	MoreCAs string
 }
 
 // env reads STEPPE_name, or NOMAD_name.
@@ -150,6 +152,11 @@ func (t TLSConfig) Load() (*tls.Config, error) {
 		if !out.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, model.Errorf(model.CodeInvalid, "CA certificate %s holds no certificate in PEM form", cmp.Or(t.CACert, t.CAPath))
 		}
+	} else if t.MoreCAs != "" {
+		if out.RootCAs, _ = x509.SystemCertPool(); out.RootCAs == nil {
+			out.RootCAs = x509.NewCertPool()
+		}
+		out.RootCAs.AppendCertsFromPEM([]byte(t.MoreCAs))
 	}
 	if t.ClientCert != "" {
 		pair, err := tls.LoadX509KeyPair(t.ClientCert, t.ClientKey)

@@ -110,7 +110,7 @@ func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 		return c.report(o, err)
 	}
 	if !c.Offline {
-		if o.Client, err = api.New(o.client); err != nil {
+		if o.Client, err = api.New(o.WithSaved(o.client)); err != nil {
 			return c.report(o, err)
 		}
 	}

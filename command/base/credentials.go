@@ -1,0 +1,201 @@
+package base
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"os/user"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/durable"
+)
+
+// DefaultDataDir is where init and join keep the state of a machine's agent.
+const DefaultDataDir = "/var/lib/steppe"
+
+const credentialsFile = "credentials.json"
+
+// credentials are a user's tokens and authorities. Each belongs to one address.
+type credentials struct {
+	Default   string            `json:",omitempty"` // the address when none is named
+	Tokens    map[string]string `json:",omitempty"`
+	Authority map[string]string `json:",omitempty"` // files
+}
+
+// addressKey gives the spellings of an address one form. The scheme stays: a token
+// for https never travels in the clear.
+func addressKey(address string) string {
+	if address = cmp.Or(address, api.DefaultAddress); !strings.Contains(address, "://") {
+		address = "http://" + address
+	}
+	u, err := url.Parse(address)
+	if err != nil {
+		return address
+	}
+	host := strings.ToLower(u.Host)
+	if port, ok := strings.CutPrefix(host, "localhost:"); ok {
+		host = "127.0.0.1:" + port
+	}
+	return u.Scheme + "://" + host + strings.TrimSuffix(u.Path, "/")
+}
+
+// UserDir is the directory of the user's own files.
+func UserDir() (string, error) {
+	dir, err := os.UserConfigDir()
+	if err != nil { // boot scripts have no HOME
+		if u, lookup := user.Current(); lookup == nil && u.HomeDir != "" {
+			dir, err = filepath.Join(u.HomeDir, ".config"), nil
+		}
+	}
+	return filepath.Join(dir, "steppe"), err
+}
+
+func readCredentials(dir string) (*credentials, error) {
+	c, path := new(credentials), filepath.Join(dir, credentialsFile)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return c, nil
+	}
+	if err == nil && json.Unmarshal(text, c) != nil {
+		err = fmt.Errorf("%s is damaged: repair or remove it", path)
+	}
+	return c, err
+}
+
+// WithSaved fills in what neither options nor the environment have set.
+func (o *IO) WithSaved(cfg api.Config) api.Config {
+	c := new(credentials)
+	if dir, err := UserDir(); err == nil {
+		if c, err = readCredentials(dir); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.ENOTDIR) {
+			o.Say("Warning: saved tokens are not used: %v", err)
+		}
+	}
+	cfg.Address = cmp.Or(cfg.Address, c.Default)
+	key := addressKey(cfg.Address)
+	if cfg.TLS.CACert == "" && cfg.TLS.CAPath == "" && strings.HasPrefix(key, "https:") {
+		cfg.TLS.CACert = c.Authority[key]
+		// The address may be that of another agent of a known cluster.
+		for _, path := range with(c.Authority, "", filepath.Join(DefaultDataDir, "ca.pem")) {
+			if pem, err := os.ReadFile(path); err == nil {
+				cfg.TLS.MoreCAs += string(pem)
+			}
+		}
+	}
+	cfg.Token = cmp.Or(cfg.Token, c.Tokens[key])
+	return cfg
+}
+
+// with sets a key, or deletes it for an empty value.
+func with(m map[string]string, key, value string) map[string]string {
+	if m == nil {
+		m = map[string]string{}
+	}
+	if m[key] = value; value == "" {
+		delete(m, key)
+	}
+	return m
+}
+
+// SaveToken keeps the user's token for one address, and returns the file. "" forgets the token.
+func SaveToken(address, token string) (path string, err error) {
+	dir, err := save(func(_ string, c *credentials) error {
+		c.Tokens = with(c.Tokens, addressKey(address), token)
+		return nil
+	})
+	return filepath.Join(dir, credentialsFile), err
+}
+
+// SaveAuthority has the user's commands trust a certificate (PEM) for an address, and returns its file.
+func SaveAuthority(address string, pem []byte) (path string, err error) {
+	sum := sha256.Sum256(pem)
+	name := fmt.Sprintf("ca-%x.pem", sum[:8])
+	dir, err := save(func(dir string, c *credentials) error {
+		key, file := addressKey(address), filepath.Join(dir, name)
+		if before := c.Authority[key]; before != "" && before != file {
+			delete(c.Tokens, key) // another cluster has the address now
+		}
+		c.Authority = with(c.Authority, key, file)
+		return durable.WriteFile(file, pem, 0o644)
+	})
+	return filepath.Join(dir, name), err
+}
+
+// SaveDefault sets the address of the user's commands that name none. Without replace an earlier one stays.
+func SaveDefault(address string, replace bool) error {
+	_, err := save(func(_ string, c *credentials) error {
+		if replace || c.Default == "" {
+			c.Default = addressKey(address)
+		}
+		return nil
+	})
+	return err
+}
+
+// save changes the user's file. Under sudo it also changes that of the user who called sudo.
+func save(change func(dir string, c *credentials) error) (dir string, err error) {
+	if dir, err = UserDir(); err != nil {
+		return "", err
+	}
+	caller, err := user.LookupId(os.Getenv("SUDO_UID"))
+	if err != nil || os.Geteuid() != 0 || caller.Uid == "0" {
+		return dir, saveIn(dir, change)
+	}
+	if !strings.HasPrefix(dir, caller.HomeDir+"/") {
+		if err := saveIn(dir, change); err != nil || os.Getenv("XDG_CONFIG_HOME") != "" {
+			return dir, err
+		}
+		dir = filepath.Join(caller.HomeDir, ".config", "steppe")
+	}
+	return dir, asUser(caller, func() error { return saveIn(dir, change) })
+}
+
+func saveIn(dir string, change func(dir string, c *credentials) error) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	lock, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	_ = unix.Flock(int(lock.Fd()), unix.LOCK_EX) // some network file systems cannot lock a directory
+	c, err := readCredentials(dir)
+	if err != nil {
+		return err
+	}
+	if err := change(dir, c); err != nil {
+		return err
+	}
+	text, err := json.MarshalIndent(c, "", "  ")
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, credentialsFile), append(text, '\n'), 0o600)
+}
+
+// asUser touches files with a user's rights, so that links in the home directory cannot mislead root.
+func asUser(u *user.User, do func() error) error {
+	uid, uidErr := strconv.Atoi(u.Uid)
+	gid, gidErr := strconv.Atoi(u.Gid)
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // never unlocked: the thread ends with its identity
+		err := errors.Join(uidErr, gidErr, unix.Setfsgid(gid), unix.Setfsuid(uid))
+		if err == nil {
+			err = do()
+		}
+		done <- err
+	}()
+	return <-done
+}
