@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"io"
+	"path/filepath"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/config"
@@ -12,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
+	"github.com/steppe-project/steppe/agent/server/access"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
@@ -158,6 +160,7 @@ func (a *Agent) serverConfig() server.Config {
 		ID: a.id, Addr: a.ends.rpc.advertise, Region: a.cfg.Region, Schedulers: schedulers,
 		LeaseTTL:    config.Duration(s.MinHeartbeatTTL) + config.Duration(s.HeartbeatGrace),
 		Understands: understood(), Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
+		ACL: accessConfig(a.cfg),
 		GC: control.GCConfig{
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),
 			BatchEval: config.Duration(s.BatchEvalGCThreshold), Job: config.Duration(s.JobGCThreshold),
@@ -167,6 +170,15 @@ func (a *Agent) serverConfig() server.Config {
 			Versions: s.JobTrackedVersions, Age: config.Duration(s.JobVersionMaxAge), Bytes: int64(s.JobVersionMaxMB) << 20,
 		}},
 	}
+}
+
+func accessConfig(c *config.Config) access.Config {
+	out := access.Config{Enabled: c.ACL.Enabled, KeepExpired: config.Duration(c.Server.TokenGCThreshold), Parse: config.ParsePolicy}
+	out.MinTTL, out.MaxTTL = c.ACL.Bounds()
+	if c.DataDir != "" {
+		out.Dir = filepath.Join(c.DataDir, "server")
+	}
+	return out
 }
 
 func (a *Agent) serverParts() []*part {

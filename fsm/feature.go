@@ -19,6 +19,10 @@ var levels = map[Kind]feature.Level{
 	KindUpsertQuota:  feature.Tenancy,
 	KindDeleteQuota:  feature.Tenancy,
 
+	KindEnableACL: feature.Access,
+	KindPutACL:    feature.Access,
+	KindDeleteACL: feature.Access,
+
 	KindRevertJob:         feature.Deployments,
 	KindTagVersion:        feature.Deployments,
 	KindDeploymentStatus:  feature.Deployments,

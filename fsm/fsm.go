@@ -94,6 +94,10 @@ var kinds = map[Kind]kind{
 	KindDeleteQuota:      {func() command { return new(DeleteQuota) }, nil},
 	KindCollect:          {func() command { return new(Collect) }, func() result { return new(Collected) }},
 
+	KindEnableACL: {func() command { return new(EnableACL) }, aclRow},
+	KindPutACL:    {func() command { return new(PutACL) }, aclRow},
+	KindDeleteACL: {func() command { return new(DeleteACL) }, nil},
+
 	KindRevertJob:         {func() command { return new(RevertJob) }, func() result { return new(JobResult) }},
 	KindTagVersion:        {func() command { return new(TagVersion) }, nil},
 	KindDeploymentStatus:  {func() command { return new(DeploymentStatus) }, deploymentResult},

@@ -124,6 +124,8 @@ type Server struct {
 	BootstrapExpect int `hcl:"bootstrap_expect,optional"`
 	// DataDir has no effect: it is data_dir/server.
 	DataDir string `hcl:"data_dir,optional"`
+	// TokenGCThreshold is how long expired ACL tokens are kept. Default 1h.
+	TokenGCThreshold string `hcl:"acl_token_gc_threshold,optional"`
 	// NumSchedulers is the number of parallel scheduler workers, 0..64. The default,
 	// and 0, mean the number of cores.
 	NumSchedulers *int `hcl:"num_schedulers,optional"`
@@ -326,11 +328,6 @@ type Telemetry struct {
 	PublishNode        bool   `hcl:"publish_node_metrics,optional"`
 	CollectionInterval string `hcl:"collection_interval,optional"`
 	UseNodeName        bool   `hcl:"use_node_name,optional"`
-}
-
-// ACL is parsed; enabling it is refused by this version.
-type ACL struct {
-	Enabled bool `hcl:"enabled,optional"`
 }
 
 // TLS encrypts HTTP and RPC with certificates from files.

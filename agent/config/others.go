@@ -19,10 +19,12 @@ type other struct {
 var others = []other{
 	{names: "disable_anonymous_signature", why: "Steppe never calls home"},
 	{names: "keyring", why: "this version keeps no keys with another service", refuse: true},
-	{block: "acl", names: "token_ttl policy_ttl role_ttl replication_token token_min_expiration_ttl token_max_expiration_ttl", why: noACL},
+	{block: "acl", names: "token_ttl policy_ttl role_ttl", why: "agents remember a token's rights for a few seconds"},
+	{block: "acl", names: "replication_token", why: noReplication},
 	{block: "ui", names: "consul vault label content_security_policy show_cli_hints", why: "this version has no web console"},
 
-	{block: "server", names: "authoritative_region acl_token_gc_threshold root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold", why: noACL},
+	{block: "server", names: "authoritative_region", why: noReplication},
+	{block: "server", names: "root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold", why: "steppe operator root keyring rotates and removes signing keys"},
 	{block: "server", names: "client_introduction", why: "the encrypt key or certificates decide which clients may join", refuse: true},
 	{block: "server", names: "csi_volume_claim_gc_interval csi_volume_claim_gc_threshold csi_plugin_gc_threshold", why: noVolumes},
 	{block: "server", names: "license_path", why: "Steppe needs no licence"},
@@ -64,12 +66,12 @@ var others = []other{
 
 // Reasons that several rows share.
 const (
-	noACL      = "this version has no access control"
-	noVolumes  = "this version has no volumes"
-	untuned    = "Steppe has no such setting"
-	noPush     = "metrics are not pushed; scrape /v1/metrics?format=prometheus"
-	allMetrics = "/v1/metrics serves the same metrics whatever is set"
-	everJoins  = "an agent tries to join until it succeeds"
+	noReplication = "nothing is replicated between regions: each has its own tokens and policies"
+	noVolumes     = "this version has no volumes"
+	untuned       = "Steppe has no such setting"
+	noPush        = "metrics are not pushed; scrape /v1/metrics?format=prometheus"
+	allMetrics    = "/v1/metrics serves the same metrics whatever is set"
+	everJoins     = "an agent tries to join until it succeeds"
 )
 
 // idle are settings that are decoded and checked, and that nothing reads.

@@ -371,9 +371,6 @@ func (k *checker) autopilot() {
 
 // unsupported refuses what is read but not acted on by this version.
 func (k *checker) unsupported() {
-	if k.c.ACL.Enabled {
-		k.bad("acl.enabled", "access control is not supported by this version; starting without it would be unsafe")
-	}
 	if p := strings.Trim(k.c.Client.CgroupParent, "/"); p != "" && p != "nomad" && p != "nomad.slice" {
 		k.bad("client.cgroup_parent", "another cgroup parent is not supported by this version: it is nomad or nomad.slice, as plugins expect")
 	}
@@ -382,8 +379,13 @@ func (k *checker) unsupported() {
 // durations checks every time given as text.
 func (k *checker) durations() {
 	s, cl := k.c.Server, k.c.Client
+	if least, most := k.c.ACL.Bounds(); least > most {
+		k.bad("acl.token_min_expiration_ttl", "%s is more than token_max_expiration_ttl, %s", least, most)
+	}
 	for path, v := range map[string]string{
-		"server.retry_interval": s.RetryInterval, "server.server_join.retry_interval": s.ServerJoin.RetryInterval,
+		"acl.token_min_expiration_ttl": k.c.ACL.TokenMinTTL, "acl.token_max_expiration_ttl": k.c.ACL.TokenMaxTTL,
+		"server.acl_token_gc_threshold": s.TokenGCThreshold,
+		"server.retry_interval":         s.RetryInterval, "server.server_join.retry_interval": s.ServerJoin.RetryInterval,
 		"server.heartbeat_grace": s.HeartbeatGrace, "server.min_heartbeat_ttl": s.MinHeartbeatTTL,
 		"server.failover_heartbeat_ttl": s.FailoverHeartbeatTTL, "server.node_gc_threshold": s.NodeGCThreshold,
 		"server.job_gc_interval": s.JobGCInterval, "server.job_gc_threshold": s.JobGCThreshold,

@@ -28,13 +28,11 @@ func (q *request) emptyList() (any, error) {
 	return []any{}, nil
 }
 
-// enterpriseOnly, noACL, notSupported and alwaysNotFound answer what this version does not have,
+// enterpriseOnly, notSupported and alwaysNotFound answer what this version does not have,
 // in the way that clients tolerate.
 func enterprise(*request) (any, error) {
 	return nil, &statusError{http.StatusNotImplemented, "Nomad Enterprise only endpoint"}
 }
-
-func noACL(*request) (any, error) { return nil, bad("ACL support disabled") }
 
 func later(what string) Handler {
 	return func(*request) (any, error) {
@@ -58,7 +56,7 @@ func every(path, doc string, h Handler) Route {
 // absentRoutes are those that clients ask for in passing.
 func (s *Server) absentRoutes() []Route {
 	var all []Route
-	for _, part := range [][]Route{s.neverRoutes(), s.aclRoutes(), s.volumeRoutes(), s.laterRoutes()} {
+	for _, part := range [][]Route{s.neverRoutes(), s.volumeRoutes(), s.laterRoutes()} {
 		all = append(all, here(part...)...)
 	}
 	return all
@@ -81,16 +79,6 @@ func (s *Server) neverRoutes() []Route {
 		every("/v1/recommendation/{id}", "Never.", enterprise),
 		every("/v1/operator/utilization", "Never.", enterprise),
 		every("/v1/client/allocation/{alloc}/pause", "Never.", pause),
-	}
-}
-
-// aclRoutes answer that access control is off.
-func (s *Server) aclRoutes() []Route {
-	return []Route{
-		every("/v1/acl/{rest...}", "Access control comes later.", noACL),
-		get("/v1/acl/token/self", "The token everybody has while access control is off.", func(*request) (any, error) {
-			return map[string]any{"AccessorID": "", "Name": "Bootstrap Token", "Type": "management", "Policies": nil, "Global": true}, nil
-		}),
 	}
 }
 

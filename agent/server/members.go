@@ -65,7 +65,7 @@ func (s *Server) autopilotConfig() autopilot.Config {
 		Servers:  s.knownServers,
 		Stats:    s.statsOf,
 		Forget:   forget,
-		Tend:     s.features.Tend,
+		Tend:     func(ctx context.Context) { s.features.Tend(ctx); s.access.Tend(ctx) },
 		Logger:   s.deps.Logger,
 	}
 }

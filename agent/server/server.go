@@ -37,6 +37,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/access"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/catalog"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
@@ -78,6 +79,8 @@ type Config struct {
 	ServiceRange string
 	// Issuer is named in the identities of tasks; it may be empty.
 	Issuer string
+	// ACL holds the settings of access control.
+	ACL access.Config
 	// GC holds the ages for garbage collection; zero fields mean the defaults.
 	GC control.GCConfig
 	// History is within what versions of jobs are kept; zero fields mean the defaults.
@@ -139,6 +142,7 @@ type Server struct {
 	lease     *liveness.Desk
 	autopilot *autopilot.Autopilot
 	features  *features.Desk
+	access    *access.Desk
 	worlds    *whatif.Source
 	metrics   *metrics
 
@@ -170,6 +174,10 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.schedulers = schedulers{log: deps.Logger, count: cfg.Schedulers}
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
+	})
+	s.access = access.New(cfg.ACL, access.Deps{
+		Store: deps.Store, Proposer: deps.Host, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
+		Federated: func() bool { return len(deps.Federated()) > 0 },
 	})
 	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
 	s.catalog = catalog.NewFeed(deps.Store)
@@ -216,6 +224,7 @@ func (s *Server) register() {
 		Reach: s.reach, Caller: srv.Caller(),
 	}).Register(srv)
 	s.features.Register(srv)
+	s.access.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
 	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Now: d.Now}).Sign)
 	s.hub.Register(srv)

@@ -44,6 +44,7 @@ func (r *run) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.dev, "dev", false, "Server and client on loopback, nothing kept.")
 	fs.Var(&r.configs, "config", "A `file or directory` with configuration, HCL or JSON; may be given many times.")
 	fs.BoolVar(&r.server, "server", false, "Enable the server role.")
+	fs.Bool("acl-enabled", false, "Turn access control on, for good.")
 	fs.BoolVar(&r.client, "client", false, "Enable the client role.")
 	fs.IntVar(&r.expect, "bootstrap-expect", 0, "How many servers found a new cluster together.")
 	fs.StringVar(&r.dataDir, "data-dir", "", "The `directory` that holds all state.")
@@ -195,6 +196,8 @@ func (r *run) apply(cfg *config.Config) error {
 	}
 	r.fs.Visit(func(f *flag.Flag) { // what was given counts, be it to switch something off
 		switch f.Name {
+		case "acl-enabled":
+			cfg.ACL.Enabled = f.Value.String() == "true"
 		case "server":
 			cfg.Server.Enabled = r.server
 		case "client":

@@ -67,7 +67,7 @@ func TestGivenOptionsCount(t *testing.T) {
 
 func TestOptionsOfOtherAgents(t *testing.T) {
 	for args, want := range map[string]string{
-		"-vault-enabled=false": "[] <nil>", "-consul-token secret": "[-consul-token has no effect", "-acl-enabled": "[] -acl-enabled is not supported",
+		"-vault-enabled=false": "[] <nil>", "-consul-token secret": "[-consul-token has no effect",
 	} {
 		fs := flag.NewFlagSet("agent", flag.ContinueOnError)
 		(&run{}).Flags(fs)

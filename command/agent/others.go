@@ -17,8 +17,8 @@ var otherFlags = []struct {
 	refuse          bool
 }{
 	{switches: "rejoin", texts: "retry-max retry-interval", why: "an agent tries to join until it succeeds"},
-	{switches: "acl-enabled", why: "this version has no access control, and starting without it would be unsafe", refuse: true},
-	{texts: "acl-replication-token authoritative-region client-intro-token", why: "this version has no access control"},
+	{texts: "acl-replication-token authoritative-region", why: "nothing is replicated between regions: each has its own tokens and policies"},
+	{texts: "client-intro-token", why: "a client presents its token with steppe join"},
 	{texts: "network-speed", why: "bandwidth is not shared out"},
 	{texts: "raft-protocol license-path alloc-mounts-dir host-volumes-dir host-volume-plugin-dir eventlog-level", switches: "eventlog", why: "this version has nothing that uses it"},
 	{texts: "preferred-address-family", why: "-network-interface chooses the address", refuse: true},

@@ -13,9 +13,12 @@ const (
 	TableACLPolicies Table = "acl_policies"
 	TableACLRoles    Table = "acl_roles"
 	TableACLTokens   Table = "acl_tokens"
+	TableACLMethods  Table = "acl_auth_methods"
+	TableACLBindings Table = "acl_binding_rules"
+	TableACLOneTime  Table = "acl_one_time_tokens"
 )
 
-const tokensByDigest = 1
+const tokensByDigest, rolesByName = 1, 1
 
 // byText orders rows by one text that is unique.
 func byText[T any](text func(*T) string) index[T] {
@@ -38,7 +41,7 @@ func (sc *schema[T]) all(s *Snapshot) iter.Seq[*T] { return sc.tree(s, byKey).Sc
 var (
 	aclSettingsSchema = declare(keyed(TableACLSettings, 36, func(*acl.Settings) string { return "acl" }))
 	aclPolicySchema   = declare(keyed(TableACLPolicies, 37, func(p *acl.Policy) string { return p.Name }))
-	aclRoleSchema     = declare(keyed(TableACLRoles, 38, func(r *acl.Role) string { return r.ID }))
+	aclRoleSchema     = declare(keyed(TableACLRoles, 38, func(r *acl.Role) string { return r.ID }, byText(func(r *acl.Role) string { return r.Name })))
 	aclTokenSchema    = declare(keyed(TableACLTokens, 39, func(t *acl.Token) string { return t.AccessorID }, byText(func(t *acl.Token) string { return t.Digest })))
 )
 
@@ -61,4 +64,46 @@ func (s *Snapshot) ACLToken(accessor string) *acl.Token { return aclTokenSchema.
 func (s *Snapshot) ACLTokenOf(secret string) *acl.Token {
 	digest := acl.Digest(secret)
 	return aclTokenSchema.tree(s, tokensByDigest).Get(func(t *acl.Token) int { return strings.Compare(t.Digest, digest) })
+}
+
+// ACLRoleNamed returns a role, or nil.
+func (s *Snapshot) ACLRoleNamed(name string) *acl.Role {
+	return aclRoleSchema.tree(s, rolesByName).Get(func(r *acl.Role) int { return strings.Compare(r.Name, name) })
+}
+
+// aclTable reads the table of one noun.
+type aclTable struct {
+	name Table
+	get  func(*Snapshot, string) acl.Row
+	scan func(*Snapshot, Range, func(acl.Row) bool)
+}
+
+func aclTableOf[T any](sc *schema[T]) aclTable {
+	return aclTable{
+		name: sc.name,
+		get:  func(s *Snapshot, key string) acl.Row { return acl.RowOf(sc.get(s, key)) },
+		scan: func(s *Snapshot, r Range, yield func(acl.Row) bool) {
+			scanID(sc.tree(s, byKey), sc.key, r)(func(row *T) bool { return yield(acl.RowOf(row)) })
+		},
+	}
+}
+
+var aclTables = map[acl.Noun]aclTable{
+	acl.Policies:      aclTableOf(aclPolicySchema),
+	acl.Roles:         aclTableOf(aclRoleSchema),
+	acl.Tokens:        aclTableOf(aclTokenSchema),
+	acl.AuthMethods:   aclTableOf(declare(keyed(TableACLMethods, 40, func(m *acl.AuthMethod) string { return m.Name }))),
+	acl.BindingRules:  aclTableOf(declare(keyed(TableACLBindings, 41, func(b *acl.BindingRule) string { return b.ID }))),
+	acl.OneTimeTokens: aclTableOf(declare(keyed(TableACLOneTime, 42, func(t *acl.OneTimeToken) string { return t.Digest }))),
+}
+
+// ACLTable returns the table of a noun; "" for an unknown one, which ACLRow and ACLRows do not take.
+func ACLTable(n acl.Noun) Table { return aclTables[n].name }
+
+// ACLRow returns a row, or the empty one.
+func (s *Snapshot) ACLRow(n acl.Noun, key string) acl.Row { return aclTables[n].get(s, key) }
+
+// ACLRows yields rows by key.
+func (s *Snapshot) ACLRows(n acl.Noun, r Range) iter.Seq[acl.Row] {
+	return func(yield func(acl.Row) bool) { aclTables[n].scan(s, r, yield) }
 }

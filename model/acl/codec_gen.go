@@ -9,6 +9,751 @@ import (
 )
 
 // MarshalMsg implements msgp.Marshaler
+func (z *AuthConfig) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 20
+	// string "JWTValidationPubKeys"
+	o = append(o, 0xde, 0x0, 0x14, 0xb4, 0x4a, 0x57, 0x54, 0x56, 0x61, 0x6c, 0x69, 0x64, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x50, 0x75, 0x62, 0x4b, 0x65, 0x79, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.JWTValidationPubKeys)))
+	for za0001 := range z.JWTValidationPubKeys {
+		o = msgp.AppendString(o, z.JWTValidationPubKeys[za0001])
+	}
+	// string "JWKSURL"
+	o = append(o, 0xa7, 0x4a, 0x57, 0x4b, 0x53, 0x55, 0x52, 0x4c)
+	o = msgp.AppendString(o, z.JWKSURL)
+	// string "JWKSCACert"
+	o = append(o, 0xaa, 0x4a, 0x57, 0x4b, 0x53, 0x43, 0x41, 0x43, 0x65, 0x72, 0x74)
+	o = msgp.AppendString(o, z.JWKSCACert)
+	// string "OIDCDiscoveryURL"
+	o = append(o, 0xb0, 0x4f, 0x49, 0x44, 0x43, 0x44, 0x69, 0x73, 0x63, 0x6f, 0x76, 0x65, 0x72, 0x79, 0x55, 0x52, 0x4c)
+	o = msgp.AppendString(o, z.OIDCDiscoveryURL)
+	// string "DiscoveryCaPem"
+	o = append(o, 0xae, 0x44, 0x69, 0x73, 0x63, 0x6f, 0x76, 0x65, 0x72, 0x79, 0x43, 0x61, 0x50, 0x65, 0x6d)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.DiscoveryCaPem)))
+	for za0002 := range z.DiscoveryCaPem {
+		o = msgp.AppendString(o, z.DiscoveryCaPem[za0002])
+	}
+	// string "OIDCClientID"
+	o = append(o, 0xac, 0x4f, 0x49, 0x44, 0x43, 0x43, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x49, 0x44)
+	o = msgp.AppendString(o, z.OIDCClientID)
+	// string "OIDCClientSecret"
+	o = append(o, 0xb0, 0x4f, 0x49, 0x44, 0x43, 0x43, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74)
+	o = msgp.AppendString(o, z.OIDCClientSecret)
+	// string "OIDCEnablePKCE"
+	o = append(o, 0xae, 0x4f, 0x49, 0x44, 0x43, 0x45, 0x6e, 0x61, 0x62, 0x6c, 0x65, 0x50, 0x4b, 0x43, 0x45)
+	o = msgp.AppendBool(o, z.OIDCEnablePKCE)
+	// string "OIDCDisableUserInfo"
+	o = append(o, 0xb3, 0x4f, 0x49, 0x44, 0x43, 0x44, 0x69, 0x73, 0x61, 0x62, 0x6c, 0x65, 0x55, 0x73, 0x65, 0x72, 0x49, 0x6e, 0x66, 0x6f)
+	o = msgp.AppendBool(o, z.OIDCDisableUserInfo)
+	// string "OIDCScopes"
+	o = append(o, 0xaa, 0x4f, 0x49, 0x44, 0x43, 0x53, 0x63, 0x6f, 0x70, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.OIDCScopes)))
+	for za0003 := range z.OIDCScopes {
+		o = msgp.AppendString(o, z.OIDCScopes[za0003])
+	}
+	// string "AllowedRedirectURIs"
+	o = append(o, 0xb3, 0x41, 0x6c, 0x6c, 0x6f, 0x77, 0x65, 0x64, 0x52, 0x65, 0x64, 0x69, 0x72, 0x65, 0x63, 0x74, 0x55, 0x52, 0x49, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.AllowedRedirectURIs)))
+	for za0004 := range z.AllowedRedirectURIs {
+		o = msgp.AppendString(o, z.AllowedRedirectURIs[za0004])
+	}
+	// string "BoundAudiences"
+	o = append(o, 0xae, 0x42, 0x6f, 0x75, 0x6e, 0x64, 0x41, 0x75, 0x64, 0x69, 0x65, 0x6e, 0x63, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.BoundAudiences)))
+	for za0005 := range z.BoundAudiences {
+		o = msgp.AppendString(o, z.BoundAudiences[za0005])
+	}
+	// string "BoundIssuer"
+	o = append(o, 0xab, 0x42, 0x6f, 0x75, 0x6e, 0x64, 0x49, 0x73, 0x73, 0x75, 0x65, 0x72)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.BoundIssuer)))
+	for za0006 := range z.BoundIssuer {
+		o = msgp.AppendString(o, z.BoundIssuer[za0006])
+	}
+	// string "SigningAlgs"
+	o = append(o, 0xab, 0x53, 0x69, 0x67, 0x6e, 0x69, 0x6e, 0x67, 0x41, 0x6c, 0x67, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.SigningAlgs)))
+	for za0007 := range z.SigningAlgs {
+		o = msgp.AppendString(o, z.SigningAlgs[za0007])
+	}
+	// string "ExpirationLeeway"
+	o = append(o, 0xb0, 0x45, 0x78, 0x70, 0x69, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x4c, 0x65, 0x65, 0x77, 0x61, 0x79)
+	o = msgp.AppendInt64(o, int64(z.ExpirationLeeway))
+	// string "NotBeforeLeeway"
+	o = append(o, 0xaf, 0x4e, 0x6f, 0x74, 0x42, 0x65, 0x66, 0x6f, 0x72, 0x65, 0x4c, 0x65, 0x65, 0x77, 0x61, 0x79)
+	o = msgp.AppendInt64(o, int64(z.NotBeforeLeeway))
+	// string "ClockSkewLeeway"
+	o = append(o, 0xaf, 0x43, 0x6c, 0x6f, 0x63, 0x6b, 0x53, 0x6b, 0x65, 0x77, 0x4c, 0x65, 0x65, 0x77, 0x61, 0x79)
+	o = msgp.AppendInt64(o, int64(z.ClockSkewLeeway))
+	// string "ClaimMappings"
+	o = append(o, 0xad, 0x43, 0x6c, 0x61, 0x69, 0x6d, 0x4d, 0x61, 0x70, 0x70, 0x69, 0x6e, 0x67, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.ClaimMappings)))
+	for za0008, za0009 := range z.ClaimMappings {
+		o = msgp.AppendString(o, za0008)
+		o = msgp.AppendString(o, za0009)
+	}
+	// string "ListClaimMappings"
+	o = append(o, 0xb1, 0x4c, 0x69, 0x73, 0x74, 0x43, 0x6c, 0x61, 0x69, 0x6d, 0x4d, 0x61, 0x70, 0x70, 0x69, 0x6e, 0x67, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.ListClaimMappings)))
+	for za0010, za0011 := range z.ListClaimMappings {
+		o = msgp.AppendString(o, za0010)
+		o = msgp.AppendString(o, za0011)
+	}
+	// string "VerboseLogging"
+	o = append(o, 0xae, 0x56, 0x65, 0x72, 0x62, 0x6f, 0x73, 0x65, 0x4c, 0x6f, 0x67, 0x67, 0x69, 0x6e, 0x67)
+	o = msgp.AppendBool(o, z.VerboseLogging)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *AuthConfig) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "JWTValidationPubKeys":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "JWTValidationPubKeys")
+				return
+			}
+			if cap(z.JWTValidationPubKeys) >= int(zb0002) {
+				z.JWTValidationPubKeys = (z.JWTValidationPubKeys)[:zb0002]
+			} else {
+				z.JWTValidationPubKeys = make([]string, zb0002)
+			}
+			for za0001 := range z.JWTValidationPubKeys {
+				z.JWTValidationPubKeys[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "JWTValidationPubKeys", za0001)
+					return
+				}
+			}
+		case "JWKSURL":
+			z.JWKSURL, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "JWKSURL")
+				return
+			}
+		case "JWKSCACert":
+			z.JWKSCACert, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "JWKSCACert")
+				return
+			}
+		case "OIDCDiscoveryURL":
+			z.OIDCDiscoveryURL, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OIDCDiscoveryURL")
+				return
+			}
+		case "DiscoveryCaPem":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "DiscoveryCaPem")
+				return
+			}
+			if cap(z.DiscoveryCaPem) >= int(zb0003) {
+				z.DiscoveryCaPem = (z.DiscoveryCaPem)[:zb0003]
+			} else {
+				z.DiscoveryCaPem = make([]string, zb0003)
+			}
+			for za0002 := range z.DiscoveryCaPem {
+				z.DiscoveryCaPem[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "DiscoveryCaPem", za0002)
+					return
+				}
+			}
+		case "OIDCClientID":
+			z.OIDCClientID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OIDCClientID")
+				return
+			}
+		case "OIDCClientSecret":
+			z.OIDCClientSecret, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OIDCClientSecret")
+				return
+			}
+		case "OIDCEnablePKCE":
+			z.OIDCEnablePKCE, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OIDCEnablePKCE")
+				return
+			}
+		case "OIDCDisableUserInfo":
+			z.OIDCDisableUserInfo, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OIDCDisableUserInfo")
+				return
+			}
+		case "OIDCScopes":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OIDCScopes")
+				return
+			}
+			if cap(z.OIDCScopes) >= int(zb0004) {
+				z.OIDCScopes = (z.OIDCScopes)[:zb0004]
+			} else {
+				z.OIDCScopes = make([]string, zb0004)
+			}
+			for za0003 := range z.OIDCScopes {
+				z.OIDCScopes[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "OIDCScopes", za0003)
+					return
+				}
+			}
+		case "AllowedRedirectURIs":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AllowedRedirectURIs")
+				return
+			}
+			if cap(z.AllowedRedirectURIs) >= int(zb0005) {
+				z.AllowedRedirectURIs = (z.AllowedRedirectURIs)[:zb0005]
+			} else {
+				z.AllowedRedirectURIs = make([]string, zb0005)
+			}
+			for za0004 := range z.AllowedRedirectURIs {
+				z.AllowedRedirectURIs[za0004], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "AllowedRedirectURIs", za0004)
+					return
+				}
+			}
+		case "BoundAudiences":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BoundAudiences")
+				return
+			}
+			if cap(z.BoundAudiences) >= int(zb0006) {
+				z.BoundAudiences = (z.BoundAudiences)[:zb0006]
+			} else {
+				z.BoundAudiences = make([]string, zb0006)
+			}
+			for za0005 := range z.BoundAudiences {
+				z.BoundAudiences[za0005], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "BoundAudiences", za0005)
+					return
+				}
+			}
+		case "BoundIssuer":
+			var zb0007 uint32
+			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BoundIssuer")
+				return
+			}
+			if cap(z.BoundIssuer) >= int(zb0007) {
+				z.BoundIssuer = (z.BoundIssuer)[:zb0007]
+			} else {
+				z.BoundIssuer = make([]string, zb0007)
+			}
+			for za0006 := range z.BoundIssuer {
+				z.BoundIssuer[za0006], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "BoundIssuer", za0006)
+					return
+				}
+			}
+		case "SigningAlgs":
+			var zb0008 uint32
+			zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SigningAlgs")
+				return
+			}
+			if cap(z.SigningAlgs) >= int(zb0008) {
+				z.SigningAlgs = (z.SigningAlgs)[:zb0008]
+			} else {
+				z.SigningAlgs = make([]string, zb0008)
+			}
+			for za0007 := range z.SigningAlgs {
+				z.SigningAlgs[za0007], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "SigningAlgs", za0007)
+					return
+				}
+			}
+		case "ExpirationLeeway":
+			{
+				var zb0009 int64
+				zb0009, bts, err = msgp.ReadInt64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ExpirationLeeway")
+					return
+				}
+				z.ExpirationLeeway = Duration(zb0009)
+			}
+		case "NotBeforeLeeway":
+			{
+				var zb0010 int64
+				zb0010, bts, err = msgp.ReadInt64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "NotBeforeLeeway")
+					return
+				}
+				z.NotBeforeLeeway = Duration(zb0010)
+			}
+		case "ClockSkewLeeway":
+			{
+				var zb0011 int64
+				zb0011, bts, err = msgp.ReadInt64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ClockSkewLeeway")
+					return
+				}
+				z.ClockSkewLeeway = Duration(zb0011)
+			}
+		case "ClaimMappings":
+			var zb0012 uint32
+			zb0012, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ClaimMappings")
+				return
+			}
+			if z.ClaimMappings == nil {
+				z.ClaimMappings = make(map[string]string, zb0012)
+			} else if len(z.ClaimMappings) > 0 {
+				clear(z.ClaimMappings)
+			}
+			for zb0012 > 0 {
+				var za0009 string
+				zb0012--
+				var za0008 string
+				za0008, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ClaimMappings")
+					return
+				}
+				za0009, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ClaimMappings", za0008)
+					return
+				}
+				z.ClaimMappings[za0008] = za0009
+			}
+		case "ListClaimMappings":
+			var zb0013 uint32
+			zb0013, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ListClaimMappings")
+				return
+			}
+			if z.ListClaimMappings == nil {
+				z.ListClaimMappings = make(map[string]string, zb0013)
+			} else if len(z.ListClaimMappings) > 0 {
+				clear(z.ListClaimMappings)
+			}
+			for zb0013 > 0 {
+				var za0011 string
+				zb0013--
+				var za0010 string
+				za0010, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ListClaimMappings")
+					return
+				}
+				za0011, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ListClaimMappings", za0010)
+					return
+				}
+				z.ListClaimMappings[za0010] = za0011
+			}
+		case "VerboseLogging":
+			z.VerboseLogging, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VerboseLogging")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *AuthConfig) Msgsize() (s int) {
+	s = 3 + 21 + msgp.ArrayHeaderSize
+	for za0001 := range z.JWTValidationPubKeys {
+		s += msgp.StringPrefixSize + len(z.JWTValidationPubKeys[za0001])
+	}
+	s += 8 + msgp.StringPrefixSize + len(z.JWKSURL) + 11 + msgp.StringPrefixSize + len(z.JWKSCACert) + 17 + msgp.StringPrefixSize + len(z.OIDCDiscoveryURL) + 15 + msgp.ArrayHeaderSize
+	for za0002 := range z.DiscoveryCaPem {
+		s += msgp.StringPrefixSize + len(z.DiscoveryCaPem[za0002])
+	}
+	s += 13 + msgp.StringPrefixSize + len(z.OIDCClientID) + 17 + msgp.StringPrefixSize + len(z.OIDCClientSecret) + 15 + msgp.BoolSize + 20 + msgp.BoolSize + 11 + msgp.ArrayHeaderSize
+	for za0003 := range z.OIDCScopes {
+		s += msgp.StringPrefixSize + len(z.OIDCScopes[za0003])
+	}
+	s += 20 + msgp.ArrayHeaderSize
+	for za0004 := range z.AllowedRedirectURIs {
+		s += msgp.StringPrefixSize + len(z.AllowedRedirectURIs[za0004])
+	}
+	s += 15 + msgp.ArrayHeaderSize
+	for za0005 := range z.BoundAudiences {
+		s += msgp.StringPrefixSize + len(z.BoundAudiences[za0005])
+	}
+	s += 12 + msgp.ArrayHeaderSize
+	for za0006 := range z.BoundIssuer {
+		s += msgp.StringPrefixSize + len(z.BoundIssuer[za0006])
+	}
+	s += 12 + msgp.ArrayHeaderSize
+	for za0007 := range z.SigningAlgs {
+		s += msgp.StringPrefixSize + len(z.SigningAlgs[za0007])
+	}
+	s += 17 + msgp.Int64Size + 16 + msgp.Int64Size + 16 + msgp.Int64Size + 14 + msgp.MapHeaderSize
+	if z.ClaimMappings != nil {
+		for za0008, za0009 := range z.ClaimMappings {
+			_ = za0009
+			s += msgp.StringPrefixSize + len(za0008) + msgp.StringPrefixSize + len(za0009)
+		}
+	}
+	s += 18 + msgp.MapHeaderSize
+	if z.ListClaimMappings != nil {
+		for za0010, za0011 := range z.ListClaimMappings {
+			_ = za0011
+			s += msgp.StringPrefixSize + len(za0010) + msgp.StringPrefixSize + len(za0011)
+		}
+	}
+	s += 15 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *AuthMethod) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 11
+	// string "Name"
+	o = append(o, 0x8b, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "Type"
+	o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
+	o = msgp.AppendString(o, z.Type)
+	// string "TokenLocality"
+	o = append(o, 0xad, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x4c, 0x6f, 0x63, 0x61, 0x6c, 0x69, 0x74, 0x79)
+	o = msgp.AppendString(o, z.TokenLocality)
+	// string "TokenNameFormat"
+	o = append(o, 0xaf, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x4e, 0x61, 0x6d, 0x65, 0x46, 0x6f, 0x72, 0x6d, 0x61, 0x74)
+	o = msgp.AppendString(o, z.TokenNameFormat)
+	// string "MaxTokenTTL"
+	o = append(o, 0xab, 0x4d, 0x61, 0x78, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x54, 0x54, 0x4c)
+	o = msgp.AppendInt64(o, int64(z.MaxTokenTTL))
+	// string "Default"
+	o = append(o, 0xa7, 0x44, 0x65, 0x66, 0x61, 0x75, 0x6c, 0x74)
+	o = msgp.AppendBool(o, z.Default)
+	// string "Config"
+	o = append(o, 0xa6, 0x43, 0x6f, 0x6e, 0x66, 0x69, 0x67)
+	if z.Config == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o, err = z.Config.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Config")
+			return
+		}
+	}
+	// string "CreateTime"
+	o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendTime(o, z.CreateTime)
+	// string "ModifyTime"
+	o = append(o, 0xaa, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendTime(o, z.ModifyTime)
+	// string "CreateIndex"
+	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.CreateIndex)
+	// string "ModifyIndex"
+	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.ModifyIndex)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *AuthMethod) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Type":
+			z.Type, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Type")
+				return
+			}
+		case "TokenLocality":
+			z.TokenLocality, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "TokenLocality")
+				return
+			}
+		case "TokenNameFormat":
+			z.TokenNameFormat, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "TokenNameFormat")
+				return
+			}
+		case "MaxTokenTTL":
+			{
+				var zb0002 int64
+				zb0002, bts, err = msgp.ReadInt64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "MaxTokenTTL")
+					return
+				}
+				z.MaxTokenTTL = Duration(zb0002)
+			}
+		case "Default":
+			z.Default, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Default")
+				return
+			}
+		case "Config":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Config = nil
+			} else {
+				if z.Config == nil {
+					z.Config = new(AuthConfig)
+				}
+				bts, err = z.Config.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Config")
+					return
+				}
+			}
+		case "CreateTime":
+			z.CreateTime, bts, err = msgp.ReadTimeUTCBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateTime")
+				return
+			}
+		case "ModifyTime":
+			z.ModifyTime, bts, err = msgp.ReadTimeUTCBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyTime")
+				return
+			}
+		case "CreateIndex":
+			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateIndex")
+				return
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *AuthMethod) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Type) + 14 + msgp.StringPrefixSize + len(z.TokenLocality) + 16 + msgp.StringPrefixSize + len(z.TokenNameFormat) + 12 + msgp.Int64Size + 8 + msgp.BoolSize + 7
+	if z.Config == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Config.Msgsize()
+	}
+	s += 11 + msgp.TimeSize + 11 + msgp.TimeSize + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *BindingRule) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 10
+	// string "ID"
+	o = append(o, 0x8a, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "Description"
+	o = append(o, 0xab, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendString(o, z.Description)
+	// string "AuthMethod"
+	o = append(o, 0xaa, 0x41, 0x75, 0x74, 0x68, 0x4d, 0x65, 0x74, 0x68, 0x6f, 0x64)
+	o = msgp.AppendString(o, z.AuthMethod)
+	// string "Selector"
+	o = append(o, 0xa8, 0x53, 0x65, 0x6c, 0x65, 0x63, 0x74, 0x6f, 0x72)
+	o = msgp.AppendString(o, z.Selector)
+	// string "BindType"
+	o = append(o, 0xa8, 0x42, 0x69, 0x6e, 0x64, 0x54, 0x79, 0x70, 0x65)
+	o = msgp.AppendString(o, z.BindType)
+	// string "BindName"
+	o = append(o, 0xa8, 0x42, 0x69, 0x6e, 0x64, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.BindName)
+	// string "CreateTime"
+	o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendTime(o, z.CreateTime)
+	// string "ModifyTime"
+	o = append(o, 0xaa, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendTime(o, z.ModifyTime)
+	// string "CreateIndex"
+	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.CreateIndex)
+	// string "ModifyIndex"
+	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.ModifyIndex)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *BindingRule) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Description":
+			z.Description, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Description")
+				return
+			}
+		case "AuthMethod":
+			z.AuthMethod, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AuthMethod")
+				return
+			}
+		case "Selector":
+			z.Selector, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Selector")
+				return
+			}
+		case "BindType":
+			z.BindType, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BindType")
+				return
+			}
+		case "BindName":
+			z.BindName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BindName")
+				return
+			}
+		case "CreateTime":
+			z.CreateTime, bts, err = msgp.ReadTimeUTCBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateTime")
+				return
+			}
+		case "ModifyTime":
+			z.ModifyTime, bts, err = msgp.ReadTimeUTCBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyTime")
+				return
+			}
+		case "CreateIndex":
+			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateIndex")
+				return
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *BindingRule) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 12 + msgp.StringPrefixSize + len(z.Description) + 11 + msgp.StringPrefixSize + len(z.AuthMethod) + 9 + msgp.StringPrefixSize + len(z.Selector) + 9 + msgp.StringPrefixSize + len(z.BindType) + 9 + msgp.StringPrefixSize + len(z.BindName) + 11 + msgp.TimeSize + 11 + msgp.TimeSize + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z Capability) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	o = msgp.AppendString(o, string(z))
@@ -37,6 +782,34 @@ func (z Capability) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z Duration) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	o = msgp.AppendInt64(o, int64(z))
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Duration) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	{
+		var zb0001 int64
+		zb0001, bts, err = msgp.ReadInt64Bytes(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		(*z) = Duration(zb0001)
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Duration) Msgsize() (s int) {
+	s = msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z Kind) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	o = msgp.AppendString(o, string(z))
@@ -61,6 +834,237 @@ func (z *Kind) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z Kind) Msgsize() (s int) {
 	s = msgp.StringPrefixSize + len(string(z))
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Login) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 7
+	// string "AuthMethodName"
+	o = append(o, 0x87, 0xae, 0x41, 0x75, 0x74, 0x68, 0x4d, 0x65, 0x74, 0x68, 0x6f, 0x64, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.AuthMethodName)
+	// string "LoginToken"
+	o = append(o, 0xaa, 0x4c, 0x6f, 0x67, 0x69, 0x6e, 0x54, 0x6f, 0x6b, 0x65, 0x6e)
+	o = msgp.AppendString(o, z.LoginToken)
+	// string "RedirectURI"
+	o = append(o, 0xab, 0x52, 0x65, 0x64, 0x69, 0x72, 0x65, 0x63, 0x74, 0x55, 0x52, 0x49)
+	o = msgp.AppendString(o, z.RedirectURI)
+	// string "ClientNonce"
+	o = append(o, 0xab, 0x43, 0x6c, 0x69, 0x65, 0x6e, 0x74, 0x4e, 0x6f, 0x6e, 0x63, 0x65)
+	o = msgp.AppendString(o, z.ClientNonce)
+	// string "State"
+	o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x74, 0x65)
+	o = msgp.AppendString(o, z.State)
+	// string "Code"
+	o = append(o, 0xa4, 0x43, 0x6f, 0x64, 0x65)
+	o = msgp.AppendString(o, z.Code)
+	// string "Iss"
+	o = append(o, 0xa3, 0x49, 0x73, 0x73)
+	o = msgp.AppendString(o, z.Iss)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Login) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "AuthMethodName":
+			z.AuthMethodName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AuthMethodName")
+				return
+			}
+		case "LoginToken":
+			z.LoginToken, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "LoginToken")
+				return
+			}
+		case "RedirectURI":
+			z.RedirectURI, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RedirectURI")
+				return
+			}
+		case "ClientNonce":
+			z.ClientNonce, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ClientNonce")
+				return
+			}
+		case "State":
+			z.State, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "State")
+				return
+			}
+		case "Code":
+			z.Code, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Code")
+				return
+			}
+		case "Iss":
+			z.Iss, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Iss")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Login) Msgsize() (s int) {
+	s = 1 + 15 + msgp.StringPrefixSize + len(z.AuthMethodName) + 11 + msgp.StringPrefixSize + len(z.LoginToken) + 12 + msgp.StringPrefixSize + len(z.RedirectURI) + 12 + msgp.StringPrefixSize + len(z.ClientNonce) + 6 + msgp.StringPrefixSize + len(z.State) + 5 + msgp.StringPrefixSize + len(z.Code) + 4 + msgp.StringPrefixSize + len(z.Iss)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z Noun) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	o = msgp.AppendString(o, string(z))
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Noun) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	{
+		var zb0001 string
+		zb0001, bts, err = msgp.ReadStringBytes(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		(*z) = Noun(zb0001)
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Noun) Msgsize() (s int) {
+	s = msgp.StringPrefixSize + len(string(z))
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *OneTimeToken) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 6
+	// string "OneTimeSecretID"
+	o = append(o, 0x86, 0xaf, 0x4f, 0x6e, 0x65, 0x54, 0x69, 0x6d, 0x65, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x49, 0x44)
+	o = msgp.AppendString(o, z.OneTimeSecretID)
+	// string "Digest"
+	o = append(o, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
+	o = msgp.AppendString(o, z.Digest)
+	// string "AccessorID"
+	o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x6f, 0x72, 0x49, 0x44)
+	o = msgp.AppendString(o, z.AccessorID)
+	// string "ExpiresAt"
+	o = append(o, 0xa9, 0x45, 0x78, 0x70, 0x69, 0x72, 0x65, 0x73, 0x41, 0x74)
+	o = msgp.AppendTime(o, z.ExpiresAt)
+	// string "CreateIndex"
+	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.CreateIndex)
+	// string "ModifyIndex"
+	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.ModifyIndex)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *OneTimeToken) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "OneTimeSecretID":
+			z.OneTimeSecretID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OneTimeSecretID")
+				return
+			}
+		case "Digest":
+			z.Digest, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Digest")
+				return
+			}
+		case "AccessorID":
+			z.AccessorID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AccessorID")
+				return
+			}
+		case "ExpiresAt":
+			z.ExpiresAt, bts, err = msgp.ReadTimeUTCBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ExpiresAt")
+				return
+			}
+		case "CreateIndex":
+			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateIndex")
+				return
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *OneTimeToken) Msgsize() (s int) {
+	s = 1 + 16 + msgp.StringPrefixSize + len(z.OneTimeSecretID) + 7 + msgp.StringPrefixSize + len(z.Digest) + 11 + msgp.StringPrefixSize + len(z.AccessorID) + 10 + msgp.TimeSize + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
 	return
 }
 
@@ -682,6 +1686,297 @@ func (z RoleLink) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *Row) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.Policy == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.Role == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Token == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Method == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Binding == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.OneTime == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Policy"
+			o = append(o, 0xa6, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
+			if z.Policy == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Policy.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Policy")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Role"
+			o = append(o, 0xa4, 0x52, 0x6f, 0x6c, 0x65)
+			if z.Role == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Role.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Role")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Token"
+			o = append(o, 0xa5, 0x54, 0x6f, 0x6b, 0x65, 0x6e)
+			if z.Token == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Token.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Token")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Method"
+			o = append(o, 0xa6, 0x4d, 0x65, 0x74, 0x68, 0x6f, 0x64)
+			if z.Method == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Method.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Method")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Binding"
+			o = append(o, 0xa7, 0x42, 0x69, 0x6e, 0x64, 0x69, 0x6e, 0x67)
+			if z.Binding == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Binding.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Binding")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "OneTime"
+			o = append(o, 0xa7, 0x4f, 0x6e, 0x65, 0x54, 0x69, 0x6d, 0x65)
+			if z.OneTime == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.OneTime.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "OneTime")
+					return
+				}
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Row) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Policy":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Policy = nil
+			} else {
+				if z.Policy == nil {
+					z.Policy = new(Policy)
+				}
+				bts, err = z.Policy.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Policy")
+					return
+				}
+			}
+		case "Role":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Role = nil
+			} else {
+				if z.Role == nil {
+					z.Role = new(Role)
+				}
+				bts, err = z.Role.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Role")
+					return
+				}
+			}
+		case "Token":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Token = nil
+			} else {
+				if z.Token == nil {
+					z.Token = new(Token)
+				}
+				bts, err = z.Token.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Token")
+					return
+				}
+			}
+		case "Method":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Method = nil
+			} else {
+				if z.Method == nil {
+					z.Method = new(AuthMethod)
+				}
+				bts, err = z.Method.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Method")
+					return
+				}
+			}
+		case "Binding":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Binding = nil
+			} else {
+				if z.Binding == nil {
+					z.Binding = new(BindingRule)
+				}
+				bts, err = z.Binding.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Binding")
+					return
+				}
+			}
+		case "OneTime":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.OneTime = nil
+			} else {
+				if z.OneTime == nil {
+					z.OneTime = new(OneTimeToken)
+				}
+				bts, err = z.OneTime.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "OneTime")
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Row) Msgsize() (s int) {
+	s = 1 + 7
+	if z.Policy == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Policy.Msgsize()
+	}
+	s += 5
+	if z.Role == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Role.Msgsize()
+	}
+	s += 6
+	if z.Token == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Token.Msgsize()
+	}
+	s += 7
+	if z.Method == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Method.Msgsize()
+	}
+	s += 8
+	if z.Binding == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Binding.Msgsize()
+	}
+	s += 8
+	if z.OneTime == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.OneTime.Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Rule) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 4
@@ -951,7 +2246,7 @@ func (z *Token) MarshalMsg(b []byte) (o []byte, err error) {
 	}
 	// string "ExpirationTTL"
 	o = append(o, 0xad, 0x45, 0x78, 0x70, 0x69, 0x72, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x54, 0x54, 0x4c)
-	o = msgp.AppendDuration(o, z.ExpirationTTL)
+	o = msgp.AppendInt64(o, int64(z.ExpirationTTL))
 	// string "CreateIndex"
 	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
 	o = msgp.AppendUint64(o, z.CreateIndex)
@@ -1094,7 +2389,7 @@ func (z *Token) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "CreateTime":
-			z.CreateTime, bts, err = msgp.ReadTimeBytes(bts)
+			z.CreateTime, bts, err = msgp.ReadTimeUTCBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "CreateTime")
 				return
@@ -1110,17 +2405,21 @@ func (z *Token) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.ExpirationTime == nil {
 					z.ExpirationTime = new(time.Time)
 				}
-				*z.ExpirationTime, bts, err = msgp.ReadTimeBytes(bts)
+				*z.ExpirationTime, bts, err = msgp.ReadTimeUTCBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "ExpirationTime")
 					return
 				}
 			}
 		case "ExpirationTTL":
-			z.ExpirationTTL, bts, err = msgp.ReadDurationBytes(bts)
-			if err != nil {
-				err = msgp.WrapError(err, "ExpirationTTL")
-				return
+			{
+				var zb0005 int64
+				zb0005, bts, err = msgp.ReadInt64Bytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ExpirationTTL")
+					return
+				}
+				z.ExpirationTTL = Duration(zb0005)
 			}
 		case "CreateIndex":
 			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
@@ -1166,7 +2465,7 @@ func (z *Token) Msgsize() (s int) {
 	} else {
 		s += msgp.TimeSize
 	}
-	s += 14 + msgp.DurationSize + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	s += 14 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
 	return
 }
 

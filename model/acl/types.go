@@ -13,6 +13,15 @@ type Settings struct {
 	CreateIndex    uint64
 }
 
+// Disabled is the error text that existing clients know while access control is off.
+const Disabled = "ACL support disabled"
+
+// The default bounds for the life of a token that expires.
+const (
+	DefaultMinTTL = time.Minute
+	DefaultMaxTTL = 24 * time.Hour
+)
+
 // Anonymous is the policy of callers without a token.
 const Anonymous = "anonymous"
 
@@ -20,7 +29,7 @@ const Anonymous = "anonymous"
 type Policy struct {
 	Name        string
 	Description string
-	Rules       string // as written
+	Rules       string `json:",omitempty"` // as written
 	Parsed      Rules  `json:"-"`
 	// JobACL gives the policy to the tasks that match its fields that are set.
 	JobACL      *Workload
@@ -37,7 +46,7 @@ const (
 // Token is a secret that stands for policies and roles.
 type Token struct {
 	AccessorID string
-	SecretID   string
+	SecretID   string `json:",omitempty"`
 	// Digest finds the token: comparing digests tells nothing of secrets by its time.
 	Digest         string `json:"-"`
 	Name           string
@@ -46,8 +55,8 @@ type Token struct {
 	Roles          []*RoleLink
 	Global         bool
 	CreateTime     time.Time
-	ExpirationTime *time.Time    `json:",omitempty"`
-	ExpirationTTL  time.Duration `json:",omitempty"`
+	ExpirationTime *time.Time `json:",omitempty"`
+	ExpirationTTL  Duration   `json:",omitempty"`
 	CreateIndex    uint64
 	ModifyIndex    uint64
 }
@@ -73,3 +82,9 @@ type Role struct {
 
 // PolicyLink names a policy.
 type PolicyLink struct{ Name string }
+
+// Covers tells whether a policy with this JobACL, which may be nil, is given to a task.
+func (w *Workload) Covers(task Workload) bool {
+	fits := func(want, have string) bool { return want == "" || want == have }
+	return w != nil && w.Namespace == task.Namespace && fits(w.JobID, task.JobID) && fits(w.Group, task.Group) && fits(w.Task, task.Task)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/subtle"
 	"slices"
+	"strconv"
 	"unicode"
 
 	"github.com/google/uuid"
@@ -39,6 +40,9 @@ func (d *Desk) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest) (*m
 	if now != nil && !sameSecret(now.SecretID, r.Node.SecretID) {
 		return nil, deniedNode(r.Node.ID)
 	}
+	if snap.ACLSettings() != nil && !EnforcesACL(r.Node) {
+		return nil, model.Errorf(model.CodeConflict, "node %s: the cluster has access control on, and this agent is too old to enforce it: upgrade the agent", r.Node.Name)
+	}
 	if now != nil && now.Status == model.NodeStatusAway && now.ReportsFrom != 0 && now.ReportsFrom == r.Node.ReportsFrom {
 		// A session that is not closed yet must not bring the node back.
 		return nil, model.Errorf(model.CodeConflict, "node %s: this run of its agent has ended", now.ID)
@@ -73,6 +77,12 @@ func (d *Desk) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest) (*m
 	}
 	d.cfg.Seen(node.ID)
 	return &msg.NodeWriteResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, NodeModifyIndex: out.Index}, nil
+}
+
+// EnforcesACL tells whether a node's agent knows access control.
+func EnforcesACL(n *model.Node) bool {
+	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
+	return feature.Level(level) >= feature.Access
 }
 
 // checkNode refuses a node that nothing could be placed on or told apart.

@@ -57,6 +57,7 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.NodeAllocs, q.nodeAllocs)
 	rpc.Handle(srv, msg.NodePools, q.nodePools)
 	rpc.Handle(srv, msg.Namespaces, q.namespaces)
+	rpc.Handle(srv, msg.ACLRead, q.aclRead)
 	rpc.Handle(srv, msg.Quotas, q.quotas)
 	rpc.Handle(srv, msg.QuotaUsages, q.quotaUsages)
 	rpc.Handle(srv, msg.SchedulerGet, q.schedulerGet)

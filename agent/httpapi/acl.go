@@ -1,0 +1,141 @@
+package httpapi
+
+import (
+	"net/http"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// aclRoutes are those of access control.
+func (s *Server) aclRoutes() []Route {
+	all := []Route{
+		put("/v1/acl/bootstrap", "Make the first management token; `enable=true` also turns access control on.", bootstrapACL),
+		get("/v1/acl/token/self", "Read the caller's token.", ownToken),
+		get("/v1/acl/policy/self", "List the caller's policies.", func(q *request) (any, error) {
+			return q.listACL(msg.ACLQuery{Noun: acl.Policies, Self: true})
+		}),
+		get("/v1/acl/role/name/{name}", "Read a role by its name.", func(q *request) (any, error) {
+			return q.getACL(msg.ACLQuery{Noun: acl.Roles, RoleName: q.r.PathValue("name")})
+		}),
+		put("/v1/acl/token/onetime", "Make a one-time token for the caller's token.", makeOneTime),
+		put("/v1/acl/token/onetime/exchange", "Exchange a one-time token.", exchangeOneTime),
+	}
+	for _, part := range [][]Route{
+		aclNoun[acl.Policy](), aclNoun[acl.Role](), aclNoun[acl.Token](), aclNoun[acl.AuthMethod](), aclNoun[acl.BindingRule](),
+	} {
+		all = append(all, part...)
+	}
+	return all
+}
+
+// aclNoun returns the routes that every noun has.
+func aclNoun[T any]() []Route {
+	noun := acl.RowOf(new(T)).Head().Noun
+	list := func(q *request) (any, error) { return q.listACL(msg.ACLQuery{Noun: noun}) }
+	read := func(q *request) (any, error) { return q.getACL(msg.ACLQuery{Noun: noun, Key: q.r.PathValue("id")}) }
+	write := func(q *request) (any, error) { return q.putACL(acl.RowOf(new(T))) }
+	remove := func(q *request) (any, error) { return q.deleteACL(noun) }
+	name := string(noun)
+	return []Route{
+		get("/v1/acl/"+noun.Plural(), "List "+noun.Plural()+".", list),
+		put("/v1/acl/"+name, "Create one "+name+".", write),
+		get("/v1/acl/"+name+"/{id}", "Read, write or delete one "+name+".", read).with(http.MethodPut, write).with(http.MethodDelete, remove),
+	}
+}
+
+func (q *request) listACL(r msg.ACLQuery) (rows []any, err error) {
+	r.QueryOptions = q.query
+	if r.GlobalOnly, err = q.flag("global"); err != nil {
+		return nil, err
+	}
+	out, err := msg.ACLRead.Call(q.r.Context(), q.servers(), &r)
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	for _, row := range out.Rows {
+		rows = append(rows, row.Head().Value)
+	}
+	return orEmpty(rows), nil
+}
+
+func (q *request) getACL(r msg.ACLQuery) (any, error) {
+	rows, err := q.listACL(r)
+	if err != nil {
+		return nil, err
+	}
+	if len(rows) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "ACL %s not found", r.Noun)
+	}
+	return rows[0], nil
+}
+
+// ownToken answers with a token that may do everything while access control is off.
+func ownToken(q *request) (any, error) {
+	token, err := q.getACL(msg.ACLQuery{Noun: acl.Tokens, Self: true})
+	if err != nil && err.Error() == acl.Disabled {
+		q.meta(msg.QueryMeta{KnownLeader: true})
+		return &acl.Token{Name: "Bootstrap Token", Type: acl.TokenManagement, Global: true}, nil
+	}
+	return token, err
+}
+
+func (q *request) putACL(row acl.Row) (any, error) {
+	head := row.Head()
+	raw, err := q.rawBody(MaxBodyBytes)
+	if err == nil && len(raw) > 0 { // the servers say what an empty row lacks
+		err = decode(textfile.Decode(raw), head.Value)
+	}
+	if err == nil && q.r.PathValue("id") != "" {
+		*head.Key, err = q.pathID("ACL "+string(head.Noun), *head.Key)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return q.writtenACL(msg.ACLPut.Call(q.r.Context(), q.servers(), &msg.ACLPutRequest{WriteOptions: q.writeOptions(), Row: row}))
+}
+
+func (q *request) writtenACL(out *msg.ACLRowResponse, err error) (any, error) {
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return out.Row.Head().Value, nil
+}
+
+func (q *request) deleteACL(noun acl.Noun) (any, error) {
+	out, err := msg.ACLDelete.Call(q.r.Context(), q.servers(), &msg.ACLDeleteRequest{WriteOptions: q.writeOptions(), Noun: noun, Key: q.r.PathValue("id")})
+	if noun == acl.Policies && model.CodeOf(err) == model.CodeNotFound && !q.strict() {
+		out, err = &msg.WriteMeta{Index: 1}, nil
+	}
+	return q.written(out, err)
+}
+
+func bootstrapACL(q *request) (any, error) {
+	var in struct{ BootstrapSecret string }
+	enable, err := q.flag("enable")
+	if err == nil {
+		err = q.body(&in, true)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return q.writtenACL(msg.ACLBootstrap.Call(q.r.Context(), q.servers(), &msg.ACLSecretRequest{WriteOptions: q.writeOptions(), Secret: in.BootstrapSecret, Enable: enable}))
+}
+
+func makeOneTime(q *request) (any, error) {
+	once, err := q.writtenACL(msg.ACLOneTime.Call(q.r.Context(), q.servers(), &msg.ACLSecretRequest{WriteOptions: q.writeOptions()}))
+	return map[string]any{"OneTimeToken": once}, err
+}
+
+func exchangeOneTime(q *request) (any, error) {
+	var in struct{ OneTimeSecretID string }
+	if err := q.body(&in, false); err != nil {
+		return nil, err
+	}
+	token, err := q.writtenACL(msg.ACLExchange.Call(q.r.Context(), q.servers(), &msg.ACLSecretRequest{WriteOptions: q.writeOptions(), Secret: in.OneTimeSecretID}))
+	return map[string]any{"Token": token}, err
+}

@@ -1,0 +1,72 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+//go:generate go tool msgp -file acl.go -tests=false -io=false
+
+// Access control. Methods that anybody may call are not Keyed: whoever guessed a request id
+// would get the remembered answer, with its secret.
+var (
+	ACLBootstrap = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.Bootstrap", Forward: rpc.Leader}
+	ACLPut       = rpc.Method[ACLPutRequest, ACLRowResponse]{Name: "ACL.Put", Forward: rpc.Leader, Keyed: true}
+	ACLDelete    = rpc.Method[ACLDeleteRequest, WriteMeta]{Name: "ACL.Delete", Forward: rpc.Leader, Keyed: true}
+	ACLRead      = rpc.Method[ACLQuery, ACLRowsResponse]{Name: "ACL.Read", Forward: rpc.LeaderOrStale}
+	ACLOneTime   = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.OneTime", Forward: rpc.Leader}
+	ACLExchange  = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.Exchange", Forward: rpc.Leader}
+)
+
+// ACLSecretRequest bootstraps, or makes or exchanges a one-time token.
+type ACLSecretRequest struct {
+	WriteOptions
+	Secret string
+	// Enable has a bootstrap turn access control on.
+	Enable bool
+}
+
+// ACLPutRequest creates or changes a row.
+type ACLPutRequest struct {
+	WriteOptions
+	Row acl.Row
+}
+
+// ACLRowResponse is the row as it was written.
+type ACLRowResponse struct {
+	WriteMeta
+	Row acl.Row
+}
+
+// ACLDeleteRequest deletes a row.
+type ACLDeleteRequest struct {
+	WriteOptions
+	Noun acl.Noun
+	Key  string
+}
+
+// ACLQuery reads the row with Key, the role with RoleName, the caller's own token or
+// policies, or else a list.
+type ACLQuery struct {
+	QueryOptions
+	Noun       acl.Noun
+	Key        string
+	RoleName   string
+	Self       bool
+	GlobalOnly bool
+}
+
+// ACLRowsResponse has the rows that the caller may see.
+type ACLRowsResponse struct {
+	QueryMeta
+	Rows []acl.Row
+}
+
+// ACLLoginRequest is a step of a login.
+type ACLLoginRequest struct {
+	WriteOptions
+	Login acl.Login
+}
+
+// ACLAuthURLResponse is where a browser logs in.
+type ACLAuthURLResponse struct{ AuthURL string }

@@ -1,0 +1,123 @@
+// Package access admits the writes of access control: its start, the bootstrap, policies,
+// roles, tokens and logins. Package auth enforces them, and package query reads them.
+//
+// Contract and invariants:
+//
+//   - Access control starts only when every server, and every node that is not down, enforces it.
+//   - The leader makes ids, secrets and times, and parses policies, before it proposes.
+//   - Nothing is replicated between regions.
+//
+// Example:
+//
+//	desk := access.New(settings, access.Deps{Store: store, Proposer: host, ...})
+//	desk.Register(server)
+//	desk.Tend(ctx) // on the leader, every few seconds
+package access
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// Config comes from the agent's configuration. Zero durations mean the defaults.
+type Config struct {
+	Enabled bool
+	// Dir holds the files for bootstrap and reset; "" for none.
+	Dir string
+	// MinTTL and MaxTTL bound the life of tokens that expire.
+	MinTTL, MaxTTL time.Duration
+	// KeepExpired is how long a token is refused as expired, before it is forgotten.
+	KeepExpired time.Duration
+	// Parse reads a policy, whose syntax is that of agent files.
+	Parse func(name string, src []byte) (acl.Rules, error)
+}
+
+// Deps are what Desk works with. All fields are required.
+type Deps struct {
+	Store    *state.Store
+	Proposer admit.Proposer
+	Servers  func() []feature.Server
+	// Federated tells whether other regions are known.
+	Federated func() bool
+	Now       func() time.Time
+	Logger    *slog.Logger
+}
+
+// Desk holds the handlers.
+type Desk struct {
+	cfg  Config
+	deps Deps
+
+	// Of Tend, which one goroutine calls at a time.
+	said      string
+	collected time.Time
+}
+
+// New makes the handlers.
+func New(cfg Config, deps Deps) *Desk {
+	cfg.MinTTL, cfg.MaxTTL = cmp.Or(cfg.MinTTL, acl.DefaultMinTTL), cmp.Or(cfg.MaxTTL, acl.DefaultMaxTTL)
+	cfg.KeepExpired = cmp.Or(cfg.KeepExpired, time.Hour)
+	return &Desk{cfg: cfg, deps: deps}
+}
+
+// Register adds the handlers to srv.
+func (d *Desk) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.ACLBootstrap, d.bootstrap)
+	rpc.Handle(srv, msg.ACLPut, whenOn(d, d.put))
+	rpc.Handle(srv, msg.ACLDelete, whenOn(d, d.delete))
+	rpc.Handle(srv, msg.ACLOneTime, whenOn(d, d.oneTime))
+	rpc.Handle(srv, msg.ACLExchange, whenOn(d, d.exchange))
+}
+
+// whenOn gives h a state that has every acknowledged write, and in which access control is on.
+func whenOn[Req, Resp any](d *Desk, h func(context.Context, *state.Snapshot, *Req) (*Resp, error)) func(context.Context, *Req) (*Resp, error) {
+	return func(ctx context.Context, r *Req) (*Resp, error) {
+		if _, err := d.deps.Proposer.ReadIndex(ctx); err != nil {
+			return nil, err
+		}
+		snap := d.deps.Store.Snapshot()
+		if snap.ACLSettings() == nil {
+			return nil, fsm.ErrNoACL
+		}
+		return h(ctx, snap, r)
+	}
+}
+
+func (d *Desk) propose(ctx context.Context, requestID string, body fsm.Body) (*msg.ACLRowResponse, error) {
+	cmd, err := fsm.NewCommand(body)
+	if err != nil {
+		return nil, err
+	}
+	cmd.RequestID = requestID
+	out, err := d.deps.Proposer.Propose(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	if out[0].Err != nil {
+		return nil, out[0].Err
+	}
+	resp := &msg.ACLRowResponse{WriteMeta: msg.WriteMeta{Index: out[0].Index}}
+	if row, ok := out[0].Value.(*acl.Row); ok {
+		if resp.Row = *row; row.Token == nil {
+			resp.Row = row.Public()
+		}
+	}
+	return resp, nil
+}
+
+func invalid(format string, args ...any) error {
+	return model.Errorf(model.CodeInvalid, format, args...)
+}
+
+func denied(format string, args ...any) error { return model.Errorf(model.CodeDenied, format, args...) }

@@ -1,0 +1,183 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+const (
+	// tokenFile holds the secret of the first management token, until the leader has made it.
+	tokenFile = "acl-bootstrap-token"
+	// resetFile allows one more bootstrap when it holds the index of the last.
+	resetFile = "acl-bootstrap-reset"
+	// patience bounds a round of Tend, and the wait for a new cluster's feature level.
+	patience = 5 * time.Second
+	// maxNamed bounds the agents that one message names.
+	maxNamed = 20
+)
+
+// Tend starts access control when the configuration asks for it, and collects expired tokens.
+func (d *Desk) Tend(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if d.cfg.Enabled {
+		if err := d.start(ctx); err != nil && ctx.Err() == nil && err.Error() != d.said {
+			d.said = err.Error()
+			d.deps.Logger.Warn("acl.enabled is set, but starting access control failed", "error", err)
+		}
+	}
+	if now := d.deps.Now(); now.Sub(d.collected) >= time.Minute && d.collect(ctx, now.Add(-d.cfg.KeepExpired)) == nil {
+		d.collected = now
+	}
+}
+
+// start turns access control on, in one entry with the token of tokenFile.
+func (d *Desk) start(ctx context.Context) error {
+	snap := d.deps.Store.Snapshot()
+	secret, fault := d.readFile(tokenFile)
+	if secret != "" && !isUUID(secret) {
+		secret, fault = "", invalid("%s in the leader's data directory is not a UUID: mend or delete it", tokenFile)
+	}
+	if now := snap.ACLSettings(); now == nil || now.BootstrapIndex == 0 && secret != "" {
+		if err := d.ready(snap); err != nil {
+			return err
+		}
+		cmd := &fsm.EnableACL{}
+		if secret != "" {
+			cmd.Token = d.bootstrapToken(secret)
+		}
+		if _, err := d.propose(ctx, "", cmd); err != nil {
+			return err
+		}
+		d.deps.Logger.Info("access control is on", "bootstrapped", secret != "")
+	}
+	if secret != "" {
+		d.removeFile(tokenFile)
+	}
+	return fault // a damaged file leaves the cluster closed
+}
+
+// ready tells what keeps access control from starting.
+func (d *Desk) ready(snap *state.Snapshot) error {
+	if snap.ACLSettings() != nil {
+		return nil
+	}
+	return cmp.Or(d.oldAgents(snap), fsm.Gate(feature.Access, snap.FeatureLevel()))
+}
+
+// oldAgents names the agents that would go on answering everybody.
+func (d *Desk) oldAgents(snap *state.Snapshot) error {
+	var old []string
+	if level := snap.FeatureLevel(); level < feature.Access {
+		_, old = feature.Common(level, feature.Access, d.deps.Servers())
+	}
+	for n := range snap.Nodes(state.Range{}) {
+		if n.Status != model.NodeStatusDown && !admit.EnforcesACL(n) {
+			old = append(old, fmt.Sprintf("node %s (%.8s)", n.Name, n.ID))
+		}
+	}
+	if len(old) == 0 {
+		return nil
+	}
+	slices.Sort(old)
+	if len(old) > maxNamed {
+		old = append(old[:maxNamed], fmt.Sprintf("and %d more", len(old)-maxNamed))
+	}
+	return model.Errorf(model.CodeConflict, "access control stays off while older agents would answer everybody; upgrade or remove these: %s", strings.Join(old, ", "))
+}
+
+// awaitLevel gives a leader that was just elected the time to activate the feature level.
+func (d *Desk) awaitLevel(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	w := d.deps.Store.Watch(state.TopicKey(state.TableConfig, state.KeyFeature))
+	defer w.Close()
+	if snap := d.deps.Store.Snapshot(); snap.FeatureLevel() < feature.Access && d.oldAgents(snap) == nil {
+		select {
+		case <-w.C():
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (d *Desk) bootstrap(ctx context.Context, r *msg.ACLSecretRequest) (*msg.ACLRowResponse, error) {
+	if _, err := d.deps.Proposer.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	switch {
+	case !r.Enable && !d.cfg.Enabled && d.deps.Store.Snapshot().ACLSettings() == nil:
+		return nil, fsm.ErrNoACL
+	case r.Secret != "" && !isUUID(r.Secret):
+		return nil, invalid("invalid acl token")
+	}
+	d.awaitLevel(ctx)
+	if secret, err := d.readFile(tokenFile); secret != "" || err != nil { // the file's token goes first
+		if err := d.start(ctx); err != nil {
+			return nil, err
+		}
+	}
+	cmd := &fsm.EnableACL{Token: d.bootstrapToken(cmp.Or(r.Secret, proposal.RandomID()))}
+	reset, err := d.readFile(resetFile)
+	if reset != "" {
+		if cmd.Reset, err = strconv.ParseUint(reset, 10, 64); err != nil {
+			err = invalid("%s in the leader's data directory must hold the reset index and nothing else", resetFile)
+		}
+	}
+	snap := d.deps.Store.Snapshot()
+	if err := cmp.Or(err, d.ready(snap), cmd.Check(snap)); err != nil { // strangers must not fill the log
+		return nil, err
+	}
+	out, err := d.propose(ctx, "", cmd)
+	if err != nil {
+		return nil, err
+	}
+	if reset != "" {
+		d.removeFile(resetFile)
+	}
+	d.deps.Logger.Info("access control is bootstrapped", "accessor", cmd.Token.AccessorID)
+	return out, nil
+}
+
+func (d *Desk) bootstrapToken(secret string) *acl.Token {
+	return &acl.Token{
+		AccessorID: proposal.RandomID(), SecretID: secret, Name: "Bootstrap Token", Type: acl.TokenManagement,
+		Global: !d.deps.Federated(), CreateTime: d.deps.Now(),
+	}
+}
+
+// readFile returns "" for a file that does not exist.
+func (d *Desk) readFile(name string) (string, error) {
+	if d.cfg.Dir == "" {
+		return "", nil
+	}
+	raw, err := os.ReadFile(filepath.Join(d.cfg.Dir, name))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	return strings.TrimSpace(string(textfile.Decode(raw))), err
+}
+
+func (d *Desk) removeFile(name string) {
+	if err := os.Remove(filepath.Join(d.cfg.Dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		d.deps.Logger.Warn("a used bootstrap file remains: delete it", "error", err)
+	}
+}

@@ -1,0 +1,164 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+const (
+	oneTimeTTL = 10 * time.Minute
+	// maxCollect bounds the keys of one command.
+	maxCollect = 4096
+)
+
+var errGlobal = invalid("a global token would work in this region only, because nothing is replicated between regions: make a local one in each")
+
+func isUUID(s string) bool { return len(s) == 36 && uuid.Validate(s) == nil }
+
+// admitToken takes a new token, a change of one, or an upload: a new one with both of its ids.
+func (d *Desk) admitToken(snap *state.Snapshot, t *acl.Token) error {
+	if err := cmp.Or(checkText("token's name", t.Name), linkRights(snap, t)); err != nil {
+		return err
+	}
+	if now := snap.ACLToken(t.AccessorID); now != nil {
+		return keepFixed(t, now)
+	}
+	switch {
+	case t.Global && d.deps.Federated():
+		return errGlobal
+	case t.AccessorID == "" && t.SecretID == "":
+		t.AccessorID, t.SecretID = proposal.RandomID(), proposal.RandomID()
+	case t.SecretID == "" || t.CreateIndex != 0: // read earlier, and deleted since
+		return fsm.ACLNotFound(acl.Tokens)
+	case t.Type == acl.TokenManagement:
+		return invalid("cannot upload management tokens")
+	case !isUUID(t.AccessorID) || !isUUID(t.SecretID) || t.AccessorID == t.SecretID:
+		return invalid("AccessorID and SecretID of an uploaded token must be two different UUIDs")
+	}
+	t.CreateTime = d.deps.Now()
+	if t.ExpirationTTL != 0 {
+		if t.ExpirationTime != nil {
+			return invalid("set ExpirationTTL or ExpirationTime, not both")
+		}
+		t.ExpirationTime = new(t.CreateTime.Add(time.Duration(t.ExpirationTTL)))
+	}
+	if t.ExpirationTime == nil {
+		return nil
+	}
+	return d.checkTTL("the token's time to live", t.ExpirationTime.Sub(t.CreateTime))
+}
+
+func (d *Desk) checkTTL(what string, ttl time.Duration) error {
+	if ttl < d.cfg.MinTTL || ttl > d.cfg.MaxTTL {
+		return invalid("%s is %s; it must be %s to %s (acl.token_min_expiration_ttl and token_max_expiration_ttl of the servers)", what, ttl, d.cfg.MinTTL, d.cfg.MaxTTL)
+	}
+	return nil
+}
+
+// linkRights checks a token's type against its rights, and finds its roles.
+func linkRights(snap *state.Snapshot, t *acl.Token) error {
+	links := t.Roles
+	switch rights := len(t.Policies) + len(links); {
+	case t.Type != acl.TokenClient && t.Type != acl.TokenManagement:
+		return invalid("token type must be client or management")
+	case t.Type == acl.TokenClient && rights == 0 || slices.Contains(links, nil):
+		return invalid("client token missing policies or roles")
+	case t.Type == acl.TokenManagement && rights > 0:
+		return invalid("management token cannot be associated with policies or roles")
+	}
+	for _, name := range t.Policies {
+		if err := checkName(acl.Policies, name); err != nil {
+			return err
+		}
+	}
+	t.Roles = nil
+	for _, link := range links {
+		role := snap.ACLRole(link.ID)
+		if link.ID == "" {
+			role = snap.ACLRoleNamed(link.Name)
+		}
+		if role == nil {
+			return invalid("cannot find role %q", cmp.Or(link.ID, link.Name))
+		}
+		t.Roles = addLink(t.Roles, acl.RoleLink{ID: role.ID, Name: role.Name})
+	}
+	return nil
+}
+
+// keepFixed takes over what a token keeps for life.
+func keepFixed(t, now *acl.Token) error {
+	switch {
+	case t.SecretID != "" && acl.Digest(t.SecretID) != now.Digest:
+		return invalid("cannot change a token's secret: create another token")
+	case t.Global != now.Global:
+		return invalid("cannot toggle global mode of a token: create another token")
+	case t.ExpirationTTL != 0 && t.ExpirationTTL != now.ExpirationTTL,
+		t.ExpirationTime != nil && (now.ExpirationTime == nil || !t.ExpirationTime.Equal(*now.ExpirationTime)):
+		return invalid("cannot update a token's expiration: create another token")
+	}
+	t.SecretID, t.CreateTime, t.ExpirationTime, t.ExpirationTTL = now.SecretID, now.CreateTime, now.ExpirationTime, now.ExpirationTTL
+	return nil
+}
+
+// oneTime makes a secret that stands once for the caller's token, as in a link.
+func (d *Desk) oneTime(ctx context.Context, _ *state.Snapshot, _ *msg.ACLSecretRequest) (*msg.ACLRowResponse, error) {
+	who, secret := rpc.PrincipalOf(ctx), proposal.RandomID()
+	if who.Kind != acl.KindToken {
+		return nil, denied("Permission denied: a one-time token stands for an ACL token, and the request has none")
+	}
+	once := &acl.OneTimeToken{Digest: acl.Digest(secret), AccessorID: who.ID, ExpiresAt: d.deps.Now().Add(oneTimeTTL)}
+	out, err := d.propose(ctx, "", &fsm.PutACL{Row: acl.Row{OneTime: once}})
+	if err != nil {
+		return nil, err
+	}
+	once.OneTimeSecretID, once.CreateIndex, once.ModifyIndex = secret, out.Index, out.Index
+	out.Row.OneTime = once
+	return out, nil
+}
+
+// exchange answers the caller whose delete of the one-time token is applied.
+func (d *Desk) exchange(ctx context.Context, snap *state.Snapshot, r *msg.ACLSecretRequest) (*msg.ACLRowResponse, error) {
+	once := snap.ACLRow(acl.OneTimeTokens, acl.Digest(r.Secret))
+	if once.OneTime == nil || once.ExpiredAt(d.deps.Now()) {
+		return nil, denied("Permission denied: the one-time token is unknown, used or expired")
+	}
+	token := snap.ACLRow(acl.Tokens, once.OneTime.AccessorID)
+	if token.Token == nil || token.ExpiredAt(d.deps.Now()) {
+		return nil, denied("Permission denied: the token behind the one-time token is deleted or expired")
+	}
+	out, err := d.propose(ctx, "", &fsm.DeleteACL{Noun: acl.OneTimeTokens, Keys: []string{once.OneTime.Digest}})
+	if err != nil {
+		return nil, err
+	}
+	out.Row = token
+	return out, nil
+}
+
+// collect deletes the tokens that had expired at a time.
+func (d *Desk) collect(ctx context.Context, at time.Time) error {
+	for _, noun := range []acl.Noun{acl.Tokens, acl.OneTimeTokens} {
+		var keys []string
+		for row := range d.deps.Store.Snapshot().ACLRows(noun, state.Range{}) {
+			if row.ExpiredAt(at) {
+				keys = append(keys, *row.Head().Key)
+			}
+		}
+		for part := range slices.Chunk(keys, maxCollect) {
+			if _, err := d.propose(ctx, "", &fsm.DeleteACL{Noun: noun, Keys: part}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

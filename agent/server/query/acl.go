@@ -1,0 +1,135 @@
+package query
+
+import (
+	"context"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+var errManagement = model.Errorf(model.CodeDenied, "Permission denied: this needs a management token")
+
+// aclRead shows management everything, other callers their own token, roles and policies,
+// and everybody the list of auth methods.
+func (q *Queries) aclRead(ctx context.Context, r *msg.ACLQuery) (*msg.ACLRowsResponse, error) {
+	name := state.ACLTable(r.Noun)
+	if name == "" || r.Noun == acl.OneTimeTokens {
+		return nil, fsm.ACLNotFound(r.Noun)
+	}
+	return run(ctx, q, &r.QueryOptions, table(name),
+		func(m *msg.ACLRowsResponse) *msg.QueryMeta { return &m.QueryMeta },
+		func(snap *state.Snapshot) (res result[msg.ACLRowsResponse], err error) {
+			if snap.ACLSettings() == nil {
+				return res, fsm.ErrNoACL
+			}
+			v := aclView{snap: snap, who: rpc.PrincipalOf(ctx), token: anonymousToken}
+			if v.who.Kind == acl.KindToken {
+				if v.token = snap.ACLToken(v.who.ID); v.token == nil { // deleted while the query waited
+					return res, model.Errorf(model.CodeDenied, "ACL token not found")
+				}
+			}
+			res.resp, res.index = &msg.ACLRowsResponse{}, snap.TableIndex(name)
+			if r.Key != "" || r.RoleName != "" || r.Self && r.Noun == acl.Tokens {
+				res.resp.Rows, err = v.one(r)
+			} else {
+				res.resp.Rows, res.next, err = v.list(r)
+			}
+			return res, err
+		})
+}
+
+var anonymousToken = &acl.Token{AccessorID: acl.Anonymous, Name: "Anonymous Token", Type: acl.TokenClient, Policies: []string{acl.Anonymous}}
+
+// aclView is access control as one caller sees it.
+type aclView struct {
+	snap  *state.Snapshot
+	who   *acl.Principal
+	token *acl.Token
+}
+
+// owns tells whether a row is the caller's token, or gives it rights.
+func (v aclView) owns(r acl.Row) bool {
+	switch {
+	case v.who.Workload != nil:
+		return r.Policy != nil && r.Policy.JobACL.Covers(*v.who.Workload)
+	case r.Token != nil:
+		return r.Token == v.token
+	case r.Policy != nil && slices.Contains(v.token.Policies, r.Policy.Name):
+		return true
+	}
+	return slices.ContainsFunc(v.token.Roles, func(link *acl.RoleLink) bool {
+		role := v.snap.ACLRole(link.ID)
+		return role != nil && (role == r.Role ||
+			r.Policy != nil && slices.ContainsFunc(role.Policies, func(p *acl.PolicyLink) bool { return p.Name == r.Policy.Name }))
+	})
+}
+
+// current gives a token's roles their present names, and leaves out deleted ones.
+func (v aclView) current(r acl.Row) acl.Row {
+	if r.Token == nil {
+		return r
+	}
+	t := *r.Token
+	t.Roles = nil
+	for _, link := range r.Token.Roles {
+		if role := v.snap.ACLRole(link.ID); role != nil {
+			t.Roles = append(t.Roles, &acl.RoleLink{ID: role.ID, Name: role.Name})
+		}
+	}
+	return acl.Row{Token: &t}
+}
+
+func (v aclView) one(r *msg.ACLQuery) ([]acl.Row, error) {
+	row := v.snap.ACLRow(r.Noun, r.Key)
+	switch {
+	case r.Self && v.who.Workload != nil:
+		return nil, nil
+	case r.Self:
+		row = acl.Row{Token: v.token}
+	case r.RoleName != "":
+		row = acl.Row{Role: v.snap.ACLRoleNamed(r.RoleName)}
+	}
+	switch {
+	case !v.who.Management && !v.owns(row):
+		return nil, errManagement
+	case row == acl.Row{}:
+		return nil, nil
+	case row.Token != nil:
+		return []acl.Row{v.current(row)}, nil
+	}
+	return []acl.Row{row.Public()}, nil
+}
+
+func (v aclView) list(r *msg.ACLQuery) (rows []acl.Row, next string, err error) {
+	all := v.who.Management && !r.Self || r.Noun == acl.AuthMethods
+	if !all && r.Noun != acl.Policies && r.Noun != acl.Roles {
+		return nil, "", errManagement
+	}
+	filter, err := filterFor(&r.QueryOptions)
+	if err != nil {
+		return nil, "", err
+	}
+	for row := range v.snap.ACLRows(r.Noun, state.Range{Prefix: r.Prefix, From: state.Key{ID: r.NextToken}, Reverse: r.Reverse}) {
+		if !all && !v.owns(row) || r.GlobalOnly && row.Token != nil && !row.Token.Global {
+			continue
+		}
+		row = v.current(row).Stub() // before the filter, which could else probe secrets
+		if filter != nil {
+			if match, err := filter.Evaluate(row.Head().Value); err != nil {
+				return nil, "", model.Errorf(model.CodeInvalid, "failed to read result page: %w", err)
+			} else if !match {
+				continue
+			}
+		}
+		if r.PerPage > 0 && len(rows) == r.PerPage {
+			return rows, *row.Head().Key, nil
+		}
+		rows = append(rows, row)
+	}
+	return rows, "", nil
+}

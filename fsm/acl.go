@@ -1,0 +1,154 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// The kinds of access control.
+const (
+	KindEnableACL Kind = 100
+	KindPutACL    Kind = 101
+	KindDeleteACL Kind = 102
+)
+
+func aclRow() result { return new(acl.Row) }
+
+// ErrNoACL is the answer about tokens and policies while access control is off.
+var ErrNoACL error = model.Errorf(model.CodeInvalid, acl.Disabled)
+
+// EnableACL turns access control on. Token, when set, becomes the bootstrap token. That
+// fails with invalid after an earlier bootstrap, unless Reset is its index. Value: *acl.Row.
+type EnableACL struct {
+	Token *acl.Token
+	Reset uint64
+}
+
+// Kind is KindEnableACL.
+func (*EnableACL) Kind() Kind { return KindEnableACL }
+
+// Check tells why the command would fail on snap.
+func (c *EnableACL) Check(snap *state.Snapshot) error {
+	now := snap.ACLSettings()
+	switch {
+	case c.Token == nil || now == nil || now.BootstrapIndex == 0 || now.BootstrapIndex == c.Reset:
+		return nil
+	case c.Reset == 0:
+		return model.Errorf(model.CodeInvalid, "ACL bootstrap already done (reset index: %d)", now.BootstrapIndex)
+	}
+	return model.Errorf(model.CodeInvalid, "Invalid bootstrap reset index (specified %d, reset index: %d)", c.Reset, now.BootstrapIndex)
+}
+
+func (c *EnableACL) apply(x *tx) (result, error) {
+	if err := c.Check(&x.Snapshot); err != nil {
+		return nil, err
+	}
+	next := acl.Settings{CreateIndex: x.index}
+	if now := x.ACLSettings(); now != nil {
+		next = *now
+	}
+	if c.Token == nil {
+		x.Put(&next)
+		return aclRow(), nil
+	}
+	next.BootstrapIndex = x.index
+	x.Put(&next)
+	return (&PutACL{Row: acl.Row{Token: c.Token}}).apply(x)
+}
+
+// PutACL writes a row of access control. With Update it fails with not_found when the row is
+// gone, so that a change cannot bring back a deleted token. Fails with invalid when a name or
+// secret is taken, or when the row refers to what does not exist. Value: *acl.Row.
+type PutACL struct {
+	Row    acl.Row
+	Update bool
+}
+
+// Kind is KindPutACL.
+func (*PutACL) Kind() Kind { return KindPutACL }
+
+func (c *PutACL) apply(x *tx) (result, error) {
+	next := c.Row.Head()
+	if next.Value == nil || *next.Key == "" {
+		return nil, model.Errorf(model.CodeInvalid, "a row of access control needs a name or an id")
+	}
+	*next.CreateIndex, *next.ModifyIndex = x.index, x.index
+	if now := x.ACLRow(next.Noun, *next.Key).Head(); now.Value != nil {
+		*next.CreateIndex = *now.CreateIndex
+	} else if c.Update {
+		return nil, ACLNotFound(next.Noun)
+	}
+	if err := x.checkACL(c.Row); err != nil {
+		return nil, err
+	}
+	if once := c.Row.OneTime; once != nil { // one for each token bounds the table
+		x.dropACL(acl.OneTimeTokens, func(r acl.Row) bool { return r.OneTime.AccessorID == once.AccessorID })
+	}
+	x.Put(next.Value)
+	return &c.Row, nil
+}
+
+// ACLNotFound is the answer about a row that does not exist.
+func ACLNotFound(n acl.Noun) error { return model.Errorf(model.CodeNotFound, "ACL %s not found", n) }
+
+// checkACL keeps the rules that span rows.
+func (x *tx) checkACL(r acl.Row) error {
+	switch {
+	case r.Role != nil:
+		if other := x.ACLRoleNamed(r.Role.Name); other != nil && other.ID != r.Role.ID {
+			return model.Errorf(model.CodeInvalid, "role with name %s already exists", other.Name)
+		}
+	case r.Token != nil:
+		r.Token.Digest = acl.Digest(r.Token.SecretID)
+		if other := x.ACLTokenOf(r.Token.SecretID); other != nil && other.AccessorID != r.Token.AccessorID {
+			return model.Errorf(model.CodeInvalid, "another token has this secret")
+		}
+	case r.Method != nil && r.Method.Default:
+		for other := range x.ACLRows(acl.AuthMethods, state.Range{}) {
+			if other.Method.Default && other.Method.Name != r.Method.Name {
+				return model.Errorf(model.CodeInvalid, "default method already exists: %s", other.Method.Name)
+			}
+		}
+	case r.Binding != nil && x.ACLRow(acl.AuthMethods, r.Binding.AuthMethod).Method == nil:
+		return model.Errorf(model.CodeInvalid, "ACL auth method %q not found: create it first", r.Binding.AuthMethod)
+	}
+	return nil
+}
+
+func (x *tx) dropACL(n acl.Noun, match func(acl.Row) bool) {
+	for _, r := range slices.Collect(x.ACLRows(n, state.Range{})) {
+		if match(r) {
+			x.Delete(r.Head().Value)
+		}
+	}
+}
+
+// DeleteACL removes rows, and with an auth method its binding rules. Fails with not_found
+// when one is missing. No value.
+type DeleteACL struct {
+	Noun acl.Noun
+	Keys []string
+}
+
+// Kind is KindDeleteACL.
+func (*DeleteACL) Kind() Kind { return KindDeleteACL }
+
+func (c *DeleteACL) apply(x *tx) (result, error) {
+	if state.ACLTable(c.Noun) == "" {
+		return nil, ACLNotFound(c.Noun)
+	}
+	for _, key := range c.Keys {
+		row := x.ACLRow(c.Noun, key).Head().Value
+		if row == nil {
+			return nil, ACLNotFound(c.Noun)
+		}
+		x.Delete(row)
+		if c.Noun == acl.AuthMethods {
+			x.dropACL(acl.BindingRules, func(r acl.Row) bool { return r.Binding.AuthMethod == key })
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,77 @@
+package acl
+
+import (
+	"slices"
+	"strings"
+)
+
+//msgp:ignore Vocabulary
+
+// Vocabulary is what a policy may say about one resource.
+type Vocabulary struct {
+	// Policies are the coarse words, with the capabilities that each stands for.
+	Policies map[string][]Capability
+	// Capabilities may be listed one by one.
+	Capabilities []Capability
+	implies      map[Capability][]Capability
+}
+
+// Expand adds what the capabilities imply.
+func (v Vocabulary) Expand(all []Capability) []Capability {
+	all = slices.Clone(all)
+	for i := 0; i < len(all); i++ {
+		all = append(all, v.implies[all[i]]...)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+func words(text string) (out []Capability) {
+	for word := range strings.FieldsSeq(text) {
+		out = append(out, Capability(word))
+	}
+	return out
+}
+
+const (
+	scalingReads    = " list-scaling-policies read-scaling-policy read-job-scaling"
+	namespaceReads  = " list-jobs parse-job read-job csi-list-volume csi-read-volume host-volume-read" + scalingReads
+	namespaceWrites = namespaceReads + ` submit-job dispatch-job scale-job read-logs read-fs alloc-exec alloc-lifecycle
+		csi-write-volume csi-mount-volume host-volume-create submit-recommendation`
+	// submitParts each allow one of the things that submit-job does.
+	submitParts = ` register-job revert-job deregister-job purge-job evaluate-job plan-job tag-job-version stable-job
+		force-periodic-job fail-deployment pause-deployment promote-deployment unblock-deployment cancel-deployment
+		set-alloc-health-deployment gc-allocation pause-allocation delete-service-registration`
+)
+
+var readWrite = map[string][]Capability{"deny": {Deny}, "read": {Read}, "write": {Read, Write}}
+
+// Vocabularies has the words of every resource. Those for things that Steppe lacks allow nothing.
+var Vocabularies = map[Resource]Vocabulary{
+	Namespace: {
+		Policies: map[string][]Capability{
+			"deny": {Deny}, "read": words(namespaceReads), "write": words(namespaceWrites), "scale": words("scale-job" + scalingReads),
+		},
+		Capabilities: words(`deny read-services alloc-node-exec csi-register-plugin host-volume-register host-volume-write
+			host-volume-delete sentinel-override` + namespaceWrites + submitParts),
+		implies: map[Capability][]Capability{
+			ReadJob: {ReadServices}, ReadFS: {ReadLogs}, SubmitJob: words("parse-job" + submitParts),
+			"host-volume-write": {HostVolumeRegister, HostVolumeDelete}, HostVolumeRegister: {HostVolumeCreate}, HostVolumeCreate: {HostVolumeRead},
+		},
+	},
+	Variables: {Capabilities: []Capability{Deny, List, Read, Write, Destroy}, implies: map[Capability][]Capability{Read: {List}}},
+	HostVolume: {
+		Policies:     map[string][]Capability{"deny": {Deny}, "read": {MountReadOnly}, "write": {MountReadWrite}},
+		Capabilities: []Capability{Deny, MountReadOnly, MountReadWrite},
+		implies:      map[Capability][]Capability{MountReadWrite: {MountReadOnly}},
+	},
+	NodePool: {
+		Policies:     map[string][]Capability{"deny": {Deny}, "read": {Read}, "write": {Read, Write, Delete}},
+		Capabilities: []Capability{Deny, Read, Write, Delete},
+	},
+	Node:     {Policies: readWrite},
+	Agent:    {Policies: readWrite},
+	Quota:    {Policies: readWrite},
+	Operator: {Policies: readWrite, Capabilities: words("deny snapshot-save license-read keyring-read keyring-rotate keyring-delete")},
+	Plugin:   {Policies: map[string][]Capability{"deny": {Deny}, "list": {List}, "read": {List, Read}, "write": {List, Read, Write}}},
+}
