@@ -6,13 +6,14 @@ package main
 import (
 	"os"
 
+	"github.com/steppe-project/steppe/agent/client/artifact"
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/command"
 	"github.com/steppe-project/steppe/internal/welcome"
 )
 
 func main() {
-	if driverset.Main(os.Args) || welcome.Main(os.Args) {
+	if driverset.Main(os.Args) || artifact.Main(os.Args) || welcome.Main(os.Args) {
 		return
 	}
 	os.Exit(command.Run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/steppe-project/steppe/agent/client"
+	"github.com/steppe-project/steppe/agent/client/artifact"
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -140,6 +142,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 		}
 		conf.Plugins[p.Name] = driverset.Block{Args: p.Args, Config: m}
 	}
+	conf.Artifacts = artifactConfig(cl.Artifact)
 	conf.ChrootEnv = cl.ChrootEnv
 	conf.Bridge = client.Bridge{
 		Name: cl.BridgeNetworkName, Subnet: cl.BridgeNetworkSubnet, AgentPorts: cl.BridgeNetworkAgentPorts,
@@ -173,4 +176,12 @@ func orDefault(value, def string) string {
 		return def
 	}
 	return value
+}
+
+func artifactConfig(a *config.Artifact) artifact.Config {
+	return artifact.Config{
+		HTTPTimeout: config.Duration(a.HTTPReadTimeout), GitTimeout: config.Duration(a.GitTimeout), StallTimeout: config.Duration(a.StallTimeout),
+		MaxBytes: config.Bytes(a.HTTPMaxSize), MaxUnpacked: config.Bytes(a.MaxUnpacked), MaxFiles: a.MaxFiles,
+		LocalPaths: a.LocalPaths, Env: strings.Fields(strings.ReplaceAll(a.Env, ",", " ")), Unconfined: a.Unconfined,
+	}
 }

@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksFiles):
+		return feature.Variables
 	case slices.ContainsFunc(j.TaskGroups, asksIdentity):
 		return feature.Access
 	case slices.ContainsFunc(j.TaskGroups, asksCatalog):
@@ -50,10 +52,18 @@ const AttrLevel = "steppe.feature_level"
 
 // NodeLevel returns the lowest AttrLevel of agents that run the group rightly; 0 for any agent.
 func (g *TaskGroup) NodeLevel() feature.Level {
-	if asksIdentity(g) {
+	switch {
+	case asksFiles(g):
+		return feature.Variables
+	case asksIdentity(g):
 		return feature.Access
 	}
 	return 0
+}
+
+// asksFiles tells whether a task of the group has artifacts or templates.
+func asksFiles(g *TaskGroup) bool {
+	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && len(t.Artifacts)+len(t.Templates) > 0 })
 }
 
 // asksIdentity tells whether a task of the group gets a token.

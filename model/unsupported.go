@@ -44,7 +44,8 @@ var supported = map[string]string{
 	"DNSConfig":          "Servers Searches Options",
 	"Port":               "Label Value To HostNetwork IgnoreCollision",
 	"Task": `Name Driver User Lifecycle Config Constraints Affinities Env Services Resources RestartPolicy DispatchPayload Meta KillTimeout LogConfig
-		Leader ShutdownDelay KillSignal Identity Identities`,
+		Leader ShutdownDelay KillSignal Identity Identities Artifacts`,
+	"TaskArtifact":     "GetterSource GetterOptions GetterHeaders GetterMode GetterInsecure RelativeDest Chown",
 	"WorkloadIdentity": "Name Audience ChangeMode ChangeSignal Env File Filepath TTL",
 	"TaskLifecycle":    "Hook Sidecar",
 	"Resources":        "CPU Cores MemoryMB Devices NUMA Networks IOPS",
@@ -88,7 +89,6 @@ var refusals = []refusal{
 	{field: "NetworkResource.Mode", accepted: knownNetwork, hint: `write mode = "bridge", "host" or "none"`},
 	{field: "NetworkResource.Device NetworkResource.CIDR NetworkResource.IP NetworkResource.CNI", hint: useNetwork},
 
-	{field: "Task.Artifacts", hint: "fetch it from within the task, in a prestart task for example"},
 	{field: "Task.Templates", hint: "env works; write files from within the task, in a prestart task for example"},
 	{field: "Task.VolumeMounts Task.CSIPluginConfig Task.Schedule WorkloadIdentity.ServiceName WorkloadIdentity.ExtraClaims", hint: usePlain},
 	{field: "Task.ScalingPolicies", hint: "a scaling block of the group scales its count; a task has the cpu and memory that its resources say"},

@@ -16,6 +16,8 @@ const UnlimitedMemory = -1
 // maxPortLabel bounds a port's label, in bytes.
 const maxPortLabel = 64
 
+var foreignSource = regexp.MustCompile(`^(s3|gcs|gs|hg|smb|s?ftp):[:/]`)
+
 var filePerms = regexp.MustCompile(`^[0-7]{3,4}$`)
 
 // networks checks the networks of a group and of its tasks, and returns the labels of the
@@ -193,6 +195,9 @@ func (v *validator) files(p Path, t *Task) {
 		ap := p.Index("artifact", i)
 		if a.GetterSource == "" {
 			v.add(ap, "", "an artifact needs a source")
+		}
+		if kind := foreignSource.FindStringSubmatch(a.GetterSource); kind != nil {
+			v.add(ap.Attr("source"), "use an https address, signed in advance if it is private", "artifacts do not come by %s", kind[1])
 		}
 		v.oneOf(ap.Attr("mode"), a.GetterMode, "any", "file", "dir")
 		v.inside(ap.Attr("destination"), a.RelativeDest)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/artifact"
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/session"
@@ -52,6 +53,7 @@ type Config struct {
 	HostNetworks []*model.HostNetworkInfo
 	HostVolumes  map[string]*model.HostVolumeInfo
 	Bridge       Bridge
+	Artifacts    artifact.Config
 
 	// Overrides of what is found out about the machine; see fingerprint.Config.
 	NetworkInterface   string

@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"github.com/steppe-project/steppe/plugins"
 	"net"
 	"net/netip"
 	"path/filepath"
@@ -11,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // maxCore is the greatest number of a processor core that lists may name.
@@ -46,6 +47,7 @@ func (k *checker) client() {
 		}
 	}
 	k.units()
+	k.artifact(cl.Artifact)
 	k.ranges("client.reserved.cores", cl.Reserved.Cores, 0, maxCore)
 	k.ranges("client.reservable_cores", cl.ReservableCores, 0, maxCore)
 	k.ranges("client.reserved.reserved_ports", cl.Reserved.ReservedPorts, 1, 65535)

@@ -283,6 +283,7 @@ type Client struct {
 	// Default: the servers of /etc/resolv.conf.
 	DNSForwarders []string `hcl:"dns_forwarders,optional"`
 
+	Artifact     *Artifact      `hcl:"artifact,block"`
 	Reserved     *Reserved      `hcl:"reserved,block"`
 	HostVolumes  []*HostVolume  `hcl:"host_volume,block"`
 	HostNetworks []*HostNetwork `hcl:"host_network,block"`

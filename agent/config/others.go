@@ -40,9 +40,9 @@ var others = []other{
 
 	{block: "client", names: "network_speed", why: "bandwidth is not shared out"},
 	{block: "client", names: "cni_path cni_config_dir", why: "the bridge is built in, and no CNI plugin is run"},
-	{block: "client", names: "template artifact", why: "this version refuses jobs with such blocks"},
+	{block: "client", names: "template", why: "this version refuses jobs with such blocks"},
 	{block: "client", names: "host_volumes_dir host_volume_plugin_dir gc_volumes_on_node_gc", why: noVolumes},
-	{block: "client", names: "nomad_service_discovery", why: "this version has no service catalogue"},
+	{block: "client", names: "nomad_service_discovery", why: "the service catalogue is always on"},
 	{block: "client", names: "users alloc_mounts_dir common_plugin_dir", why: "this version has nothing that uses it"},
 	{block: "client", names: "cpu_disable_dmidecode fingerprint client_min_port client_max_port", why: untuned},
 	{block: "client", names: "bind_wildcard_default_host_network", why: "a port's host_network chooses its address"},
@@ -51,6 +51,8 @@ var others = []other{
 	{block: "client", names: "default_ineligible", why: "run steppe node eligibility -disable once the node is there", refuse: true},
 	{block: "client", names: "bridge_network_subnet_ipv6", why: "the bridge has IPv4 only", refuse: true},
 	{block: "client", names: "preferred_address_family", why: "network_interface and host_network choose the addresses", refuse: true, usual: "ipv4"},
+	{block: "client.artifact", names: "gcs_timeout hg_timeout s3_timeout", why: "artifacts come by http, https, git or from local files"},
+	{block: "client.artifact", names: "filesystem_isolation_extra_paths disable_artifact_inspection", why: "a download may read what it needs, and writes only into its task's directory"},
 	{block: "client.reserved", names: "iops", why: "disk operations are not shared out"},
 
 	{block: "tls", names: "tls_prefer_server_cipher_suites", why: "Go's library orders the cipher suites"},

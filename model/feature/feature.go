@@ -105,10 +105,16 @@ const (
 	Services Level = 25
 	// Access keeps tokens, policies and join tokens: older servers would answer everybody.
 	Access Level = 26
+	// Variables keeps variables, and lets tasks have templates and artifacts: older servers would
+	// place them on nodes that start them without their files.
+	Variables Level = 27
+	// Volumes keeps volumes, and lets groups mount them and keep their disks: older servers
+	// would place them away from their data.
+	Volumes Level = 28
 )
 
 // Newest is the level that this binary understands, and all below it.
-const Newest = Access
+const Newest = Volumes
 
 // Description says what a level brings.
 type Description struct {
@@ -146,6 +152,8 @@ func All() []Description {
 		{Counts, "counts", "A count that was scaled stays when a job file is run again with the same count."},
 		{Services, "services", "Services are registered, and have virtual addresses and names."},
 		{Access, "access", "Access control, join tokens and the identities of tasks."},
+		{Variables, "variables", "Variables, templates and artifacts."},
+		{Volumes, "volumes", "Volumes, and disks that stay with their instance."},
 	}
 }
 

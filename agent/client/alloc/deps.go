@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/artifact"
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/hold"
@@ -45,6 +46,8 @@ type Deps struct {
 	Base string
 	// HostEnv is what tasks inherit of the agent's environment.
 	HostEnv map[string]string
+	// Artifacts bounds what tasks fetch.
+	Artifacts artifact.Config
 	// MaxKillTimeout bounds the kill_timeout of jobs.
 	MaxKillTimeout time.Duration
 	// ParallelStarts bounds how many tasks are being started at a time.

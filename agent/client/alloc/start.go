@@ -109,6 +109,9 @@ func (p *startPlan) ready(ctx context.Context) (*driverset.Driver, *plugins.Task
 		return nil, nil, err
 	}
 	given, err := p.r.acquireHold(ctx, p.assigned)
+	if err == nil {
+		err = p.provide(ctx, given)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -149,9 +152,8 @@ func (p *startPlan) await(ctx context.Context) error {
 	return nil
 }
 
-// prepare makes everything the driver needs, and waits for the mark on disk that
-// a start is under way.
-func (p *startPlan) prepare(ctx context.Context, given *hold.Given) (*driverset.Driver, *plugins.TaskConfig, error) {
+// describe finds the task's driver, and gathers what its preparation is given.
+func (p *startPlan) describe(ctx context.Context, given *hold.Given) (*driverset.Driver, *hook.Build, error) {
 	r := p.r
 	if err := r.buildOnce(p.assigned.alloc, given.Bound); err != nil {
 		return nil, nil, err
@@ -164,6 +166,16 @@ func (p *startPlan) prepare(ctx context.Context, given *hold.Given) (*driverset.
 		TaskID: p.id, Alloc: p.assigned.alloc, Job: p.assigned.job, Group: p.assigned.group, Task: p.task,
 		Node: r.deps.Node(), Region: r.deps.Region, Dir: r.dir, Caps: driver.Caps, Schema: driver.Schema, HostEnv: r.deps.HostEnv, Given: given.Task(p.task.Name),
 		Tokens: p.tokenEnv(),
+	}
+	return driver, b, nil
+}
+
+// prepare makes everything the driver needs, and waits for the mark on disk that
+// a start is under way.
+func (p *startPlan) prepare(ctx context.Context, given *hold.Given) (*driverset.Driver, *plugins.TaskConfig, error) {
+	driver, b, err := p.describe(ctx, given)
+	if err != nil {
+		return nil, nil, err
 	}
 	if err := hook.Prepare(ctx, b); err != nil {
 		return nil, nil, err

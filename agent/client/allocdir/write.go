@@ -3,6 +3,7 @@ package allocdir
 import (
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"path"
 	"strings"
@@ -42,6 +43,18 @@ func (d *Dir) WriteSecret(task, name string, data []byte) error {
 	}
 	if err != nil {
 		return errors.Join(err, root.Remove(next))
+	}
+	return nil
+}
+
+// Writable tells why a job may not have a file put at a clean path of its allocation's directory.
+func Writable(task, name string) error {
+	below := func(dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }
+	switch {
+	case !below(task) && !below(Shared):
+		return fmt.Errorf("%q leads out of the task's directory", name)
+	case below(path.Join(task, Private)), below(path.Join(Shared, Logs)):
+		return fmt.Errorf("%q belongs to the agent: choose a destination below local/", name)
 	}
 	return nil
 }

@@ -1,0 +1,81 @@
+package alloc
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/agent/client/artifact"
+	"github.com/steppe-project/steppe/agent/client/hold"
+	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/model"
+)
+
+// provide brings the task's files. It holds no right to start, so it holds up no other task.
+func (p *startPlan) provide(ctx context.Context, given *hold.Given) error {
+	if len(p.task.Artifacts) == 0 {
+		return nil
+	}
+	_, b, err := p.describe(ctx, given)
+	if err == nil {
+		err = hook.Lay(ctx, b)
+	}
+	if err != nil {
+		return err
+	}
+	for i, a := range p.task.Artifacts {
+		if err := p.fetch(ctx, b, i, *a); err != nil {
+			return fmt.Errorf("artifact %s: %w", artifact.Shown(a.GetterSource), err)
+		}
+	}
+	return nil
+}
+
+// fetch fetches an artifact once for an allocation, so that a restart needs no server.
+func (p *startPlan) fetch(ctx context.Context, b *hook.Build, index int, a model.TaskArtifact) (err error) {
+	if a.RelativeDest, err = b.Path(cmp.Or(a.RelativeDest, allocdir.Local)); err != nil {
+		return err
+	}
+	marks := allocdir.Private
+	if strings.HasPrefix(a.RelativeDest+"/", p.task.Name+"/"+allocdir.Secrets+"/") {
+		marks = allocdir.Secrets // a boot empties it
+	}
+	mark := filepath.Join(b.Dir.TaskPath(p.task.Name), marks, ".fetched-"+strconv.Itoa(index))
+	if _, err := os.Lstat(mark); err == nil {
+		return nil
+	}
+	p.r.post(event{task: p.index, note: task.Event("Downloading Artifacts", time.Now(), "Fetching "+artifact.Shown(a.GetterSource))})
+	fill := func(m map[string]string) map[string]string {
+		out := make(map[string]string, len(m))
+		for k, v := range m {
+			out[k] = b.Env.Replace(v)
+		}
+		return out
+	}
+	a.GetterSource, a.GetterOptions, a.GetterHeaders = b.Env.Replace(a.GetterSource), fill(a.GetterOptions), fill(a.GetterHeaders)
+	config := p.r.deps.Artifacts
+	if raw := b.Node.Drivers["raw_exec"]; config.LocalPaths == nil && raw != nil && raw.Healthy {
+		config.LocalPaths = []string{"/"} // jobs can read them anyway
+	}
+	if err := artifact.Fetch(ctx, config, b.Dir, p.task.Name, &a); err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(mark))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := unix.Syncfs(int(dir.Fd())); err != nil { // the mark must not outlive the files in a loss of power
+		return err
+	}
+	return os.Mkdir(mark, 0o700)
+}

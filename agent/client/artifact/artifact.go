@@ -1,0 +1,120 @@
+// Package artifact fetches the files of a task's artifact blocks: by http, https or git, or
+// from the node's disk.
+//
+// Contract and invariants:
+//
+//   - A process of its own downloads and unpacks. Landlock lets it write only to a staging
+//     directory inside the task's.
+//   - Nothing reaches the destination before all of it is verified.
+//   - Headers, passwords and queries are in no error and no process list.
+//
+// Example:
+//
+//	err := artifact.Fetch(ctx, config, dir, "web", &model.TaskArtifact{GetterSource: url, RelativeDest: "web/local"})
+package artifact
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// Config is the operator's word on artifacts. A limit of 0 is none.
+type Config struct {
+	HTTPTimeout, GitTimeout time.Duration
+	// StallTimeout ends a download that gets no byte for so long.
+	StallTimeout          time.Duration
+	MaxBytes, MaxUnpacked int64
+	MaxFiles              int
+	// LocalPaths are the directories of the node that jobs may copy from.
+	LocalPaths []string
+	// Env names variables of the agent that the process gets, besides those for proxies and TLS.
+	Env        []string
+	Unconfined bool
+}
+
+// order is what the process reads from its standard input.
+type order struct {
+	Config   Config
+	Artifact *model.TaskArtifact
+}
+
+// outcome is what it answers. Path is the file or directory that becomes the destination.
+type outcome struct {
+	Path, Error string
+	Permanent   bool
+}
+
+const inherited = "PATH HOME HTTP_PROXY HTTPS_PROXY NO_PROXY http_proxy https_proxy no_proxy SSL_CERT_FILE SSL_CERT_DIR"
+
+// Fetch brings an interpolated artifact to its RelativeDest, a path in the allocation's
+// directory. An error that may go away is plugins.Recoverable.
+func Fetch(ctx context.Context, c Config, dir *allocdir.Dir, task string, a *model.TaskArtifact) error {
+	root, err := dir.Open()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	stage := path.Join(task, allocdir.Private, "artifact")
+	if secrets := path.Join(task, allocdir.Secrets); strings.HasPrefix(a.RelativeDest+"/", secrets+"/") {
+		stage = path.Join(secrets, ".artifact") // a secret touches no other file system
+	}
+	if err := errors.Join(root.RemoveAll(stage), root.Mkdir(stage, 0o700)); err != nil {
+		return plugins.Recoverable(err)
+	}
+	defer root.RemoveAll(stage)
+	got, err := launch(ctx, order{c, a}, filepath.Join(dir.Path(), stage))
+	if err != nil {
+		return err
+	}
+	if !filepath.IsLocal(got) {
+		return fmt.Errorf("%q leads out of the artifact", got)
+	}
+	return install(root, task, path.Join(stage, got), a)
+}
+
+// launch runs the process in stage.
+func launch(ctx context.Context, o order, stage string) (string, error) {
+	input, err := json.Marshal(o)
+	if err != nil {
+		return "", err
+	}
+	cmd := exec.CommandContext(ctx, self, mainArg)
+	if !o.Config.Unconfined {
+		cmd.Args = append(cmd.Args, confineArg)
+	}
+	cmd.Args[0], cmd.Dir, cmd.Stdin, cmd.Env = "steppe", stage, bytes.NewReader(input), []string{"TMPDIR=" + stage}
+	for _, name := range append(strings.Fields(inherited), o.Config.Env...) {
+		if value, ok := os.LookupEnv(name); ok {
+			cmd.Env = append(cmd.Env, name+"="+value)
+		}
+	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // with git
+	output, err := cmd.Output()
+	var out outcome
+	switch {
+	case ctx.Err() != nil:
+		return "", ctx.Err()
+	case err != nil || json.Unmarshal(output, &out) != nil:
+		return "", plugins.Recoverable(fmt.Errorf("the fetching process gave no answer: %v", err))
+	case out.Permanent:
+		return "", errors.New(out.Error)
+	case out.Error != "":
+		return "", plugins.Recoverable(errors.New(out.Error))
+	}
+	return out.Path, nil
+}

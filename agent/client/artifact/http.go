@@ -1,0 +1,94 @@
+package artifact
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"time"
+)
+
+const maxRedirects = 10
+
+// get begins a download. The job's headers go to the source's own server only.
+func (s *source) get(u *url.URL) (io.ReadCloser, error) {
+	req, err := http.NewRequest(http.MethodGet, u.String(), nil)
+	if err != nil {
+		return nil, errors.New("the source is no valid URL")
+	}
+	headers := func(r *http.Request, via []*http.Request) error {
+		r.Header.Del("Referer") // it has the query
+		for name, value := range s.Artifact.GetterHeaders {
+			if r.Header.Del(name); r.URL.Host == s.url.Host && (r.URL.Scheme == s.url.Scheme || r.URL.Scheme == "https") {
+				r.Header.Set(name, value)
+			}
+		}
+		if host := r.Header.Get("Host"); host != "" {
+			r.Host = host
+		}
+		if len(via) >= maxRedirects {
+			return fmt.Errorf("more than %d redirects", maxRedirects)
+		}
+		return nil
+	}
+	client := http.Client{Timeout: s.Config.HTTPTimeout, CheckRedirect: headers, Transport: &http.Transport{
+		Proxy: http.ProxyFromEnvironment, DisableCompression: true, DisableKeepAlives: true, DialContext: s.dial,
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: s.Artifact.GetterInsecure},
+	}}
+	_ = headers(req, nil) // it fails on redirects only
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, passing{errors.Unwrap(err)} // without the URL
+	}
+	if resp.StatusCode != http.StatusOK {
+		resp.Body.Close()
+		return nil, passing{fmt.Errorf("the server answered %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))}
+	}
+	if err := s.downloadBudget().spend(resp.ContentLength); err != nil {
+		return nil, errors.Join(err, resp.Body.Close())
+	}
+	return body{resp.Body}, nil
+}
+
+func (s *source) downloadBudget() *budget {
+	return &budget{limit: s.Config.MaxBytes, unit: "bytes", setting: "http_max_size"}
+}
+
+func (s *source) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := (&net.Dialer{Timeout: s.Config.StallTimeout}).DialContext(ctx, network, address)
+	if err != nil || s.Config.StallTimeout == 0 {
+		return conn, err
+	}
+	return impatient{conn, s.Config.StallTimeout}, nil
+}
+
+// impatient is a connection that gives up a silent server.
+type impatient struct {
+	net.Conn
+	patience time.Duration
+}
+
+func (c impatient) Read(b []byte) (int, error) {
+	_ = c.SetReadDeadline(time.Now().Add(c.patience)) // reading tells of a closed connection
+	n, err := c.Conn.Read(b)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		err = fmt.Errorf("the server sent nothing for %v", c.patience)
+	}
+	return n, err
+}
+
+// body is an answer whose breaking off is worth another try.
+type body struct{ io.ReadCloser }
+
+func (b body) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err != nil && err != io.EOF {
+		err = passing{fmt.Errorf("the download broke off: %w", err)}
+	}
+	return n, err
+}

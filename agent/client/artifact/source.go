@@ -1,0 +1,178 @@
+package artifact
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// source is an address of the form [kind::]URL[//subdirectory][?options].
+type source struct {
+	order
+	kind    string   // http, git or file
+	url     *url.URL // without subdirectory and options
+	subdir  string
+	options map[string]string
+	scp     bool // written as user@host:path, where the path is relative to a home
+}
+
+var (
+	forcedKind = regexp.MustCompile(`^([a-z0-9]+)::(.*)$`)
+	scpAddress = regexp.MustCompile(`^(\w[\w.-]*@[\w.-]+):(.*)$`)
+	gitHosting = regexp.MustCompile(`^((?:github\.com|gitlab\.com|bitbucket\.org)/[^/?]+/[^/?]+)/*([^?]*)(.*)$`)
+	userInfo   = regexp.MustCompile(`://.*@`)
+)
+
+// Shown is a source without what may be secret.
+func Shown(source string) string {
+	source, _, _ = strings.Cut(source, "?")
+	return userInfo.ReplaceAllString(source, "://")
+}
+
+func parse(o order) (*source, error) {
+	s, text := &source{order: o, options: map[string]string{}}, strings.TrimSpace(o.Artifact.GetterSource)
+	if m := forcedKind.FindStringSubmatch(text); m != nil {
+		s.kind, text = m[1], m[2]
+	}
+	if m := scpAddress.FindStringSubmatch(text); m != nil {
+		s.kind, s.scp, text = "git", !strings.HasPrefix(m[2], "/"), "ssh://"+m[1]+"/"+strings.TrimPrefix(m[2], "/")
+	} else if m := gitHosting.FindStringSubmatch(text); m != nil {
+		s.kind, text = "git", "https://"+m[1]+"//"+m[2]+m[3]
+	} else if strings.HasPrefix(text, "/") {
+		text = "file://" + text
+	}
+	var err error
+	if s.url, err = url.Parse(text); err != nil {
+		return nil, errors.New("the source is no valid URL")
+	}
+	if s.kind = cmp.Or(s.kind, s.url.Scheme); s.kind == "https" {
+		s.kind = "http"
+	}
+	if s.url.Scheme == "" || s.kind != "http" && s.kind != "git" && s.kind != "file" {
+		return nil, errors.New("a source begins with https://, http://, git:: or file://")
+	}
+	if before, after, ok := strings.Cut(s.url.Path, "//"); ok {
+		if s.url.Path, s.subdir = before, after; after != "" && !filepath.IsLocal(after) {
+			return nil, fmt.Errorf("the subdirectory %q leads out of the source", after)
+		}
+	}
+	return s, s.readOptions()
+}
+
+// readOptions takes ours out of the query. The rest stays byte for byte, since it may be signed.
+func (s *source) readOptions() error {
+	ours := []string{"archive", "checksum", "filename"}
+	if s.kind == "git" {
+		ours = []string{"ref", "depth", "sshkey"}
+	}
+	block := url.Values{}
+	for name, value := range s.Artifact.GetterOptions {
+		block.Set(name, value)
+	}
+	var rest []string
+	for pair := range strings.SplitSeq(s.url.RawQuery+"&"+block.Encode(), "&") {
+		var err error
+		switch name, value, _ := strings.Cut(pair, "="); {
+		case pair == "":
+		case slices.Contains(ours, name):
+			if s.options[name], err = url.QueryUnescape(value); err != nil {
+				return fmt.Errorf("the option %s is not validly escaped", name)
+			}
+		case s.kind == "http":
+			rest = append(rest, pair)
+		default:
+			return fmt.Errorf("a %s source has no option %q: it has %s", s.kind, name, strings.Join(ours, ", "))
+		}
+	}
+	s.url.RawQuery = strings.Join(rest, "&")
+	return nil
+}
+
+// fetch fills the tree.
+func (s *source) fetch() error {
+	if s.kind == "git" {
+		return s.clone()
+	}
+	check, err := s.checksum()
+	if err != nil {
+		return err
+	}
+	in, err := s.open(s.url)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	// A download has no mode, and is often the task's command.
+	mode := os.FileMode(0o755)
+	if f, ok := in.(*os.File); ok {
+		info, err := f.Stat()
+		switch {
+		case err != nil:
+			return err
+		case info.IsDir() && check.want == "":
+			return os.CopyFS(tree, os.DirFS(f.Name()))
+		case !info.Mode().IsRegular():
+			return errors.New("it is no regular file")
+		}
+		mode = info.Mode().Perm() | 0o644
+	}
+	f, err := os.OpenFile(download, os.O_RDWR|os.O_CREATE|os.O_TRUNC, mode)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	size, err := io.Copy(io.MultiWriter(f, check), s.downloadBudget().of(in))
+	if err = cmp.Or(err, check.verify()); err != nil {
+		return err
+	}
+	return s.unpack(io.NewSectionReader(f, 0, size), mode)
+}
+
+// name is what the fetched file is called.
+func (s *source) name() string {
+	if name := path.Base(cmp.Or(s.options["filename"], s.url.Path)); name != "." && filepath.IsLocal(name) {
+		return name
+	}
+	return "index.html"
+}
+
+func (s *source) open(u *url.URL) (io.ReadCloser, error) {
+	if u.Scheme != "file" {
+		return s.get(u)
+	}
+	root, rel, err := s.local(u)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	return root.OpenFile(rel, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+}
+
+// local finds a path of the node below a directory that the operator has opened to jobs.
+func (s *source) local(u *url.URL) (*os.Root, string, error) {
+	if u.Host != "" && u.Host != "localhost" {
+		return nil, "", errors.New("a file's source has an absolute path: file:///srv/app.tar")
+	}
+	real, err := filepath.EvalSymlinks(u.Path)
+	if err != nil {
+		real = u.Path // opening says why, where the job may know
+	}
+	for _, dir := range s.Config.LocalPaths {
+		if dir, err := filepath.EvalSymlinks(dir); err == nil {
+			if rel, err := filepath.Rel(dir, real); err == nil && filepath.IsLocal(rel) {
+				root, err := os.OpenRoot(dir)
+				return root, rel, err
+			}
+		}
+	}
+	return nil, "", fmt.Errorf("jobs may not copy this path of the node: allow it with client { artifact { local_paths = [%q] } }", path.Dir(u.Path))
+}

@@ -1,0 +1,188 @@
+package artifact
+
+import (
+	"archive/tar"
+	"archive/zip"
+	"bufio"
+	"cmp"
+	"compress/bzip2"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+	"github.com/ulikunitz/xz"
+)
+
+// formats are the endings of archives, the longer first. Those with a t are tars.
+var formats = strings.Fields("tar.gz tar.bz2 tar.xz tar.zst tgz tbz2 txz tzst tar zip gz bz2 xz zst")
+
+// maxLink bounds the target of a link in a zip.
+const maxLink = 4096
+
+// budget is one of the operator's limits.
+type budget struct {
+	limit, used   int64
+	unit, setting string
+}
+
+func (b *budget) spend(n int64) error {
+	if b.used += n; b.limit > 0 && b.used > b.limit {
+		return fmt.Errorf("it has more than %d %s: the limit is client { artifact { %s } }", b.limit, b.unit, b.setting)
+	}
+	return nil
+}
+
+func (b *budget) Write(p []byte) (int, error) { return len(p), b.spend(int64(len(p))) }
+
+// of counts what is read from r.
+func (b *budget) of(r io.Reader) io.Reader { return io.TeeReader(r, b) }
+
+// format is that of the option archive, else of the file's name; "" for no archive.
+func (s *source) format() (string, error) {
+	option := strings.ToLower(cmp.Or(s.options["archive"], "true"))
+	if slices.Contains(formats, option) {
+		return option, nil
+	}
+	on, err := strconv.ParseBool(option)
+	if err != nil {
+		return "", fmt.Errorf("archive = %q: write false, or one of %s", option, strings.Join(formats, ", "))
+	}
+	for _, format := range formats {
+		if on && strings.HasSuffix(strings.ToLower(s.url.Path), "."+format) {
+			return format, nil
+		}
+	}
+	return "", nil
+}
+
+// unpacker writes entries into the tree.
+type unpacker struct {
+	root         *os.Root
+	bytes, files *budget
+}
+
+// unpack makes the tree of the download.
+func (s *source) unpack(in *io.SectionReader, mode fs.FileMode) error {
+	format, err := s.format()
+	if err != nil {
+		return err
+	}
+	if format == "" && os.Rename(download, path.Join(tree, s.name())) == nil {
+		return nil // else it is copied: the first Landlock allows no renaming
+	}
+	root, err := os.OpenRoot(tree)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	u := unpacker{root, &budget{limit: s.Config.MaxUnpacked, unit: "bytes", setting: "decompression_size_limit"},
+		&budget{limit: int64(s.Config.MaxFiles), unit: "files", setting: "decompression_file_count_limit"}}
+	plain, err := decompress(bufio.NewReader(in), format)
+	switch {
+	case err != nil:
+	case format == "zip":
+		err = u.zip(in)
+	case strings.HasPrefix(format, "t"):
+		err = u.tar(plain)
+	default:
+		err = u.put(&tar.Header{Typeflag: tar.TypeReg, Name: strings.TrimSuffix(s.name(), "."+format), Mode: int64(mode)}, plain)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot unpack it as %s: %w", format, err)
+	}
+	return nil
+}
+
+func decompress(r io.Reader, format string) (io.Reader, error) {
+	switch {
+	case strings.HasSuffix(format, "gz"):
+		return gzip.NewReader(r)
+	case strings.HasSuffix(format, "bz2"):
+		return bzip2.NewReader(r), nil
+	case strings.HasSuffix(format, "xz"):
+		return xz.NewReader(r)
+	case strings.HasSuffix(format, "zst"):
+		return zstd.NewReader(r)
+	}
+	return r, nil
+}
+
+func (u unpacker) tar(r io.Reader) error {
+	for entries := tar.NewReader(r); ; {
+		h, err := entries.Next()
+		if err == io.EOF {
+			_, err = io.Copy(u.bytes, r) // the compression's checksum comes last
+			return err
+		}
+		if err == nil && h.Typeflag != tar.TypeXGlobalHeader {
+			err = u.put(h, entries)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (u unpacker) zip(in *io.SectionReader) error {
+	archive, err := zip.NewReader(in, in.Size())
+	if err != nil {
+		return err
+	}
+	for _, f := range archive.File {
+		content, err := f.Open()
+		if err != nil {
+			return err
+		}
+		// Windows writes backslashes, and no modes.
+		h := &tar.Header{Typeflag: tar.TypeReg, Name: strings.ReplaceAll(f.Name, `\`, "/"), Mode: int64(cmp.Or(f.Mode().Perm(), 0o644)), ModTime: f.Modified}
+		if f.Mode().IsDir() || strings.HasSuffix(h.Name, "/") {
+			h.Typeflag = tar.TypeDir
+		} else if f.Mode()&fs.ModeSymlink != 0 {
+			var target []byte
+			target, err = io.ReadAll(io.LimitReader(content, maxLink))
+			h.Typeflag, h.Linkname = tar.TypeSymlink, string(target)
+		}
+		if err := errors.Join(err, u.put(h, content), content.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// put writes one entry, without owner and set-id bits.
+func (u unpacker) put(h *tar.Header, content io.Reader) error {
+	name := path.Clean(h.Name)
+	if !filepath.IsLocal(name) || h.Typeflag == tar.TypeSymlink && (path.IsAbs(h.Linkname) || !filepath.IsLocal(path.Join(path.Dir(name), h.Linkname))) {
+		return fmt.Errorf("the entry %q leads out of the destination", h.Name)
+	}
+	if err := errors.Join(u.files.spend(1), u.root.MkdirAll(path.Dir(name), 0o755)); err != nil {
+		return err
+	}
+	if h.Typeflag == tar.TypeDir {
+		return u.root.MkdirAll(name, 0o755)
+	}
+	_ = u.root.Remove(name) // a later entry replaces an earlier one
+	switch h.Typeflag {
+	case tar.TypeSymlink:
+		return u.root.Symlink(h.Linkname, name)
+	case tar.TypeLink:
+		return u.root.Link(h.Linkname, name)
+	case tar.TypeReg, tar.TypeGNUSparse:
+		f, err := u.root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fs.FileMode(h.Mode).Perm())
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(f, u.bytes.of(content))
+		return errors.Join(err, f.Close(), u.root.Chtimes(name, h.ModTime, h.ModTime))
+	}
+	return fmt.Errorf("the entry %q is no file, directory or link", h.Name)
+}

@@ -1,0 +1,29 @@
+package hook
+
+import (
+	"context"
+	"path"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// Lay makes a task's environment and directories, for the files that it gets before Prepare.
+func Lay(ctx context.Context, b *Build) error {
+	b.Config, b.Env = &plugins.TaskConfig{}, NewEnv(b)
+	return directories(ctx, b)
+}
+
+// Path turns a destination of the job file into a path in the allocation's directory.
+// An absolute one counts from the task's directory.
+func (b *Build) Path(destination string) (string, error) {
+	name := path.Clean(b.Env.Replace(destination))
+	rel, onMachine := strings.CutPrefix(name, b.Dir.Path()+"/")
+	if name = strings.TrimPrefix(name, "/"); strings.HasPrefix(name+"/", allocdir.Shared+"/") && isolated(b.Caps) {
+		rel = name // where such a task sees it
+	} else if !onMachine {
+		rel = path.Join(b.Task.Name, name)
+	}
+	return rel, allocdir.Writable(b.Task.Name, rel)
+}
