@@ -33,8 +33,9 @@ const methodPrefix = "/steppe/"
 // conn is the connection to one agent; it reconnects by itself. It implements
 // Caller.
 type conn struct {
-	addr string // for messages
-	cc   *grpc.ClientConn
+	addr   string // for messages
+	cc     *grpc.ClientConn
+	tunnel bool // the other side is a node
 
 	mu      sync.Mutex
 	dialErr error // why the last attempt failed, for words
@@ -46,7 +47,7 @@ type conn struct {
 // keep-alive of its own (the connection that carries it has) and never idles,
 // because its dial works once.
 func newConn(addr string, tunnel bool, dial func(context.Context) (net.Conn, error)) (*conn, error) {
-	c := &conn{addr: addr}
+	c := &conn{addr: addr, tunnel: tunnel}
 	opts := []grpc.DialOption{
 		grpc.WithTransportCredentials(connCredentials{}),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -162,7 +163,7 @@ func (c *conn) invoke(ctx context.Context, spec Spec, hopped bool, req, resp any
 		ctx = outgoing(ctx, hopKey, "1")
 	}
 	var trailer metadata.MD
-	err := c.cc.Invoke(ctx, methodPrefix+spec.Name, req, resp, grpc.Trailer(&trailer))
+	err := c.cc.Invoke(c.credit(ctx), methodPrefix+spec.Name, req, resp, grpc.Trailer(&trailer))
 	return fromStatus(ctx, err, trailer)
 }
 
@@ -187,7 +188,7 @@ func (c *conn) open(ctx context.Context, path string) (*clientWire, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	st, err := c.cc.NewStream(ctx, &streamDesc, path)
+	st, err := c.cc.NewStream(c.credit(ctx), &streamDesc, path)
 	if err != nil {
 		cancel()
 		return nil, fromStatus(ctx, err, nil)

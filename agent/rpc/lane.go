@@ -21,7 +21,7 @@ import (
 // connection: a stream for each cost more than what the leader does for them. It
 // is opened beside the first such call and used once it is open; until then, and
 // where the other side knows no lanes, calls go as streams of their own.
-var laneMethod = StreamMethod[lane.Frame, lane.Frame]{Name: "Agent.Lane", Inside: true}
+var laneMethod = StreamMethod[lane.Frame, lane.Frame]{Name: "Agent.Lane", Inside: true, Needs: Public}
 
 // lanes is a connection's lane, and what is known about the other side.
 type lanes struct {
@@ -43,7 +43,7 @@ func suits(ctx context.Context, spec Spec) bool {
 
 // byLane does an exchange by the lane; lane.ErrNone when it has to go another way.
 func (c *conn) byLane(ctx context.Context, spec Spec, hopped bool, req, resp any) error {
-	if !suits(ctx, spec) {
+	if !suits(ctx, spec) || !selfContained(ctx, req) {
 		return lane.ErrNone
 	}
 	l := c.lane()

@@ -51,6 +51,8 @@ type Spec struct {
 	Keyed bool
 	// Inside methods are for agents of the server's own region only.
 	Inside bool
+	// Needs says who may call.
+	Needs Needs
 }
 
 // KeyedRequest is implemented by requests of Keyed methods.
@@ -77,6 +79,7 @@ type Method[Req, Resp any] struct {
 	Idempotent bool
 	Keyed      bool
 	Inside     bool
+	Needs      Needs
 }
 
 // Spec returns the method without its types.
@@ -100,11 +103,12 @@ type StreamMethod[In, Out any] struct {
 	Name    string
 	Forward Forward
 	Inside  bool
+	Needs   Needs
 }
 
 // Spec returns the method without its types.
 func (m StreamMethod[In, Out]) Spec() Spec {
-	return Spec{Name: m.Name, Forward: m.Forward, Inside: m.Inside}
+	return Spec{Name: m.Name, Forward: m.Forward, Inside: m.Inside, Needs: m.Needs}
 }
 
 // Open starts the stream. Cancelling ctx ends it; the caller must cancel ctx or

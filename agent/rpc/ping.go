@@ -3,7 +3,7 @@ package rpc
 import "github.com/tinylib/msgp/msgp"
 
 // Ping is answered by every Server: it tells that the agent is reached and runs.
-var Ping = Method[Nothing, Nothing]{Name: "Agent.Ping", Idempotent: true}
+var Ping = Method[Nothing, Nothing]{Name: "Agent.Ping", Idempotent: true, Needs: Public}
 
 // Nothing is a message without content. What a later version may put in is
 // skipped.

@@ -154,6 +154,10 @@ func (s *Server) passToRegion(st grpc.ServerStream, way *wayTo, name string, md 
 	if err != nil {
 		return err
 	}
+	client := peerOf(st.Context()).Role == RoleClient // the other region sees this server's certificate
+	if client && (h.spec.Inside || h.spec.Needs.ofAgents()) {
+		return errNoServer
+	}
 	ctx := outgoing(st.Context(), regionKey, way.region, regionHopKey, "1")
 	if len(md.Get(staleKey)) > 0 {
 		ctx = outgoing(ctx, staleKey, "1")
@@ -178,10 +182,13 @@ func (s *Server) passToRegion(st grpc.ServerStream, way *wayTo, name string, md 
 	}
 	defer in.free()
 	spec := h.spec
-	if spec.Keyed {
+	if spec.Keyed || client {
 		req := h.newReq()
 		if err := in.decode(req); err != nil {
 			return model.Errorf(model.CodeInvalid, "%s: %w", name, err)
+		}
+		if client && spec.needs(req).ofAgents() {
+			return errNoServer
 		}
 		spec = spec.of(req)
 	}

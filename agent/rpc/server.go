@@ -32,6 +32,8 @@ type Config struct {
 	Regions Regions
 	// Tunnels are the nodes connected here; nil when the agent is no server.
 	Tunnels *Tunnels
+	// Guard checks every call against its method's Needs; nil checks no token.
+	Guard Guard
 	// Logger gets broken connections and panics; required.
 	Logger *slog.Logger
 }
@@ -81,6 +83,9 @@ func (s *Server) register(spec Spec, h *handler) {
 	defer s.mu.Unlock()
 	if _, taken := s.handlers[spec.Name]; taken || spec.Name == "" {
 		panic(fmt.Sprintf("rpc: method name %q is empty or taken", spec.Name))
+	}
+	if s.cfg.Guard != nil {
+		s.intercept(h)
 	}
 	s.handlers[spec.Name] = h
 }
@@ -206,6 +211,9 @@ func (s *Server) dispatch(st grpc.ServerStream) (err error) {
 	defer s.contain(path, &err)
 	name := strings.TrimPrefix(path, methodPrefix)
 	md, _ := metadata.FromIncomingContext(st.Context())
+	if err := admitHeaders(peerOf(st.Context()), md); err != nil {
+		return err
+	}
 	if done, err := s.border(st, name, md); done || err != nil {
 		return err
 	}
@@ -279,6 +287,17 @@ func (s *Server) dispatchCall(ctx context.Context, h *handler, in *frame, hopped
 		}
 		return h.unary(ctx, req)
 	}
+	if PeerOf(ctx).Role == RoleClient {
+		if hopped {
+			return nil, errNoServer
+		}
+		if err := decode(); err != nil {
+			return nil, err
+		}
+		if err := s.admitPeer(ctx, h.spec, req); err != nil {
+			return nil, err
+		}
+	}
 	isStale := false
 	if h.spec.Forward == LeaderOrStale {
 		if err := decode(); err != nil {
@@ -314,6 +333,9 @@ func (s *Server) dispatchStream(ctx context.Context, st grpc.ServerStream, h *ha
 			return notLeader(h.spec.Name)
 		}
 		return here()
+	}
+	if PeerOf(ctx).Role == RoleClient && h.spec.Needs.ofAgents() {
+		return errNoServer
 	}
 	// Opening waits for a leader; once messages flow nothing is repeated.
 	leader, err := follow(ctx, s, h.spec,

@@ -22,7 +22,7 @@ import (
 //
 // A nested connection gets gRPC's flow control, streams and errors. Replies framed in the
 // session stream would need their own.
-var tunnelMethod = StreamMethod[tunnelFrame, tunnelFrame]{Name: "Agent.Tunnel", Inside: true}
+var tunnelMethod = StreamMethod[tunnelFrame, tunnelFrame]{Name: "Agent.Tunnel", Inside: true, Needs: NodeOnly}
 
 // tunnelFrame is one message of a tunnel: an array of node id, secret, data.
 type tunnelFrame struct {

@@ -328,7 +328,7 @@ func (s *Server) passToNode(st grpc.ServerStream, nodeID, name string) error {
 	if err != nil {
 		return err
 	}
-	out, err := c.open(st.Context(), methodPrefix+name)
+	out, err := c.open(s.vouch(st.Context()), methodPrefix+name)
 	if err != nil {
 		return err
 	}

@@ -9,8 +9,8 @@ import (
 
 // A node asks these before it signals a task that had services.
 var (
-	CatalogWithdrawn = rpc.Method[WithdrawnRequest, WithdrawnResponse]{Name: "Catalog.Withdrawn", Idempotent: true, Inside: true}
-	CatalogReached   = rpc.Method[ReachedRequest, CountResponse]{Name: "Catalog.Reached", Idempotent: true, Inside: true}
+	CatalogWithdrawn = rpc.Method[WithdrawnRequest, WithdrawnResponse]{Name: "Catalog.Withdrawn", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
+	CatalogReached   = rpc.Method[ReachedRequest, CountResponse]{Name: "Catalog.Reached", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
 
 // CatalogUpdate is what nodes need of the catalogue, or a change of it. Rows apply in order.

@@ -9,7 +9,7 @@ import (
 //go:generate go tool msgp -file identity.go -tests=false -io=false
 
 // IdentitySign is answered by any server, from its own state.
-var IdentitySign = rpc.Method[IdentityRequest, IdentityResponse]{Name: "Identity.Sign", Idempotent: true, Inside: true}
+var IdentitySign = rpc.Method[IdentityRequest, IdentityResponse]{Name: "Identity.Sign", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 
 // IdentityRequest asks for the token of one identity of a task on the asking node.
 type IdentityRequest struct {

@@ -35,6 +35,6 @@ type KeyringResponse struct{ Members []*KeyringMember }
 // Cluster keys. AgentKeyring is answered by one agent for itself, Keyring by a
 // server for all agents of all regions.
 var (
-	AgentKeyring = rpc.Method[KeyringRequest, KeyringResponse]{Name: "Agent.Keyring", Idempotent: true, Inside: true}
-	Keyring      = rpc.Method[KeyringRequest, KeyringResponse]{Name: "Operator.Keyring", Idempotent: true}
+	AgentKeyring = rpc.Method[KeyringRequest, KeyringResponse]{Name: "Agent.Keyring", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	Keyring      = rpc.Method[KeyringRequest, KeyringResponse]{Name: "Operator.Keyring", Idempotent: true, Needs: rpc.Management.Audited()}
 )

@@ -42,6 +42,7 @@ type NodeDown struct {
 	Reported   *NodeReported
 	Move       *NodeMove
 	Catalog    *CatalogUpdate `msg:",omitempty"` // to nodes with model.AttrServices
+	Guarded    bool           `msg:",omitempty"` // beside any of these: access control is on
 }
 
 // NodeRegistered answers NodeRegister once the node is in the state.

@@ -592,12 +592,16 @@ func (z NodeAwayResponse) Msgsize() (s int) {
 func (z *NodeDown) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Catalog == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Guarded == false {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -674,6 +678,11 @@ func (z *NodeDown) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Guarded"
+			o = append(o, 0xa7, 0x47, 0x75, 0x61, 0x72, 0x64, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Guarded)
 		}
 	}
 	return
@@ -880,6 +889,12 @@ func (z *NodeDown) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Guarded":
+			z.Guarded, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Guarded")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -930,6 +945,7 @@ func (z *NodeDown) Msgsize() (s int) {
 	} else {
 		s += z.Catalog.Msgsize()
 	}
+	s += 8 + msgp.BoolSize
 	return
 }
 

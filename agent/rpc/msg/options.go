@@ -53,6 +53,7 @@ type WriteOptions struct {
 	Namespace string
 	AuthToken string
 	RequestID string
+	From      string `msg:",omitempty"` // the user's address, for the audit log
 }
 
 // RequestRegion is the region that must answer.

@@ -9,7 +9,7 @@ import (
 //go:generate go tool msgp -file raft.go -tests=false -io=false
 
 // RaftStats asks a server for its place in the log; the leader's autopilot does.
-var RaftStats = rpc.Method[Empty, RaftStatsResponse]{Name: "Status.Raft", Idempotent: true, Inside: true}
+var RaftStats = rpc.Method[Empty, RaftStatsResponse]{Name: "Status.Raft", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 
 // RaftStatsResponse is a server's place in the log.
 type RaftStatsResponse struct {
@@ -111,7 +111,7 @@ type FeatureActivateResponse struct {
 
 // StateHash asks a server for the digest of its own state: servers that have
 // applied the same log up to the same index have the same.
-var StateHash = rpc.Method[StatusRequest, StateHashResponse]{Name: "Operator.StateHash", Idempotent: true}
+var StateHash = rpc.Method[StatusRequest, StateHashResponse]{Name: "Operator.StateHash", Idempotent: true, Needs: operatorRead}
 
 // StateHashResponse is one server's state at one index.
 type StateHashResponse struct {

@@ -1,0 +1,259 @@
+package rpc
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// Guard is access control. A Server asks it at two places:
+//
+//   - A client's certificate is checked where its call arrives (admitPeer), because a
+//     forwarded call has the certificate of a server.
+//   - A token is checked where the call is answered (intercept), whichever way it came.
+//     A certificate adds nothing to the rights of a token.
+type Guard interface {
+	// Resolve returns whom a secret stands for; "" is the anonymous caller.
+	Resolve(ctx context.Context, secret string) (*acl.Principal, error)
+	// Judge refuses a request whose principal lacks what it needs.
+	Judge(ctx context.Context, who *acl.Principal, needs Needs, req any) error
+	// Record notes a write and its result.
+	Record(ctx context.Context, who *acl.Principal, action string, req any, result error)
+}
+
+// Blocking is implemented by reads that may wait for a change.
+type Blocking interface {
+	Blocks() bool
+}
+
+// recheckEvery is how often the rights of a waiting call are checked again.
+const recheckEvery = time.Second
+
+// nobody is the principal where no token counts.
+var nobody = &acl.Principal{Kind: acl.KindAnonymous}
+
+var errNoServer = model.Errorf(model.CodeDenied, "Permission denied: this needs a server, and the certificate is a client's")
+
+// admitHeaders refuses a client that routes its call as servers do.
+func admitHeaders(peer Peer, md metadata.MD) error {
+	if peer.Role == RoleClient && len(md[hopKey])+len(md[nodeKey])+len(md[regionHopKey]) > 0 {
+		return errNoServer
+	}
+	return nil
+}
+
+// admitPeer refuses a client that calls a server's method, or speaks for another node.
+func (s *Server) admitPeer(ctx context.Context, spec Spec, req Message) error {
+	peer, needs := PeerOf(ctx), spec.needs(req)
+	switch {
+	case peer.Role != RoleClient || !needs.ofAgents():
+		return nil
+	case needs.Who == WhoServer:
+		return errNoServer
+	case peer.AgentID == "" || s.cfg.Guard == nil: // an operator's certificate names no node: its secret does
+		return nil
+	}
+	var about any = req
+	if f, ok := req.(*tunnelFrame); ok {
+		about = NodeHello{NodeID: f.nodeID}
+	}
+	return s.cfg.Guard.Judge(ctx, &acl.Principal{Kind: acl.KindNode, ID: peer.AgentID}, needs, about)
+}
+
+// Pass is one request under guard. As a context it has the caller's present rights.
+type Pass struct {
+	context.Context
+	guard   Guard
+	needs   Needs
+	action  string
+	req     any
+	vouched *acl.Principal
+	who     atomic.Pointer[acl.Principal]
+	noted   atomic.Bool
+}
+
+// Enter checks a request. The caller hands the result to Finish, also a refusal.
+func Enter(ctx context.Context, g Guard, needs Needs, action string, req any) (*Pass, error) {
+	if r, ok := req.(Credited); ok && CredentialOf(ctx) == (Credential{}) {
+		ctx = WithCredential(ctx, r.Credential())
+	}
+	p := &Pass{Context: ctx, guard: g, needs: needs, action: action, req: req, vouched: vouched(ctx)}
+	p.who.Store(nobody)
+	return p, p.check()
+}
+
+// Value implements context.Context.
+func (p *Pass) Value(key any) any {
+	if key == (principalCtx{}) {
+		return p.who.Load()
+	}
+	return p.Context.Value(key)
+}
+
+func (p *Pass) check() (err error) {
+	if p.needs.Who == WhoPublic {
+		return nil
+	}
+	who := p.vouched
+	if who == nil {
+		if who, err = p.guard.Resolve(p.Context, CredentialOf(p.Context).Secret); err != nil {
+			return err
+		}
+	}
+	p.who.Store(who)
+	return p.guard.Judge(p.Context, who, p.needs, p.req)
+}
+
+// Finish records the result of an audited request, once. A server records what it vouches for.
+func (p *Pass) Finish(result error) {
+	if p.needs.audited && p.vouched == nil && model.CodeOf(result) != model.CodeNotLeader && !p.noted.Swap(true) {
+		p.guard.Record(p.Context, p.who.Load(), p.action, p.req, result)
+	}
+}
+
+// Hold runs a long request, and ends it when its caller loses the right to it.
+func (p *Pass) Hold(run func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(p)
+	defer cancel(nil)
+	var again func()
+	again = func() {
+		if ctx.Err() != nil {
+			return
+		}
+		p.Finish(nil) // a command may run for days
+		if err := p.check(); err != nil {
+			cancel(err)
+			return
+		}
+		time.AfterFunc(recheckEvery, again)
+	}
+	defer time.AfterFunc(recheckEvery, again).Stop()
+	err := run(ctx)
+	if p.Err() == nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// intercept puts the guard before a handler. Nothing else keeps the bare handler.
+func (s *Server) intercept(h *handler) {
+	if bare := h.unary; bare != nil {
+		h.unary = func(ctx context.Context, req Message) (Message, error) { return s.guardCall(ctx, h.spec, req, bare) }
+	} else if bare := h.stream; h.spec.Needs.Who != WhoPublic {
+		h.stream = func(ctx context.Context, w Wire) error { return s.guardStream(ctx, h, w, bare) }
+	}
+}
+
+func (s *Server) enter(ctx context.Context, spec Spec, req Message) (*Pass, error) {
+	needs := spec.needs(req)
+	needs.audited = needs.audited || spec.Forward == Leader && !needs.unaudited
+	return Enter(ctx, s.cfg.Guard, needs, spec.Name, req)
+}
+
+func (s *Server) guardCall(ctx context.Context, spec Spec, req Message, bare func(context.Context, Message) (Message, error)) (out Message, err error) {
+	if spec.needs(req).ofAgents() {
+		return bare(WithPrincipal(ctx, nobody), req)
+	}
+	p, err := s.enter(ctx, spec, req)
+	defer func() { p.Finish(err) }()
+	if err != nil {
+		return nil, err
+	}
+	if r, ok := req.(Blocking); !ok || !r.Blocks() {
+		return bare(p, req)
+	}
+	err = p.Hold(func(ctx context.Context) (err error) {
+		if out, err = bare(ctx, req); err != nil {
+			return err
+		}
+		return p.check()
+	})
+	return out, err
+}
+
+// guardStream judges a stream by its first message.
+func (s *Server) guardStream(ctx context.Context, h *handler, w Wire, bare func(context.Context, Wire) error) (err error) {
+	first, err := w.Recv(h.newReq)
+	if err != nil {
+		return err
+	}
+	guarded := &guardedWire{Wire: w, first: first}
+	if h.spec.needs(first).ofAgents() {
+		if err := s.admitPeer(ctx, h.spec, first); err != nil {
+			return err
+		}
+		return bare(WithPrincipal(ctx, nobody), guarded)
+	}
+	p, err := s.enter(ctx, h.spec, first)
+	defer func() { p.Finish(err) }()
+	if err != nil {
+		return err
+	}
+	if h.spec.Forward == Leader { // a restore may replace the token that began it
+		return bare(p, guarded)
+	}
+	guarded.pass = p
+	return p.Hold(func(ctx context.Context) error { return bare(ctx, guarded) })
+}
+
+// guardedWire gives the first message back, and sends nothing to a caller without the right.
+type guardedWire struct {
+	Wire
+	first Message
+	pass  *Pass
+}
+
+func (w *guardedWire) Recv(empty func() Message) (Message, error) {
+	if m := w.first; m != nil {
+		w.first = nil
+		return m, nil
+	}
+	return w.Wire.Recv(empty)
+}
+
+func (w *guardedWire) Send(m Message) error {
+	if w.pass != nil {
+		if err := w.pass.check(); err != nil {
+			return err
+		}
+	}
+	return w.Wire.Send(m)
+}
+
+// vouch names the caller of what another server passes to a node. The node judges it.
+func (s *Server) vouch(ctx context.Context) context.Context {
+	if s.cfg.Guard == nil {
+		return ctx
+	}
+	who, err := s.cfg.Guard.Resolve(ctx, CredentialOf(ctx).Secret)
+	if err != nil {
+		who = nobody
+	}
+	return WithPrincipal(ctx, who)
+}
+
+// Listed is a registered method, for the table of permissions.
+type Listed struct {
+	Spec
+	Stream     bool
+	NewRequest func() Message
+}
+
+// Methods lists the registered methods by name.
+func (s *Server) Methods() []Listed {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	var out []Listed
+	for _, name := range slices.Sorted(maps.Keys(s.handlers)) {
+		h := s.handlers[name]
+		out = append(out, Listed{h.spec, h.stream != nil, h.newReq})
+	}
+	return out
+}

@@ -1,0 +1,93 @@
+package msg
+
+import (
+	"cmp"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// What many methods need.
+var (
+	nodeRead      = rpc.Can(acl.Node, acl.Read)
+	nodeWrite     = rpc.Can(acl.Node, acl.Write)
+	operatorRead  = rpc.Can(acl.Operator, acl.Read)
+	operatorWrite = rpc.Can(acl.Operator, acl.Write)
+)
+
+// These need a capability in a namespace; rpc.Scope says in which.
+func named(anyOf ...acl.Capability) rpc.Needs  { return rpc.Can(acl.Namespace, anyOf...) }
+func object(anyOf ...acl.Capability) rpc.Needs { return named(anyOf...).In(rpc.ScopeObject) }
+func list(anyOf ...acl.Capability) rpc.Needs   { return named(anyOf...).In(rpc.ScopeList) }
+func rows(anyOf ...acl.Capability) rpc.Needs   { return named(anyOf...).In(rpc.ScopeRows) }
+
+func when(is bool, then, usual rpc.Needs) rpc.Needs {
+	if is {
+		return then
+	}
+	return usual
+}
+
+// Needs implements rpc.Varying: an id selects rows whatever namespace the request names.
+func (r *AllocListRequest) Needs(usual rpc.Needs) rpc.Needs {
+	return when(r.NodeID != "" || r.EvalID != "" || r.DeploymentID != "", usual.In(rpc.ScopeRows), usual)
+}
+
+// Needs implements rpc.Varying: an allocation has its own namespace.
+func (r *ServiceQuery) Needs(usual rpc.Needs) rpc.Needs {
+	return when(r.AllocID != "", usual.In(rpc.ScopeRows), usual)
+}
+
+// Needs implements rpc.Varying: one allocation belongs to its namespace.
+func (r *ClientGCRequest) Needs(usual rpc.Needs) rpc.Needs {
+	return when(r.AllocID != "", object(acl.SubmitJob).Audited(), usual)
+}
+
+// Needs implements rpc.Varying: a request without Meta only reads.
+func (r *NodeMetaRequest) Needs(usual rpc.Needs) rpc.Needs {
+	return when(len(r.Meta) == 0, nodeRead, usual)
+}
+
+// Needs implements rpc.Varying: a server that leaves has no token. No route sets Leaving.
+func (r *RaftPeerRequest) Needs(usual rpc.Needs) rpc.Needs {
+	return when(r.Leaving, rpc.ServerOnly, usual)
+}
+
+// Needs implements rpc.Varying: the first region has checked the token. No route sets Within.
+func (r *KeyringRequest) Needs(usual rpc.Needs) rpc.Needs {
+	return when(r.Within, rpc.ServerOnly, usual)
+}
+
+// Blocks implements rpc.Blocking.
+func (o *QueryOptions) Blocks() bool { return o.MinIndex > 0 }
+
+// Credential implements rpc.Credited.
+func (o *QueryOptions) Credential() rpc.Credential { return rpc.Credential{Secret: o.AuthToken} }
+
+// Credential implements rpc.Credited.
+func (o *WriteOptions) Credential() rpc.Credential {
+	return rpc.Credential{Secret: o.AuthToken, From: o.From}
+}
+
+func (o *QueryOptions) dropToken() { o.AuthToken = "" }
+func (o *WriteOptions) dropToken() { o.AuthToken = "" }
+
+// Start returns the request within the first message of a stream, else req itself.
+func Start(req any) any {
+	switch r := req.(type) {
+	case *ExecInput:
+		return cmp.Or(r.Start, new(ExecStart))
+	case *ForwardData:
+		return cmp.Or(r.Start, new(ForwardStart))
+	case *ImageLoadPart:
+		return cmp.Or(r.Start, new(ImageLoadStart))
+	}
+	return req
+}
+
+// DropToken takes the secret out of a request that goes to a node.
+func DropToken(req any) {
+	if r, ok := Start(req).(interface{ dropToken() }); ok {
+		r.dropToken()
+	}
+}

@@ -1,0 +1,127 @@
+package rpc
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// Needs says who may call a method. The zero value admits nobody once access control is on.
+type Needs struct {
+	Who Who
+	// Resource, AnyOf and Scope belong to WhoCapable.
+	Resource acl.Resource
+	AnyOf    []acl.Capability
+	Scope    Scope
+
+	audited, unaudited bool
+}
+
+// Who is a kind of caller.
+type Who string
+
+// The kinds of caller. Nodes and servers are known by their certificate, all others by a token.
+const (
+	WhoPublic     Who = "nothing"
+	WhoHandler    Who = "depends on the object"
+	WhoToken      Who = "any token"
+	WhoCapable    Who = "a capability"
+	WhoManagement Who = "management"
+	WhoNode       Who = "a node, as itself"
+	WhoServer     Who = "a server"
+)
+
+// Scope says in which namespace or node pool a capability is needed.
+type Scope uint8
+
+const (
+	// ScopeRequest is the namespace that the request names.
+	ScopeRequest Scope = iota
+	// ScopeObject is that of the job, allocation, deployment or pool that the request is about.
+	ScopeObject
+	// ScopeList is ScopeRequest, or ScopeRows for the namespace "*".
+	ScopeList
+	// ScopeRows is any namespace. The handler checks each row that it answers with.
+	ScopeRows
+)
+
+var (
+	// Public admits everybody and ignores the token. The handler's principal has no rights.
+	Public = Needs{Who: WhoPublic}
+	// HandlerDecides admits valid tokens and callers without one. The handler asks PrincipalOf.
+	HandlerDecides = Needs{Who: WhoHandler}
+	// AnyToken admits valid ACL tokens and workload identities.
+	AnyToken = Needs{Who: WhoToken}
+	// Management admits management tokens.
+	Management = Needs{Who: WhoManagement}
+	// NodeOnly admits agents. No HTTP route may call such a method.
+	NodeOnly = Needs{Who: WhoNode}
+	// ServerOnly admits agents without RoleClient. No HTTP route may call such a method.
+	ServerOnly = Needs{Who: WhoServer}
+)
+
+// Can needs one of the capabilities.
+func Can(resource acl.Resource, anyOf ...acl.Capability) Needs {
+	return Needs{Who: WhoCapable, Resource: resource, AnyOf: anyOf}
+}
+
+// In sets the scope.
+func (n Needs) In(scope Scope) Needs { n.Scope = scope; return n }
+
+// Audited marks a write that is not for the leader. The leader's methods are audited anyway.
+func (n Needs) Audited() Needs { n.audited = true; return n }
+
+// Unaudited marks a method of the leader that writes nothing.
+func (n Needs) Unaudited() Needs { n.unaudited = true; return n }
+
+// IsAudited tells whether Audited has marked it.
+func (n Needs) IsAudited() bool { return n.audited }
+
+func (n Needs) ofAgents() bool { return n.Who == WhoNode || n.Who == WhoServer }
+
+// String is the form of the manual, such as "node:read".
+func (n Needs) String() string {
+	if n.Who != WhoCapable {
+		return string(n.Who)
+	}
+	words := make([]string, len(n.AnyOf))
+	for i, c := range n.AnyOf {
+		words[i] = string(n.Resource) + ":" + string(c)
+	}
+	return strings.Join(words, " or ")
+}
+
+// Check refuses a principal that has none of the capabilities on the resource of this name.
+func (n Needs) Check(who *acl.Principal, name string) error {
+	for _, c := range n.AnyOf {
+		if who.May(n.Resource, name, c) {
+			return nil
+		}
+	}
+	if name == "" {
+		return Denied(who, n.String())
+	}
+	return Denied(who, fmt.Sprintf("%s in %q", n, name))
+}
+
+// Denied is the refusal of a principal that lacks something.
+func Denied(who *acl.Principal, lacks string) error {
+	if who.Kind == acl.KindAnonymous {
+		return model.Errorf(model.CodeDenied, "Permission denied: this needs %s, and the request has no token", lacks)
+	}
+	return model.Errorf(model.CodeDenied, "Permission denied: this needs %s", lacks)
+}
+
+// Varying is implemented by requests that do one of several things, each with its own needs.
+type Varying interface {
+	Needs(usual Needs) Needs
+}
+
+func (s Spec) needs(req Message) Needs {
+	if v, ok := req.(Varying); ok {
+		return v.Needs(s.Needs)
+	}
+	return s.Needs
+}
