@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/agent/server/auth"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"
 )
@@ -43,6 +44,10 @@ type Agent struct {
 	gossip   *gossip.Pool // of the region
 	wan      *gossip.Pool // of the servers of all regions; nil without
 	registry *prometheus.Registry
+
+	guard   *auth.Guard
+	audit   *auth.Audit // nil when it is switched off
+	guarded auth.Latch
 
 	srv    *serverRole // nil without the role
 	cl     *clientRole // nil without the role
@@ -100,6 +105,9 @@ func (a *Agent) open() (err error) {
 	if a.registry, err = newRegistry(); err != nil {
 		return err
 	}
+	if err := a.newGuard(); err != nil {
+		return err
+	}
 	if a.cfg.Server.Enabled {
 		if err := a.newServer(); err != nil {
 			return err
@@ -145,7 +153,7 @@ func (a *Agent) secure() (err error) {
 
 // release closes what open opened, for an agent that does not come to run.
 func (a *Agent) release() error {
-	var errs []error
+	errs := []error{a.audit.Close()}
 	for _, p := range []*gossip.Pool{a.wan, a.gossip} {
 		if p != nil {
 			errs = append(errs, p.Close())
@@ -191,7 +199,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		"server", a.cfg.Server.Enabled, "client", a.cfg.Client.Enabled)
 	err := runParts(ctx, a.log, parts)
 	a.pool.Close()
-	return errors.Join(err, a.dir.Close())
+	return errors.Join(err, a.audit.Close(), a.dir.Close())
 }
 
 // httpURL is where the HTTP API is.
@@ -228,7 +236,7 @@ func (a *Agent) httpPart() *part {
 	}
 	return &part{name: "http", run: func(ctx context.Context) error {
 		conf := httpapi.Config{
-			Servers: a.servers(), Agent: (*face)(a), Region: a.cfg.Region, Gatherer: a.registry,
+			Servers: a.servers(), Agent: (*face)(a), Region: a.cfg.Region, Gatherer: a.registry, Guard: a.guard,
 			Logger: a.log.With("component", "http"), Headers: a.cfg.HTTPHeaders, Debug: a.cfg.EnableDebug,
 			TLS: a.httpTLSConf, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer,
 		}

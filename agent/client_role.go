@@ -133,7 +133,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.ImageDir = filepath.Join(a.cfg.DataDir, "images")
 	conf.PluginDir = orDefault(a.cfg.PluginDir, filepath.Join(a.cfg.DataDir, "plugins"))
 	conf.Dev, conf.HTTPAddr, conf.TLS = a.cfg.Dev, a.ends.http.advertise, a.cfg.TLS.HTTP
-	conf.Servers, conf.Handlers = reach{a}, rpc.NewServer(rpc.Config{Logger: a.log.With("component", "rpc")})
+	conf.Servers, conf.Handlers = reach{a}, rpc.NewServer(rpc.Config{Guard: a.guard, Logger: a.log.With("component", "rpc")})
 	conf.Plugins = map[string]driverset.Block{}
 	for _, p := range a.cfg.Plugins {
 		m, err := p.Config.Map()
@@ -143,6 +143,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 		conf.Plugins[p.Name] = driverset.Block{Args: p.Args, Config: m}
 	}
 	conf.Artifacts = artifactConfig(cl.Artifact)
+	conf.Guarded = a.guarded.Set
 	conf.ChrootEnv = cl.ChrootEnv
 	conf.Bridge = client.Bridge{
 		Name: cl.BridgeNetworkName, Subnet: cl.BridgeNetworkSubnet, AgentPorts: cl.BridgeNetworkAgentPorts,

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/access"
+	"github.com/steppe-project/steppe/agent/server/auth"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
@@ -30,6 +31,7 @@ type serverRole struct {
 	tunnels  *rpc.Tunnels
 	rpc      *rpc.Server
 	server   *server.Server
+	auth     *auth.Server
 }
 
 // router tells the transport who leads.
@@ -91,7 +93,7 @@ func (a *Agent) newServer() error {
 		return err
 	}
 	s.tunnels = rpc.NewTunnels(rpc.TunnelsConfig{Authorize: server.AuthorizeTunnel(s.store), Logger: a.log.With("component", "tunnel")})
-	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Tunnels: s.tunnels, Logger: a.log.With("component", "rpc")})
+	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Guard: a.guard, Tunnels: s.tunnels, Logger: a.log.With("component", "rpc")})
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
 		Logger: a.log, Metrics: a.registry,
@@ -99,6 +101,7 @@ func (a *Agent) newServer() error {
 	if err != nil {
 		return err
 	}
+	a.guardServer(s)
 	rpc.Handle(s.rpc, msg.AgentKeyring, a.keyring)
 	for _, c := range rpcFigures(s.rpc) {
 		if err := a.registry.Register(c); err != nil {
@@ -135,11 +138,15 @@ func (a *Agent) adoptState(r io.Reader) (io.WriterTo, error) {
 	if err := fsm.NewAt(s, understood()).Restore(r); err != nil {
 		return nil, err
 	}
+	kept := state.KeepAccess(s, a.srv.store.Snapshot()) // an old snapshot must not open the cluster
 	ours := a.srv.store.Snapshot().ClusterMetadata()
 	if ours == nil { // founded a moment ago
 		ours = &model.ClusterMetadata{ClusterID: proposal.RandomID(), CreateTime: a.srv.host.Now().UnixNano()}
 	}
 	if theirs := s.Snapshot().ClusterMetadata(); theirs != nil && theirs.ClusterID == ours.ClusterID {
+		if kept {
+			return s.Snapshot(), nil
+		}
 		return nil, nil
 	}
 	for _, m := range a.members() {
@@ -160,7 +167,7 @@ func (a *Agent) serverConfig() server.Config {
 		ID: a.id, Addr: a.ends.rpc.advertise, Region: a.cfg.Region, Schedulers: schedulers,
 		LeaseTTL:    config.Duration(s.MinHeartbeatTTL) + config.Duration(s.HeartbeatGrace),
 		Understands: understood(), Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
-		ACL: accessConfig(a.cfg),
+		ACL: accessConfig(a.cfg, a.guarded.IsSet()),
 		GC: control.GCConfig{
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),
 			BatchEval: config.Duration(s.BatchEvalGCThreshold), Job: config.Duration(s.JobGCThreshold),
@@ -172,8 +179,8 @@ func (a *Agent) serverConfig() server.Config {
 	}
 }
 
-func accessConfig(c *config.Config) access.Config {
-	out := access.Config{Enabled: c.ACL.Enabled, KeepExpired: config.Duration(c.Server.TokenGCThreshold), Parse: config.ParsePolicy}
+func accessConfig(c *config.Config, wasOn bool) access.Config {
+	out := access.Config{Enabled: c.ACL.Enabled || wasOn, KeepExpired: config.Duration(c.Server.TokenGCThreshold), Parse: config.ParsePolicy}
 	out.MinTTL, out.MaxTTL = c.ACL.Bounds()
 	if c.DataDir != "" {
 		out.Dir = filepath.Join(c.DataDir, "server")
@@ -187,6 +194,7 @@ func (a *Agent) serverParts() []*part {
 		{name: "rpc listener", run: s.listener.Run},
 		{name: "raft", run: s.host.Run},
 		{name: "rpc", run: func(ctx context.Context) error { return s.rpc.Run(ctx, s.listener.RPC()) }},
+		{name: "guard", run: s.auth.Run},
 		{name: "server", run: s.server.Run},
 		{name: "membership", run: a.watchMembers},
 	}

@@ -188,7 +188,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	})
 	c.host = stats.NewHost(cfg.AllocDir, facts.Resources.Cpu.CpuShares)
 	c.session = session.New(session.Config{
-		Servers: cfg.Servers, Node: c.board.Node, Reports: c.reports, Apply: c.allocs.Apply, Confirmed: c.allocs.Confirmed,
+		Servers: cfg.Servers, Node: c.board.Node, Reports: c.reports, Apply: c.allocs.Apply, Confirmed: c.allocs.Confirmed, Guarded: cfg.Guarded,
 		Catalog: c.catalog, Lease: c.lease, Handlers: cfg.Handlers, Registered: func() { c.startup.Do(func() { close(c.started) }) }, Logger: c.log,
 	})
 	c.handle(cfg.Handlers)

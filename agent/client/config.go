@@ -42,6 +42,8 @@ type Config struct {
 	// its own handlers to, and that answers through its tunnel.
 	Servers  session.Servers
 	Handlers *rpc.Server
+	// Guarded is called, if set, whenever a server says that access control is on.
+	Guarded func()
 
 	// Options are the client's free options (driver.raw_exec.enable, ...), Plugins
 	// the plugin blocks by name, ChrootEnv what the exec driver's root holds.

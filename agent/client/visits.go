@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -12,6 +13,8 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 const (
@@ -57,6 +60,9 @@ func (c *Client) exec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.Ex
 	}
 	d, err := r.Driver(ctx, *live)
 	if err != nil {
+		return err
+	}
+	if err := mayEnter(ctx, r.Assigned(), live.Task, d.Caps.FSIsolation); err != nil {
 		return err
 	}
 	c.log.Debug("a command runs beside a task", "alloc_id", start.AllocID, "task", live.Task, "tty", start.TTY)
@@ -206,4 +212,30 @@ func fromPort(conn *net.TCPConn, send func(*msg.ForwardData) error) error {
 			return model.Errorf(model.CodeUnavailable, "the connection broke off: %w", err)
 		}
 	}
+}
+
+// mayEnter asks for more where a command would have the run of the machine.
+func mayEnter(ctx context.Context, a *msg.AssignedAlloc, task string, isolation plugins.FSIsolation) error {
+	open := isolation == plugins.FSNone
+	for _, g := range a.Job.TaskGroups {
+		for _, t := range g.Tasks {
+			if g.Name == a.Alloc.TaskGroup && t.Name == task {
+				privileged := t.Config["privileged"]
+				open = open || privileged != nil && fmt.Sprint(privileged) != "false" || t.Config["pid_mode"] == "host"
+			}
+		}
+	}
+	if !open {
+		return nil
+	}
+	return rpc.Can(acl.Namespace, acl.AllocNodeExec).Check(rpc.PrincipalOf(ctx), a.Alloc.Namespace)
+}
+
+// Alloc returns an allocation of this node.
+func (c *Client) Alloc(id string) (*model.Allocation, error) {
+	r, err := c.allocs.Get(id)
+	if err != nil {
+		return nil, err
+	}
+	return r.Assigned().Alloc, nil
 }

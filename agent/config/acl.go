@@ -7,10 +7,13 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// ACL configures access control. Only servers act on it: clients follow their servers.
+// ACL configures access control. Clients follow their servers.
 type ACL struct {
 	// Enabled has this server turn access control on when it leads. It then stays on.
+	// A client with it asks for tokens before it has heard from a server.
 	Enabled bool `hcl:"enabled,optional"`
+	// TokenTTL is how long a client agent remembers the rights of a token. Default 5s.
+	TokenTTL string `hcl:"token_ttl,optional"`
 	// TokenMinTTL and TokenMaxTTL bound the life of tokens that expire. Default 1m and 24h.
 	TokenMinTTL string `hcl:"token_min_expiration_ttl,optional"`
 	TokenMaxTTL string `hcl:"token_max_expiration_ttl,optional"`

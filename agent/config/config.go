@@ -65,6 +65,7 @@ type Config struct {
 	ACL       *ACL       `hcl:"acl,block"`
 	TLS       *TLS       `hcl:"tls,block"`
 	Limits    *Limits    `hcl:"limits,block"`
+	AuditLog  *AuditLog  `hcl:"audit_log,block"`
 	Autopilot *Autopilot `hcl:"autopilot,block"`
 	UI        *UI        `hcl:"ui,block"`
 
@@ -344,13 +345,19 @@ type TLS struct {
 	MinVersion string `hcl:"tls_min_version,optional"`
 }
 
-// Limits bound connections.
+// Limits bound connections and requests.
 type Limits struct {
 	HTTPSHandshakeTimeout string `hcl:"https_handshake_timeout,optional"`
 	// HTTPMaxConns bounds connections of one address. Default 100; 0 = none.
 	HTTPMaxConns        *int   `hcl:"http_max_conns_per_client,optional"`
 	RPCHandshakeTimeout string `hcl:"rpc_handshake_timeout,optional"`
 	RPCMaxConns         *int   `hcl:"rpc_max_conns_per_client,optional"`
+	// TokenRate bounds the requests a second of one token. Default 20000, and none for management tokens; 0 = none.
+	TokenRate *int `hcl:"http_rate_per_token,optional"`
+	// AddressRate bounds the requests a second of one address that have no valid token. Default 1000 with access control; 0 = none.
+	AddressRate *int `hcl:"http_rate_per_address,optional"`
+	// RequestKB bounds the body of a request without a management token. JSON never has more than 10 MB.
+	RequestKB int `hcl:"http_max_request_kb,optional"`
 }
 
 // Autopilot is the autopilot configuration that a cluster starts with: it counts

@@ -75,6 +75,7 @@ func Default() *Config {
 			MetaMap:  map[string]string{}, OptionsMap: map[string]string{},
 		},
 		Telemetry: &Telemetry{}, ACL: &ACL{}, TLS: &TLS{},
+		AuditLog: &AuditLog{RotateMB: 64, RotateFiles: 8},
 		Limits: &Limits{
 			HTTPSHandshakeTimeout: "5s", HTTPMaxConns: &conns, RPCHandshakeTimeout: "5s", RPCMaxConns: &conns,
 		},

@@ -23,7 +23,7 @@ var instead = map[string]string{
 	"vault":     "Steppe keeps secrets itself; remove the block",
 	"consul":    "Steppe has its own service catalogue and gossip; use retry_join, and remove the block",
 	"sentinel":  "there is no replacement; remove the block",
-	"audit":     "use the event stream; remove the block",
+	"audit":     "use the block audit_log instead",
 	"reporting": "Steppe reports nothing to anybody; remove the block",
 	"users":     "dynamic users are not supported by this version; remove the block",
 	"rpc":       "RPC needs no tuning; remove the block",

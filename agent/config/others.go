@@ -19,7 +19,7 @@ type other struct {
 var others = []other{
 	{names: "disable_anonymous_signature", why: "Steppe never calls home"},
 	{names: "keyring", why: "this version keeps no keys with another service", refuse: true},
-	{block: "acl", names: "token_ttl policy_ttl role_ttl", why: "agents remember a token's rights for a few seconds"},
+	{block: "acl", names: "policy_ttl role_ttl", why: "token_ttl counts for all of a token's rights"},
 	{block: "acl", names: "replication_token", why: noReplication},
 	{block: "ui", names: "consul vault label content_security_policy show_cli_hints", why: "this version has no web console"},
 

@@ -202,6 +202,7 @@ func (k *checker) logs() {
 
 // connections checks who may come, and where others are sent.
 func (k *checker) connections() {
+	k.guards()
 	l, a := k.c.Limits, k.c.Advertise
 	if len(strings.Fields(k.c.Addresses.HTTP)) > 1 {
 		k.bad("addresses.http", "several addresses are not supported by this version: name one, or 0.0.0.0 for all")
@@ -384,8 +385,8 @@ func (k *checker) durations() {
 	}
 	for path, v := range map[string]string{
 		"acl.token_min_expiration_ttl": k.c.ACL.TokenMinTTL, "acl.token_max_expiration_ttl": k.c.ACL.TokenMaxTTL,
-		"server.acl_token_gc_threshold": s.TokenGCThreshold,
-		"server.retry_interval":         s.RetryInterval, "server.server_join.retry_interval": s.ServerJoin.RetryInterval,
+		"server.acl_token_gc_threshold": s.TokenGCThreshold, "acl.token_ttl": k.c.ACL.TokenTTL,
+		"server.retry_interval": s.RetryInterval, "server.server_join.retry_interval": s.ServerJoin.RetryInterval,
 		"server.heartbeat_grace": s.HeartbeatGrace, "server.min_heartbeat_ttl": s.MinHeartbeatTTL,
 		"server.failover_heartbeat_ttl": s.FailoverHeartbeatTTL, "server.node_gc_threshold": s.NodeGCThreshold,
 		"server.job_gc_interval": s.JobGCInterval, "server.job_gc_threshold": s.JobGCThreshold,

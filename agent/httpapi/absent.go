@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
@@ -57,7 +58,9 @@ func every(path, doc string, h Handler) Route {
 func (s *Server) absentRoutes() []Route {
 	var all []Route
 	for _, part := range [][]Route{s.neverRoutes(), s.volumeRoutes(), s.laterRoutes()} {
-		all = append(all, here(part...)...)
+		for _, r := range here(part...) {
+			all = append(all, r.needs(rpc.Public)) // the answers are constants
+		}
 	}
 	return all
 }

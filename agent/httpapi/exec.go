@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 
@@ -84,9 +85,9 @@ func (k *socket) exec(q *request, start *msg.ExecStart, handshake bool) error {
 		if err := k.firstMessage(&first); err != nil || first.Version != 1 {
 			return bad(`the first message is not {"version": 1, "auth_token": "..."}`)
 		}
-		start.AuthToken = first.AuthToken
+		start.AuthToken = cmp.Or(first.AuthToken, start.AuthToken)
 	}
-	st, err := msg.ClientExec.Open(k.ctx, q.callerFor(start.AllocID))
+	st, err := msg.ClientExec.Open(q.credit(k.ctx, start.AuthToken), q.callerFor(start.AllocID))
 	if err != nil {
 		return err
 	}

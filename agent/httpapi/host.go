@@ -1,13 +1,18 @@
 package httpapi
 
 import (
+	"io"
 	"net/http"
 	"net/http/pprof"
+	"os"
 	"runtime"
 
 	"github.com/shirou/gopsutil/v4/disk"
 	"github.com/shirou/gopsutil/v4/host"
 	"github.com/shirou/gopsutil/v4/mem"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
 )
 
 // host describes the machine.
@@ -24,11 +29,13 @@ func (s *Server) debugRoutes(mux *http.ServeMux) {
 	if !s.cfg.Debug {
 		return
 	}
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	for name, h := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": programName, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
+		r := here(streamed(every("/debug/pprof/"+name, "", func(q *request) (any, error) {
+			h(q.w, q.r)
+			return nil, errDone
+		})))[0].needs(rpc.Can(acl.Agent, acl.Write))
+		mux.HandleFunc(r.Path, s.serve(&r))
+	}
 }
 
 // machineFacts describes the agent's machine. It leaves out environment variables, because they
@@ -51,3 +58,6 @@ func machineFacts() (map[string]any, error) {
 		"CPUs": runtime.NumCPU(), "Memory": memory.Total, "Uptime": info.Uptime, "Disk": disks,
 	}, nil
 }
+
+// programName leaves out the arguments, which may hold the cluster's key.
+func programName(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, os.Args[0]) }

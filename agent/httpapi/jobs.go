@@ -5,10 +5,12 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/internal/jobcheck"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/jobdiff"
 	"github.com/steppe-project/steppe/model/rules"
 )
@@ -18,8 +20,10 @@ func (s *Server) jobRoutes() []Route {
 		get("/v1/jobs", "List jobs.", s.listJobs).with(http.MethodPut, s.registerJob).faults(http.StatusInternalServerError),
 		get("/v1/jobs/statuses", "List jobs with their instances and newest deployment, the last changed first; a body names the Jobs.", s.jobStatuses).
 			with(http.MethodPut, s.jobStatuses),
-		here(put("/v1/jobs/parse", "Turn a job file into the job's JSON; without Canonicalize, attributes of the job that the file leaves out are null.", s.parseJob))[0],
-		here(put("/v1/validate/job", "Check a job without registering it.", s.validateJob))[0],
+		here(put("/v1/jobs/parse", "Turn a job file into the job's JSON; without Canonicalize, attributes of the job that the file leaves out are null.", s.parseJob))[0].
+			needs(rpc.Can(acl.Namespace, acl.ParseJob, acl.SubmitJob).In(rpc.ScopeRows)),
+		here(put("/v1/validate/job", "Check a job without registering it.", s.validateJob))[0].
+			needs(rpc.Can(acl.Namespace, acl.ReadJob, acl.SubmitJob).In(rpc.ScopeRows)),
 		get("/v1/job/{id}", "Read a job.", s.getJob).with(http.MethodPut, s.registerJob).
 			with(http.MethodDelete, s.deregisterJob).faults(http.StatusInternalServerError),
 		get("/v1/job/{id}/versions", "List a job's versions, newest first; diffs: each against the one before it, or against diff_version or diff_tag.", s.jobVersions),

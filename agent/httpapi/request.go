@@ -52,7 +52,7 @@ func (q *request) run(h Handler) (any, error) {
 			return nil, err
 		}
 	}
-	return h(q)
+	return q.guarded(h)
 }
 
 func bad(format string, args ...any) error { return model.Errorf(model.CodeInvalid, format, args...) }
@@ -147,7 +147,7 @@ func (q *request) writeOptions() msg.WriteOptions {
 	if id == "" && q.foreign() {
 		id = uuid.NewString()
 	}
-	return msg.WriteOptions{Region: q.query.Region, Namespace: q.query.Namespace, AuthToken: q.query.AuthToken, RequestID: id}
+	return msg.WriteOptions{Region: q.query.Region, Namespace: q.query.Namespace, AuthToken: q.query.AuthToken, RequestID: id, From: q.r.RemoteAddr}
 }
 
 // body decodes the request's JSON into v. Empty is an error unless optional.
@@ -173,6 +173,8 @@ func (q *request) rawBody(limit int64) ([]byte, error) {
 	raw, err := io.ReadAll(http.MaxBytesReader(q.w, q.r.Body, limit))
 	var tooLarge *http.MaxBytesError
 	switch {
+	case errors.As(err, &tooLarge) && tooLarge.Limit < limit:
+		return nil, &statusError{http.StatusRequestEntityTooLarge, fmt.Sprintf("request body is larger than the limit of %d KB (limits.http_max_request_kb)", tooLarge.Limit>>10)}
 	case errors.As(err, &tooLarge):
 		return nil, &statusError{http.StatusRequestEntityTooLarge, fmt.Sprintf("request body is larger than the limit of %d MB", limit>>20)}
 	case err != nil:
@@ -215,7 +217,7 @@ func (q *request) writeError(err error) {
 	}
 	text := err.Error()
 	if code == model.CodeNotLeader || code == model.CodeUnavailable {
-		q.s.cfg.Logger.Debug("request failed", "path", q.r.URL.Path, "error", err)
+		q.s.cfg.Logger.Debug("request failed", "path", q.loggedPath(), "error", err)
 	}
 	q.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	q.w.Header().Set("X-Content-Type-Options", "nosniff")

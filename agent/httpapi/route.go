@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 )
@@ -24,6 +25,8 @@ type Route struct {
 	FaultStatus int
 	// Here marks what this agent answers by itself, whatever the region.
 	Here bool
+	// Needs is asked of a GET, WriteNeeds of other methods. A route with Here must have them.
+	Needs, WriteNeeds rpc.Needs
 	// Stream marks answers that are not one JSON body.
 	Stream bool
 }
@@ -97,7 +100,7 @@ func (s *Server) serve(r *Route) http.HandlerFunc {
 		}
 		q := &request{s: s, w: w, r: req, route: r}
 		out, err := q.run(handler)
-		s.cfg.Logger.Debug("request", "method", req.Method, "path", req.URL.Path)
+		s.cfg.Logger.Debug("request", "method", req.Method, "path", q.loggedPath())
 		switch {
 		case err == errDone:
 		case err == errBroken:

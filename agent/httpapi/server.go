@@ -59,6 +59,8 @@ type Config struct {
 	Local   Local
 	Agent   Agent
 	Region  string
+	// Guard is access control; nil checks nothing here.
+	Guard Guard
 	// Issuer is that of the identities of tasks; "" turns discovery off.
 	Issuer string
 	// Gatherer has the metrics of /v1/metrics.

@@ -4,13 +4,14 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
 func (s *Server) signingRoutes() []Route {
 	return []Route{
-		get("/v1/operator/keyring/keys", "List the cluster's signing keys, without their private halves.", s.signingKeys),
+		get("/v1/operator/keyring/keys", "List the cluster's signing keys, without their private halves.", s.signingKeys).needs(rpc.Management),
 		put("/v1/operator/keyring/rotate", "Make a new signing key the active one.", s.rotateSigningKey),
 		Route{Path: "/v1/operator/keyring/key/{id}", Doc: "Delete a signing key that is not active."}.with(http.MethodDelete, s.deleteSigningKey),
 	}

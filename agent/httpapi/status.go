@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
@@ -21,7 +22,7 @@ func (s *Server) statusRoutes() []Route {
 		put("/v1/search/fuzzy", "Find names by part.", s.fuzzySearch),
 		stream("/v1/event/stream", "Follow what changes.", s.events),
 		get("/.well-known/jwks.json", "Read the cluster's public signing keys.", s.jwks),
-		get("/.well-known/openid-configuration", "Discover the issuer of the identities of tasks, at a server with oidc_issuer.", s.discovery),
+		get("/.well-known/openid-configuration", "Discover the issuer of the identities of tasks, at a server with oidc_issuer.", s.discovery).needs(rpc.Public),
 	}
 }
 

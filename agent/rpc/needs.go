@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
@@ -76,9 +77,6 @@ func (n Needs) Audited() Needs { n.audited = true; return n }
 // Unaudited marks a method of the leader that writes nothing.
 func (n Needs) Unaudited() Needs { n.unaudited = true; return n }
 
-// IsAudited tells whether Audited has marked it.
-func (n Needs) IsAudited() bool { return n.audited }
-
 func (n Needs) ofAgents() bool { return n.Who == WhoNode || n.Who == WhoServer }
 
 // String is the form of the manual, such as "node:read".
@@ -93,12 +91,15 @@ func (n Needs) String() string {
 	return strings.Join(words, " or ")
 }
 
-// Check refuses a principal that has none of the capabilities on the resource of this name.
+// Allows tells whether a principal has one of the capabilities on the resource of this name.
+func (n Needs) Allows(who *acl.Principal, name string) bool {
+	return slices.ContainsFunc(n.AnyOf, func(c acl.Capability) bool { return who.May(n.Resource, name, c) })
+}
+
+// Check is Allows with a refusal that says what is missing.
 func (n Needs) Check(who *acl.Principal, name string) error {
-	for _, c := range n.AnyOf {
-		if who.May(n.Resource, name, c) {
-			return nil
-		}
+	if n.Allows(who, name) {
+		return nil
 	}
 	if name == "" {
 		return Denied(who, n.String())

@@ -173,3 +173,6 @@ func AuthorizeTunnel(store *state.Store) func(context.Context, rpc.NodeHello) er
 		return nil
 	}
 }
+
+// AccessWaits tells whether old agents keep access control from starting.
+func (s *Server) AccessWaits() bool { return s.access.Waits() }

@@ -4,6 +4,9 @@ import (
 	"iter"
 	"strings"
 
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -107,3 +110,26 @@ func (s *Snapshot) ACLRow(n acl.Noun, key string) acl.Row { return aclTables[n].
 func (s *Snapshot) ACLRows(n acl.Noun, r Range) iter.Seq[acl.Row] {
 	return func(yield func(acl.Row) bool) { aclTables[n].scan(s, r, yield) }
 }
+
+// KeepAccess copies the tables of access control into a restored state from before them, with
+// the feature level that they need. It tells whether it did.
+func KeepAccess(scratch *Store, ours *Snapshot) bool {
+	if ours.ACLSettings() == nil || scratch.Snapshot().ACLSettings() != nil {
+		return false
+	}
+	x := scratch.Begin(scratch.Snapshot().Index())
+	x.Put(ours.Feature())
+	for _, sec := range sections {
+		if strings.HasPrefix(sec.name, "acl_") {
+			_ = sec.visit(ours, copier{x}) // a copier does not fail
+		}
+	}
+	x.Publish()
+	return true
+}
+
+type copier struct{ to *Txn }
+
+func (copier) section(*section, int) error    { return nil }
+func (copier) alloc(*model.Allocation) error  { return nil }
+func (c copier) row(row msgp.Marshaler) error { c.to.Put(row); return nil }

@@ -102,7 +102,9 @@ type Config struct {
 	Lease *Lease
 	// Registered is called, if set, whenever a session stands.
 	Registered func()
-	Logger     *slog.Logger
+	// Guarded is called, if set, whenever a server says that access control is on.
+	Guarded func()
+	Logger  *slog.Logger
 }
 
 // Session keeps one session open.
@@ -335,6 +337,9 @@ func (c *connection) receive(ctx context.Context) error {
 		m, err := c.stream.Recv()
 		if err != nil {
 			return fmt.Errorf("the server ended the session: %w", err)
+		}
+		if m.Guarded && c.s.cfg.Guarded != nil {
+			c.s.cfg.Guarded()
 		}
 		switch {
 		case m.Assign != nil:

@@ -84,6 +84,9 @@ func (d *Desk) ready(snap *state.Snapshot) error {
 	return cmp.Or(d.oldAgents(snap), fsm.Gate(feature.Access, snap.FeatureLevel()))
 }
 
+// Waits tells whether old agents keep access control from starting.
+func (d *Desk) Waits() bool { return d.oldAgents(d.deps.Store.Snapshot()) != nil }
+
 // oldAgents names the agents that would go on answering everybody.
 func (d *Desk) oldAgents(snap *state.Snapshot) error {
 	var old []string

@@ -115,6 +115,9 @@ func (d *Desk) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg.Job
 		}
 		version = tagged.Version
 	}
+	if err := checkReach(ctx, snap.JobVersion(job.Namespace, job.ID, version)); err != nil {
+		return nil, err
+	}
 	eval := d.eval(job, model.TriggerJobRegister, 0, r.RequestID)
 	if v := snap.JobVersion(job.Namespace, job.ID, version); v != nil && v.NodePool != "" && snap.NodePool(v.NodePool) == nil {
 		return nil, model.Errorf(model.CodeConflict, "version %d of job %q is in node pool %q, which does not exist any more: apply it first (steppe node pool apply)", version, job.ID, v.NodePool)

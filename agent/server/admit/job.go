@@ -29,7 +29,7 @@ func (d *Desk) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (*msg
 		return nil, err
 	}
 	job := r.Job.Copy()
-	if err := d.checkJob(snap, job); err != nil {
+	if err := d.checkJob(ctx, snap, job); err != nil {
 		return nil, err
 	}
 	now := snap.Job(job.Namespace, job.ID)
@@ -38,7 +38,7 @@ func (d *Desk) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (*msg
 	}
 	if r.PreserveResources && now != nil {
 		preserveResources(job, now)
-		if err := d.checkJob(snap, job); err != nil {
+		if err := d.checkJob(ctx, snap, job); err != nil {
 			return nil, err
 		}
 	}
@@ -78,7 +78,7 @@ func registered(out fsm.Outcome) *msg.JobRegisterResponse {
 }
 
 // checkJob makes a job canonical and finds what must be refused.
-func (d *Desk) checkJob(snap *state.Snapshot, job *model.Job) error {
+func (d *Desk) checkJob(ctx context.Context, snap *state.Snapshot, job *model.Job) error {
 	// A job that names no region has the default one, whatever this one is called.
 	if job.Region == "" || job.Region == model.DefaultRegion {
 		job.Region = d.cfg.Region
@@ -95,6 +95,9 @@ func (d *Desk) checkJob(snap *state.Snapshot, job *model.Job) error {
 		return err
 	}
 	if err := fsm.Gate(fsm.Needs(&fsm.RegisterJob{Job: job}), snap.FeatureLevel()); err != nil {
+		return err
+	}
+	if err := checkReach(ctx, job); err != nil {
 		return err
 	}
 	if err := job.CheckConditions(snap.Job); err != nil {
@@ -211,7 +214,7 @@ func (d *Desk) jobDeregister(ctx context.Context, r *msg.JobDeregisterRequest) (
 		return nil, err
 	}
 	resp := registered(out)
-	resp.Warnings = warningsText(dependentsOf(snap, job))
+	resp.Warnings = warningsText(dependentsOf(ctx, snap, job))
 	return resp, nil
 }
 
@@ -219,8 +222,8 @@ func (d *Desk) jobDeregister(ctx context.Context, r *msg.JobDeregisterRequest) (
 const maxDependents = 10
 
 // dependentsOf warns of groups of other jobs that depend on one that is stopped.
-func dependentsOf(snap *state.Snapshot, job *model.Job) []string {
-	list := job.Dependents(snap.Jobs(state.Range{}), maxDependents)
+func dependentsOf(ctx context.Context, snap *state.Snapshot, job *model.Job) []string {
+	list := job.Dependents(readableJobs(ctx, snap), maxDependents)
 	if len(list) == 0 {
 		return nil
 	}

@@ -19,6 +19,7 @@
 package events
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,6 +31,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 )
 
 const (
@@ -70,6 +72,9 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 	if err != nil {
 		return err
 	}
+	if err := maySubscribe(rpc.PrincipalOf(ctx), req); err != nil {
+		return err
+	}
 	f, err := newFilter(req)
 	if err != nil {
 		return err
@@ -102,7 +107,7 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 		if err != nil {
 			return err
 		}
-		if err := send(stream, f, changes); err != nil {
+		if err := send(stream, rpc.PrincipalOf(ctx), f, changes); err != nil {
 			return err
 		}
 		if len(changes) > 0 {
@@ -121,7 +126,7 @@ func (s *Streams) serve(ctx context.Context, stream *rpc.Stream[msg.EventBatch, 
 }
 
 // send sends the wanted ones of some changes, a message for each index.
-func send(stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], f *filter, changes []state.Change) error {
+func send(stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], who *acl.Principal, f *filter, changes []state.Change) error {
 	var batch []model.Event
 	flush := func() error {
 		if len(batch) == 0 {
@@ -137,7 +142,7 @@ func send(stream *rpc.Stream[msg.EventBatch, msg.EventStreamRequest], f *filter,
 	}
 	for i := range changes {
 		e, ok := of(&changes[i])
-		if !ok || !f.wants(&e) {
+		if !ok || !f.wants(&e) || !mayRead(who, &e) {
 			continue
 		}
 		if len(batch) == maxBatch || len(batch) > 0 && batch[0].Index != e.Index {
@@ -191,4 +196,35 @@ func matches(keys []string, e *model.Event) bool {
 	return slices.ContainsFunc(keys, func(key string) bool {
 		return key == model.TopicAll || key == e.Key || slices.Contains(e.FilterKeys, key)
 	})
+}
+
+// topicNeeds is what the events of a topic need. Other topics are for management tokens.
+var topicNeeds = map[string]rpc.Needs{
+	model.TopicJob: msg.JobGet.Needs, model.TopicAllocation: msg.AllocGet.Needs, model.TopicEvaluation: msg.EvalGet.Needs,
+	model.TopicDeployment: msg.DeploymentGet.Needs, model.TopicService: msg.ServiceList.Needs, model.TopicNode: msg.NodeGet.Needs,
+	model.TopicNodePool: rpc.Can(acl.NodePool, acl.Read),
+}
+
+func mayRead(who *acl.Principal, e *model.Event) bool {
+	name := e.Namespace
+	if e.Topic == model.TopicNodePool {
+		name = e.Key
+	}
+	return who.Management || topicNeeds[e.Topic].Allows(who, name)
+}
+
+// maySubscribe refuses a named topic that would stay silent. Wildcards are filtered by mayRead.
+func maySubscribe(who *acl.Principal, req *msg.EventStreamRequest) (err error) {
+	if !who.Management && len(who.Rules) == 0 && who.Workload == nil {
+		return rpc.Denied(who, "the right to read a topic")
+	}
+	for topic := range req.Topics {
+		switch needs, ns := topicNeeds[topic], req.RequestNamespace(); {
+		case needs.Resource == acl.Node:
+			err = cmp.Or(err, needs.Check(who, ""))
+		case needs.Resource == acl.Namespace && ns != model.AllNamespaces:
+			err = cmp.Or(err, needs.Check(who, ns))
+		}
+	}
+	return err
 }

@@ -21,7 +21,7 @@ func (q *Queries) allocGet(ctx context.Context, r *msg.IDQuery) (*msg.AllocRespo
 			if a != nil {
 				index = a.ModifyIndex
 			}
-			return result[msg.AllocResponse]{&msg.AllocResponse{Alloc: a}, index, ""}, nil
+			return result[msg.AllocResponse]{&msg.AllocResponse{Alloc: a}, index, ""}, mayRead(ctx, readJob, a)
 		})
 }
 
@@ -34,7 +34,7 @@ func (q *Queries) allocList(ctx context.Context, r *msg.AllocListRequest) (*msg.
 		func(m *msg.AllocListResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.AllocListResponse], error) {
 			rows, index := allocRows(snap, r, from)
-			allocs, next, err := page(rows, &r.QueryOptions, nil,
+			allocs, next, err := page(permitted(ctx, readJob, rows), &r.QueryOptions, nil,
 				func(a *model.Allocation) string { return createdToken(a.CreateIndex, a.ID) })
 			resp := &msg.AllocListResponse{Allocs: make([]*model.AllocListStub, 0, len(allocs))}
 			for _, a := range allocs {
@@ -119,7 +119,7 @@ func (q *Queries) nodeAllocs(ctx context.Context, r *msg.IDQuery) (*msg.AllocsRe
 	return run(ctx, q, &r.QueryOptions, []state.Topic{state.TopicNodeAllocs(r.ID)},
 		func(m *msg.AllocsResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.AllocsResponse], error) {
-			list := slices.Collect(snap.AllocsByNode(r.ID))
+			list := slices.Collect(permitted(ctx, readJob, snap.AllocsByNode(r.ID)))
 			index := uint64(0)
 			for _, a := range list {
 				index = max(index, a.ModifyIndex)

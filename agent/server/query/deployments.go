@@ -17,7 +17,7 @@ func (q *Queries) deploymentGet(ctx context.Context, r *msg.IDQuery) (*msg.Deplo
 			if d != nil {
 				index = d.ModifyIndex
 			}
-			return result[msg.DeploymentResponse]{&msg.DeploymentResponse{Deployment: d}, index, ""}, nil
+			return result[msg.DeploymentResponse]{&msg.DeploymentResponse{Deployment: d}, index, ""}, mayRead(ctx, readJob, d)
 		})
 }
 
@@ -30,7 +30,7 @@ func (q *Queries) deploymentList(ctx context.Context, r *msg.DeploymentListReque
 		func(m *msg.DeploymentsResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.DeploymentsResponse], error) {
 			rows := snap.Deployments(state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix, From: from, Reverse: r.Reverse})
-			list, next, err := page(rows, &r.QueryOptions, nil, func(d *model.Deployment) string { return createdToken(d.CreateIndex, d.ID) })
+			list, next, err := page(permitted(ctx, readJob, rows), &r.QueryOptions, nil, func(d *model.Deployment) string { return createdToken(d.CreateIndex, d.ID) })
 			return result[msg.DeploymentsResponse]{&msg.DeploymentsResponse{Deployments: list}, snap.TableIndex(state.TableDeployments), next}, err
 		})
 }

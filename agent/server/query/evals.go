@@ -21,7 +21,7 @@ func (q *Queries) evalGet(ctx context.Context, r *msg.IDQuery) (*msg.EvalRespons
 			if r.Related {
 				e = withRelated(snap, e)
 			}
-			return result[msg.EvalResponse]{&msg.EvalResponse{Eval: e}, e.ModifyIndex, ""}, nil
+			return result[msg.EvalResponse]{&msg.EvalResponse{Eval: e}, e.ModifyIndex, ""}, mayRead(ctx, readJob, e)
 		})
 }
 
@@ -62,7 +62,7 @@ func (q *Queries) evalList(ctx context.Context, r *msg.EvalListRequest) (*msg.Ev
 		func(m *msg.EvalListResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.EvalListResponse], error) {
 			rows, index := evalRows(snap, r, from)
-			evals, next, err := page(rows, &r.QueryOptions, evalFilter(r),
+			evals, next, err := page(permitted(ctx, readJob, rows), &r.QueryOptions, evalFilter(r),
 				func(e *model.Evaluation) string { return createdToken(e.CreateIndex, e.ID) })
 			return result[msg.EvalListResponse]{&msg.EvalListResponse{Evals: evals}, index, next}, err
 		})
@@ -75,7 +75,7 @@ func (q *Queries) evalCount(ctx context.Context, r *msg.EvalListRequest) (*msg.C
 			rows, index := evalRows(snap, r, state.Key{})
 			all := r.QueryOptions
 			all.PerPage = 0
-			evals, _, err := page(rows, &all, evalFilter(r), func(*model.Evaluation) string { return "" })
+			evals, _, err := page(permitted(ctx, readJob, rows), &all, evalFilter(r), func(*model.Evaluation) string { return "" })
 			return result[msg.CountResponse]{&msg.CountResponse{Count: len(evals)}, index, ""}, err
 		})
 }

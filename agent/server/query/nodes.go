@@ -48,6 +48,9 @@ func (q *Queries) nodeList(ctx context.Context, r *msg.NodeListRequest) (*msg.No
 		func(m *msg.NodeListResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.NodeListResponse], error) {
 			rows := snap.Nodes(state.Range{Prefix: r.Prefix, From: state.Key{ID: r.NextToken}, Reverse: r.Reverse})
+			if r.Filter != "" {
+				rows = withoutSecrets(rows)
+			}
 			keep := func(n *model.Node) bool {
 				return r.Pool == "" || r.Pool == model.AllNodePool || n.NodePool == r.Pool
 			}

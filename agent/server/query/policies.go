@@ -24,7 +24,7 @@ func (q *Queries) scalingList(ctx context.Context, r *msg.ScalingListRequest) (*
 		func(m *msg.ScalingListResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.ScalingListResponse], error) {
 			rows := slices.Values(listed(snap, r))
-			list, next, err := page(rows, &r.QueryOptions, nil, func(p *model.ScalingPolicy) string { return p.ID })
+			list, next, err := page(permitted(ctx, msg.ScalingList.Needs, rows), &r.QueryOptions, nil, func(p *model.ScalingPolicy) string { return p.ID })
 			return result[msg.ScalingListResponse]{&msg.ScalingListResponse{Policies: list}, snap.TableIndex(state.TableJobVersions), next}, err
 		})
 }
@@ -73,7 +73,7 @@ func (q *Queries) scalingGet(ctx context.Context, r *msg.IDQuery) (*msg.ScalingR
 			}
 			for _, p := range policies(snap, now) {
 				if p.ID == r.ID {
-					return result[msg.ScalingResponse]{&msg.ScalingResponse{Policy: p}, p.ModifyIndex, ""}, nil
+					return result[msg.ScalingResponse]{&msg.ScalingResponse{Policy: p}, p.ModifyIndex, ""}, mayRead(ctx, msg.ScalingGet.Needs, p)
 				}
 			}
 			return result[msg.ScalingResponse]{&msg.ScalingResponse{}, snap.TableIndex(state.TableJobVersions), ""}, nil

@@ -39,6 +39,9 @@ var prefixContexts = []string{
 
 // search finds ids by prefix, or names by part.
 func (q *Queries) search(ctx context.Context, r *msg.SearchRequest) (*msg.SearchResponse, error) {
+	if err := hasRules(ctx, "the right to read what is searched"); err != nil {
+		return nil, err
+	}
 	wanted := r.Context
 	if name, ok := aliases[wanted]; ok {
 		wanted = name
@@ -50,7 +53,7 @@ func (q *Queries) search(ctx context.Context, r *msg.SearchRequest) (*msg.Search
 		func(m *msg.SearchResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.SearchResponse], error) {
 			f := finding{
-				o: &r.QueryOptions, text: r.Text,
+				ctx: ctx, o: &r.QueryOptions, text: r.Text,
 				resp: &msg.SearchResponse{Matches: map[string][]msg.SearchMatch{}, Truncations: map[string]bool{}},
 			}
 			known := false
@@ -73,6 +76,7 @@ func (q *Queries) search(ctx context.Context, r *msg.SearchRequest) (*msg.Search
 
 // finding is one search under way.
 type finding struct {
+	ctx  context.Context
 	o    *msg.QueryOptions
 	text string
 	resp *msg.SearchResponse
@@ -106,44 +110,44 @@ func (f *finding) candidates(snap *state.Snapshot, context string, fuzzy bool) i
 	case contextAllocs:
 		if fuzzy {
 			return f.named(func(yield func(name string, m msg.SearchMatch) bool) {
-				for a := range snap.Allocs(state.Range{Namespace: r.Namespace}) {
+				for a := range permitted(f.ctx, readJob, snap.Allocs(state.Range{Namespace: r.Namespace})) {
 					if !yield(a.Name, msg.SearchMatch{ID: a.Name, Scope: []string{a.Namespace, a.ID}}) {
 						return
 					}
 				}
 			})
 		}
-		return ids(snap.Allocs(r), func(a *model.Allocation) string { return a.ID })
+		return ids(permitted(f.ctx, readJob, snap.Allocs(r)), func(a *model.Allocation) string { return a.ID })
 	case contextDeployments:
-		return ids(snap.Deployments(r), func(d *model.Deployment) string { return d.ID })
+		return ids(permitted(f.ctx, readJob, snap.Deployments(r)), func(d *model.Deployment) string { return d.ID })
 	case contextEvals:
-		return ids(snap.Evals(r), func(e *model.Evaluation) string { return e.ID })
+		return ids(permitted(f.ctx, readJob, snap.Evals(r)), func(e *model.Evaluation) string { return e.ID })
 	case contextJobs:
 		if fuzzy {
 			return f.named(func(yield func(name string, m msg.SearchMatch) bool) {
-				for j := range snap.Jobs(state.Range{Namespace: r.Namespace}) {
+				for j := range permitted(f.ctx, seeJob, snap.Jobs(state.Range{Namespace: r.Namespace})) {
 					if !yield(j.Name, msg.SearchMatch{ID: j.Name, Scope: []string{j.Namespace, j.ID}}) {
 						return
 					}
 				}
 			})
 		}
-		return ids(snap.Jobs(r), func(j *model.Job) string { return j.ID })
+		return ids(permitted(f.ctx, seeJob, snap.Jobs(r)), func(j *model.Job) string { return j.ID })
 	case contextNodes:
 		if fuzzy {
 			return f.named(func(yield func(name string, m msg.SearchMatch) bool) {
-				for n := range snap.Nodes(state.Range{}) {
+				for n := range f.nodes(snap, state.Range{}) {
 					if !yield(n.Name, msg.SearchMatch{ID: n.Name, Scope: []string{n.ID}}) {
 						return
 					}
 				}
 			})
 		}
-		return ids(snap.Nodes(r), func(n *model.Node) string { return n.ID })
+		return ids(f.nodes(snap, r), func(n *model.Node) string { return n.ID })
 	case contextPools:
-		return ids(snap.NodePools(r), func(p *model.NodePool) string { return p.Name })
+		return ids(permitted(f.ctx, seePool, snap.NodePools(r)), func(p *model.NodePool) string { return p.Name })
 	default:
-		return ids(snap.Namespaces(r), func(n *tenancy.Namespace) string { return n.Name })
+		return ids(permitted(f.ctx, seeNamespace, snap.Namespaces(r)), func(n *tenancy.Namespace) string { return n.Name })
 	}
 }
 
@@ -185,11 +189,11 @@ func (f *finding) fuzzy(snap *state.Snapshot, wanted string) bool {
 			f.add(context, msg.SearchMatch{ID: name, Scope: scope})
 		}
 	}
-	for j := range snap.Jobs(state.Range{Namespace: namespaceOf(f.o)}) {
+	for j := range permitted(f.ctx, readJob, snap.Jobs(state.Range{Namespace: namespaceOf(f.o)})) {
 		matchJob(j, match)
 	}
 	classes := map[string]bool{}
-	for n := range snap.Nodes(state.Range{}) {
+	for n := range f.nodes(snap, state.Range{}) {
 		if n.NodeClass != "" && !classes[n.NodeClass] {
 			classes[n.NodeClass] = true
 			match(contextClasses, n.NodeClass, n.ID)

@@ -35,7 +35,7 @@ func (q *Queries) serviceList(ctx context.Context, r *msg.ServiceQuery) (*msg.Se
 	return run(ctx, q, &r.QueryOptions, table(state.TableRegistrations),
 		func(m *msg.ServiceListResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.ServiceListResponse], error) {
-			rows, _, err := page(snap.AllRegistrations(), &msg.QueryOptions{Filter: r.Filter}, keep, nil)
+			rows, _, err := page(permitted(ctx, msg.ServiceList.Needs, snap.AllRegistrations()), &msg.QueryOptions{Filter: r.Filter}, keep, nil)
 			if err != nil {
 				return result[msg.ServiceListResponse]{}, err
 			}
@@ -82,7 +82,7 @@ func (q *Queries) serviceRegistrations(ctx context.Context, r *msg.ServiceQuery)
 		func(snap *state.Snapshot) (result[msg.RegistrationsResponse], error) {
 			list, err := registrations(snap, r)
 			if err == nil {
-				list, _, err = page(slices.Values(list), &msg.QueryOptions{Filter: r.Filter}, (*model.ServiceRegistration).Ready, nil)
+				list, _, err = page(permitted(ctx, msg.ServiceRegistrations.Needs, slices.Values(list)), &msg.QueryOptions{Filter: r.Filter}, (*model.ServiceRegistration).Ready, nil)
 			}
 			if err != nil {
 				return result[msg.RegistrationsResponse]{}, err
@@ -151,6 +151,7 @@ func (q *Queries) serviceStatus(ctx context.Context, r *msg.ServiceQuery) (*msg.
 				AddressesUsed: snap.Count(state.TableServiceAddresses), AddressesFree: snap.FreeAddresses(),
 			}
 			list := slices.DeleteFunc(Services(snap, namespaceOf(&r.QueryOptions), r.JobID, r.Name), func(s *insight.Service) bool { return !strings.HasPrefix(s.Name, r.Prefix) })
+			list = slices.Collect(permitted(ctx, readJob, slices.Values(list)))
 			c.Services, res.next, err = pageOf(list, &r.QueryOptions, func(s *insight.Service) string { return s.Namespace + "." + s.Name })
 			res.resp = &msg.ServiceStatusResponse{Catalog: c}
 			for _, t := range tables {

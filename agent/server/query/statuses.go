@@ -24,7 +24,7 @@ func (q *Queries) jobStatuses(ctx context.Context, r *msg.JobStatusesRequest) (*
 	return run(ctx, q, &r.QueryOptions, topics,
 		func(m *msg.JobStatusesResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.JobStatusesResponse], error) {
-			jobs, next, err := page(slices.Values(statusRows(snap, r, from)), &r.QueryOptions, nil,
+			jobs, next, err := page(permitted(ctx, readJob, slices.Values(statusRows(snap, r, from))), &r.QueryOptions, nil,
 				func(j *model.Job) string { return createdToken(j.ModifyIndex, statusKey(j).ID) })
 			resp := &msg.JobStatusesResponse{}
 			for _, j := range jobs {

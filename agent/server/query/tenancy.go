@@ -11,22 +11,28 @@ import (
 )
 
 func (q *Queries) nodePools(ctx context.Context, r *msg.StatusRequest) (*msg.NodePoolsResponse, error) {
+	if err := hasRules(ctx, seePool.String()); err != nil {
+		return nil, err
+	}
 	return run(ctx, q, &r.QueryOptions, table(state.TableNodePools),
 		func(m *msg.NodePoolsResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.NodePoolsResponse], error) {
 			rows := snap.NodePools(state.Range{Prefix: r.Prefix, From: state.Key{ID: r.NextToken}, Reverse: r.Reverse})
-			pools, next, err := page(rows, &r.QueryOptions, nil, func(p *model.NodePool) string { return p.Name })
+			pools, next, err := page(permitted(ctx, seePool, rows), &r.QueryOptions, nil, func(p *model.NodePool) string { return p.Name })
 			return result[msg.NodePoolsResponse]{
 				&msg.NodePoolsResponse{Pools: pools}, snap.TableIndex(state.TableNodePools), next}, err
 		})
 }
 
 func (q *Queries) namespaces(ctx context.Context, r *msg.StatusRequest) (*msg.NamespacesResponse, error) {
+	if err := hasRules(ctx, "a capability in a namespace"); err != nil {
+		return nil, err
+	}
 	return run(ctx, q, &r.QueryOptions, table(state.TableNamespaces),
 		func(m *msg.NamespacesResponse) *msg.QueryMeta { return &m.QueryMeta },
 		func(snap *state.Snapshot) (result[msg.NamespacesResponse], error) {
 			rows := snap.Namespaces(state.Range{Prefix: r.Prefix, From: state.Key{ID: r.NextToken}, Reverse: r.Reverse})
-			list, next, err := page(rows, &r.QueryOptions, nil, func(n *tenancy.Namespace) string { return n.Name })
+			list, next, err := page(permitted(ctx, seeNamespace, rows), &r.QueryOptions, nil, func(n *tenancy.Namespace) string { return n.Name })
 			return result[msg.NamespacesResponse]{
 				&msg.NamespacesResponse{Namespaces: list}, snap.TableIndex(state.TableNamespaces), next}, err
 		})

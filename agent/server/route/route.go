@@ -110,6 +110,7 @@ func call[Req, Resp any](t *Routes, m rpc.Method[Req, Resp], of func(*Req) (allo
 
 // routeOf finds the way to the node that a request is about.
 func routeOf[Req any](ctx context.Context, t *Routes, of func(*Req) (allocID, nodeID string), r *Req) (rpc.Caller, error) {
+	msg.DropToken(r)
 	allocID, nodeID := of(r)
 	if allocID != "" {
 		alloc, err := t.alloc(ctx, allocID)

@@ -258,6 +258,7 @@ func (s *session) send() {
 		if messages == nil {
 			return
 		}
+		messages[len(messages)-1].Guarded = s.hub.cfg.Store.Snapshot().ACLSettings() != nil
 		for i := range messages {
 			if err := s.stream.Send(&messages[i]); err != nil {
 				s.end(err)

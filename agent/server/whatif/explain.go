@@ -34,7 +34,13 @@ func (d *Handlers) explain(ctx context.Context, r *msg.ExplainRequest) (*msg.Exp
 	default:
 		err = model.Errorf(model.CodeInvalid, "nothing of the kind %q can be explained", r.Kind)
 	}
-	return resp, err
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range resp.Explanation.Groups {
+		g.Remedies = readable(ctx, g.Remedies)
+	}
+	return resp, nil
 }
 
 // enter waits for a free turn, and returns the newest state with its query meta. With stale, this
@@ -131,7 +137,7 @@ func (w *World) advise(ctx context.Context, job *model.Job, plan *model.Plan) er
 	eval := &model.Evaluation{ID: "explain", Namespace: job.Namespace, JobID: job.ID}
 	for group, list := range advice.Remedies(basis, job, plan, basis.Env(eval, w.now)) {
 		texts := make([]string, 0, len(list))
-		for _, r := range list {
+		for _, r := range readable(ctx, list) {
 			texts = append(texts, r.Text)
 		}
 		if len(texts) > 0 {

@@ -48,7 +48,9 @@ func Rebalance(ctx context.Context, basis *fleet.Basis, now time.Time) *insight.
 		Takes: time.Duration(max(0, len(moves)-1)/set.MaxMoves) * time.Minute,
 	}
 	for i := range moves[:min(len(moves), insight.MaxMovesTold)] {
-		out.Moves = append(out.Moves, moveOf(basis, &moves[i]))
+		if reads(ctx, moves[i].Alloc.Namespace) {
+			out.Moves = append(out.Moves, moveOf(basis, &moves[i]))
+		}
 	}
 	return out
 }

@@ -106,6 +106,9 @@ func (d *Handlers) whatIf(ctx context.Context, r *msg.WhatIfRequest) (*msg.WhatI
 		return nil, err
 	}
 	defer w.Close()
+	if err := readsAll(ctx, w.Store.Snapshot()); err != nil {
+		return nil, err
+	}
 	answer, err := Ask(ctx, w, Params{Admit: d.cfg.Admit(w), Namespace: r.RequestNamespace(), Region: d.cfg.Region, LeaseTTL: d.cfg.LeaseTTL}, r.Question)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,28 @@
+package config
+
+// AuditLog is the log of who wrote what.
+type AuditLog struct {
+	// Enabled writes it. Default: while access control is on.
+	Enabled *bool `hcl:"enabled,optional"`
+	// Path is its file. Default: audit/audit.log in the data directory.
+	Path string `hcl:"path,optional"`
+	// RotateMB is the size at which a new file begins. Default 64.
+	RotateMB int `hcl:"rotate_mb,optional"`
+	// RotateFiles is how many older files are kept. Default 8.
+	RotateFiles int `hcl:"rotate_files,optional"`
+}
+
+// guards checks the limits of callers and the audit log.
+func (k *checker) guards() {
+	l, a := k.c.Limits, k.c.AuditLog
+	for path, n := range map[string]*int{"limits.http_rate_per_token": l.TokenRate, "limits.http_rate_per_address": l.AddressRate, "limits.http_max_request_kb": &l.RequestKB} {
+		if n != nil && *n < 0 {
+			k.bad(path, "%d is negative (0: no limit)", *n)
+		}
+	}
+	for path, n := range map[string]int{"audit_log.rotate_mb": a.RotateMB, "audit_log.rotate_files": a.RotateFiles} {
+		if n < 1 || n > 10_000 {
+			k.bad(path, "%d is not between 1 and 10000", n)
+		}
+	}
+}

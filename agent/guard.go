@@ -1,0 +1,66 @@
+package agent
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/server/auth"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// guardedFile marks the data directory of an agent that has seen access control on.
+	guardedFile = "acl-enabled"
+	// defaultTokenTTL is how long a client believes what the servers said of a token.
+	defaultTokenTTL = 5 * time.Second
+)
+
+// newGuard makes the agent's access control with a client's source. A server replaces that.
+func (a *Agent) newGuard() error {
+	mark, err := a.dir.Read(guardedFile)
+	if err != nil {
+		return err
+	}
+	if mark != "" {
+		a.guarded.Set()
+	}
+	a.guarded.Keep = func() {
+		if err := a.dir.Write(guardedFile, "true"); err != nil {
+			a.log.Error("cannot keep that access control is on: set acl.enabled, or this agent is open for a moment at its next start", "error", err)
+		}
+	}
+	l, c := a.cfg.Limits, a.cfg.AuditLog
+	a.guard = &auth.Guard{
+		Limits: auth.Limits{TokenRate: l.TokenRate, AddressRate: l.AddressRate, BodyBytes: int64(l.RequestKB) << 10},
+		Source: &auth.Client{
+			Servers: a.servers(), Latch: &a.guarded, Configured: a.cfg.ACL.Enabled, Now: time.Now,
+			TTL:   cmp.Or(config.Duration(a.cfg.ACL.TokenTTL), defaultTokenTTL),
+			Alloc: func(id string) (*model.Allocation, error) { return a.cl.client.Alloc(id) },
+		},
+	}
+	if c.Enabled != nil && !*c.Enabled {
+		return nil
+	}
+	a.audit = &auth.Audit{
+		Path:  cmp.Or(c.Path, filepath.Join(a.cfg.DataDir, "audit", "audit.log")),
+		Bytes: int64(c.RotateMB) << 20, Files: c.RotateFiles, Always: c.Enabled != nil, Logger: a.log,
+	}
+	if a.guard.Audit = a.audit; c.Path != "" {
+		if err := a.audit.Open(); err != nil {
+			return fmt.Errorf("audit_log.path: %w", err)
+		}
+	}
+	return nil
+}
+
+// guardServer has the guard read this server's own state.
+func (a *Agent) guardServer(s *serverRole) {
+	s.auth = &auth.Server{
+		Store: s.store, Latch: &a.guarded, Region: a.cfg.Region, Now: s.host.Now, Configured: a.cfg.ACL.Enabled, Waits: s.server.AccessWaits,
+	}
+	s.auth.Register(s.rpc, s.host.ReadIndex)
+	a.guard.Source = s.auth
+}

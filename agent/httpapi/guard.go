@@ -1,0 +1,108 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// Guard is access control. Most routes leave it to the RPC methods that they call.
+type Guard interface {
+	rpc.Guard
+	// Throttle counts a request. It returns the bound of its body (0: none), and how long a
+	// caller that is over its rate must wait.
+	Throttle(ctx context.Context, c rpc.Credential) (bodyBytes int64, wait time.Duration)
+}
+
+var (
+	agentRead  = rpc.Can(acl.Agent, acl.Read)
+	agentWrite = rpc.Can(acl.Agent, acl.Write).Audited()
+)
+
+// needs sets what all methods of a route need.
+func (r Route) needs(n rpc.Needs) Route {
+	r.Needs, r.WriteNeeds = n, n
+	return r
+}
+
+// ofAgent has routes need the rights on agents, unless they say otherwise.
+func ofAgent(routes ...Route) []Route {
+	for i := range routes {
+		if r := &routes[i]; r.Needs.Who == "" {
+			r.Needs, r.WriteNeeds = agentRead, agentWrite
+		}
+	}
+	return here(routes...)
+}
+
+// NeedsOf returns what the agent itself checks for a method; ok is false where RPC methods do.
+func (r Route) NeedsOf(method string) (needs rpc.Needs, ok bool) {
+	if needs = r.WriteNeeds; method == http.MethodGet || method == http.MethodHead {
+		needs = r.Needs
+	}
+	return needs, r.Here || needs.Who != ""
+}
+
+// credit makes the calls of ctx those of the request's sender.
+func (q *request) credit(ctx context.Context, secret string) context.Context {
+	return rpc.WithCredential(ctx, rpc.Credential{Secret: secret, From: q.r.RemoteAddr})
+}
+
+// guarded runs a handler within its caller's limits and rights.
+func (q *request) guarded(h Handler) (out any, err error) {
+	g, ctx := q.s.cfg.Guard, q.credit(q.r.Context(), q.query.AuthToken)
+	if q.r = q.r.WithContext(ctx); g == nil {
+		return h(q)
+	}
+	if err := q.limit(g.Throttle(ctx, rpc.CredentialOf(ctx))); err != nil {
+		return nil, err
+	}
+	needs, ok := q.route.NeedsOf(q.r.Method)
+	if !ok || q.foreign() && !q.route.Here { // the other region checks its own tokens
+		return h(q)
+	}
+	about := &struct {
+		*msg.QueryOptions
+		Name, Address string
+	}{&q.query, q.param("node"), q.param("address")}
+	pass, err := rpc.Enter(ctx, g, needs, q.r.Method+" "+q.route.Path, about)
+	defer func() { pass.Finish(err) }()
+	if err != nil {
+		return nil, err
+	}
+	if !q.route.Stream {
+		return h(q)
+	}
+	_ = pass.Hold(func(ctx context.Context) error { // the answer has begun, so it just ends
+		q.r = q.r.WithContext(ctx)
+		out, err = h(q)
+		return nil
+	})
+	return out, err
+}
+
+func (q *request) limit(bodyBytes int64, wait time.Duration) error {
+	if wait > 0 {
+		seconds := strconv.Itoa(int((wait + time.Second - 1) / time.Second))
+		q.w.Header().Set("Retry-After", seconds)
+		return &statusError{http.StatusTooManyRequests, "Too many requests: try again in " + seconds + " s, or raise the rates in the agent's limits block"}
+	}
+	if bodyBytes > 0 {
+		q.r.Body = http.MaxBytesReader(q.w, q.r.Body, bodyBytes)
+	}
+	return nil
+}
+
+// loggedPath leaves out the ids of tokens: users mistake a secret for its accessor.
+func (q *request) loggedPath() string {
+	if strings.Contains(q.route.Path, "token") {
+		return q.route.Path
+	}
+	return q.r.URL.Path
+}

@@ -1,0 +1,209 @@
+package auth
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"math"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// maxText bounds what a caller can put into one field of the audit log.
+const maxText = 256
+
+// Audit is the audit log: JSON lines in Path, and older ones in Path.1 to Path.<Files>.
+type Audit struct {
+	Path  string
+	Bytes int64 // of one file
+	Files int
+	// Always writes it while access control is off, too.
+	Always bool
+	Logger *slog.Logger
+
+	mu      sync.Mutex
+	file    *os.File
+	size    int64
+	failing bool
+}
+
+type entry struct {
+	Time      time.Time `json:"time"`
+	Kind      acl.Kind  `json:"kind"`
+	ID        string    `json:"id,omitempty"`
+	Name      string    `json:"name,omitempty"`
+	From      string    `json:"from,omitempty"`
+	Via       string    `json:"via,omitempty"`
+	Action    string    `json:"action"`
+	Namespace string    `json:"namespace,omitempty"`
+	Object    string    `json:"object,omitempty"`
+	Result    string    `json:"result"`
+}
+
+// Record implements rpc.Guard. It leaves out the text of an error, which may quote the request.
+func (g *Guard) Record(ctx context.Context, who *acl.Principal, action string, req any, result error) {
+	if g.Audit == nil || !g.Audit.Always && !g.On() {
+		return
+	}
+	cred, req := rpc.CredentialOf(ctx), msg.Start(req)
+	e := entry{
+		Time: time.Now().UTC(), Kind: who.Kind, ID: who.ID, Name: clip(who.Name), From: clip(cred.From), Via: rpc.PeerOf(ctx).Addr,
+		Action: action, Result: cmp.Or(string(model.CodeOf(result)), "ok"),
+	}
+	if errors.Is(result, context.Canceled) {
+		e.Result = "canceled"
+	}
+	g.describe(&e, reflect.ValueOf(req), 3)
+	if table, id := rowOf(req); id != "" {
+		place, _ := g.Find(ctx, table, id) // an unknown object has no namespace
+		e.Namespace = place.Namespace
+	}
+	if line, err := json.Marshal(&e); err == nil {
+		g.Audit.write(append(line, '\n'))
+	}
+}
+
+func clip(text string) string { return text[:min(len(text), maxText)] }
+
+// naming are the only fields of a request that reach the log; holding those that are looked into.
+var (
+	naming  = strings.Fields("Namespace ID IDs Name Names JobID AllocID NodeID DeploymentID AccessorID Group Task TaskName Port Signal Tag Op Noun Key Address Eligibility AuthMethodName")
+	holding = strings.Fields("WriteOptions Job Pool Tenant Quota Policy Role Token Method Binding Row Login")
+	fields  sync.Map // of a type, those that are naming or holding
+)
+
+func fieldsOf(t reflect.Type) []reflect.StructField {
+	if known, ok := fields.Load(t); ok {
+		return known.([]reflect.StructField)
+	}
+	var out []reflect.StructField
+	for i := range t.NumField() {
+		if f := t.Field(i); slices.Contains(naming, f.Name) || slices.Contains(holding, f.Name) && (f.Type.Kind() == reflect.Struct || f.Type.Kind() == reflect.Pointer) {
+			out = append(out, f)
+		}
+	}
+	fields.Store(t, out)
+	return out
+}
+
+// describe notes the names in a request.
+func (g *Guard) describe(e *entry, v reflect.Value, depth int) {
+	if v = reflect.Indirect(v); v.Kind() != reflect.Struct || depth == 0 {
+		return
+	}
+	for _, f := range fieldsOf(v.Type()) {
+		switch value := v.FieldByIndex(f.Index); {
+		case value.Kind() == reflect.String:
+			g.name(e, f.Name, value.String())
+		case f.Type == reflect.TypeFor[[]string]():
+			for i := range min(value.Len(), 8) {
+				g.name(e, f.Name, value.Index(i).String())
+			}
+		default:
+			if f.Type.Kind() == reflect.Pointer && !value.IsNil() {
+				e.Object = strings.TrimSpace(e.Object + " " + f.Name)
+			}
+			g.describe(e, value, depth-1)
+		}
+	}
+}
+
+func (g *Guard) name(e *entry, field, text string) {
+	const uuidBytes = 36
+	if len(text) == uuidBytes && g.Peek(text) != nil { // users mistake a secret for its accessor
+		text = "(a secret)"
+	}
+	switch {
+	case text == "":
+	case field == "Namespace":
+		e.Namespace = clip(text)
+	default:
+		e.Object = strings.TrimSpace(e.Object + " " + field + "=" + clip(text))
+	}
+}
+
+// write never fails a request: operators must be able to act on a full disk.
+func (a *Audit) write(line []byte) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	err := a.append(line)
+	if err != nil && !a.failing {
+		a.Logger.Error("the audit log loses entries until it can be written again", "error", err)
+	}
+	a.failing = err != nil
+}
+
+func (a *Audit) append(line []byte) error {
+	if a.file != nil && a.size+int64(len(line)) > a.Bytes {
+		if err := a.rotate(); err != nil {
+			return err
+		}
+	}
+	if a.file == nil {
+		if err := a.Open(); err != nil {
+			return err
+		}
+	}
+	n, err := a.file.Write(line)
+	a.size += int64(n)
+	return err
+}
+
+// Open opens the file now, instead of at the first entry. Nothing may be recorded meanwhile.
+func (a *Audit) Open() (err error) {
+	if err := os.MkdirAll(filepath.Dir(a.Path), 0o700); err != nil {
+		return err
+	}
+	if a.file, err = os.OpenFile(a.Path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err != nil {
+		return err
+	}
+	info, err := a.file.Stat()
+	if err != nil {
+		return err
+	}
+	if a.size = info.Size(); !info.Mode().IsRegular() {
+		a.Bytes = math.MaxInt64 // a device or a pipe is never renamed
+	}
+	return nil
+}
+
+func (a *Audit) rotate() error {
+	err := a.file.Close()
+	a.file = nil
+	for i := a.Files; i > 0 && err == nil; i-- {
+		from := a.Path
+		if i > 1 {
+			from += "." + strconv.Itoa(i-1)
+		}
+		if err = os.Rename(from, a.Path+"."+strconv.Itoa(i)); errors.Is(err, os.ErrNotExist) {
+			err = nil
+		}
+	}
+	return err
+}
+
+// Close closes the file; a may be nil.
+func (a *Audit) Close() error {
+	if a == nil {
+		return nil
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.file == nil {
+		return nil
+	}
+	return a.file.Close()
+}

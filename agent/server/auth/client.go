@@ -1,0 +1,166 @@
+package auth
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+const (
+	// offTTL is how long a client believes that access control is off.
+	offTTL = time.Second
+	// askTime bounds waiting for a server where an earlier answer can serve.
+	askTime = time.Second
+	// maxCached bounds a cache of principals.
+	maxCached = 4096
+)
+
+// Client is the Source of an agent without the server role. It asks the servers, and goes on
+// with their last answers while they are away.
+type Client struct {
+	Servers rpc.Caller
+	Latch   *Latch
+	// Configured is acl.enabled. It counts until the servers have answered.
+	Configured bool
+	TTL        time.Duration
+	Now        func() time.Time
+	// Alloc finds an allocation of this node.
+	Alloc func(id string) (*model.Allocation, error)
+
+	heard atomic.Pointer[bool] // whether access control was on in the last answer
+	known cache[answer]
+}
+
+type answer struct {
+	who   *acl.Principal
+	until time.Time
+}
+
+// On implements Source.
+func (c *Client) On() bool { return c.Latch.IsSet() || *cmp.Or(c.heard.Load(), &c.Configured) }
+
+// Peek implements Source.
+func (c *Client) Peek(secret string) *acl.Principal {
+	if last := c.last(secret); c.Now().Before(last.until) && !expired(last.who, c.Now()) {
+		return last.who
+	}
+	return nil
+}
+
+func (c *Client) last(secret string) answer {
+	if last, _ := c.known.get(secret); last.who != everybody || !c.On() {
+		return last
+	}
+	return answer{}
+}
+
+// Resolve implements Source.
+func (c *Client) Resolve(ctx context.Context, secret string) (*acl.Principal, error) {
+	if who := c.Peek(secret); who != nil {
+		return who, nil
+	}
+	last, patience := c.last(secret).who, askTime
+	if last == nil && c.On() {
+		patience += catchUpTime
+	}
+	who, err := c.ask(ctx, secret, patience)
+	ttl := c.TTL
+	switch {
+	case ctx.Err() != nil: // a caller that hangs up must not prolong its token
+		return nil, ctx.Err()
+	case model.CodeOf(err) == model.CodeDenied:
+		c.known.drop(secret)
+		return nil, err
+	case !c.On():
+		if who = everybody; err == nil {
+			ttl = offTTL
+		}
+	case who != nil:
+	case last != nil && last != everybody:
+		who = last
+	case secret == "":
+		return &acl.Principal{Kind: acl.KindAnonymous}, nil
+	default:
+		return nil, model.Errorf(model.CodeUnavailable, "this agent does not know the token, and no server with access control answers")
+	}
+	if expired(who, c.Now()) {
+		return nil, errExpired
+	}
+	c.known.put(secret, answer{who, c.Now().Add(ttl)})
+	return who, nil
+}
+
+// ask returns nil where access control is off.
+func (c *Client) ask(ctx context.Context, secret string, patience time.Duration) (*acl.Principal, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	resp, err := msg.AuthResolve.Call(ctx, c.Servers, &msg.AuthResolveRequest{Secret: secret})
+	if model.CodeOf(err) == model.CodeNotFound { // an old server
+		resp, err = &msg.AuthResolveResponse{}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	on := resp.Principal != nil
+	c.heard.Store(&on)
+	return resp.Principal, nil
+}
+
+// Find implements Source.
+func (c *Client) Find(_ context.Context, _ state.Table, id string) (Place, error) {
+	a, err := c.Alloc(id)
+	if err != nil {
+		return Place{}, err
+	}
+	return Place{a.Namespace, a.NodeID}, nil
+}
+
+// cache holds values by the digest of a secret. A full one drops any entry.
+type cache[T any] struct {
+	mu   sync.Mutex
+	rows map[[sha256.Size]byte]T
+}
+
+func (c *cache[T]) get(secret string) (T, bool) {
+	key := sha256.Sum256([]byte(secret))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v, ok := c.rows[key]
+	return v, ok
+}
+
+func (c *cache[T]) put(secret string, v T) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	putBounded(&c.rows, sha256.Sum256([]byte(secret)), v, maxCached)
+}
+
+func (c *cache[T]) drop(secret string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.rows, sha256.Sum256([]byte(secret)))
+}
+
+func putBounded[K comparable, V any](m *map[K]V, key K, v V, limit int) {
+	if *m == nil {
+		*m = map[K]V{}
+	}
+	if (*m)[key] = v; len(*m) <= limit {
+		return
+	}
+	for other := range *m {
+		if other != key {
+			delete(*m, other)
+			return
+		}
+	}
+}
