@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/command/access"
 	"github.com/steppe-project/steppe/command/agent"
 	"github.com/steppe-project/steppe/command/alloc"
 	"github.com/steppe-project/steppe/command/base"
@@ -57,6 +58,7 @@ func Tree() []*base.Command {
 		job.RunAny, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("start", job.Start), short("validate", job.Validate), short("init", job.Init),
 		short("logs", alloc.Logs), short("exec", alloc.Exec),
 	}
+	list = append(list, access.Commands()...)
 	slices.SortFunc(list, func(a, b *base.Command) int { return strings.Compare(a.Name, b.Name) })
 	return list
 }

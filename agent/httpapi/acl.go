@@ -3,6 +3,7 @@ package httpapi
 import (
 	"net/http"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
@@ -24,6 +25,7 @@ func (s *Server) aclRoutes() []Route {
 		put("/v1/acl/token/onetime/exchange", "Exchange a one-time token.", exchangeOneTime),
 	}
 	for _, part := range [][]Route{
+		loginRoutes(),
 		aclNoun[acl.Policy](), aclNoun[acl.Role](), aclNoun[acl.Token](), aclNoun[acl.AuthMethod](), aclNoun[acl.BindingRule](),
 	} {
 		all = append(all, part...)
@@ -138,4 +140,23 @@ func exchangeOneTime(q *request) (any, error) {
 	}
 	token, err := q.writtenACL(msg.ACLExchange.Call(q.r.Context(), q.servers(), &msg.ACLSecretRequest{WriteOptions: q.writeOptions(), Secret: in.OneTimeSecretID}))
 	return map[string]any{"Token": token}, err
+}
+
+func loginRoutes() []Route {
+	return []Route{
+		put("/v1/acl/login", "Exchange a JWT for a token.", func(q *request) (any, error) { return q.writtenACL(loginStep(q, msg.ACLLogin)) }),
+		put("/v1/acl/oidc/auth-url", "Begin a login by browser.", func(q *request) (any, error) {
+			q.index(1) // clients expect one of every PUT
+			return loginStep(q, msg.ACLAuthURL)
+		}),
+		put("/v1/acl/oidc/complete-auth", "End a login by browser.", func(q *request) (any, error) { return q.writtenACL(loginStep(q, msg.ACLCompleteAuth)) }),
+	}
+}
+
+func loginStep[Resp any](q *request, m rpc.Method[msg.ACLLoginRequest, Resp]) (*Resp, error) {
+	r := &msg.ACLLoginRequest{WriteOptions: q.writeOptions()}
+	if err := q.body(&r.Login, false); err != nil {
+		return nil, err
+	}
+	return m.Call(q.r.Context(), q.servers(), r)
 }

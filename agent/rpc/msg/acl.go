@@ -10,12 +10,12 @@ import (
 // Access control. Methods that anybody may call are not Keyed: whoever guessed a request id
 // would get the remembered answer, with its secret.
 var (
-	ACLBootstrap = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.Bootstrap", Forward: rpc.Leader}
-	ACLPut       = rpc.Method[ACLPutRequest, ACLRowResponse]{Name: "ACL.Put", Forward: rpc.Leader, Keyed: true}
-	ACLDelete    = rpc.Method[ACLDeleteRequest, WriteMeta]{Name: "ACL.Delete", Forward: rpc.Leader, Keyed: true}
-	ACLRead      = rpc.Method[ACLQuery, ACLRowsResponse]{Name: "ACL.Read", Forward: rpc.LeaderOrStale}
-	ACLOneTime   = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.OneTime", Forward: rpc.Leader}
-	ACLExchange  = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.Exchange", Forward: rpc.Leader}
+	ACLBootstrap = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.Bootstrap", Forward: rpc.Leader, Needs: rpc.Public}
+	ACLPut       = rpc.Method[ACLPutRequest, ACLRowResponse]{Name: "ACL.Put", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
+	ACLDelete    = rpc.Method[ACLDeleteRequest, WriteMeta]{Name: "ACL.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
+	ACLRead      = rpc.Method[ACLQuery, ACLRowsResponse]{Name: "ACL.Read", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
+	ACLOneTime   = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.OneTime", Forward: rpc.Leader, Needs: rpc.AnyToken}
+	ACLExchange  = rpc.Method[ACLSecretRequest, ACLRowResponse]{Name: "ACL.Exchange", Forward: rpc.Leader, Needs: rpc.Public}
 )
 
 // ACLSecretRequest bootstraps, or makes or exchanges a one-time token.
@@ -56,6 +56,11 @@ type ACLQuery struct {
 	GlobalOnly bool
 }
 
+// Needs implements rpc.Varying: a login begins with the list of auth methods, whatever became of the last token.
+func (r *ACLQuery) Needs(usual rpc.Needs) rpc.Needs {
+	return when(r.Noun == acl.AuthMethods && r.Key == "" && r.RoleName == "", rpc.Public, usual)
+}
+
 // ACLRowsResponse has the rows that the caller may see.
 type ACLRowsResponse struct {
 	QueryMeta
@@ -70,3 +75,10 @@ type ACLLoginRequest struct {
 
 // ACLAuthURLResponse is where a browser logs in.
 type ACLAuthURLResponse struct{ AuthURL string }
+
+// Logins.
+var (
+	ACLLogin        = rpc.Method[ACLLoginRequest, ACLRowResponse]{Name: "ACL.Login", Forward: rpc.Leader, Needs: rpc.Public}
+	ACLAuthURL      = rpc.Method[ACLLoginRequest, ACLAuthURLResponse]{Name: "ACL.AuthURL", Forward: rpc.Leader, Idempotent: true, Needs: rpc.Public.Unaudited()}
+	ACLCompleteAuth = rpc.Method[ACLLoginRequest, ACLRowResponse]{Name: "ACL.CompleteAuth", Forward: rpc.Leader, Needs: rpc.Public}
+)

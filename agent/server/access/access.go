@@ -17,7 +17,9 @@ package access
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -59,6 +61,11 @@ type Desk struct {
 	cfg  Config
 	deps Deps
 
+	key     string // of derive
+	mu      sync.Mutex
+	issuers map[*acl.AuthMethod]*issuer
+	spent   map[string]time.Time // the states of completed logins
+
 	// Of Tend, which one goroutine calls at a time.
 	said      string
 	collected time.Time
@@ -68,7 +75,7 @@ type Desk struct {
 func New(cfg Config, deps Deps) *Desk {
 	cfg.MinTTL, cfg.MaxTTL = cmp.Or(cfg.MinTTL, acl.DefaultMinTTL), cmp.Or(cfg.MaxTTL, acl.DefaultMaxTTL)
 	cfg.KeepExpired = cmp.Or(cfg.KeepExpired, time.Hour)
-	return &Desk{cfg: cfg, deps: deps}
+	return &Desk{cfg: cfg, deps: deps, key: rand.Text(), issuers: map[*acl.AuthMethod]*issuer{}, spent: map[string]time.Time{}}
 }
 
 // Register adds the handlers to srv.
@@ -78,6 +85,9 @@ func (d *Desk) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ACLDelete, whenOn(d, d.delete))
 	rpc.Handle(srv, msg.ACLOneTime, whenOn(d, d.oneTime))
 	rpc.Handle(srv, msg.ACLExchange, whenOn(d, d.exchange))
+	rpc.Handle(srv, msg.ACLLogin, whenOn(d, d.login))
+	rpc.Handle(srv, msg.ACLAuthURL, whenOn(d, d.authURL))
+	rpc.Handle(srv, msg.ACLCompleteAuth, whenOn(d, d.completeAuth))
 }
 
 // whenOn gives h a state that has every acknowledged write, and in which access control is on.

@@ -37,6 +37,12 @@ func (d *Desk) put(ctx context.Context, snap *state.Snapshot, r *msg.ACLPutReque
 	case in.Token != nil:
 		cmd.Row.Token, cmd.Update = new(*in.Token), snap.ACLToken(in.Token.AccessorID) != nil
 		err = d.admitToken(snap, cmd.Row.Token)
+	case in.Method != nil:
+		cmd.Row.Method = new(*in.Method)
+		err = d.admitMethod(snap, cmd.Row.Method)
+	case in.Binding != nil:
+		cmd.Row.Binding, cmd.Update = new(*in.Binding), in.Binding.ID != ""
+		err = d.admitBinding(snap, cmd.Row.Binding)
 	default:
 		err = invalid("nothing to write")
 	}

@@ -147,7 +147,7 @@ func Of(snap *state.Snapshot, a *model.Allocation, task string) *acl.Principal {
 	w := acl.Workload{Namespace: a.Namespace, JobID: cmp.Or(a.Job.ParentID, a.JobID), Group: a.TaskGroup, Task: task}
 	who := &acl.Principal{Kind: acl.KindWorkload, ID: a.ID, Name: a.Name + "/" + task, Workload: &w}
 	for p := range snap.ACLPolicies() {
-		if j := p.JobACL; j != nil && j.Namespace == w.Namespace && cmp.Or(j.JobID, w.JobID) == w.JobID && cmp.Or(j.Group, w.Group) == w.Group && cmp.Or(j.Task, task) == task {
+		if p.JobACL.Covers(w) {
 			who.Rules = append(who.Rules, p.Parsed...)
 		}
 	}

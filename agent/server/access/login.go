@@ -1,0 +1,210 @@
+package access
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/coreos/go-oidc/v3/oidc"
+	"golang.org/x/oauth2"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// browserTime is how long a user may take at the issuer.
+const browserTime = 10 * time.Minute
+
+// methodOf finds the method of a login, and its issuer.
+func (d *Desk) methodOf(ctx context.Context, snap *state.Snapshot, l acl.Login, kind string) (*acl.AuthMethod, *issuer, error) {
+	m := snap.ACLRow(acl.AuthMethods, l.AuthMethodName).Method
+	switch {
+	case m == nil:
+		return nil, nil, invalid("auth method %.140q not found; see steppe acl auth-method list", l.AuthMethodName)
+	case m.Type != kind:
+		return nil, nil, invalid("auth method %s is of type %s, and this request is for %s", m.Name, m.Type, kind)
+	case kind == acl.MethodOIDC && l.ClientNonce == "":
+		return nil, nil, invalid("missing ClientNonce")
+	case kind == acl.MethodOIDC && !slices.Contains(m.Config.AllowedRedirectURIs, l.RedirectURI):
+		return nil, nil, invalid("the redirect URI %.300q is not in the AllowedRedirectURIs of auth method %s", l.RedirectURI, m.Name)
+	}
+	is, err := d.issuerOf(ctx, m)
+	return m, is, err
+}
+
+// login exchanges a JWT. It is a bearer token, which build jobs present more than once.
+func (d *Desk) login(ctx context.Context, snap *state.Snapshot, r *msg.ACLLoginRequest) (*msg.ACLRowResponse, error) {
+	m, is, err := d.methodOf(ctx, snap, r.Login, acl.MethodJWT)
+	if err != nil {
+		return nil, err
+	}
+	all, err := is.verify(ctx, strings.TrimSpace(r.Login.LoginToken), "", d.deps.Now())
+	if err != nil {
+		return nil, err
+	}
+	return d.grant(ctx, mapClaims(m, all))
+}
+
+// derive makes the secrets of a browser's login. The leader stores nothing until a login
+// succeeds, so that strangers cannot fill a table.
+func (d *Desk) derive(parts ...string) string {
+	mac := hmac.New(sha256.New, []byte(d.key))
+	fmt.Fprintf(mac, "%q", parts)
+	return fmt.Sprintf("%x", mac.Sum(nil))
+}
+
+// stateOf binds a ticket, "DEADLINE-RANDOM", to the client that began the login.
+func (d *Desk) stateOf(ticket string, l acl.Login) string {
+	return ticket + "." + d.derive("state", ticket, l.AuthMethodName, l.RedirectURI, l.ClientNonce)
+}
+
+func (is *issuer) oauth(redirect string) *oauth2.Config {
+	scopes := slices.Compact(slices.Sorted(slices.Values(append([]string{oidc.ScopeOpenID}, is.cfg.OIDCScopes...))))
+	return &oauth2.Config{ClientID: is.cfg.OIDCClientID, ClientSecret: is.cfg.OIDCClientSecret, Endpoint: is.provider.Endpoint(), RedirectURL: redirect, Scopes: scopes}
+}
+
+func (d *Desk) authURL(ctx context.Context, snap *state.Snapshot, r *msg.ACLLoginRequest) (*msg.ACLAuthURLResponse, error) {
+	m, is, err := d.methodOf(ctx, snap, r.Login, acl.MethodOIDC)
+	if err != nil {
+		return nil, err
+	}
+	st := d.stateOf(fmt.Sprintf("%d-%s", d.deps.Now().Add(browserTime).Unix(), rand.Text()), r.Login)
+	opts := []oauth2.AuthCodeOption{oidc.Nonce(d.derive("nonce", st))}
+	if m.Config.OIDCEnablePKCE {
+		opts = append(opts, oauth2.S256ChallengeOption(d.derive("pkce", st)))
+	}
+	return &msg.ACLAuthURLResponse{AuthURL: is.oauth(r.Login.RedirectURI).AuthCodeURL(st, opts...)}, nil
+}
+
+func (d *Desk) completeAuth(ctx context.Context, snap *state.Snapshot, r *msg.ACLLoginRequest) (*msg.ACLRowResponse, error) {
+	l := r.Login
+	m, is, err := d.methodOf(ctx, snap, l, acl.MethodOIDC)
+	if err != nil {
+		return nil, err
+	}
+	ticket, _, _ := strings.Cut(l.State, ".")
+	seconds, _, _ := strings.Cut(ticket, "-")
+	deadline, _ := strconv.ParseInt(seconds, 10, 64)
+	switch {
+	case !hmac.Equal([]byte(l.State), []byte(d.stateOf(ticket, l))):
+		return nil, refused("the state is not that of this login, or the leader has changed: log in again")
+	case d.deps.Now().Unix() > deadline:
+		return nil, refused("it took longer than %s: log in again", browserTime)
+	case l.Iss != "" && l.Iss != m.Config.OIDCDiscoveryURL:
+		return nil, refused("the answer comes from another issuer, %.300q", l.Iss)
+	}
+	all, err := d.redeem(oidc.ClientContext(ctx, is.client), is, l)
+	if err != nil {
+		return nil, err
+	}
+	if !d.spend(l.State) {
+		return nil, refused("this login was completed before: log in again")
+	}
+	return d.grant(ctx, mapClaims(m, all))
+}
+
+// spend tells whether a state is used for the first time.
+func (d *Desk) spend(st string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := d.deps.Now()
+	maps.DeleteFunc(d.spent, func(_ string, at time.Time) bool { return now.Sub(at) > 2*browserTime })
+	_, before := d.spent[st]
+	d.spent[st] = now
+	return !before
+}
+
+// redeem exchanges a code for the claims of its user.
+func (d *Desk) redeem(ctx context.Context, is *issuer, l acl.Login) (claims, error) {
+	var opts []oauth2.AuthCodeOption
+	if is.cfg.OIDCEnablePKCE {
+		opts = append(opts, oauth2.VerifierOption(d.derive("pkce", l.State)))
+	}
+	answer, err := is.oauth(l.RedirectURI).Exchange(ctx, l.Code, opts...)
+	if no, ok := errors.AsType[*oauth2.RetrieveError](err); ok { // its body may repeat the client secret
+		return nil, refused("the issuer rejected the code or the client secret: %s %.60s", no.Response.Status, no.ErrorCode)
+	} else if err != nil {
+		return nil, refused("the issuer gave no token: %.300s", err)
+	}
+	raw, _ := answer.Extra("id_token").(string)
+	all, err := is.verify(ctx, raw, is.cfg.OIDCClientID, d.deps.Now())
+	switch {
+	case err != nil:
+		return nil, err
+	case scalar(all["nonce"]) != d.derive("nonce", l.State):
+		return nil, refused("the ID token has the nonce of another login")
+	case all["azp"] != nil && scalar(all["azp"]) != is.cfg.OIDCClientID:
+		return nil, refused("the ID token was issued to another client")
+	case is.cfg.OIDCDisableUserInfo || is.provider.UserInfoEndpoint() == "":
+		return all, nil
+	}
+	more := claims{}
+	info, err := is.provider.UserInfo(ctx, oauth2.StaticTokenSource(answer))
+	if err != nil || info.Claims(&more) != nil || info.Subject == "" || info.Subject != scalar(all["sub"]) {
+		return nil, refused("the issuer's user info is missing or about another user; OIDCDisableUserInfo does without it")
+	}
+	maps.Copy(more, all) // signed claims win
+	return more, nil
+}
+
+// grant makes the token that the binding rules give to a user.
+func (d *Desk) grant(ctx context.Context, u user) (*msg.ACLRowResponse, error) {
+	m, snap, now := u.method, d.deps.Store.Snapshot(), d.deps.Now()
+	if m.Config.VerboseLogging {
+		d.deps.Logger.Info("mapped claims of a login", "method", m.Name, "value", u.values, "list", u.lists)
+	}
+	name, _ := u.fill(m.TokenNameFormat)
+	name = strings.Join(strings.FieldsFunc(name[:min(len(name), maxText)], unicode.IsControl), " ")
+	t := &acl.Token{
+		AccessorID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: strings.ToValidUTF8(name, ""), Type: acl.TokenClient,
+		Global: m.TokenLocality == "global" && !d.deps.Federated(), CreateTime: now,
+		ExpirationTTL: m.MaxTokenTTL, ExpirationTime: new(now.Add(time.Duration(m.MaxTokenTTL))),
+	}
+	for row := range snap.ACLRows(acl.BindingRules, state.Range{}) {
+		if row.Binding.AuthMethod != m.Name {
+			continue
+		}
+		if err := bind(snap, row.Binding, u, t); err != nil {
+			d.deps.Logger.Warn("a binding rule gave nothing to a login", "rule", row.Binding.ID, "error", err)
+		}
+	}
+	if t.Type == acl.TokenManagement {
+		t.Policies, t.Roles = nil, nil
+	} else if len(t.Policies)+len(t.Roles) == 0 {
+		return nil, refused("no role or policy bindings matched; an operator adds one with steppe acl binding-rule create")
+	}
+	return d.propose(ctx, "", &fsm.PutACL{Row: acl.Row{Token: t}})
+}
+
+// bind adds to t what one rule gives.
+func bind(snap *state.Snapshot, b *acl.BindingRule, u user, t *acl.Token) error {
+	if match, err := u.matches(b.Selector); err != nil || !match {
+		return err
+	}
+	name, missing := u.fill(b.BindName)
+	switch role := snap.ACLRoleNamed(name); {
+	case missing != "": // "admin${value.team}" must not become "admin"
+		return fmt.Errorf("the user has no %s", missing)
+	case b.BindType == acl.BindManagement:
+		t.Type = acl.TokenManagement
+	case b.BindType == acl.BindRole && role != nil:
+		t.Roles = addLink(t.Roles, acl.RoleLink{ID: role.ID, Name: name})
+	case b.BindType == acl.BindPolicy && snap.ACLPolicy(name) != nil:
+		t.Policies = slices.Compact(slices.Sorted(slices.Values(append(t.Policies, name))))
+	default:
+		return fmt.Errorf("%s %.140q does not exist", b.BindType, name)
+	}
+	return nil
+}

@@ -1,0 +1,118 @@
+package api
+
+import (
+	"context"
+
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// ACL are the calls of access control.
+type ACL struct{ c *Client }
+
+// ACL returns the calls of access control.
+func (c *Client) ACL() ACL { return ACL{c} }
+
+// Policies returns the calls on policies, whose key is their name.
+func (a ACL) Policies() ACLRows[acl.Policy] { return ACLRows[acl.Policy]{a.c, acl.Policies} }
+
+// Roles returns the calls on roles, whose key is their id.
+func (a ACL) Roles() ACLRows[acl.Role] { return ACLRows[acl.Role]{a.c, acl.Roles} }
+
+// Tokens returns the calls on tokens, whose key is their accessor.
+func (a ACL) Tokens() ACLRows[acl.Token] { return ACLRows[acl.Token]{a.c, acl.Tokens} }
+
+// AuthMethods returns the calls on auth methods, whose key is their name.
+func (a ACL) AuthMethods() ACLRows[acl.AuthMethod] {
+	return ACLRows[acl.AuthMethod]{a.c, acl.AuthMethods}
+}
+
+// BindingRules returns the calls on binding rules, whose key is their id.
+func (a ACL) BindingRules() ACLRows[acl.BindingRule] {
+	return ACLRows[acl.BindingRule]{a.c, acl.BindingRules}
+}
+
+// ACLRows are the calls on one noun of access control.
+type ACLRows[T any] struct {
+	c    *Client
+	noun acl.Noun
+}
+
+// List lists rows without secrets, rules and configurations.
+func (r ACLRows[T]) List(ctx context.Context, q *Query) ([]*T, Meta, error) {
+	return getACL[[]*T](ctx, r.c, r.noun.Plural(), q)
+}
+
+// Get reads a row.
+func (r ACLRows[T]) Get(ctx context.Context, key string, q *Query) (*T, Meta, error) {
+	return getACL[*T](ctx, r.c, string(r.noun)+"/"+esc(key), q)
+}
+
+// Put creates or changes a row, and returns it as it is stored. A new row has no id.
+func (r ACLRows[T]) Put(ctx context.Context, row *T) (*T, error) {
+	return putACL[*T](ctx, r.c, string(r.noun), nil, row)
+}
+
+// Delete deletes a row, which must exist.
+func (r ACLRows[T]) Delete(ctx context.Context, key string) error {
+	_, err := r.c.Delete(ctx, "/v1/acl/"+string(r.noun)+"/"+esc(key), params("strict", "true"), nil)
+	return err
+}
+
+func getACL[T any](ctx context.Context, c *Client, path string, q *Query) (out T, m Meta, err error) {
+	m, err = c.Get(ctx, "/v1/acl/"+path, q, &out)
+	return out, m, err
+}
+
+func putACL[T any](ctx context.Context, c *Client, path string, q *Query, in any) (out T, err error) {
+	_, err = c.Put(ctx, "/v1/acl/"+path, q, in, &out)
+	return out, err
+}
+
+// Bootstrap makes the first management token. secret is a UUID, or "" for a random one.
+// enable also turns access control on, for good.
+func (a ACL) Bootstrap(ctx context.Context, secret string, enable bool) (*acl.Token, error) {
+	return putACL[*acl.Token](ctx, a.c, "bootstrap", params("enable", boolText(enable)), map[string]string{"BootstrapSecret": secret})
+}
+
+// Self reads the client's own token.
+func (a ACL) Self(ctx context.Context, q *Query) (*acl.Token, Meta, error) {
+	return a.Tokens().Get(ctx, "self", q)
+}
+
+// OwnPolicies lists the policies of the client's token or workload identity.
+func (a ACL) OwnPolicies(ctx context.Context, q *Query) ([]*acl.Policy, Meta, error) {
+	return getACL[[]*acl.Policy](ctx, a.c, "policy/self", q)
+}
+
+// RoleNamed reads a role by its name.
+func (a ACL) RoleNamed(ctx context.Context, name string, q *Query) (*acl.Role, Meta, error) {
+	return getACL[*acl.Role](ctx, a.c, "role/name/"+esc(name), q)
+}
+
+// OneTimeToken makes a secret that Exchange turns into the client's token, once.
+func (a ACL) OneTimeToken(ctx context.Context) (*acl.OneTimeToken, error) {
+	out, err := putACL[struct{ OneTimeToken *acl.OneTimeToken }](ctx, a.c, "token/onetime", nil, nil)
+	return out.OneTimeToken, err
+}
+
+// Exchange uses up a one-time token.
+func (a ACL) Exchange(ctx context.Context, secret string) (*acl.Token, error) {
+	out, err := putACL[struct{ Token *acl.Token }](ctx, a.c, "token/onetime/exchange", nil, map[string]string{"OneTimeSecretID": secret})
+	return out.Token, err
+}
+
+// Login exchanges a JWT for a token.
+func (a ACL) Login(ctx context.Context, method, jwt string) (*acl.Token, error) {
+	return putACL[*acl.Token](ctx, a.c, "login", nil, acl.Login{AuthMethodName: method, LoginToken: jwt})
+}
+
+// AuthURL begins a login by browser. l has the method, the redirect URI and a random nonce.
+func (a ACL) AuthURL(ctx context.Context, l acl.Login) (string, error) {
+	out, err := putACL[struct{ AuthURL string }](ctx, a.c, "oidc/auth-url", nil, l)
+	return out.AuthURL, err
+}
+
+// CompleteAuth ends a login by browser. l also has what the issuer sent to the redirect URI.
+func (a ACL) CompleteAuth(ctx context.Context, l acl.Login) (*acl.Token, error) {
+	return putACL[*acl.Token](ctx, a.c, "oidc/complete-auth", nil, l)
+}

@@ -1,0 +1,172 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// browserTime is as long as the servers wait.
+const browserTime = 10 * time.Minute
+
+var login = &base.Command{
+	Name: "login", Synopsis: "Get a token from an auth method",
+	Long: "An OIDC method opens a browser; $BROWSER names its program. A JWT method takes -login-token. " +
+		"The token is printed, and saved for your later commands to this address.",
+	Example: "steppe login\nsteppe login -method ci -login-token @job.jwt",
+	New:     newRunner(logIn),
+}
+
+type loginOptions struct{ method, jwt, callback string }
+
+func logIn(fs *flag.FlagSet) action {
+	var l loginOptions
+	data := dataFlags(fs)
+	fs.StringVar(&l.method, "method", "", "The auth method's `name`. Default: the default method, or the only one.")
+	fs.StringVar(&l.jwt, "login-token", "", "The `JWT`; better @FILE or - for standard input, because other users can read arguments.")
+	fs.StringVar(&l.callback, "oidc-callback-addr", "localhost:4649", "The `address` that the browser comes back to.")
+	return func(ctx context.Context, o *base.IO, _ []string) error {
+		t, err := l.token(ctx, o)
+		if err != nil {
+			return err
+		}
+		keep(ctx, o, t)
+		return tokens.show(o, data, t)
+	}
+}
+
+// keep saves a token, unless that would lose a management token that may be the only one.
+func keep(ctx context.Context, o *base.IO, t *acl.Token) {
+	cfg := o.Client.Config()
+	cfg.Token = ""
+	if saved, err := api.New(o.WithSaved(cfg)); err == nil && saved.Config().Token != "" {
+		if old, _, err := saved.WithRegion("").ACL().Self(ctx, nil); err == nil && old.AccessorID != "" && old.Type == acl.TokenManagement && old.ExpirationTime == nil {
+			o.Say("Logged in. Your saved management token stays; to use the new token, set STEPPE_TOKEN to its secret")
+			return
+		}
+	}
+	path, err := base.SaveToken(cfg.Address, t.SecretID)
+	if err != nil {
+		o.Say("Warning: the token is not saved: %v; set STEPPE_TOKEN to its secret", err)
+		return
+	}
+	o.Say("Logged in. The token is saved in %s", path)
+	if api.FromEnv().Token != "" {
+		o.Say("Warning: STEPPE_TOKEN or NOMAD_TOKEN is set, and goes before the saved token: unset it")
+	}
+}
+
+func (l *loginOptions) token(ctx context.Context, o *base.IO) (*acl.Token, error) {
+	c := o.Client
+	m, err := l.choose(ctx, c.ACL())
+	switch {
+	case err != nil:
+		return nil, err
+	case m.Type == acl.MethodOIDC && l.jwt != "":
+		return nil, fmt.Errorf("auth method %s uses a browser: leave out -login-token, or name a JWT method with -method", m.Name)
+	case m.Type == acl.MethodOIDC:
+		return l.browse(ctx, o, c.ACL(), m.Name)
+	case l.jwt == "":
+		return nil, fmt.Errorf("auth method %s needs a JWT: -login-token @FILE, or - for standard input", m.Name)
+	}
+	jwt, err := readOption(o, l.jwt)
+	if err != nil {
+		return nil, err
+	}
+	return c.ACL().Login(ctx, m.Name, jwt)
+}
+
+func (l *loginOptions) choose(ctx context.Context, a api.ACL) (*acl.AuthMethod, error) {
+	all, _, err := a.AuthMethods().List(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, m := range all {
+		if m.Name == l.method || l.method == "" && (m.Default || len(all) == 1) {
+			return m, nil
+		}
+		names = append(names, m.Name)
+	}
+	if len(all) == 0 {
+		return nil, errors.New("the cluster has no auth method: an operator adds one with steppe acl auth-method create")
+	}
+	return nil, fmt.Errorf("-method must be one of: %s", strings.Join(names, ", "))
+}
+
+func (l *loginOptions) browse(ctx context.Context, o *base.IO, a api.ACL, method string) (*acl.Token, error) {
+	ln, err := net.Listen("tcp", l.callback)
+	if err != nil {
+		return nil, fmt.Errorf("%w; a server uses port 4649 itself: name another of the method's AllowedRedirectURIs with -oidc-callback-addr", err)
+	}
+	defer ln.Close()
+	req := acl.Login{AuthMethodName: method, RedirectURI: "http://" + l.callback + "/oidc/callback", ClientNonce: rand.Text()}
+	address, err := a.AuthURL(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "https" && u.Scheme != "http" {
+		return nil, fmt.Errorf("the issuer's login page %q is not a web address", address)
+	}
+	o.Say("Log in with your browser at:\n\n  %s\n", base.Clean(address))
+	if browser := exec.Command(cmp.Or(os.Getenv("BROWSER"), "xdg-open"), address); browser.Start() == nil {
+		_ = browser.Process.Release() // it outlives the command
+	}
+	req.State = u.Query().Get("state")
+	answer, err := awaitCallback(ctx, ln, req.State)
+	if err != nil {
+		return nil, err
+	}
+	if answer.Has("error") {
+		return nil, fmt.Errorf("the issuer refused the login: %s %s", answer.Get("error"), answer.Get("error_description"))
+	}
+	req.Code, req.Iss = answer.Get("code"), answer.Get("iss")
+	return a.CompleteAuth(ctx, req)
+}
+
+// awaitCallback returns the parameters of the first request that has the login's state.
+func awaitCallback(ctx context.Context, ln net.Listener, state string) (url.Values, error) {
+	got, ended := make(chan url.Values, 1), make(chan struct{})
+	srv := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if subtle.ConstantTimeCompare([]byte(r.FormValue("state")), []byte(state)) != 1 {
+			http.Error(w, "This is not the login that steppe login waits for.", http.StatusBadRequest)
+			return
+		}
+		fmt.Fprintln(w, "You can close this page. Your terminal shows the result of the login.")
+		select {
+		case got <- r.Form:
+		default:
+		}
+	})}
+	go func() { defer close(ended); _ = srv.Serve(ln) }()
+	defer func() {
+		soon, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_ = srv.Shutdown(soon) // browsers keep spare connections open
+		<-ended
+	}()
+	select {
+	case answer := <-got:
+		return answer, nil
+	case <-time.After(browserTime):
+		return nil, fmt.Errorf("the browser did not come back within %s", browserTime)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
