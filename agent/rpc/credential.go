@@ -11,7 +11,7 @@ import (
 // Request headers that say for whom a call is made.
 const (
 	tokenKey     = "steppe-token-bin"
-	fromKey      = "steppe-from-bin"
+	addressKey   = "steppe-from-bin"
 	principalKey = "steppe-principal-bin" // through a tunnel, instead of the token
 )
 
@@ -39,7 +39,7 @@ func CredentialOf(ctx context.Context) Credential {
 	if c, ok := ctx.Value(credentialCtx{}).(Credential); ok {
 		return c
 	}
-	return Credential{Secret: header(ctx, tokenKey), From: header(ctx, fromKey)}
+	return Credential{Secret: header(ctx, tokenKey), From: header(ctx, addressKey)}
 }
 
 func header(ctx context.Context, key string) string {
@@ -60,7 +60,7 @@ func selfContained(ctx context.Context, req any) bool {
 func (c *conn) credit(ctx context.Context) context.Context {
 	if !c.tunnel {
 		if cred := CredentialOf(ctx); cred != (Credential{}) {
-			return outgoing(ctx, tokenKey, cred.Secret, fromKey, cred.From)
+			return outgoing(ctx, tokenKey, cred.Secret, addressKey, cred.From)
 		}
 	} else if who, ok := ctx.Value(principalCtx{}).(*acl.Principal); ok {
 		if data, err := who.MarshalMsg(nil); err == nil {

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -200,14 +201,19 @@ func (s *Server) guardStream(ctx context.Context, h *handler, w Wire, bare func(
 		return bare(p, guarded)
 	}
 	guarded.pass = p
-	return p.Hold(func(ctx context.Context) error { return bare(ctx, guarded) })
+	err = p.Hold(func(ctx context.Context) error { return bare(ctx, guarded) })
+	if guarded.answered.Load() && errors.Is(err, context.Canceled) {
+		p.Finish(nil) // a caller hangs up once it has its answer
+	}
+	return err
 }
 
 // guardedWire gives the first message back, and sends nothing to a caller without the right.
 type guardedWire struct {
 	Wire
-	first Message
-	pass  *Pass
+	first    Message
+	pass     *Pass
+	answered atomic.Bool
 }
 
 func (w *guardedWire) Recv(empty func() Message) (Message, error) {
@@ -224,6 +230,7 @@ func (w *guardedWire) Send(m Message) error {
 			return err
 		}
 	}
+	w.answered.Store(true)
 	return w.Wire.Send(m)
 }
 

@@ -65,7 +65,7 @@ func TestAcrossRegions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx := testCtx(t)
 			there := InRegion(by, "west")
-			for m, want := range map[Method[note, note]]string{echo: "w1:x", write: "w2:x", read: "w2:x"} {
+			for m, want := range map[*Method[note, note]]string{&echo: "w1:x", &write: "w2:x", &read: "w2:x"} {
 				if out, err := m.Call(ctx, there, &note{Text: "x"}); err != nil || out.Text != want {
 					t.Errorf("%s: %+v %v", m.Name, out, err)
 				}
@@ -73,7 +73,7 @@ func TestAcrossRegions(t *testing.T) {
 			if out, err := read.Call(ctx, there, &note{Text: "x", Stale: true}); err != nil || out.Text != "w1:x" {
 				t.Errorf("stale: %+v %v", out, err)
 			}
-			for m, want := range map[StreamMethod[note, note]]string{shout: "w1:HEY", followed: "w2:HEY"} {
+			for m, want := range map[*StreamMethod[note, note]]string{&shout: "w1:HEY", &followed: "w2:HEY"} {
 				st, err := m.Open(ctx, there)
 				if err != nil {
 					t.Fatal(err)

@@ -1,0 +1,66 @@
+package rpc
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// nameGuard admits the secret "good", and counts what it records.
+type nameGuard struct{ records atomic.Int64 }
+
+func (*nameGuard) Resolve(_ context.Context, secret string) (*acl.Principal, error) {
+	return &acl.Principal{Management: secret == "good"}, nil
+}
+
+func (*nameGuard) Judge(_ context.Context, who *acl.Principal, _ Needs, _ any) error {
+	if !who.Management {
+		return Denied(who, "more")
+	}
+	return nil
+}
+
+func (g *nameGuard) Record(context.Context, *acl.Principal, string, any, error) { g.records.Add(1) }
+
+func TestTokenCountsOnEveryWay(t *testing.T) {
+	guard, far := new(nameGuard), knows("far")
+	leader, follower, other := three(t)
+	sec := fromKey(t, testKey, "x")
+	node, abroad := startAgent(t, "node", sec), startIn(t, "abroad", port.Plaintext(), far)
+	there := startIn(t, "there", port.Plaintext(), knows("near"))
+	far.set("near", there.addr)
+	lead(node)
+	lead(there)
+	m := Method[note, note]{Name: "Test.Guarded", Forward: Leader, Needs: Management}
+	for _, a := range []*agent{leader, follower, other, node, abroad, there} {
+		a.cfg.Guard = guard
+		Handle(a.Server, m, func(ctx context.Context, _ *note) (*note, error) { return &note{Text: CredentialOf(ctx).Secret}, nil })
+	}
+	for way, c := range map[string]Caller{
+		"in process": leader.Caller(), "forwarded": follower.Caller(), "by a follower": node.pool.At(follower.addr),
+		"region": InRegion(abroad.Caller(), "near"), "region by a server": InRegion(there.pool.At(abroad.addr), "near"),
+	} {
+		for _, secret := range []string{"", "good", "", "bad", "good"} {
+			_, err := m.Call(WithCredential(testCtx(t), Credential{Secret: secret}), c, &note{})
+			if records := guard.records.Swap(0); records != 1 || (err == nil) != (secret == "good") {
+				t.Errorf("%s with %q: %v, %d records", way, secret, err, records)
+			}
+		}
+	}
+	openTunnel(t, node.pool.At(follower.addr), NodeHello{NodeID: "n"}, node.Server)
+	waitFor(t, func() bool { _, ok := follower.tunnels.Get("n"); return ok })
+	toNode := outgoing(testCtx(t), nodeKey, "n")
+	if out, err := m.Call(WithCredential(toNode, Credential{Secret: "good"}), other.pool.At(follower.addr), &note{}); err != nil || out.Text != "" {
+		t.Errorf("a node gets the rights without the secret: %+v, %v", out, err)
+	}
+	claimed, _ := (&acl.Principal{Management: true}).MarshalMsg(nil)
+	for _, ctx := range []context.Context{toNode, testCtx(t)} {
+		if _, err := m.Call(outgoing(ctx, principalKey, string(claimed)), other.pool.At(follower.addr), &note{}); model.CodeOf(err) != model.CodeDenied {
+			t.Errorf("a caller names its own rights: %v", err)
+		}
+	}
+}
