@@ -24,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server/auth"
+	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"
 )
@@ -40,6 +41,7 @@ type Agent struct {
 	ends     endpoints
 	ring     *keyring.Ring
 	security *port.Security
+	cert     certificate
 	pool     *rpc.Pool
 	gossip   *gossip.Pool // of the region
 	wan      *gossip.Pool // of the servers of all regions; nil without
@@ -99,6 +101,10 @@ func (a *Agent) open() (err error) {
 		return err
 	}
 	if err := a.secure(); err != nil {
+		return err
+	}
+	a.cert.dir = trust.Dir(a.dir.Path())
+	if err := a.loadCertificate(); err != nil {
 		return err
 	}
 	a.pool = rpc.NewPool(a.security, a.log.With("component", "rpc"))
@@ -190,7 +196,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.srv != nil {
 		parts = append(parts, a.serverParts()...)
 	}
-	parts = append(parts, a.farewell())
+	parts = append(parts, &part{name: "certificates", run: a.tendCertificates, early: true}, &part{name: "openness", run: a.sayOpen}, a.farewell())
 	if a.cl != nil {
 		parts = append(parts, &part{name: "client", run: a.runClient, early: true})
 	}
@@ -204,7 +210,7 @@ func (a *Agent) Run(ctx context.Context) error {
 
 // httpURL is where the HTTP API is.
 func (a *Agent) httpURL() string {
-	if a.cfg.TLS.HTTP {
+	if a.servesTLS() {
 		return "https://" + a.ends.http.advertise
 	}
 	return "http://" + a.ends.http.advertise
@@ -238,7 +244,7 @@ func (a *Agent) httpPart() *part {
 		conf := httpapi.Config{
 			Servers: a.servers(), Agent: (*face)(a), Region: a.cfg.Region, Gatherer: a.registry, Guard: a.guard,
 			Logger: a.log.With("component", "http"), Headers: a.cfg.HTTPHeaders, Debug: a.cfg.EnableDebug,
-			TLS: a.httpTLSConf, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer,
+			TLS: a.httpTLSConf, OwnTLS: a.ownTLS, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer,
 		}
 		if a.cl != nil {
 			conf.Local = a.cl

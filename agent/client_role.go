@@ -115,6 +115,7 @@ func (a *Agent) newClient() error {
 		return err
 	}
 	rpc.Handle(conf.Handlers, msg.AgentKeyring, a.keyring)
+	rpc.Handle(conf.Handlers, msg.AgentTrust, a.moveTrust)
 	role := &clientRole{handlers: conf.Handlers, allocDir: conf.AllocDir, id: a.id}
 	if role.client, err = client.New(context.Background(), conf); err != nil {
 		return err
@@ -132,7 +133,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.AllocDir = orDefault(cl.AllocDir, filepath.Join(a.cfg.DataDir, "alloc"))
 	conf.ImageDir = filepath.Join(a.cfg.DataDir, "images")
 	conf.PluginDir = orDefault(a.cfg.PluginDir, filepath.Join(a.cfg.DataDir, "plugins"))
-	conf.Dev, conf.HTTPAddr, conf.TLS = a.cfg.Dev, a.ends.http.advertise, a.cfg.TLS.HTTP
+	conf.Dev, conf.HTTPAddr, conf.TLS = a.cfg.Dev, a.ends.http.advertise, a.servesTLS()
 	conf.Servers, conf.Handlers = reach{a}, rpc.NewServer(rpc.Config{Guard: a.guard, Logger: a.log.With("component", "rpc")})
 	conf.Plugins = map[string]driverset.Block{}
 	for _, p := range a.cfg.Plugins {

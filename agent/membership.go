@@ -55,7 +55,7 @@ func (a *Agent) openGossip() (err error) {
 		remembered = a.rememberedPeers()
 	}
 	a.gossip, err = gossip.New(gossip.Config{
-		ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise, Meta: a.meta(), Keys: a.ring.Keys(),
+		ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise, Meta: a.meta(), Keys: a.ring.Keys(), Seal: a.cert.seal,
 		RetryJoin: join, Remembered: remembered, Logger: a.log.With("component", "gossip"),
 	})
 	return err

@@ -79,7 +79,7 @@ func (a *Agent) newServer() error {
 		return err
 	}
 	a.ends.rpc.advertise = withPort(a.ends.rpc.advertise, l)
-	s.listener = port.NewListener(port.ListenerConfig{Listener: l, Security: a.security, MaxConnsPerIP: conns, Logger: a.log.With("component", "rpc")})
+	s.listener = port.NewListener(port.ListenerConfig{Listener: l, Security: a.security, Enroll: a.enroll, MaxConnsPerIP: conns, Logger: a.log.With("component", "rpc")})
 	dir, err := a.dir.Sub("server", "raft")
 	if err != nil {
 		return err
@@ -103,6 +103,7 @@ func (a *Agent) newServer() error {
 	}
 	a.guardServer(s)
 	rpc.Handle(s.rpc, msg.AgentKeyring, a.keyring)
+	rpc.Handle(s.rpc, msg.AgentTrust, a.moveTrust)
 	for _, c := range rpcFigures(s.rpc) {
 		if err := a.registry.Register(c); err != nil {
 			return err
@@ -139,6 +140,10 @@ func (a *Agent) adoptState(r io.Reader) (io.WriterTo, error) {
 		return nil, err
 	}
 	kept := state.KeepAccess(s, a.srv.store.Snapshot()) // an old snapshot must not open the cluster
+	if a.cert.own.Load() != nil {
+		fsm.KeepTrust(s, a.srv.store.Snapshot())
+		kept = true
+	}
 	ours := a.srv.store.Snapshot().ClusterMetadata()
 	if ours == nil { // founded a moment ago
 		ours = &model.ClusterMetadata{ClusterID: proposal.RandomID(), CreateTime: a.srv.host.Now().UnixNano()}
@@ -196,6 +201,7 @@ func (a *Agent) serverParts() []*part {
 		{name: "rpc", run: func(ctx context.Context) error { return s.rpc.Run(ctx, s.listener.RPC()) }},
 		{name: "guard", run: s.auth.Run},
 		{name: "server", run: s.server.Run},
+		{name: "revocations", run: a.watchRevocations},
 		{name: "membership", run: a.watchMembers},
 	}
 }

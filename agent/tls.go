@@ -74,3 +74,18 @@ func (a *Agent) Reload() error {
 	a.log.Info("reloaded", "certificates", len(errs) > 0)
 	return nil
 }
+
+func (a *Agent) servesTLS() bool { return a.cfg.TLS.HTTP || a.cert.stage() != port.StageShared }
+
+// ownTLS implements httpapi.OwnTLS.
+func (a *Agent) ownTLS() (conf *tls.Config, required bool) {
+	own := a.cert.own.Load()
+	if own == nil {
+		return nil, false
+	}
+	conf = &tls.Config{Certificates: []tls.Certificate{own.Leaf}, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, SessionTicketsDisabled: true}
+	if a.cfg.TLS.MinVersion == "tls13" {
+		conf.MinVersion = tls.VersionTLS13
+	}
+	return conf, own.Stage == port.StageOwn
+}

@@ -39,7 +39,7 @@ func (a *Agent) openWAN(at endpoint, share bool) (err error) {
 	}
 	slices.Sort(join)
 	a.wan, err = gossip.New(gossip.Config{
-		ID: a.id, WAN: true, LAN: a.gossip, SharePort: share, Bind: at.bind, Advertise: at.advertise, Meta: wanMeta(a.meta()), Keys: a.ring.Keys(),
+		ID: a.id, WAN: true, LAN: a.gossip, SharePort: share, Bind: at.bind, Advertise: at.advertise, Meta: wanMeta(a.meta()), Keys: a.ring.Keys(), Seal: a.cert.seal,
 		RetryJoin: slices.Compact(join), Logger: a.log.With("component", "gossip", "pool", "wan"),
 	})
 	return err

@@ -54,6 +54,11 @@ const (
 	KindUpsertQuota     Kind = 64
 	KindDeleteQuota     Kind = 65
 
+	KindCreateJoinTokens  Kind = 120
+	KindWithdrawJoinToken Kind = 121
+	KindJoinAgent         Kind = 122
+	KindRevokeAgent       Kind = 123
+
 	KindCollect Kind = 70
 
 	KindDeploymentStatus  Kind = 80

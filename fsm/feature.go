@@ -23,6 +23,11 @@ var levels = map[Kind]feature.Level{
 	KindPutACL:    feature.Access,
 	KindDeleteACL: feature.Access,
 
+	KindCreateJoinTokens:  feature.Access,
+	KindWithdrawJoinToken: feature.Access,
+	KindJoinAgent:         feature.Access,
+	KindRevokeAgent:       feature.Access,
+
 	KindRevertJob:         feature.Deployments,
 	KindTagVersion:        feature.Deployments,
 	KindDeploymentStatus:  feature.Deployments,

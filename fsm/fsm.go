@@ -92,7 +92,13 @@ var kinds = map[Kind]kind{
 	KindDeleteNamespace:  {func() command { return new(DeleteNamespace) }, nil},
 	KindUpsertQuota:      {func() command { return new(UpsertQuota) }, nil},
 	KindDeleteQuota:      {func() command { return new(DeleteQuota) }, nil},
-	KindCollect:          {func() command { return new(Collect) }, func() result { return new(Collected) }},
+
+	KindCreateJoinTokens:  {func() command { return new(CreateJoinTokens) }, nil},
+	KindWithdrawJoinToken: {func() command { return new(WithdrawJoinToken) }, nil},
+	KindJoinAgent:         {func() command { return new(JoinAgent) }, nil},
+	KindRevokeAgent:       {func() command { return new(RevokeAgent) }, nil},
+
+	KindCollect: {func() command { return new(Collect) }, func() result { return new(Collected) }},
 
 	KindEnableACL: {func() command { return new(EnableACL) }, aclRow},
 	KindPutACL:    {func() command { return new(PutACL) }, aclRow},

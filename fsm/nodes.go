@@ -217,6 +217,7 @@ func (c *DeregisterNodes) apply(x *tx) (result, error) {
 			continue
 		}
 		x.Delete(node)
+		x.revoke(id)
 	}
 	return out, x.putEvals(c.Evals, nil)
 }

@@ -15,6 +15,7 @@ var bringsWork = map[fsm.Kind]bool{
 var removes = map[fsm.Kind]bool{
 	fsm.KindDeleteACL: true, fsm.KindEnableACL: true, // an operator needs a token to make room
 	fsm.KindDeregisterJob: true, fsm.KindDeregisterNodes: true, fsm.KindDeleteEvals: true, fsm.KindCollect: true, fsm.KindDeleteRegistration: true,
+	fsm.KindWithdrawJoinToken: true, fsm.KindRevokeAgent: true,
 	fsm.KindDeleteNodePool: true, fsm.KindDeleteNamespace: true, fsm.KindDeleteQuota: true, fsm.KindDeleteSigningKey: true, fsm.KindAutopilotConfig: true,
 }
 

@@ -114,6 +114,8 @@ type Config struct {
 	// Keys are the cluster's (32 bytes each): the first is sent with, all are
 	// understood. None sends in the clear.
 	Keys [][]byte
+	// Seal is nil in a cluster without an authority of its own.
+	Seal *Seal
 	// RetryJoin are addresses (host:port, names allowed) tried until one has
 	// answered, and again while this agent is alone or knows no server. In a WAN pool each is tried
 	// until it has answered: they stand for different regions.

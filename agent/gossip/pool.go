@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,10 @@ type Pool struct {
 	transport *transport           // nil with Config.Transport
 	wan       atomic.Pointer[Pool] // see Config.LAN
 	regions   sync.Map             // the region behind each address that a join federated with
+
+	seal    atomic.Pointer[Seal]
+	sealed  sync.Map   // by id
+	telling sync.Mutex // one new description at a time
 
 	now     atomic.Pointer[Meta]
 	meta    atomic.Pointer[[]byte] // the same, encoded
@@ -60,6 +65,7 @@ func New(cfg Config) (*Pool, error) {
 	}
 	cfg.Timing = cfg.Timing.or(defaults)
 	p := &Pool{cfg: cfg, table: newTable()}
+	p.seal.Store(cfg.Seal)
 	p.tried.Store(len(cfg.RetryJoin) == 0)
 	if err := p.encode(cfg.Meta); err != nil {
 		return nil, err
@@ -107,6 +113,9 @@ func explainBind(c *Config, err error) error {
 
 func (p *Pool) encode(m Meta) error {
 	b, err := m.Encode()
+	if err == nil {
+		b, err = p.sign(b)
+	}
 	if err != nil {
 		return err
 	}
@@ -129,6 +138,12 @@ func (p *Pool) Subscribe() *Subscription { return p.table.subscribe() }
 
 // SetMeta tells all members a new Meta of this agent.
 func (p *Pool) SetMeta(m Meta) error {
+	p.telling.Lock()
+	defer p.telling.Unlock()
+	return p.tell(m)
+}
+
+func (p *Pool) tell(m Meta) error {
 	if err := p.encode(m); err != nil {
 		return err
 	}
@@ -269,7 +284,7 @@ func (p *Pool) NotifyAlive(n *memberlist.Node) error {
 		err = fmt.Errorf("it belongs to region %q, this agent to %q", m.Region, p.cfg.Meta.Region)
 	}
 	if err == nil {
-		err = p.foreign(m)
+		err = cmp.Or(p.foreign(m), p.unproven(n.Name, m, n.Meta))
 	}
 	if err != nil {
 		p.lines.Log(p.cfg.Logger, slog.LevelWarn, n.Name+err.Error(), "refused a member", "id", n.Name, "addr", n.Address(), "reason", err.Error())

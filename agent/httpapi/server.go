@@ -69,6 +69,8 @@ type Config struct {
 	Headers  map[string]string
 	Debug    bool
 	TLS      *tls.Config
+	// OwnTLS counts without TLS; it may be nil.
+	OwnTLS OwnTLS
 	// MaxConnsPerIP bounds the open connections of one address; when it is
 	// reached the longest idle one is closed, or the new one refused. 0 = no bound.
 	MaxConnsPerIP int
@@ -144,6 +146,9 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 		MaxHeaderBytes: MaxHeaderBytes, ConnState: table.Observe, TLSConfig: s.cfg.TLS,
 		BaseContext: func(net.Listener) context.Context { return base },
 		ErrorLog:    slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
+	}
+	if own := s.cfg.OwnTLS; own != nil && s.cfg.TLS == nil {
+		l, srv.Handler = mixedListener{l, own}, own.guard(srv.Handler)
 	}
 	done := make(chan error, 1)
 	go func() {

@@ -9,7 +9,9 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/join"
 )
 
 // Peer is who sent a request.
@@ -84,13 +86,18 @@ func peerOf(ctx context.Context) Peer {
 	}
 	out := Peer{Addr: p.Addr.String()}
 	if info, ok := p.AuthInfo.(connInfo); ok {
-		out.Name, out.Region = info.name, info.region
+		out.Name, out.Region, out.Role, out.AgentID = info.name, info.region, info.role, info.agentID
 	}
 	return out
 }
 
 // connInfo is what the connection's own handshake found out.
-type connInfo struct{ name, region string }
+type connInfo struct {
+	name, region, agentID string
+	role                  Role
+}
+
+var roles = map[string]Role{join.Client: RoleClient, join.Server: RoleServer}
 
 // AuthType implements credentials.AuthInfo.
 func (connInfo) AuthType() string { return "steppe" }
@@ -101,7 +108,8 @@ type connCredentials struct{}
 func infoOf(c net.Conn) connInfo {
 	if t, ok := c.(*tls.Conn); ok {
 		if certs := t.ConnectionState().PeerCertificates; len(certs) > 0 {
-			return connInfo{name: certs[0].Subject.CommonName, region: authority.RegionOf(certs[0])}
+			who := port.IdentityOf(t)
+			return connInfo{role: roles[who.Role], agentID: who.ID, name: certs[0].Subject.CommonName, region: authority.RegionOf(certs[0])}
 		}
 	}
 	return connInfo{}

@@ -42,6 +42,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/catalog"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
 	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/enroll"
 	"github.com/steppe-project/steppe/agent/server/events"
 	"github.com/steppe-project/steppe/agent/server/features"
 	"github.com/steppe-project/steppe/agent/server/identity"
@@ -223,6 +224,7 @@ func (s *Server) register() {
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
 		Reach: s.reach, Caller: srv.Caller(),
 	}).Register(srv)
+	(&enroll.Desk{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Reach: s.reach}).Register(srv)
 	s.features.Register(srv)
 	s.access.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)

@@ -156,8 +156,15 @@ func (a *Autopilot) adopt(ctx context.Context) {
 // failed, and that follows this leader, lives.
 func (a *Autopilot) servers() []KnownServer {
 	out := slices.Clone(a.cfg.Servers())
+	members, _ := a.host.Servers()
 	for i := range out {
-		if s := &out[i]; s.Status == string(raftautopilot.NodeFailed) && time.Since(a.host.Followed(s.ID)) < followsWithin {
+		// Any client can say in gossip that a server has left. A new leader waits for the server's own answer.
+		s := &out[i]
+		if at := slices.IndexFunc(members, func(m consensus.Server) bool { return m.ID == s.ID }); at >= 0 && s.Status == string(raftautopilot.NodeLeft) &&
+			min(time.Since(a.host.Followed(s.ID)), time.Since(time.Unix(0, a.began.Load()))) < followsWithin {
+			s.Status, s.Addr = string(raftautopilot.NodeAlive), members[at].Addr
+		}
+		if s.Status == string(raftautopilot.NodeFailed) && time.Since(a.host.Followed(s.ID)) < followsWithin {
 			s.Status = string(raftautopilot.NodeAlive)
 		}
 	}

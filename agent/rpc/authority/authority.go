@@ -1,5 +1,6 @@
-// Package authority makes certificates out of a cluster's key, so that agents
-// that share the key authenticate each other without any file.
+// Package authority makes agents' certificates. A cluster's Own authority tells servers from
+// clients, because only servers hold its key. Clusters without one derive an Authority
+// from their shared key.
 //
 // Every holder of a key derives the same authority from it, byte for byte, and
 // mints itself a certificate whose private key never leaves the process. Who

@@ -18,9 +18,10 @@ import (
 
 // First bytes of a connection.
 const (
-	kindRaft = 0x01 // then TLS when encrypted, then raft's own protocol
-	kindTLS  = 0x16 // a TLS client hello: gRPC, encrypted
-	kindGRPC = 'P'  // "PRI * HTTP/2.0": gRPC, plain
+	kindRaft   = 0x01 // then TLS when encrypted, then raft's own protocol
+	kindEnroll = 0x02 // then TLS, then one request for a certificate
+	kindTLS    = 0x16 // a TLS client hello: gRPC, encrypted
+	kindGRPC   = 'P'  // "PRI * HTTP/2.0": gRPC, plain
 )
 
 // alertNoEncryption is the TLS alert (protocol_version) that a plaintext agent
@@ -33,6 +34,8 @@ type ListenerConfig struct {
 	Listener net.Listener
 	// Security greets connections.
 	Security *Security
+	// Enroll answers a request for a certificate; it may be nil.
+	Enroll func(context.Context, *tls.Conn) error
 	// MaxConns bounds open connections, MaxConnsPerIP those of one address;
 	// zero means the defaults, below zero no bound. Further ones are closed at once.
 	MaxConns      int
@@ -166,6 +169,8 @@ func (l *Listener) greet(ctx context.Context, nc net.Conn) error {
 	server := m.server
 	to, encrypted := l.rpc, first[0] == kindTLS
 	switch {
+	case first[0] == kindEnroll:
+		return l.enroll(ctx, pc, m)
 	case first[0] == kindRaft:
 		if _, err := pc.r.Discard(1); err != nil {
 			return err
@@ -184,14 +189,15 @@ func (l *Listener) greet(ctx context.Context, nc net.Conn) error {
 	}
 	var out net.Conn = pc
 	if server != nil {
-		tc, err := l.pacer.handshake(ctx, pc, func(c net.Conn) *tls.Conn { return tls.Server(c, server) })
+		tc, err := l.pacer.handshake(ctx, pc, func(c net.Conn) *tls.Conn { return tls.Server(&provenConn{Conn: c, security: l.cfg.Security}, server) })
 		if err != nil {
 			return explainHandshake(nc.RemoteAddr().String(), err)
 		}
+		l.cfg.Security.track(tc, m)
 		out = tc
 	}
 	if err := nc.SetDeadline(time.Time{}); err != nil {
-		return err
+		return errors.Join(err, out.Close())
 	}
 	return to.deliver(ctx, out)
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -25,11 +26,18 @@ const KeyBytes = authority.KeyBytes
 //   - Plaintext: nothing, for development and trusted networks;
 //   - FromKey: from the cluster's gossip key. Every agent derives the same certificate authority from it
 //     and mints itself a certificate at start, so whoever holds the key is in and nobody else;
+//   - FromKey, then SetOwn: certificates of the cluster's own authority, which name a role;
 //   - FromFiles: certificates an operator made.
 type Security struct {
 	material atomic.Pointer[material]
-	agentID  string // for SetKeys; "" unless made by FromKey
-	region   string // this agent's; "" when it does not matter
+	agentID  string   // for SetKeys; "" unless made by FromKey
+	region   string   // this agent's; "" when it does not matter
+	standing sync.Map // of *provenConn
+
+	mu          sync.Mutex
+	sharedLeaf  tls.Certificate
+	sharedRoots *x509.CertPool
+	own         *Own
 }
 
 // material is what handshakes use; a nil server means plaintext.
@@ -38,6 +46,9 @@ type material struct {
 	client func(region string) *tls.Config
 	// server is for connections that come in, raft for those of raft among them.
 	server, raft *tls.Config
+	own          *Own
+	// rolesByName: the operator gives ServerName to servers only.
+	rolesByName bool
 }
 
 // Plaintext is no security.
@@ -82,9 +93,10 @@ func (s *Security) SetKeys(primary []byte, others ...[]byte) error {
 	if err != nil {
 		return err
 	}
-	s.material.Store(newMaterial(leaf, roots, func(region string) peerCheck {
-		return peerCheck{roots: roots, region: region, stranger: strangerKey}
-	}, s.region))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sharedLeaf, s.sharedRoots = leaf, roots
+	s.rebuild()
 	return nil
 }
 
@@ -121,13 +133,16 @@ func (s *Security) SetFiles(f Files) error {
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "tls cert_file, key_file: %w", err)
 	}
-	s.material.Store(newMaterial(leaf, roots, func(region string) peerCheck {
-		check := peerCheck{roots: roots, stranger: "is not trusted by this agent's tls ca_file"}
+	anyAgent := peerCheck{roots: roots, stranger: "is not trusted by this agent's tls ca_file"}
+	m := newMaterial(leaf, anyAgent, func(region string) peerCheck {
+		check := anyAgent
 		if f.VerifyServer && region != "" {
 			check.name = ServerName(region)
 		}
 		return check
-	}, ""))
+	}, f.Region)
+	m.rolesByName = f.VerifyServer
+	s.material.Store(m)
 	return nil
 }
 
@@ -136,15 +151,16 @@ const strangerKey = "belongs to another cluster: its encrypt key differs (one of
 // peerCheck is what a peer's certificate must be. Empty fields ask for nothing.
 type peerCheck struct {
 	roots    *x509.CertPool
+	own      *Own
+	server   bool   // by a certificate of own
 	name     string // its DNS name
 	region   string // of the agent it was minted for
 	stranger string // completes "the agent at ADDR ..." when roots do not vouch for it
 }
 
-// newMaterial builds both sides. dialled is the check of an agent of a region;
-// whoever speaks raft must be of the region raftRegion.
-func newMaterial(leaf tls.Certificate, roots *x509.CertPool, dialled func(region string) peerCheck, raftRegion string) *material {
-	stranger := dialled("").stranger
+// newMaterial builds both sides. dialled is the check of a server of a region;
+// whoever speaks raft must be a server of raftRegion.
+func newMaterial(leaf tls.Certificate, anyAgent peerCheck, dialled func(region string) peerCheck, raftRegion string) *material {
 	incoming := func(check peerCheck) *tls.Config {
 		return &tls.Config{
 			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{leaf},
@@ -161,8 +177,8 @@ func newMaterial(leaf tls.Certificate, roots *x509.CertPool, dialled func(region
 				InsecureSkipVerify: true, VerifyConnection: dialled(region).verify,
 			}
 		},
-		server: incoming(peerCheck{roots: roots, stranger: stranger}),
-		raft:   incoming(peerCheck{roots: roots, stranger: stranger, region: raftRegion}),
+		server: incoming(anyAgent),
+		raft:   incoming(dialled(raftRegion)),
 	}
 }
 
@@ -176,6 +192,9 @@ func (p peerCheck) verify(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) == 0 {
 		return &strangerError{"sent no certificate"}
 	}
+	if p.own != nil && (p.own.Stage == StageOwn || authority.Claims(p.own.CA, cs.PeerCertificates[0])) {
+		return p.verifyOwn(cs.PeerCertificates[0])
+	}
 	rest := x509.NewCertPool()
 	for _, c := range cs.PeerCertificates[1:] {
 		rest.AddCert(c)
@@ -184,6 +203,9 @@ func (p peerCheck) verify(cs tls.ConnectionState) error {
 		Roots: p.roots, Intermediates: rest, DNSName: p.name, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		if p.stranger == strangerKey && authority.IdentityOf(cs.PeerCertificates[0]).Role != "" {
+			return &strangerError{"belongs to a secured cluster, of which this agent has no certificate: run steppe join with a token of steppe join-token create -agent ID"}
+		}
 		return &strangerError{p.stranger}
 	}
 	if err != nil {
@@ -233,10 +255,11 @@ func (s *Security) greet(ctx context.Context, nc net.Conn, region string, kind b
 	if m.client == nil {
 		return nc, nil
 	}
-	tc := tls.Client(nc, m.client(region))
+	tc := tls.Client(&provenConn{Conn: nc, security: s}, m.client(region))
 	if err := tc.HandshakeContext(ctx); err != nil {
 		return nil, explainHandshake(nc.RemoteAddr().String(), err)
 	}
+	s.track(tc, m)
 	return tc, nil
 }
 

@@ -1,0 +1,276 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/agent/trust"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+const (
+	// renewEvery is far below a certificate's lifetime, and does not depend on the date being right.
+	renewEvery = time.Hour
+	lookEvery  = 2 * time.Second // at files, and after a failed renewal
+	stampFile  = "gossip-stamp"
+)
+
+// certificate is the agent's part in the cluster's own authority.
+type certificate struct {
+	mu      sync.Mutex // one change at a time
+	dir     trust.Dir
+	own     atomic.Pointer[port.Own]      // nil without
+	ca      atomic.Pointer[authority.Own] // nil on a client
+	seal    *gossip.Seal
+	refusal atomic.Pointer[string] // why servers do not renew it
+}
+
+func (c *certificate) stage() port.Stage {
+	if own := c.own.Load(); own != nil {
+		return own.Stage
+	}
+	return port.StageShared
+}
+
+func (a *Agent) identity() authority.Identity {
+	if a.cfg.Server.Enabled {
+		return authority.Identity{ID: a.id, Role: join.Server, Region: a.cfg.Region}
+	}
+	return authority.Identity{ID: a.id, Role: join.Client, Region: a.cfg.Region}
+}
+
+// loadCertificate makes the files take effect. A server signs its certificate anew and keeps it in
+// memory, so that a full disk cannot let it expire. cert.mu is held once the agent runs.
+func (a *Agent) loadCertificate() error {
+	if a.cfg.TLS.RPC {
+		return nil
+	}
+	own, err := a.cert.dir.Load()
+	if own == nil || err != nil {
+		return err
+	}
+	ca, err := a.cert.dir.Authority()
+	switch is := authority.IdentityOf(own.Leaf.Leaf); {
+	case err != nil:
+		return err
+	case len(a.ring.Keys()) == 0:
+		return model.Errorf(model.CodeInvalid, "the agent has a certificate of its cluster, but no encrypt key: set encrypt as on the other agents")
+	case is.ID != a.id || is.Region != a.cfg.Region:
+		return model.Errorf(model.CodeInvalid, "%s is the certificate of agent %s in region %q, and this is agent %s in region %q: run steppe join with an empty data directory",
+			a.cert.dir.Path(trust.AgentFile), is.ID, is.Region, a.id, a.cfg.Region)
+	case ca == nil && a.cfg.Server.Enabled:
+		return model.Errorf(model.CodeDenied, "this agent cannot be a server: it does not hold the authority's key, as no client does. "+
+			"To make it one, run steppe join with a token of steppe join-token create -role server -agent %s", a.id)
+	case ca != nil:
+		chain, err := ca.Issue(a.identity(), own.Leaf.Leaf.PublicKey, a.hosts(), time.Now())
+		if err != nil {
+			return err
+		}
+		own.Leaf = tls.Certificate{Certificate: chain, PrivateKey: own.Leaf.PrivateKey}
+	}
+	a.cert.ca.Store(ca)
+	if own.Stage != a.cert.stage() {
+		if err := a.sealGossip(own, ca); err != nil {
+			return err
+		}
+	}
+	a.useCertificate(*own)
+	return nil
+}
+
+func (a *Agent) useCertificate(own port.Own) {
+	own.Barred = a.barred
+	a.cert.own.Store(&own)
+	a.security.SetOwn(own)
+	if a.cl != nil {
+		a.cl.client.ServesTLS()
+	}
+}
+
+// hosts are the names and addresses by which callers may reach this server.
+func (a *Agent) hosts() []string {
+	name, _ := os.Hostname()
+	out := []string{name, a.name, hostOf(a.ends.http.advertise), hostOf(a.ends.rpc.advertise), "client." + a.cfg.Region + ".nomad"}
+	addrs, _ := net.InterfaceAddrs()
+	for _, addr := range addrs {
+		if n, ok := addr.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
+			out = append(out, n.IP.String())
+		}
+	}
+	return out
+}
+
+func hostOf(addr string) string {
+	host, _, _ := net.SplitHostPort(addr)
+	return host
+}
+
+func (a *Agent) sealGossip(own *port.Own, ca *authority.Own) error {
+	seal := new(gossip.Seal)
+	if own.Stage == port.StageOwn {
+		seal.Check = func(statement []byte, signature [64]byte) bool { return authority.Signed(own.CA, statement, signature) }
+	}
+	if ca != nil {
+		// The file only matters when the clock was set back, so a full disk stops no start.
+		text, _ := a.dir.Read(stampFile)
+		last, _ := strconv.ParseUint(text, 10, 64)
+		seal.Sign, seal.Stamp = ca.Sign, max(last+1, uint64(time.Now().Unix()))
+		_ = a.dir.Write(stampFile, strconv.FormatUint(seal.Stamp, 10))
+	}
+	a.cert.seal = seal
+	for _, p := range []*gossip.Pool{a.gossip, a.wan} {
+		if p == nil {
+			continue
+		}
+		if err := p.SetSeal(seal); err != nil && model.CodeOf(err) != model.CodeUnavailable { // slow news still arrives
+			return err
+		}
+	}
+	return nil
+}
+
+// barred tells why a client's certificate no longer counts.
+func (a *Agent) barred(cert *x509.Certificate) error {
+	who := authority.IdentityOf(cert)
+	if who.Region != a.cfg.Region {
+		return model.Errorf(model.CodeDenied, "the certificate is of a client of region %q, and this is region %q", who.Region, a.cfg.Region)
+	}
+	if row := a.srv.store.Snapshot().Joined(who.ID); row != nil && !row.Holds(authority.KeyOf(cert)) {
+		return model.Errorf(model.CodeDenied, "the certificate of agent %s was revoked, or its node purged: to readmit it, run steppe join with a token of steppe join-token create -agent %[1]s", who.ID)
+	}
+	return nil
+}
+
+// moveTrust answers msg.AgentTrust. An agent never goes back, and never takes a second authority.
+func (a *Agent) moveTrust(ctx context.Context, r *msg.TrustRequest) (*msg.TrustResponse, error) {
+	a.cert.mu.Lock()
+	defer a.cert.mu.Unlock()
+	out := &msg.TrustResponse{Files: a.cfg.TLS.RPC, Plain: !a.security.Encrypted()}
+	if stage := port.Stage(r.Stage); stage > a.cert.stage() {
+		if out.Files || out.Plain || stage > port.StageOwn || stage > a.cert.stage()+1 {
+			return nil, model.Errorf(model.CodeConflict, "this agent cannot move to stage %d of securing", stage)
+		}
+		if err := errors.Join(a.saveStage(ctx, r), a.loadCertificate()); err != nil {
+			return nil, err
+		}
+		a.log.Info("moving to the cluster's own authority", "step", int(stage), "of", int(port.StageOwn))
+	}
+	if own := a.cert.own.Load(); own != nil {
+		out.Stage, out.Authority = int(own.Stage), own.CA.Raw
+	}
+	return out, nil
+}
+
+func (a *Agent) saveStage(ctx context.Context, r *msg.TrustRequest) error {
+	dir, stage := a.cert.dir, port.Stage(r.Stage)
+	if own := a.cert.own.Load(); own != nil {
+		return dir.Save(own.Leaf, stage)
+	}
+	if r.Token == "" && a.srv != nil {
+		return dir.Found(a.identity(), stage)
+	}
+	ticket, err := join.Parse(r.Token)
+	if err != nil {
+		return err
+	}
+	grant, err := dir.Join(ctx, r.Server, ticket, a.id, a.name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Accept(grant, stage), dir.Joined())
+}
+
+// fileMarks changes when one of the files does.
+func fileMarks(paths ...string) (marks string) {
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil {
+			marks += fmt.Sprintln(path, info.ModTime().UnixNano(), info.Size())
+		}
+	}
+	return marks
+}
+
+// tendCertificates renews the agent's certificate, and reads files that have changed.
+func (a *Agent) tendCertificates(ctx context.Context) error {
+	t, now := a.cfg.TLS, wallClock()
+	theirs, ours := fileMarks(t.CAFile, t.CertFile, t.KeyFile), fileMarks(a.cert.dir.Path(trust.AgentFile))
+	var renewed time.Time
+	var fault string
+	for rest := joinRest; ; rest = min(2*rest, lookEvery) {
+		select {
+		case <-time.After(rest):
+		case <-ctx.Done():
+			return nil
+		}
+		if marks := fileMarks(t.CAFile, t.CertFile, t.KeyFile); marks != theirs {
+			theirs = marks
+			_ = a.Reload() // it logs the outcome
+		}
+		var err error
+		if marks := fileMarks(a.cert.dir.Path(trust.AgentFile)); marks != ours { // steppe join has readmitted this agent
+			ours = marks
+			a.cert.mu.Lock()
+			err = a.loadCertificate()
+			a.cert.mu.Unlock()
+		} else if a.cert.own.Load() != nil && now().Round(0).Sub(renewed).Abs() > renewEvery { // the wall clock also counts a suspend
+			if err = a.renew(ctx); err == nil {
+				renewed, fault = now().Round(0), ""
+			}
+		}
+		if err != nil && err != errNoServer && err.Error() != fault && ctx.Err() == nil {
+			fault = err.Error()
+			a.log.Warn("the agent's certificate was not renewed", "error", err)
+		}
+	}
+}
+
+var errNoServer = errors.New("no server is known")
+
+// renew gets a new certificate. A server also fetches the server keys that it lacks.
+func (a *Agent) renew(ctx context.Context) error {
+	own, servers := a.cert.own.Load(), router{a}.Servers()
+	if a.cert.ca.Load() != nil {
+		for _, addr := range servers {
+			if _, _, err := a.cert.dir.Renew(ctx, addr, own); err != nil && model.CodeOf(err) != model.CodeUnavailable {
+				a.log.Warn("server keys were not fetched", "from", addr, "error", err)
+			}
+		}
+		a.cert.mu.Lock()
+		defer a.cert.mu.Unlock()
+		return a.loadCertificate()
+	}
+	if len(servers) == 0 {
+		return errNoServer
+	}
+	chain, stage, err := a.cert.dir.Renew(ctx, servers[rand.N(len(servers))], own)
+	if err != nil {
+		if model.CodeOf(err) == model.CodeDenied {
+			a.cert.refusal.Store(new(err.Error()))
+		}
+		return err
+	}
+	a.cert.refusal.Store(nil)
+	a.cert.mu.Lock()
+	defer a.cert.mu.Unlock()
+	// A client that went down while the cluster was being secured catches up here.
+	next := port.Own{CA: own.CA, Stage: max(stage, a.cert.stage()), Leaf: tls.Certificate{Certificate: chain, PrivateKey: own.Leaf.PrivateKey}}
+	err = a.sealGossip(&next, nil)
+	a.useCertificate(next)
+	return cmp.Or(err, a.cert.dir.Save(next.Leaf, next.Stage))
+}

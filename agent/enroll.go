@@ -1,0 +1,105 @@
+package agent
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/trust"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+// enroll answers a machine that joins, or an agent that renews its certificate.
+func (a *Agent) enroll(ctx context.Context, conn *tls.Conn) error {
+	shown, ca := conn.ConnectionState().PeerCertificates[0], a.cert.ca.Load()
+	return trust.Answer(ctx, conn, func(ctx context.Context, r trust.Request) (g *trust.Grant, err error) {
+		g = &trust.Grant{Stage: a.cert.stage()}
+		who := authority.IdentityOf(shown)
+		switch {
+		case r.Token != "":
+			who, err = a.admit(ctx, r, shown, g)
+		case !authority.Vouched(ca.Cert, shown) || who.Region != a.cfg.Region:
+			err = model.Errorf(model.CodeDenied, "the certificate is not of this cluster and region: run steppe join")
+		case who.Role == join.Client:
+			err = a.barred(shown)
+		}
+		if err == nil && who.Role == join.Server {
+			g.ServerKeys, err = a.cert.dir.ServerKeys()
+		}
+		if err != nil {
+			return nil, err
+		}
+		if r.Token != "" {
+			a.log.Info("an agent has joined", "name", r.Name, "id", who.ID, "role", who.Role, "from", conn.RemoteAddr().String())
+		}
+		g.Chain, err = ca.Issue(who, shown.PublicKey, a.unlessServer(hostOf(conn.RemoteAddr().String())), time.Now())
+		return g, err
+	})
+}
+
+// admit uses a join token. Its digest covers role, region and authority, so the holder can change none.
+func (a *Agent) admit(ctx context.Context, r trust.Request, shown *x509.Certificate, g *trust.Grant) (who authority.Identity, err error) {
+	t, err := join.Parse(r.Token)
+	switch id, _ := uuid.Parse(r.ID); {
+	case err != nil:
+		return who, err
+	case t.Pin != authority.Pin(a.cert.ca.Load().Cert):
+		return who, model.Errorf(model.CodeDenied, "the join token is of another cluster")
+	case t.Region != a.cfg.Region:
+		return who, model.Errorf(model.CodeDenied, "the join token is of region %q, and this server of region %q: name a server of the token's region", t.Region, a.cfg.Region)
+	case id.String() != r.ID:
+		return who, model.Errorf(model.CodeInvalid, "the agent's id is no UUID")
+	}
+	_, err = msg.JoinAdmit.Call(ctx, a.srv.rpc.Caller(), &msg.JoinAdmitRequest{Digest: t.Digest(), Agent: join.Agent{ID: r.ID, Name: r.Name, Key: authority.KeyOf(shown)}})
+	if err != nil {
+		return who, err
+	}
+	g.GossipKeys = a.ring.Keys()
+	for _, m := range a.liveServers() {
+		if g.Gossip = append(g.Gossip, m.Addr); m.Meta.WANAddr != "" {
+			g.WAN = append(g.WAN, m.Meta.WANAddr)
+		}
+	}
+	return authority.Identity{ID: r.ID, Role: t.Role, Region: t.Region}, nil
+}
+
+// unlessServer is what a client's certificate names: the address that it came from, unless a server has it.
+func (a *Agent) unlessServer(host string) []string {
+	taken := a.hosts()
+	for _, m := range append(a.members(), a.federated()...) {
+		if m.Meta.Server {
+			taken = append(taken, hostOf(m.Addr), hostOf(m.Meta.RPCAddr), hostOf(m.Meta.HTTPAddr))
+		}
+	}
+	if slices.Contains(taken, host) {
+		return nil
+	}
+	return []string{host}
+}
+
+// sweepRest bounds how often all connections are reviewed while a fleet joins.
+const sweepRest = 200 * time.Millisecond
+
+// watchRevocations ends the connections of clients whose certificates are revoked.
+func (a *Agent) watchRevocations(ctx context.Context) error {
+	w := a.srv.store.Watch(state.TopicTable(state.TableJoined))
+	defer w.Close()
+	for {
+		a.security.Sweep()
+		select {
+		case <-time.After(sweepRest):
+		case <-ctx.Done():
+		}
+		if w.Wait(ctx) != nil {
+			return nil
+		}
+	}
+}

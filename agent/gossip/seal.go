@@ -1,0 +1,79 @@
+package gossip
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Seal proves that a server wrote its own description, since every client holds the gossip key.
+// A stamp and a signature follow the encoded Meta, where earlier versions do not look.
+type Seal struct {
+	// Sign is nil on a client.
+	Sign func(statement []byte) ([64]byte, error)
+	// Stamp grows with each start, so that a former address cannot be played back.
+	Stamp uint64
+	// Check is nil while servers without a seal are accepted.
+	Check func(statement []byte, signature [64]byte) bool
+}
+
+const (
+	stampBytes     = 8
+	signatureBytes = 64
+)
+
+// sealed is what a server has last proved.
+type sealed struct {
+	stamp   uint64
+	rpcAddr string
+}
+
+// SetSeal changes how descriptions are proved, and tells this server's again.
+func (p *Pool) SetSeal(s *Seal) error {
+	p.telling.Lock()
+	defer p.telling.Unlock()
+	if p.seal.Store(s); s.Sign == nil {
+		return nil
+	}
+	return p.tell(*p.now.Load())
+}
+
+func statement(id string, meta []byte) []byte { return slices.Concat([]byte(id), []byte{0}, meta) }
+
+func (p *Pool) sign(meta []byte) ([]byte, error) {
+	s := p.seal.Load()
+	if s == nil || s.Sign == nil {
+		return meta, nil
+	}
+	if over := len(meta) + stampBytes + signatureBytes - MaxMetaBytes; over > 0 {
+		return nil, model.Errorf(model.CodeInvalid, "name, region, datacenter and addresses of the server are %d bytes too long to be signed", over)
+	}
+	meta = binary.BigEndian.AppendUint64(meta, s.Stamp)
+	signature, err := s.Sign(statement(p.cfg.ID, meta))
+	return append(meta, signature[:]...), err
+}
+
+// unproven tells why a description is not believed.
+func (p *Pool) unproven(id string, m Meta, raw []byte) error {
+	s := p.seal.Load()
+	if s == nil || s.Check == nil {
+		return nil
+	}
+	last, proved := p.sealed.Load(id)
+	if known, _ := p.table.get(id); !proved && !known.Meta.Server && !m.Server && m.RPCAddr+m.WANAddr+m.Cluster == "" {
+		return nil
+	}
+	end := len(raw) - signatureBytes
+	if end < stampBytes || !s.Check(statement(id, raw[:end]), [signatureBytes]byte(raw[end:])) {
+		return errors.New("it claims to be a server without proof of this cluster's authority: servers come by steppe join")
+	}
+	now := sealed{binary.BigEndian.Uint64(raw[end-stampBytes:]), m.RPCAddr}
+	if before, _ := last.(sealed); now.stamp >= before.stamp {
+		p.sealed.Store(id, now)
+	} else if now.rpcAddr != before.rpcAddr {
+		return errors.New("it names an address that the server has left")
+	}
+	return nil
+}

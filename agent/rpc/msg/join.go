@@ -1,0 +1,65 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+//go:generate go tool msgp -file join.go -tests=false -io=false
+
+// Joining, and the cluster's own authority.
+var (
+	JoinTokenCreate   = rpc.Method[JoinTokenRequest, join.Created]{Name: "Join.CreateToken", Forward: rpc.Leader}
+	JoinTokenWithdraw = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.WithdrawToken", Forward: rpc.Leader, Idempotent: true}
+	JoinRevoke        = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.Revoke", Forward: rpc.Leader, Idempotent: true}
+	JoinList          = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.List", Forward: rpc.Leader, Idempotent: true}
+	Secure            = rpc.Method[SecureRequest, join.Secured]{Name: "Operator.Secure", Forward: rpc.Leader, Idempotent: true}
+	JoinAdmit         = rpc.Method[JoinAdmitRequest, JoinListResponse]{Name: "Join.Admit", Forward: rpc.Leader, Idempotent: true, Inside: true}
+	AgentTrust        = rpc.Method[TrustRequest, TrustResponse]{Name: "Agent.Trust", Idempotent: true, Inside: true}
+)
+
+// JoinTokenRequest makes a join token.
+type JoinTokenRequest struct {
+	WriteOptions
+	Token join.Options
+}
+
+// JoinIDRequest names a token or an agent by the beginning of its id.
+type JoinIDRequest struct {
+	WriteOptions
+	ID string
+}
+
+// JoinListResponse has the rows that were asked for or changed.
+type JoinListResponse struct {
+	Tokens []*join.Token
+	Agents []*join.Agent
+}
+
+// JoinAdmitRequest uses a token.
+type JoinAdmitRequest struct {
+	Digest string
+	Agent  join.Agent
+}
+
+// SecureRequest moves a running cluster to an authority of its own.
+type SecureRequest struct {
+	WriteOptions
+	// Prepare only hands out certificates: all that worked goes on working.
+	Prepare bool
+}
+
+// TrustRequest moves an agent on to a port.Stage; stage 0 only asks. An agent without a
+// certificate joins with Token at Server. Without a token a server makes the authority.
+type TrustRequest struct {
+	Stage         int
+	Token, Server string
+}
+
+// TrustResponse says whom an agent trusts.
+type TrustResponse struct {
+	Stage     int
+	Authority []byte // its certificate
+	// Files is true with the operator's certificates, Plain without any encryption.
+	Files, Plain bool
+}

@@ -1,0 +1,183 @@
+package port
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+// Stage is how far an agent has moved from the shared key to the cluster's own authority.
+// Agents one stage apart accept each other.
+type Stage int
+
+// The stages.
+const (
+	StageShared  Stage = iota // no certificate of the authority
+	StageAccepts              // accepts both, shows the shared key's certificate
+	StageShows                // accepts both, shows the authority's
+	StageOwn                  // the shared key proves nothing
+)
+
+// Own is an agent's certificate of the cluster's own authority.
+type Own struct {
+	CA    *x509.Certificate
+	Leaf  tls.Certificate
+	Stage Stage
+	// Barred tells why a client's certificate no longer counts; it may be nil.
+	Barred func(*x509.Certificate) error
+}
+
+// SetOwn makes a certificate take effect, and ends the connections of those no longer trusted.
+// Only for a Security made by FromKey.
+func (s *Security) SetOwn(own Own) {
+	s.mu.Lock()
+	s.own = &own
+	s.rebuild()
+	s.mu.Unlock()
+	s.Sweep()
+}
+
+// rebuild makes the material of the shared key and the own authority. mu is held.
+func (s *Security) rebuild() {
+	leaf, roots, own := s.sharedLeaf, s.sharedRoots, s.own
+	if own != nil && own.Stage >= StageShows {
+		leaf = own.Leaf
+	}
+	m := newMaterial(leaf, peerCheck{roots: roots, own: own, stranger: strangerKey}, func(region string) peerCheck {
+		return peerCheck{roots: roots, own: own, server: true, region: region, stranger: strangerKey}
+	}, s.region)
+	m.own = own
+	s.material.Store(m)
+}
+
+// verifyOwn checks a certificate of the own authority. Only a client's expires: a server signs
+// its own, so its dates prove nothing, and a wrong clock must not part servers.
+func (p peerCheck) verifyOwn(cert *x509.Certificate) error {
+	who := authority.IdentityOf(cert)
+	switch {
+	case !authority.Vouched(p.own.CA, cert):
+		return &strangerError{"has no certificate of this cluster's authority: the encrypt key alone admits nobody, steppe join does"}
+	case p.server && who.Role != join.Server:
+		return &strangerError{"is no server: its certificate is that of client " + who.ID}
+	case p.region != "" && who.Region != p.region:
+		return &strangerError{fmt.Sprintf("belongs to region %q, not %q", who.Region, p.region)}
+	case who.Role == join.Client && time.Now().After(cert.NotAfter):
+		return &strangerError{"has an expired certificate, which it renews by itself"}
+	}
+	return p.own.barred(cert)
+}
+
+func (o *Own) barred(cert *x509.Certificate) error {
+	if o.Barred == nil || authority.IdentityOf(cert).Role != join.Client {
+		return nil
+	}
+	return o.Barred(cert)
+}
+
+// identify says what a verified certificate proves.
+func (m *material) identify(cert *x509.Certificate, region string) authority.Identity {
+	ofServer := func(name string) bool { return strings.HasPrefix(name, "server.") && strings.HasSuffix(name, ".nomad") }
+	switch {
+	case m.own != nil && authority.Claims(m.own.CA, cert):
+		return authority.IdentityOf(cert)
+	case !m.rolesByName:
+		return authority.Identity{}
+	case cert.VerifyHostname(ServerName(region)) == nil || slices.ContainsFunc(cert.DNSNames, ofServer):
+		return authority.Identity{Role: join.Server}
+	}
+	return authority.Identity{Role: join.Client}
+}
+
+// provenConn lies under the TLS of a connection between agents.
+type provenConn struct {
+	net.Conn
+	security *Security
+	cert     *x509.Certificate
+	who      authority.Identity
+}
+
+// Close implements net.Conn.
+func (c *provenConn) Close() error {
+	c.security.standing.Delete(c)
+	return c.Conn.Close()
+}
+
+// IdentityOf is what the peer of a connection has proved. Fields that it has not proved are empty.
+func IdentityOf(c *tls.Conn) authority.Identity {
+	if p, ok := c.NetConn().(*provenConn); ok {
+		return p.who
+	}
+	return authority.Identity{}
+}
+
+// track notes a connection after its handshake with m. Trust may have changed meanwhile.
+func (s *Security) track(tc *tls.Conn, m *material) {
+	c := tc.NetConn().(*provenConn)
+	c.cert = tc.ConnectionState().PeerCertificates[0]
+	c.who = m.identify(c.cert, s.region)
+	s.standing.Store(c, nil)
+	c.review()
+}
+
+func (c *provenConn) review() {
+	own := c.security.material.Load().own
+	if own != nil && (c.who.ID == "" && own.Stage == StageOwn || c.who.ID != "" && own.barred(c.cert) != nil) {
+		_ = c.Close() // both ends see a broken connection
+	}
+}
+
+// Sweep ends the connections of peers that are no longer trusted.
+func (s *Security) Sweep() {
+	for c := range s.standing.Range {
+		c.(*provenConn).review()
+	}
+}
+
+// enroll hands over a connection that asks for a certificate. The handshake only proves that
+// the peer holds the key of the certificate that it shows.
+func (l *Listener) enroll(ctx context.Context, pc *peekedConn, m *material) error {
+	if m.own == nil || l.cfg.Enroll == nil {
+		return errors.New("it asks for a certificate, and this cluster has no authority: see steppe operator secure")
+	}
+	if _, err := pc.r.Discard(1); err != nil {
+		return err
+	}
+	conf := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.own.Leaf}, ClientAuth: tls.RequireAnyClientCert, SessionTicketsDisabled: true}
+	tc, err := l.pacer.handshake(ctx, pc, func(c net.Conn) *tls.Conn { return tls.Server(c, conf) })
+	if err != nil {
+		return err
+	}
+	defer tc.Close()
+	return l.cfg.Enroll(ctx, tc)
+}
+
+// ErrOtherAuthority is a peer that is no server of the pinned authority.
+var ErrOtherAuthority = errors.New("it is no server of that cluster")
+
+// GreetEnroll opens the way to ask for a certificate, once the peer has proved to be a server
+// of the pinned authority.
+func GreetEnroll(ctx context.Context, nc net.Conn, pin [32]byte, show tls.Certificate) (*tls.Conn, error) {
+	if _, err := nc.Write([]byte{kindEnroll}); err != nil {
+		return nil, err
+	}
+	tc := tls.Client(nc, &tls.Config{
+		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{show}, InsecureSkipVerify: true,
+		VerifyConnection: func(cs tls.ConnectionState) error {
+			c := cs.PeerCertificates
+			if len(c) != 2 || authority.Pin(c[1]) != pin || !authority.Vouched(c[1], c[0]) || authority.IdentityOf(c[0]).Role != join.Server {
+				return ErrOtherAuthority
+			}
+			return nil
+		},
+	})
+	return tc, tc.HandshakeContext(ctx)
+}

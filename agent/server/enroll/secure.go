@@ -1,0 +1,222 @@
+package enroll
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+const (
+	atOnce      = 32
+	askPatience = 20 * time.Second
+	askAgain    = 100 * time.Millisecond
+	perEntry    = 500 // tokens
+)
+
+// agent is a living member with its last answer.
+type agent struct {
+	gossip.Member
+	msg.TrustResponse
+	server bool
+	token  string
+}
+
+// secure moves all agents through the stages together. Each agent keeps its stage on disk,
+// so any leader can go on after an interruption.
+func (d *Desk) secure(ctx context.Context, r *msg.SecureRequest) (*join.Secured, error) {
+	d.securing.Lock()
+	defer d.securing.Unlock()
+	if err := d.upgraded(); err != nil {
+		return nil, err
+	}
+	self, err := d.ask(ctx, gossip.Member{ID: d.ID}, &msg.TrustRequest{})
+	if err != nil || self.Files {
+		return &join.Secured{}, err
+	}
+	if err := d.securable(self); err != nil {
+		return nil, err
+	}
+	all, out := d.census(port.Stage(self.Stage))
+	if err := d.move(ctx, all, port.StageShared, ""); err != nil {
+		return nil, err
+	}
+	ca, err := d.certify(ctx, all)
+	if err != nil {
+		return nil, err
+	}
+	for stage := port.StageShows; stage <= port.StageOwn && !r.Prepare; stage++ {
+		if err := d.move(ctx, all, stage, ""); err != nil {
+			return nil, err
+		}
+	}
+	out.Authority = string(authority.PEM(ca))
+	return out, nil
+}
+
+// upgraded names the agents that are too old.
+func (d *Desk) upgraded() error {
+	var old []string
+	for _, m := range d.Members() {
+		if m.Meta.Server && m.Status != gossip.StatusLeft && feature.Level(m.Meta.Level) < feature.Access {
+			old = append(old, "server "+m.Meta.Name)
+		}
+	}
+	snap := d.Store.Snapshot()
+	for n := range snap.Nodes(state.Range{}) {
+		if n.Attributes[model.AttrLevel] == "" && n.Status != model.NodeStatusDown {
+			old = append(old, "node "+n.Name)
+		}
+	}
+	if len(old) > 0 {
+		return model.Errorf(model.CodeConflict, "nothing was changed: upgrade these agents first, or remove them if they are gone for good: %s", strings.Join(old, ", "))
+	}
+	return fsm.Gate(feature.Access, snap.FeatureLevel())
+}
+
+func (d *Desk) securable(self *msg.TrustResponse) error {
+	if self.Plain {
+		return model.Errorf(model.CodeConflict, "nothing was changed: the agents have no encrypt key, so nothing tells them from strangers. "+
+			"Make a key (steppe operator gossip keyring generate), set encrypt to it in every agent's file, restart all agents together (tasks go on), and run this again. "+
+			"On a single machine with the package's configuration, steppe init does all of it")
+	}
+	for _, m := range d.Federated() {
+		if m.Status != gossip.StatusLeft && len(self.Authority) == 0 {
+			return model.Errorf(model.CodeConflict, "nothing was changed: an authority of this region alone would cut off region %q. "+
+				"Give federated regions your own certificates (the tls block), then run this in each", m.Meta.Region)
+		}
+	}
+	seats, _ := d.Host.Servers()
+	for _, s := range seats {
+		if !slices.ContainsFunc(d.Members(), func(m gossip.Member) bool { return m.ID == s.ID && m.Status == gossip.StatusAlive }) {
+			return model.Errorf(model.CodeConflict, "the server at %s is down and would be locked out: start it, or remove it with steppe operator raft remove-peer", s.Addr)
+		}
+	}
+	return nil
+}
+
+// census parts the agents that can be asked from those that are missed. stage is the leader's.
+func (d *Desk) census(stage port.Stage) (all []*agent, out *join.Secured) {
+	snap, seen := d.Store.Snapshot(), map[string]bool{}
+	out = new(join.Secured)
+	miss := func(id, name, role string) {
+		if !seen[id] && snap.Joined(id) == nil {
+			out.Missed = append(out.Missed, &join.Agent{ID: id, Name: name, Role: role})
+		}
+		seen[id] = true
+	}
+	for _, m := range d.Members() {
+		if m.ID == d.ID {
+			out.Address = m.Meta.HTTPAddr
+		}
+		n, joined := snap.Node(m.ID), snap.Joined(m.ID)
+		// An agent without a certificate cannot reach servers that show theirs.
+		connected := n != nil && n.Status != model.NodeStatusDown && (joined == nil && stage < port.StageShows || joined != nil && !joined.Revoked)
+		switch server := d.seated(m.ID); {
+		case m.Status == gossip.StatusAlive && (server || connected && !m.Meta.Server):
+			all, seen[m.ID] = append(all, &agent{Member: m, server: server}), true
+		case m.Meta.Server:
+			miss(m.ID, m.Meta.Name, join.Server)
+		case m.Status != gossip.StatusLeft:
+			miss(m.ID, m.Meta.Name, join.Client)
+		}
+	}
+	for n := range snap.Nodes(state.Range{}) {
+		miss(n.ID, n.Name, join.Client)
+	}
+	out.Agents = len(all)
+	return all, out
+}
+
+// certify has every agent without a certificate join by a token of its own, and returns the authority.
+func (d *Desk) certify(ctx context.Context, all []*agent) ([]byte, error) {
+	at := slices.IndexFunc(all, func(a *agent) bool { return a.server && len(a.Authority) > 0 })
+	if at < 0 {
+		// The first server by id founds, so that two leaders in a row make one authority.
+		if at = slices.IndexFunc(all, func(a *agent) bool { return a.server }); at < 0 {
+			return nil, model.Errorf(model.CodeUnavailable, "no server is known")
+		}
+		if err := d.move(ctx, all[at:at+1], port.StageAccepts, ""); err != nil {
+			return nil, err
+		}
+	}
+	ca := all[at].Authority
+	var tokens []join.Token
+	for _, a := range all {
+		if len(a.Authority) == 0 {
+			o := join.Options{Role: join.Client, AgentID: a.ID, TTL: time.Hour}
+			if a.server {
+				o.Role = join.Server
+			}
+			made := d.mint(o, ca)
+			a.token, tokens = made.Secret, append(tokens, made.Token)
+		} else if !bytes.Equal(a.Authority, ca) {
+			return nil, model.Errorf(model.CodeConflict, "%s and %s have different authorities: remove one of them from the cluster", a.Meta.Name, all[at].Meta.Name)
+		}
+	}
+	for part := range slices.Chunk(tokens, perEntry) {
+		if err := d.propose(ctx, &fsm.CreateJoinTokens{Tokens: part}); err != nil {
+			return nil, err
+		}
+	}
+	return ca, d.move(ctx, all, port.StageAccepts, all[at].Meta.RPCAddr)
+}
+
+// move brings agents to a stage: clients first, because a server's last stage ends their tunnels.
+func (d *Desk) move(ctx context.Context, all []*agent, stage port.Stage, server string) error {
+	for _, servers := range []bool{false, true} {
+		var g errgroup.Group
+		g.SetLimit(atOnce)
+		errs := make([]error, len(all))
+		for i, a := range all {
+			if a.server != servers || stage != port.StageShared && a.Stage >= int(stage) {
+				continue
+			}
+			g.Go(func() error {
+				out, err := d.ask(ctx, a.Member, &msg.TrustRequest{Stage: int(stage), Token: a.token, Server: server})
+				if err != nil {
+					errs[i] = fmt.Errorf("  %s: %v", a.Meta.Name, err)
+					return err
+				}
+				a.TrustResponse, a.token = *out, ""
+				return nil
+			})
+		}
+		if g.Wait() != nil {
+			return model.Errorf(model.CodeConflict, "the cluster works on, but is not secured yet. Repair or stop these agents, and run this again:\n%v", errors.Join(errs...))
+		}
+	}
+	return nil
+}
+
+// ask repeats a call while the agent cannot be reached: the last stage ends the connection that carries it.
+func (d *Desk) ask(ctx context.Context, m gossip.Member, r *msg.TrustRequest) (*msg.TrustResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, askPatience)
+	defer cancel()
+	for {
+		out, err := msg.AgentTrust.Call(ctx, d.Reach(m), r)
+		if code := model.CodeOf(err); err == nil || code != model.CodeUnavailable && code != model.CodeNotFound {
+			return out, err
+		}
+		select {
+		case <-time.After(askAgain):
+		case <-ctx.Done():
+			return nil, err
+		}
+	}
+}

@@ -1,0 +1,177 @@
+// Package enroll is the leader's part in who belongs to a cluster: join tokens, revocations,
+// and the move of a running cluster from its shared key to an authority of its own.
+//
+// Invariants: the state has digests of tokens only; apply decides on the use of a token, so
+// that one of two racing machines wins; a wrong token causes no write.
+package enroll
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"iter"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/consensus"
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+const longestTTL = 10 * 365 * 24 * time.Hour
+
+// Desk has the handlers.
+type Desk struct {
+	ID, Addr, Region   string // of this server
+	Store              *state.Store
+	Host               *consensus.Host
+	Members, Federated func() []gossip.Member
+	Reach              func(gossip.Member) rpc.Caller
+
+	securing sync.Mutex
+}
+
+// Register adds the handlers.
+func (d *Desk) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.JoinTokenCreate, d.create)
+	rpc.Handle(srv, msg.JoinTokenWithdraw, d.withdraw)
+	rpc.Handle(srv, msg.JoinRevoke, d.revoke)
+	rpc.Handle(srv, msg.JoinList, d.list)
+	rpc.Handle(srv, msg.JoinAdmit, d.admit)
+	rpc.Handle(srv, msg.Secure, d.secure)
+}
+
+func (d *Desk) propose(ctx context.Context, body fsm.Body) error {
+	if err := fsm.Gate(fsm.Needs(body), d.Store.Snapshot().FeatureLevel()); err != nil {
+		return err
+	}
+	out, err := d.Host.Propose(ctx, proposal.Of(body))
+	if err == nil && out[0].Err != nil {
+		return out[0].Err
+	}
+	return err
+}
+
+func (d *Desk) seated(id string) bool {
+	seats, _ := d.Host.Servers()
+	return slices.ContainsFunc(seats, func(s consensus.Server) bool { return s.ID == id })
+}
+
+func (d *Desk) create(ctx context.Context, r *msg.JoinTokenRequest) (*join.Created, error) {
+	o := r.Token
+	if o.AgentID != "" {
+		a, err := one("agent", o.AgentID, d.agents, func(a *join.Agent) string { return a.ID })
+		if err != nil {
+			return nil, err
+		}
+		o.AgentID, o.Role = a.ID, cmp.Or(o.Role, a.Role)
+	}
+	if o.Role = cmp.Or(o.Role, join.Client); o.Role != join.Client && o.Role != join.Server {
+		return nil, model.Errorf(model.CodeInvalid, "the role of a join token is server or client, not %q", o.Role)
+	}
+	if o.TTL < 0 || o.TTL > longestTTL {
+		return nil, model.Errorf(model.CodeInvalid, "a join token lasts for more than 0s and at most ten years, not %s", o.TTL)
+	}
+	self, err := d.ask(ctx, gossip.Member{ID: d.ID}, &msg.TrustRequest{})
+	switch {
+	case err != nil:
+		return nil, err
+	case self.Files:
+		return nil, model.Errorf(model.CodeConflict, "this cluster admits agents by the certificates of its tls block, not by join tokens")
+	case len(self.Authority) == 0:
+		return nil, model.Errorf(model.CodeConflict, "this cluster has no authority of its own: steppe operator secure makes one")
+	}
+	out := d.mint(o, self.Authority)
+	return out, d.propose(ctx, &fsm.CreateJoinTokens{Tokens: []join.Token{out.Token}})
+}
+
+func (d *Desk) mint(o join.Options, ca []byte) *join.Created {
+	t, now := join.Ticket{Role: o.Role, Region: d.Region, Readmits: o.AgentID != "", Pin: sha256.Sum256(ca)}, d.Host.Now()
+	_, _ = rand.Read(t.Secret[:]) // never fails
+	return &join.Created{Secret: t.Text(), Address: d.Addr, Token: join.Token{
+		ID: proposal.RandomID(), Digest: t.Digest(), Role: o.Role, AgentID: o.AgentID, SingleUse: o.SingleUse || t.Readmits,
+		CreateTime: now.UnixNano(), ExpireTime: now.Add(cmp.Or(o.TTL, join.DefaultTTL)).UnixNano(),
+	}}
+}
+
+// agents yields all that the cluster knows of, some of them twice. Gossip makes nobody a server here.
+func (d *Desk) agents(yield func(*join.Agent) bool) {
+	var all []*join.Agent
+	seats, _ := d.Host.Servers()
+	for _, s := range seats {
+		all = append(all, &join.Agent{ID: s.ID, Role: join.Server})
+	}
+	all = slices.AppendSeq(all, d.Store.Snapshot().AllJoined())
+	for n := range d.Store.Snapshot().Nodes(state.Range{}) {
+		all = append(all, &join.Agent{ID: n.ID, Role: join.Client})
+	}
+	for _, m := range d.Members() {
+		all = append(all, &join.Agent{ID: m.ID, Role: join.Client})
+	}
+	slices.Values(all)(yield)
+}
+
+// one finds a row by the beginning of its id. Errors do not quote it: it may be a secret given by mistake.
+func one[T any](noun, prefix string, rows iter.Seq[*T], id func(*T) string) (found *T, err error) {
+	for row := range rows {
+		switch {
+		case prefix == "" || !strings.HasPrefix(id(row), prefix):
+		case found == nil:
+			found = row
+		case id(found) != id(row):
+			return nil, model.Errorf(model.CodeInvalid, "more than one %s has an id that begins so: give more of it", noun)
+		}
+	}
+	if found == nil {
+		return nil, model.Errorf(model.CodeNotFound, "no %s has that id", noun)
+	}
+	return found, nil
+}
+
+func (d *Desk) withdraw(ctx context.Context, r *msg.JoinIDRequest) (*msg.JoinListResponse, error) {
+	snap := d.Store.Snapshot()
+	t, err := one("join token", r.ID, snap.JoinTokens(), func(t *join.Token) string { return t.ID })
+	if err != nil {
+		if t = snap.JoinToken(r.ID); t == nil {
+			return nil, err
+		}
+	}
+	return &msg.JoinListResponse{}, d.propose(ctx, &fsm.WithdrawJoinToken{Digest: t.Digest})
+}
+
+func (d *Desk) revoke(ctx context.Context, r *msg.JoinIDRequest) (*msg.JoinListResponse, error) {
+	a, err := one("agent that joined by a token", r.ID, d.Store.Snapshot().AllJoined(), func(a *join.Agent) string { return a.ID })
+	if err != nil {
+		return nil, err
+	}
+	if a.Role == join.Server {
+		return nil, model.Errorf(model.CodeInvalid, "%s is a server and holds the authority's key, so it cannot be revoked: have it leave, and erase its data directory", a.Name)
+	}
+	return &msg.JoinListResponse{}, d.propose(ctx, &fsm.RevokeAgent{ID: a.ID})
+}
+
+func (d *Desk) list(context.Context, *msg.JoinIDRequest) (*msg.JoinListResponse, error) {
+	snap := d.Store.Snapshot()
+	return &msg.JoinListResponse{
+		Tokens: slices.SortedFunc(snap.JoinTokens(), func(a, b *join.Token) int { return cmp.Compare(a.CreateTime, b.CreateTime) }),
+		Agents: slices.Collect(snap.AllJoined()),
+	}, nil
+}
+
+func (d *Desk) admit(ctx context.Context, r *msg.JoinAdmitRequest) (*msg.JoinListResponse, error) {
+	snap := d.Store.Snapshot()
+	if err := snap.JoinToken(r.Digest).Admits(&r.Agent, snap.Joined(r.Agent.ID), d.Host.Now().UnixNano()); err != nil {
+		return nil, err
+	}
+	server := slices.ContainsFunc(append(d.Members(), d.Federated()...), func(m gossip.Member) bool { return m.ID == r.Agent.ID && m.Meta.Server })
+	return &msg.JoinListResponse{}, d.propose(ctx, &fsm.JoinAgent{Digest: r.Digest, Agent: r.Agent, Seated: server || d.seated(r.Agent.ID)})
+}

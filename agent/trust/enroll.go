@@ -1,0 +1,108 @@
+package trust
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+const (
+	patience     = 15 * time.Second // an election fits in
+	requestBytes = 4 << 10
+	answerBytes  = 1 << 20
+)
+
+// Request asks for a certificate for the key of the handshake. Without a token it renews the one shown.
+type Request struct{ Token, ID, Name string }
+
+type answer struct {
+	Grant *Grant
+	Code  model.Code
+	Error string
+}
+
+// Answer serves one request on a connection. Its error is also what the peer was told.
+func Answer(ctx context.Context, conn *tls.Conn, decide func(context.Context, Request) (*Grant, error)) error {
+	var r Request
+	if err := json.NewDecoder(io.LimitReader(conn, requestBytes)).Decode(&r); err != nil {
+		return errors.New("its request for a certificate is unreadable")
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	grant, err := decide(ctx, r)
+	out := answer{Grant: grant}
+	if err != nil {
+		out = answer{Code: model.CodeOf(err), Error: err.Error()}
+	}
+	return errors.Join(err, conn.SetDeadline(time.Now().Add(port.HelloTimeout)), json.NewEncoder(conn).Encode(out))
+}
+
+func ask(ctx context.Context, addr string, pin [32]byte, show tls.Certificate, r Request) (*Grant, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience+time.Second)
+	defer cancel()
+	nc, err := (&net.Dialer{Timeout: port.DialTimeout}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, model.Errorf(model.CodeUnavailable, "no server answers at %s: %w", addr, err)
+	}
+	defer nc.Close()
+	defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
+	conn, err := port.GreetEnroll(ctx, nc, pin, show)
+	if errors.Is(err, port.ErrOtherAuthority) {
+		return nil, err
+	} else if err != nil {
+		return nil, model.Errorf(model.CodeUnavailable, "%s gives out no certificates (%w): name the rpc port of a server that steppe init or steppe operator secure has set up", addr, err)
+	}
+	var out answer
+	if err := errors.Join(json.NewEncoder(conn).Encode(r), json.NewDecoder(io.LimitReader(conn, answerBytes)).Decode(&out)); err != nil {
+		return nil, model.Errorf(model.CodeUnavailable, "no answer from %s: %w", addr, err)
+	}
+	if out.Grant == nil {
+		return nil, model.Errorf(out.Code, "%s", out.Error)
+	}
+	out.Grant.key = show.PrivateKey
+	return out.Grant, nil
+}
+
+// Join asks the server at addr to admit this agent. It asks with the same key until Joined,
+// so that a failed attempt does not spend a single-use token.
+func (d Dir) Join(ctx context.Context, addr string, t join.Ticket, id, name string) (*Grant, error) {
+	show, err := tls.LoadX509KeyPair(d.Path(joinFile), d.Path(joinFile))
+	if err != nil {
+		selfSigned, err := authority.New()
+		if err != nil {
+			return nil, err
+		}
+		show = selfSigned.Pair()
+		if err := d.writePair(joinFile, show); err != nil {
+			return nil, err
+		}
+	}
+	grant, err := ask(ctx, addr, t.Pin, show, Request{Token: t.Text(), ID: id, Name: name})
+	if errors.Is(err, port.ErrOtherAuthority) {
+		err = model.Errorf(model.CodeDenied, "the join token is of another cluster than the server at %s, and was not sent: check the address, or get a token there with steppe join-token create", addr)
+	}
+	return grant, err
+}
+
+// Joined ends a join: the next one makes a new key.
+func (d Dir) Joined() error { return os.RemoveAll(d.Path(joinFile)) }
+
+// Renew returns a new certificate, also for an expired one, and the stage of the server at addr.
+// A server keeps the server keys that it lacked.
+func (d Dir) Renew(ctx context.Context, addr string, own *port.Own) (chain [][]byte, stage port.Stage, err error) {
+	grant, err := ask(ctx, addr, authority.Pin(own.CA), own.Leaf, Request{})
+	if err != nil {
+		return nil, 0, err
+	}
+	return grant.Chain, grant.Stage, d.AddServerKeys(grant.ServerKeys)
+}

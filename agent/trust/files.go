@@ -1,0 +1,204 @@
+// Package trust keeps an agent's certificate and the keys that only servers hold, and fetches
+// both from a server.
+//
+// Contract and invariants:
+//
+//   - An agent's private key is made on its machine and never leaves it.
+//   - Nothing is sent before the peer has proved to be a server of the pinned authority.
+//   - Server keys are files, never part of the replicated state. A server gets all of them
+//     when it joins, and later ones from any other server (Dir.Renew). A name keeps its value.
+//
+// Example:
+//
+//	dir := trust.Dir(dataDir)
+//	grant, err := dir.Join(ctx, addr, ticket, id, name)
+//	err = dir.Accept(grant, port.StageOwn)
+package trust
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/internal/durable"
+)
+
+// Files in the data directory.
+const (
+	CAFile    = "cluster-ca.pem"    // for everybody to read
+	AgentFile = "cluster-agent.pem" // certificate, authority and key: they change together
+	joinFile  = "cluster-join.pem"  // the key of a join that is not finished
+	stageFile = "trust-stage"
+	keysDir   = "server/keys"
+
+	// AuthorityKey is the name of the authority among the server keys.
+	AuthorityKey = "authority"
+)
+
+// Dir is an agent's data directory.
+type Dir string
+
+// Path is that of a file in the directory.
+func (d Dir) Path(name string) string { return filepath.Join(string(d), name) }
+
+// read returns nil for a file that does not exist.
+func (d Dir) read(name string) ([]byte, error) {
+	text, err := os.ReadFile(d.Path(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return text, err
+}
+
+// write leaves a file alone that has the text already.
+func (d Dir) write(name string, text []byte, mode fs.FileMode) error {
+	if old, _ := d.read(name); bytes.Equal(old, text) {
+		return nil
+	}
+	if err := durable.WriteFile(d.Path(name), text, mode); err != nil {
+		return err
+	}
+	return os.Chmod(d.Path(name), mode) // whatever the umask
+}
+
+func (d Dir) writePair(name string, pair tls.Certificate) error {
+	text, err := authority.Encode(pair)
+	if err != nil {
+		return err
+	}
+	return d.write(name, text, 0o600)
+}
+
+// Load reads the agent's certificate; nil if it never had one.
+func (d Dir) Load() (*port.Own, error) {
+	text, err := d.read(AgentFile)
+	if ca, _ := d.read(CAFile); err != nil || text == nil && ca == nil {
+		return nil, err
+	}
+	own := new(port.Own)
+	if own.Leaf, err = tls.X509KeyPair(text, text); err == nil {
+		own.CA, err = x509.ParseCertificate(own.Leaf.Certificate[len(own.Leaf.Certificate)-1])
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s is lost or damaged (%w): readmit this agent with a token of steppe join-token create -agent ID", d.Path(AgentFile), err)
+	}
+	stage, err := d.read(stageFile)
+	n, _ := strconv.Atoi(string(stage))
+	if own.Stage = port.Stage(n); own.Stage != port.StageAccepts && own.Stage != port.StageShows {
+		own.Stage = port.StageOwn
+	}
+	return own, err
+}
+
+// Save keeps the agent's certificate.
+func (d Dir) Save(leaf tls.Certificate, stage port.Stage) error {
+	if err := d.write(stageFile, []byte(strconv.Itoa(int(stage))), 0o600); err != nil {
+		return err
+	}
+	if err := d.writePair(AgentFile, leaf); err != nil {
+		return err
+	}
+	return d.write(CAFile, authority.PEM(leaf.Certificate[1:]...), 0o644)
+}
+
+// Found gives a server its first certificate, and makes the authority unless it has one.
+func (d Dir) Found(who authority.Identity, stage port.Stage) error {
+	ca, err := d.Authority()
+	if err == nil && ca == nil {
+		ca, err = authority.New()
+	}
+	if err != nil {
+		return err
+	}
+	text, err := authority.Encode(ca.Pair())
+	if err != nil {
+		return err
+	}
+	key, err := authority.NewKey()
+	if err != nil {
+		return err
+	}
+	chain, err := ca.Issue(who, key.Public(), nil, time.Now())
+	if err != nil {
+		return err
+	}
+	return d.Accept(&Grant{Chain: chain, ServerKeys: map[string][]byte{AuthorityKey: text}, key: key}, stage)
+}
+
+// Accept keeps what a server has granted.
+func (d Dir) Accept(g *Grant, stage port.Stage) error {
+	if err := d.AddServerKeys(g.ServerKeys); err != nil {
+		return err
+	}
+	return d.Save(tls.Certificate{Certificate: g.Chain, PrivateKey: g.key}, stage)
+}
+
+// Authority reads the authority with its key; nil on a client.
+func (d Dir) Authority() (*authority.Own, error) {
+	name := filepath.Join(keysDir, AuthorityKey)
+	text, err := d.read(name)
+	if text == nil {
+		return nil, err
+	}
+	ca, err := authority.Decode(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s is damaged (%w): copy it from another server", d.Path(name), err)
+	}
+	return ca, nil
+}
+
+func keyName(name string) bool {
+	return name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
+}
+
+// ServerKeys reads the keys that only servers hold, by name.
+func (d Dir) ServerKeys() (map[string][]byte, error) {
+	files, err := os.ReadDir(d.Path(keysDir))
+	keys := map[string][]byte{}
+	for _, f := range files {
+		if err == nil && keyName(f.Name()) {
+			keys[f.Name()], err = d.read(filepath.Join(keysDir, f.Name()))
+		}
+	}
+	return keys, err
+}
+
+// AddServerKeys keeps keys. Names consist of small letters, digits and dashes.
+func (d Dir) AddServerKeys(keys map[string][]byte) error {
+	for name, key := range keys {
+		if !keyName(name) {
+			return fmt.Errorf("%q is no name of a server key", name)
+		}
+		file := filepath.Join(keysDir, name)
+		if old, _ := d.read(file); old != nil && !bytes.Equal(old, key) {
+			return fmt.Errorf("%s differs from the other servers' key of that name: move it away to take theirs", d.Path(file))
+		}
+		if err := errors.Join(durable.MkdirAll(d.Path(keysDir), 0o700), d.write(file, key, 0o600)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Grant is a server's answer.
+type Grant struct {
+	Chain      [][]byte
+	Stage      port.Stage        // the server's
+	ServerKeys map[string][]byte // for servers
+	// GossipKeys, Gossip and WAN (the addresses of servers) are for those who join.
+	GossipKeys  [][]byte
+	Gossip, WAN []string
+
+	key crypto.PrivateKey
+}

@@ -1,0 +1,116 @@
+package fsm
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+// joinTokenMemory is how long an expired token is still refused by its own reason.
+const joinTokenMemory = int64(7 * 24 * time.Hour)
+
+// CreateJoinTokens adds tokens and forgets those that expired long ago. No value.
+type CreateJoinTokens struct{ Tokens []join.Token }
+
+// Kind is KindCreateJoinTokens.
+func (*CreateJoinTokens) Kind() Kind { return KindCreateJoinTokens }
+
+func (c *CreateJoinTokens) apply(x *tx) (result, error) {
+	for _, t := range slices.Collect(x.JoinTokens()) {
+		if x.time-t.ExpireTime > joinTokenMemory {
+			x.Delete(t)
+		}
+	}
+	for _, t := range c.Tokens {
+		x.Put(&t)
+	}
+	return nil, nil
+}
+
+// WithdrawJoinToken ends a token. Fails with not_found. No value.
+type WithdrawJoinToken struct{ Digest string }
+
+// Kind is KindWithdrawJoinToken.
+func (*WithdrawJoinToken) Kind() Kind { return KindWithdrawJoinToken }
+
+func (c *WithdrawJoinToken) apply(x *tx) (result, error) {
+	t := x.JoinToken(c.Digest)
+	if t == nil {
+		return nil, model.Errorf(model.CodeNotFound, "join token not found")
+	}
+	next := *t
+	next.Withdrawn = true
+	x.Put(&next)
+	return nil, nil
+}
+
+// JoinAgent uses a token and binds the agent's id to its key. Fails with denied. No value.
+type JoinAgent struct {
+	Digest string
+	Agent  join.Agent
+	// Seated says that a server has the id.
+	Seated bool
+}
+
+// Kind is KindJoinAgent.
+func (*JoinAgent) Kind() Kind { return KindJoinAgent }
+
+func (c *JoinAgent) apply(x *tx) (result, error) {
+	t, a, before := x.JoinToken(c.Digest), c.Agent, x.Joined(c.Agent.ID)
+	if err := t.Admits(&a, before, x.time); err != nil {
+		return nil, err
+	}
+	if before.Holds(a.Key) && before.TokenID == t.ID {
+		return nil, nil
+	}
+	if taken := c.Seated || before != nil || x.Node(a.ID) != nil; taken && t.AgentID == "" && !before.Holds(a.Key) {
+		return nil, model.Errorf(model.CodeDenied, "the cluster knows an agent %s already: join with an empty data directory, or with a token of steppe join-token create -agent %[1]s", a.ID)
+	}
+	used := *t
+	used.Uses++
+	a.Role, a.TokenID, a.Revoked, a.JoinTime = t.Role, t.ID, false, x.time
+	x.Put(&used)
+	x.Put(&a)
+	return nil, nil
+}
+
+// RevokeAgent ends the certificates of a client. No value.
+type RevokeAgent struct{ ID string }
+
+// Kind is KindRevokeAgent.
+func (*RevokeAgent) Kind() Kind { return KindRevokeAgent }
+
+func (c *RevokeAgent) apply(x *tx) (result, error) {
+	x.revoke(c.ID)
+	return nil, nil
+}
+
+func (x *tx) revoke(id string) {
+	if a := x.Joined(id); a != nil && a.Role == join.Client {
+		next := *a
+		next.Revoked = true
+		x.Put(&next)
+	}
+}
+
+// KeepTrust lays the running cluster's join tokens and agents over a state that is being
+// restored. A snapshot must not bring back a used token or a revoked certificate.
+func KeepTrust(scratch *state.Store, ours *state.Snapshot) {
+	x := scratch.Begin(scratch.Snapshot().Index())
+	for t := range scratch.Snapshot().JoinTokens() {
+		x.Delete(t)
+	}
+	putAll(x, ours.JoinTokens())
+	putAll(x, ours.AllJoined())
+	x.Publish()
+}
+
+func putAll[T any](x *state.Txn, rows iter.Seq[*T]) {
+	for row := range rows {
+		x.Put(row)
+	}
+}

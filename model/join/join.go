@@ -1,0 +1,157 @@
+// Package join holds how a machine gets into a cluster: join tokens, and the agents that they admitted.
+package join
+
+import (
+	"crypto/sha256"
+	"encoding/base32"
+	"encoding/binary"
+	"encoding/hex"
+	"hash/crc32"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+//go:generate go tool msgp -file join.go -o codec_gen.go -tests=false -io=false
+
+//msgp:ignore Ticket
+
+// The roles of tokens and certificates.
+const (
+	Server = "server"
+	Client = "client"
+)
+
+// DefaultTTL is how long a token lasts unless its maker says otherwise.
+const DefaultTTL = 24 * time.Hour
+
+// Options say what a new token admits.
+type Options struct {
+	Role      string
+	TTL       time.Duration
+	SingleUse bool
+	// AgentID makes a single-use token that readmits this one agent. Its role is the default.
+	AgentID string
+}
+
+// Token is a join token without its secret.
+type Token struct {
+	ID         string
+	Digest     string `json:"-"`
+	Role       string
+	AgentID    string
+	SingleUse  bool
+	Withdrawn  bool
+	Uses       int
+	CreateTime int64 // unix ns
+	ExpireTime int64
+}
+
+// Created is a new token with its text, which is shown once, and a server's address.
+type Created struct {
+	Token
+	Secret, Address string
+}
+
+// Status is valid, withdrawn, used or expired.
+func (t *Token) Status(now int64) string {
+	switch {
+	case t.Withdrawn:
+		return "withdrawn"
+	case t.SingleUse && t.Uses > 0:
+		return "used"
+	case now >= t.ExpireTime:
+		return "expired"
+	}
+	return "valid"
+}
+
+// Admits tells why the token does not admit an agent. before is the agent's row, if any.
+// A machine whose answer was lost may ask again with the same key.
+func (t *Token) Admits(a, before *Agent, now int64) error {
+	why := ""
+	switch {
+	case t == nil:
+		why = "is not known to this cluster"
+	case t.Withdrawn:
+		why = "was withdrawn"
+	case now >= t.ExpireTime:
+		why = "has expired"
+	case t.AgentID != "" && t.AgentID != a.ID:
+		why = "is for agent " + t.AgentID + " only"
+	case t.SingleUse && t.Uses > 0 && (!before.Holds(a.Key) || before.TokenID != t.ID):
+		why = "was for one use and has been used"
+	default:
+		return nil
+	}
+	return model.Errorf(model.CodeDenied, "the join token %s: get a new one with steppe join-token create", why)
+}
+
+// Agent is an agent that a token admitted.
+type Agent struct {
+	ID, Name, Role string
+	Key            string // digest of its public key
+	TokenID        string
+	Revoked        bool
+	JoinTime       int64 // unix ns
+}
+
+// Holds tells whether the agent is admitted with this key.
+func (a *Agent) Holds(key string) bool { return a != nil && !a.Revoked && a.Key == key }
+
+// Secured is the outcome of securing a running cluster.
+type Secured struct {
+	// Authority is its certificate (PEM); "" where the operator's certificates stay.
+	Authority string
+	// Address is a server's HTTP API, as host:port.
+	Address string
+	Agents  int
+	// Missed were down and have no certificate.
+	Missed []*Agent
+}
+
+// Ticket is what the text of a token carries.
+type Ticket struct {
+	Role, Region string
+	Readmits     bool
+	Pin          [sha256.Size]byte // of the authority's certificate
+	Secret       [16]byte
+}
+
+var letters = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+
+// Text is the token as people pass it on. A checksum tells a typing error from a wrong token.
+func (t Ticket) Text() string {
+	b := append(append([]byte{0}, t.Pin[:]...), t.Secret[:]...)
+	if t.Readmits {
+		b[0] = 1
+	}
+	b = append(b, t.Region...)
+	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(append([]byte(t.Role), b...)))
+	return "steppe-" + t.Role + "-" + letters.EncodeToString(b)
+}
+
+// Digest is what servers keep of a token.
+func (t Ticket) Digest() string {
+	sum := sha256.Sum256([]byte(t.Text()))
+	return hex.EncodeToString(sum[:])
+}
+
+// Parse reads a token. Its errors do not quote the text.
+func Parse(text string) (t Ticket, err error) {
+	text = strings.TrimSpace(text)
+	parts := strings.SplitN(text, "-", 3)
+	if len(parts) != 3 || parts[0] != "steppe" || parts[1] != Server && parts[1] != Client {
+		return t, model.Errorf(model.CodeInvalid, "this is no join token: one begins with steppe-server- or steppe-client-, and steppe join-token create makes one")
+	}
+	if b, err := letters.DecodeString(parts[2]); err == nil && len(b) > len(t.Pin)+len(t.Secret)+crc32.Size {
+		t.Role, t.Readmits = parts[1], b[0] == 1
+		b = b[1+copy(t.Pin[:], b[1:]):]
+		t.Region = string(b[copy(t.Secret[:], b) : len(b)-crc32.Size])
+	}
+	if t.Text() != text {
+		return Ticket{}, model.Errorf(model.CodeInvalid, "the join token is mistyped or cut off: copy it again")
+	}
+	return t, nil
+}
