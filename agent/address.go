@@ -68,7 +68,7 @@ func announced(configured, bound string) (string, error) {
 	if ip := net.ParseIP(bound); ip != nil && !ip.IsUnspecified() {
 		return bound, nil
 	}
-	ip := outwardIP()
+	ip := config.OutwardIP()
 	if ip == "" && loopbackOnly() {
 		return "127.0.0.1", nil
 	}
@@ -85,28 +85,6 @@ func loopbackOnly() bool {
 	return err == nil && !slices.ContainsFunc(links, func(l net.Interface) bool {
 		return l.Flags&(net.FlagBroadcast|net.FlagPointToPoint) != 0 && !vip.IsLink(l.Name)
 	})
-}
-
-// outwardIP is the first global address of an interface that is up, IPv4 before IPv6.
-func outwardIP() string {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return ""
-	}
-	six := ""
-	for _, a := range addrs {
-		n, ok := a.(*net.IPNet)
-		if !ok || !n.IP.IsGlobalUnicast() {
-			continue
-		}
-		if n.IP.To4() != nil {
-			return n.IP.String()
-		}
-		if six == "" {
-			six = n.IP.String()
-		}
-	}
-	return six
 }
 
 // listen opens a TCP port and says in words what is wrong with it.

@@ -227,6 +227,7 @@ func (a *Agent) tendCertificates(ctx context.Context) error {
 			ours = marks
 			a.cert.mu.Lock()
 			err = a.loadCertificate()
+			a.cert.refusal.Store(nil)
 			a.cert.mu.Unlock()
 		} else if a.cert.own.Load() != nil && now().Round(0).Sub(renewed).Abs() > renewEvery { // the wall clock also counts a suspend
 			if err = a.renew(ctx); err == nil {

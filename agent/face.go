@@ -86,6 +86,7 @@ func (f *face) Health() map[string]httpapi.Health {
 		if err := a.srv.host.Hung(); err != nil {
 			h = httpapi.Health{Message: err.Error()}
 		}
+		h.Warning = a.openWarning()
 		out["server"] = h
 	}
 	if a.cl != nil {
@@ -93,6 +94,13 @@ func (f *face) Health() map[string]httpapi.Health {
 		if len(a.liveServers()) == 0 {
 			h = httpapi.Health{Message: "no server is known"}
 		}
+		if why := a.cert.refusal.Load(); why != nil {
+			h = httpapi.Health{Message: *why}
+		}
+		if a.cert.own.Load() != nil && !a.cl.client.Registered() {
+			h.Pending = "the node has not registered yet"
+		}
+		h.Warning = a.openWarning()
 		out["client"] = h
 	}
 	return out

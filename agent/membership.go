@@ -28,6 +28,7 @@ func (a *Agent) meta() gossip.Meta {
 		if m.Bootstrapped {
 			m.Active = int(a.srv.store.Snapshot().FeatureLevel())
 		}
+		m.Guarded = a.srv.store.Snapshot().ACLSettings() != nil
 		if a.wan != nil {
 			m.WANAddr = a.wan.Addr()
 		}
@@ -53,6 +54,8 @@ func (a *Agent) openGossip() (err error) {
 	join := a.joinAddrs()
 	if len(join) > 0 { // an agent that was told of nobody is found by the others
 		remembered = a.rememberedPeers()
+	} else if a.cert.own.Load() != nil { // the first server would wait for their next attempt
+		join = a.rememberedPeers()
 	}
 	a.gossip, err = gossip.New(gossip.Config{
 		ID: a.id, Bind: a.ends.serf.bind, Advertise: a.ends.serf.advertise, Meta: a.meta(), Keys: a.ring.Keys(), Seal: a.cert.seal,

@@ -3,7 +3,7 @@
 //	os.Exit(command.Run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 //
 // Invariants: every verb is in Tree, with a synopsis and an example; all but
-// "agent" talk to the HTTP API only; the manual under website/docs/cli is
+// "agent", "init" and "join" talk to the HTTP API only; the manual under website/docs/cli is
 // written from the tree.
 package command
 
@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/command/agent"
 	"github.com/steppe-project/steppe/command/alloc"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/cluster"
 	"github.com/steppe-project/steppe/command/deployment"
 	"github.com/steppe-project/steppe/command/eval"
 	"github.com/steppe-project/steppe/command/explain"
@@ -50,12 +51,13 @@ func Tree() []*base.Command {
 		scaling.PolicyList, scaling.PolicyInfo,
 		service.List, service.Info, service.Delete, service.Renumber,
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,
+		cluster.Init, cluster.Join, cluster.TokenCreate, cluster.TokenList, cluster.TokenRevoke, cluster.Secure, cluster.CertificateList, cluster.CertificateRevoke,
 		server.Members, server.Join, server.Leave, server.ForceLeave,
 		operator.RaftList, operator.RaftRemove, operator.RaftTransfer, operator.SnapshotSave, operator.SnapshotRestore,
 		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotRelease, operator.SchedulerGet, operator.SchedulerSet, operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
 		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.API, operator.KeyGenerate, operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,
 		system.GC, system.Monitor, system.EventStream, system.Version, system.Status,
-		job.RunAny, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("start", job.Start), short("validate", job.Validate), short("init", job.Init),
+		job.RunAny, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("start", job.Start), short("validate", job.Validate),
 		short("logs", alloc.Logs), short("exec", alloc.Exec),
 	}
 	list = append(list, access.Commands()...)
@@ -198,7 +200,7 @@ func overview(tree []*base.Command, prefix string) string {
 	var b strings.Builder
 	b.WriteString("Usage: steppe " + strings.TrimSpace(prefix+" COMMAND [options] [arguments]") + "\n\n")
 	if prefix == "" {
-		b.WriteString("Steppe runs jobs on machines. To begin: steppe agent -dev\n\n")
+		b.WriteString("Steppe runs jobs on machines. To begin: steppe agent -dev. For a cluster: steppe init\n\n")
 	}
 	var rows [][]string
 	for _, c := range tree {

@@ -139,3 +139,13 @@ func sameDrivers(a, b map[string]*model.DriverInfo) bool {
 		return reflect.DeepEqual(xc, yc)
 	})
 }
+
+// ServesTLS tells API clients that call nodes directly to use https.
+func (c *Client) ServesTLS() {
+	c.board.mu.Lock()
+	defer c.board.mu.Unlock()
+	if next := *c.board.node; !next.TLSEnabled {
+		next.TLSEnabled = true
+		c.board.replace(&next)
+	}
+}

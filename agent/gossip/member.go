@@ -46,6 +46,8 @@ type Meta struct {
 	// Holds is true for a server whose operator wants feature levels to be
 	// activated by hand.
 	Holds bool
+	// Guarded is true for a server whose cluster has access control. Only warnings go by it.
+	Guarded bool
 }
 
 // federates tells what a member lacks to be one of the WAN pool.

@@ -33,6 +33,7 @@ const (
 	flagBootstrapped
 	flagNonVoter
 	flagHolds
+	flagGuarded
 )
 
 // Encode returns the wire form. CodeInvalid when the names are too long.
@@ -58,7 +59,7 @@ func (m Meta) Encode() ([]byte, error) {
 func (m Meta) flags() int {
 	flags := 0
 	for bit, set := range map[int]bool{
-		flagServer: m.Server, flagClient: m.Client, flagBootstrapped: m.Bootstrapped, flagNonVoter: m.NonVoter, flagHolds: m.Holds,
+		flagServer: m.Server, flagClient: m.Client, flagBootstrapped: m.Bootstrapped, flagNonVoter: m.NonVoter, flagHolds: m.Holds, flagGuarded: m.Guarded,
 	} {
 		if set {
 			flags |= bit
@@ -110,7 +111,7 @@ func DecodeMeta(b []byte) (Meta, error) {
 			return m, fmt.Errorf("meta: %w", err)
 		}
 	}
-	m.Server, m.Client = flags&flagServer != 0, flags&flagClient != 0
+	m.Server, m.Client, m.Guarded = flags&flagServer != 0, flags&flagClient != 0, flags&flagGuarded != 0
 	m.Bootstrapped, m.NonVoter, m.Holds = flags&flagBootstrapped != 0, flags&flagNonVoter != 0, flags&flagHolds != 0
 	return m, nil
 }

@@ -57,6 +57,10 @@ type Membership interface {
 type Health struct {
 	OK      bool   `json:"ok"`
 	Message string `json:"message"`
+	// Warning is a danger that does not keep the agent from working.
+	Warning string `json:"warning,omitempty"`
+	// Pending is what is missing of a start.
+	Pending string `json:"pending,omitempty"`
 }
 
 func (s *Server) agentRoutes() []Route {

@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"context"
 	"flag"
 
@@ -33,6 +34,7 @@ var kinds = []struct {
 }
 
 func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
+	warn(ctx, o)
 	if len(args) == 0 {
 		return s.as(ctx, o, job.Status, args)
 	}
@@ -75,4 +77,13 @@ func (s *status) as(ctx context.Context, o *base.IO, c *base.Command, args []str
 		}
 	}
 	return r.Run(ctx, o, args)
+}
+
+// warn passes on the agent's warning. The command's own request reports an agent that does not answer.
+func warn(ctx context.Context, o *base.IO) {
+	var health struct{ Server, Client struct{ Warning string } }
+	_, _ = o.Client.Get(ctx, "/v1/agent/health", nil, &health)
+	if text := cmp.Or(health.Server.Warning, health.Client.Warning); text != "" {
+		o.Say("Warning: %s", base.Clean(text))
+	}
 }

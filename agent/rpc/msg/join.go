@@ -9,13 +9,13 @@ import (
 
 // Joining, and the cluster's own authority.
 var (
-	JoinTokenCreate   = rpc.Method[JoinTokenRequest, join.Created]{Name: "Join.CreateToken", Forward: rpc.Leader}
-	JoinTokenWithdraw = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.WithdrawToken", Forward: rpc.Leader, Idempotent: true}
-	JoinRevoke        = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.Revoke", Forward: rpc.Leader, Idempotent: true}
-	JoinList          = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.List", Forward: rpc.Leader, Idempotent: true}
-	Secure            = rpc.Method[SecureRequest, join.Secured]{Name: "Operator.Secure", Forward: rpc.Leader, Idempotent: true}
-	JoinAdmit         = rpc.Method[JoinAdmitRequest, JoinListResponse]{Name: "Join.Admit", Forward: rpc.Leader, Idempotent: true, Inside: true}
-	AgentTrust        = rpc.Method[TrustRequest, TrustResponse]{Name: "Agent.Trust", Idempotent: true, Inside: true}
+	JoinTokenCreate   = rpc.Method[JoinTokenRequest, join.Created]{Name: "Join.CreateToken", Needs: rpc.Management, Forward: rpc.Leader}
+	JoinTokenWithdraw = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.WithdrawToken", Needs: rpc.Management, Forward: rpc.Leader, Idempotent: true}
+	JoinRevoke        = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.Revoke", Needs: rpc.Management, Forward: rpc.Leader, Idempotent: true}
+	JoinList          = rpc.Method[JoinIDRequest, JoinListResponse]{Name: "Join.List", Needs: rpc.Management.Unaudited(), Forward: rpc.Leader, Idempotent: true}
+	Secure            = rpc.Method[SecureRequest, join.Secured]{Name: "Operator.Secure", Needs: rpc.Management, Forward: rpc.Leader, Idempotent: true}
+	JoinAdmit         = rpc.Method[JoinAdmitRequest, JoinListResponse]{Name: "Join.Admit", Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
+	AgentTrust        = rpc.Method[TrustRequest, TrustResponse]{Name: "Agent.Trust", Needs: rpc.ServerOnly, Idempotent: true, Inside: true}
 )
 
 // JoinTokenRequest makes a join token.

@@ -1,0 +1,56 @@
+package agent
+
+import (
+	"context"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/rpc/port"
+)
+
+// openWarning is "" unless other machines can use this agent without access control.
+func (a *Agent) openWarning() string {
+	beyond := func(e endpoint) bool { return !net.ParseIP(hostOf(e.bind)).IsLoopback() }
+	at := a.ends.http
+	if !beyond(at) || a.cfg.TLS.VerifyHTTPSClient {
+		if at = a.ends.rpc; a.srv == nil || a.security.Encrypted() || !beyond(at) {
+			return ""
+		}
+	}
+	if a.guarded() {
+		return ""
+	}
+	return "this agent is open beyond loopback without access control: whoever reaches " + at.advertise +
+		" can run programs as root on every node. End that with: steppe operator secure"
+}
+
+// guarded tells whether access control is on. Before the cluster has said so, the agent's own files do.
+func (a *Agent) guarded() bool {
+	servers := a.liveServers()
+	if a.srv != nil && a.srv.store.Snapshot().ACLSettings() != nil || slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Meta.Guarded }) {
+		return true
+	}
+	return (a.cfg.ACL.Enabled || a.cert.stage() == port.StageOwn) && (time.Since(a.started) < openPatience || len(servers) == 0 || a.srv != nil && a.srv.host.Leadership().Addr == "")
+}
+
+// openPatience is how long an agent that expects access control waits for it before it warns.
+const openPatience = 15 * time.Second
+
+// sayOpen logs the warning once.
+func (a *Agent) sayOpen(ctx context.Context) error {
+	text := a.openWarning()
+	if text == "" {
+		select {
+		case <-time.After(openPatience):
+			text = a.openWarning()
+		case <-ctx.Done():
+		}
+	}
+	if text != "" {
+		a.log.Warn(text)
+	}
+	<-ctx.Done()
+	return nil
+}

@@ -1,0 +1,152 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"flag"
+	"net"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/steppe-project/steppe/agent/consensus/datadir"
+	"github.com/steppe-project/steppe/agent/rpc/authority"
+	"github.com/steppe-project/steppe/agent/rpc/port"
+	"github.com/steppe-project/steppe/agent/trust"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/job"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+// Init is "init".
+var Init = &base.Command{
+	Name: "init", Synopsis: "Start a new, secure cluster on this machine", MaxArgs: 1, Offline: true,
+	Long: `Writes the configuration, makes the cluster's keys and authority, and starts an agent that is server and client, with access control on. It prints the operator's token once, and the line that joins further machines. Your own commands on this machine need no variables afterwards.
+
+A machine that has an agent is left alone. Only the package's unchanged configuration is replaced; its jobs stay. If the command fails, run it again.
+
+With a FILE or -short it is steppe job init, and writes an example job.`,
+	Example: "sudo steppe init\nsudo steppe init -advertise 10.0.0.1 -client=false",
+	New:     func() base.Runner { return &initCmd{example: job.Init.New()} },
+}
+
+type initCmd struct {
+	machine
+	example base.Runner
+	fs      *flag.FlagSet
+}
+
+func (c *initCmd) Flags(fs *flag.FlagSet) {
+	c.fs = fs
+	c.machine.Flags(fs)
+	fs.StringVar(&c.region, "region", "global", "The region's `name`.")
+	c.example.Flags(fs)
+	fs.Lookup("short").Usage = base.Unlisted
+}
+
+func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
+	example, option := len(args) > 0, ""
+	c.fs.Visit(func(f *flag.Flag) {
+		if f.Name == "short" {
+			example = true
+		} else if !strings.HasSuffix(f.Name, "-color") {
+			option = f.Name
+		}
+	})
+	switch {
+	case len(args) > 0 && net.ParseIP(args[0]) != nil:
+		return refuse("init takes the machine's address as an option: steppe init -advertise %s", args[0])
+	case example && option != "":
+		return refuse("-%s is for a new cluster, which takes no argument; steppe job init writes an example job", option)
+	case example:
+		return c.example.Run(ctx, o, args)
+	}
+	c.server = true
+	if err := c.inspect("init"); err != nil {
+		return err
+	}
+	o.Say("Starting a new cluster. (For an example job file: steppe job init)")
+	c.key = make([]byte, authority.KeyBytes)
+	_, _ = rand.Read(c.key) // never fails
+	return c.found(ctx, o, nil)
+}
+
+// found makes the first server of a region. keys may hold the authority of another region.
+func (m *machine) found(ctx context.Context, o *base.IO, keys map[string][]byte) error {
+	m.token = cmp.Or(m.token, uuid.NewString())
+	err := m.write(func(dir *datadir.Dir) error {
+		if err := m.dir().AddServerKeys(keys); err != nil {
+			return err
+		}
+		return errors.Join(m.dir().Found(authority.Identity{ID: dir.ID(), Role: join.Server, Region: m.region}, port.StageOwn), dir.Write("server/acl-bootstrap-token", m.token))
+	})
+	if err != nil {
+		return err
+	}
+	w := welcome{address: m.localURL(), caFile: m.dir().Path(trust.CAFile), token: m.token}
+	if m.noStart {
+		o.Say("Start the agent with: %s\nThen steppe join-token create prints the line for further machines.", m.startLine())
+	} else if err := m.start(ctx, o, func(ctx context.Context, c *api.Client) error {
+		if err := cmp.Or(m.member(ctx, c), isOperator(ctx, c)); err != nil {
+			return err
+		}
+		if err := w.invite(ctx, c); err != nil {
+			return err
+		}
+		local, _ := m.localHost()
+		host, _, _ := net.SplitHostPort(w.joins[0].Address)
+		_, httpPort, _ := net.SplitHostPort(local)
+		w.address = "https://" + net.JoinHostPort(host, httpPort)
+		return nil
+	}); err != nil {
+		return err
+	}
+	m.remember(o, w.address)
+	w.print(o)
+	return m.finish()
+}
+
+// isOperator tells whether access control is on and the client has a management token.
+func isOperator(ctx context.Context, c *api.Client) error {
+	var self struct{ Type, AccessorID string }
+	_, err := c.Get(ctx, "/v1/acl/token/self", nil, &self)
+	if err == nil && (self.Type != "management" || uuid.Validate(self.AccessorID) != nil) {
+		return errors.New("access control does not know the operator's token")
+	}
+	return err
+}
+
+// welcome is what the operator of a secure cluster needs.
+type welcome struct {
+	address, caFile, token string
+	joins                  []*join.Created
+}
+
+func (w *welcome) invite(ctx context.Context, c *api.Client) error {
+	for _, role := range []string{join.Server, join.Client}[len(w.joins):] {
+		t, err := c.Cluster().CreateJoinToken(ctx, join.Options{Role: role})
+		if err != nil {
+			return err
+		}
+		w.joins = append(w.joins, t)
+	}
+	return nil
+}
+
+func (w *welcome) print(o *base.IO) {
+	o.Print("\nFor other machines and tools:\n\n  export NOMAD_ADDR=%s", quoted(w.address))
+	if w.caFile != "" {
+		o.Print("  export NOMAD_CACERT=%s", quoted(w.caFile))
+	}
+	if w.token != "" {
+		o.Print("  export NOMAD_TOKEN=%s\n\nThis is the operator's token. It may do everything and is shown only now: keep it safe.", w.token)
+	}
+	for _, t := range w.joins {
+		o.Print("\nTo add a %s, run there as root within %.0f hours:\n\n  %s", t.Role, join.DefaultTTL.Hours(), joinLine(t))
+	}
+}
+
+func joinLine(t *join.Created) string { return "steppe join " + quoted(t.Address) + " " + t.Secret }

@@ -1,0 +1,325 @@
+// Package cluster holds the commands that make a secure cluster: init, join, join-token and
+// operator secure. Unlike other commands, init and join write an agent's files and start it.
+package cluster
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"flag"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/hcl/v2/hclwrite"
+	"github.com/zclconf/go-cty/cty"
+
+	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/consensus/datadir"
+	"github.com/steppe-project/steppe/agent/trust"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/packaging"
+)
+
+const (
+	systemConfig = "/etc/steppe.d"
+	configFile   = "steppe.hcl"
+	// unfinishedFile marks files of a command that has failed, which the same command may replace.
+	// It holds the command's purpose, and the operator's token.
+	unfinishedFile = ".unfinished"
+)
+
+// machine is the agent that init or join sets up.
+type machine struct {
+	configDir, dataDir, with          string
+	name, region, dc, bind, advertise string
+	http, rpc, serf, wan              int
+	server, client, noStart           bool
+
+	key             []byte
+	peers, wanPeers []string
+	packaged        bool   // the package's default configuration is there
+	purpose, token  string // see unfinishedFile
+	cfg             *config.Config
+}
+
+func (m *machine) Flags(fs *flag.FlagSet) {
+	fs.StringVar(&m.configDir, "config-dir", "", "The `directory` to write the configuration to. Default: /etc/steppe.d; without root ~/.config/steppe/agent.d.")
+	fs.StringVar(&m.dataDir, "data-dir", "", "The `directory` of the agent's state. Default: /var/lib/steppe; without root ~/.local/state/steppe.")
+	fs.StringVar(&m.with, "with", "", "A `file` with further settings, which is copied into the configuration.")
+	fs.StringVar(&m.name, "name", "", "The agent's `name`. Default: the host's.")
+	fs.StringVar(&m.dc, "dc", "", "The datacenter's `name`. Default: dc1.")
+	fs.StringVar(&m.bind, "bind", "", "The only IP `address` to listen on. Default: all.")
+	fs.StringVar(&m.advertise, "advertise", "", "The IP `address` at which other machines reach this one. Default: the first; for join the one that leads to the server.")
+	fs.IntVar(&m.http, "http-port", config.DefaultHTTPPort, "The `port` of the HTTP API.")
+	fs.IntVar(&m.rpc, "rpc-port", config.DefaultRPCPort, "A server's `port` for other agents.")
+	fs.IntVar(&m.serf, "serf-port", config.DefaultSerfPort, "The `port` of gossip.")
+	fs.IntVar(&m.wan, "wan-port", config.DefaultWANPort, "A server's `port` for other regions; -1 for none.")
+	fs.BoolVar(&m.client, "client", true, "Run tasks here; -client=false makes a server that runs none.")
+	fs.BoolVar(&m.noStart, "no-start", false, "Write the files, but do not start the agent.")
+}
+
+func refuse(format string, args ...any) error {
+	return model.Errorf(model.CodeInvalid, format, args...)
+}
+
+func (m *machine) dir() trust.Dir { return trust.Dir(m.dataDir) }
+
+// locate fills in the directories.
+func (m *machine) locate() (err error) {
+	conf, data := systemConfig, base.DefaultDataDir
+	if os.Geteuid() != 0 && (m.configDir == "" || m.dataDir == "") {
+		home, homeErr := os.UserHomeDir()
+		if conf, err = base.UserDir(); cmp.Or(err, homeErr) != nil {
+			return refuse("%w: give -config-dir and -data-dir", cmp.Or(err, homeErr))
+		}
+		conf, data = filepath.Join(conf, "agent.d"), filepath.Join(home, ".local", "state", "steppe")
+	}
+	if m.configDir, err = filepath.Abs(cmp.Or(m.configDir, conf)); err == nil {
+		m.dataDir, err = filepath.Abs(cmp.Or(m.dataDir, data))
+	}
+	return err
+}
+
+var comments = regexp.MustCompile(`(?m)^#.*$`)
+
+// isPackaged ignores comments, which differ between versions.
+func isPackaged(path string) bool {
+	text, _ := os.ReadFile(path)
+	words := func(s string) []string { return strings.Fields(comments.ReplaceAllString(s, "")) }
+	return filepath.Base(path) == configFile && slices.Equal(words(string(text)), words(packaging.Config))
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// inspect refuses a machine that has an agent already, and settings that cannot work. It changes nothing.
+func (m *machine) inspect(purpose string) error {
+	if err := m.locate(); err != nil {
+		return err
+	}
+	if err := m.check(); err != nil {
+		return err
+	}
+	m.purpose = purpose + " " + m.region + " " + m.dataDir
+	mark, _ := os.ReadFile(filepath.Join(m.configDir, unfinishedFile))
+	if token, again := strings.CutPrefix(string(mark), m.purpose+"\n"); again {
+		m.token, m.packaged = token, isPackaged(filepath.Join(m.configDir, configFile))
+		return nil
+	} else if len(mark) > 0 {
+		return refuse("an init or join with another cluster, role, region or data directory was not finished here: repeat that one, or remove %s and its data_dir", m.configDir)
+	}
+	files, err := os.ReadDir(m.configDir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, f := range files {
+		if path := filepath.Join(m.configDir, f.Name()); isPackaged(path) {
+			m.packaged = true
+		} else if ext := filepath.Ext(path); ext == ".hcl" || ext == ".json" {
+			return m.occupied(path)
+		}
+	}
+	for _, name := range []string{trust.AgentFile, "server", "client"} {
+		if exists(m.dir().Path(name)) && (!m.packaged || m.dataDir != base.DefaultDataDir || name == trust.AgentFile) {
+			return m.occupied(m.dataDir)
+		}
+	}
+	return nil
+}
+
+func (m *machine) occupied(path string) error {
+	return refuse(`this machine has an agent already (%s), and nothing was changed.
+  To start it:                 %s
+  To secure its cluster:       steppe operator secure
+  To add a machine:            steppe join-token create
+  To begin anew: stop the agent, then remove %s and its data_dir; or give -config-dir and -data-dir`, path, m.startLine(), m.configDir)
+}
+
+// check reads the configuration as the agent will.
+func (m *machine) check() error {
+	for option, addr := range map[string]string{"-bind": m.bind, "-advertise": m.advertise} {
+		if addr != "" && net.ParseIP(addr) == nil {
+			return refuse("%s %q is no IP address", option, addr)
+		}
+	}
+	if min(m.http, m.rpc, m.serf) < 1 {
+		return refuse("a port is a number from 1 to 65535")
+	}
+	tmp, err := os.MkdirTemp("", "steppe-init-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(tmp)
+	files := []string{filepath.Join(tmp, configFile)}
+	if m.with != "" {
+		files = append(files, m.with)
+	}
+	m.cfg = config.Default()
+	if err := cmp.Or(os.WriteFile(files[0], m.text(), 0o600), config.Load(files, m.cfg), m.cfg.ResolveTemplates()); err != nil {
+		return err
+	}
+	if c := m.cfg; c.DataDir != m.dataDir || c.Region != m.region || c.Key() != "" || c.TLS.RPC || c.TLS.HTTP || c.Server.Enabled != m.server || !c.ACL.Enabled {
+		return refuse("%s may not change data_dir, region, encrypt, tls, server.enabled or acl.enabled", m.with)
+	}
+	_, err = m.cfg.Validate()
+	return err
+}
+
+// text is the configuration.
+func (m *machine) text() []byte {
+	f := hclwrite.NewEmptyFile()
+	texts := func(b *hclwrite.Body, pairs ...string) {
+		for p := range slices.Chunk(pairs, 2) {
+			if p[1] != "" {
+				b.SetAttributeValue(p[0], cty.StringVal(p[1]))
+			}
+		}
+	}
+	list := func(b *hclwrite.Body, name string, items []string) {
+		var values []cty.Value
+		for _, item := range items {
+			values = append(values, cty.StringVal(item))
+			b.SetAttributeValue(name, cty.ListVal(values))
+		}
+	}
+	block := func(name string) *hclwrite.Body {
+		if b := f.Body().FirstMatchingBlock(name, nil); b != nil {
+			return b.Body()
+		}
+		f.Body().AppendNewline()
+		return f.Body().AppendNewBlock(name, nil).Body()
+	}
+	texts(f.Body(), "name", m.name, "region", m.region, "datacenter", m.dc, "data_dir", m.dataDir, "bind_addr", m.bind, "encrypt", base64.StdEncoding.EncodeToString(m.key))
+	if m.advertise != "" {
+		texts(block("advertise"), "http", m.advertise, "rpc", m.advertise, "serf", m.advertise)
+		if m.server && m.wan != config.NoWAN && m.advertise != cmp.Or(m.bind, config.OutwardIP()) {
+			texts(block("advertise"), "wan", m.advertise)
+		}
+	}
+	for _, p := range []struct {
+		name      string
+		is, usual int
+	}{{"http", m.http, config.DefaultHTTPPort}, {"rpc", m.rpc, config.DefaultRPCPort}, {"serf", m.serf, config.DefaultSerfPort}, {"wan", m.wan, config.DefaultWANPort}} {
+		if p.is != p.usual {
+			block("ports").SetAttributeValue(p.name, cty.NumberIntVal(int64(p.is)))
+		}
+	}
+	block("acl").SetAttributeValue("enabled", cty.True)
+	block("client").SetAttributeValue("enabled", cty.BoolVal(m.client))
+	if m.server {
+		block("server").SetAttributeValue("enabled", cty.True)
+		if len(m.peers) == 0 {
+			block("server").SetAttributeValue("bootstrap_expect", cty.NumberIntVal(1))
+		}
+		list(block("server"), "retry_join", m.peers)
+		list(block("server"), "retry_join_wan", m.wanPeers)
+	} else {
+		list(block("client"), "servers", m.peers)
+	}
+	return append([]byte("# Written by steppe init or steppe join. Certificates are in data_dir, and renew by themselves.\n"), f.Bytes()...)
+}
+
+// id is the agent's, also while one runs.
+func (m *machine) id() (string, error) {
+	if text, _ := os.ReadFile(m.dir().Path("agent-id")); len(text) > 0 {
+		return strings.TrimSpace(string(text)), nil
+	}
+	dir, err := datadir.Open(m.dataDir)
+	if err != nil {
+		return "", err
+	}
+	return dir.ID(), dir.Close()
+}
+
+// write has credentials write the data directory, and then writes the configuration. In this
+// order no agent ever starts on the network without them.
+func (m *machine) write(credentials func(*datadir.Dir) error) error {
+	if err := cmp.Or(durable.MkdirAll(m.configDir, 0o755), m.stopService()); err != nil {
+		return err
+	}
+	dir, err := datadir.Open(m.dataDir)
+	if model.CodeOf(err) == model.CodeConflict {
+		return refuse("%w, or stop that one and run this again", err)
+	} else if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if err := durable.WriteFile(filepath.Join(m.configDir, unfinishedFile), []byte(m.purpose+"\n"+m.token), 0o600); err != nil {
+		return err
+	}
+	if err := credentials(dir); err != nil {
+		return err
+	}
+	if m.with != "" {
+		text, err := os.ReadFile(m.with)
+		if err != nil {
+			return err
+		}
+		name := "with.hcl" // read after configFile
+		if filepath.Ext(m.with) == ".json" {
+			name = "with.json"
+		}
+		if err := durable.WriteFile(filepath.Join(m.configDir, name), text, 0o600); err != nil {
+			return err
+		}
+	}
+	return durable.WriteFile(filepath.Join(m.configDir, configFile), m.text(), 0o600)
+}
+
+// finish ends the time in which the command may be repeated.
+func (m *machine) finish() error {
+	return errors.Join(m.dir().Joined(), os.Remove(filepath.Join(m.configDir, unfinishedFile)))
+}
+
+// localHost is where this machine reaches its own agent, as host:port.
+func (m *machine) localHost() (addr string, loopback bool) {
+	ip := net.ParseIP(cmp.Or(m.cfg.Addresses.HTTP, m.cfg.BindAddr))
+	if ip.IsUnspecified() {
+		ip = net.IPv4(127, 0, 0, 1)
+	}
+	return net.JoinHostPort(ip.String(), strconv.Itoa(m.cfg.Ports.HTTP)), ip.IsLoopback()
+}
+
+// localURL is what the machine's own commands use.
+func (m *machine) localURL() string {
+	addr, loopback := m.localHost()
+	if loopback {
+		return "http://" + addr
+	}
+	return "https://" + addr
+}
+
+// remember has the user's next commands trust the cluster, and send the token to these addresses.
+func (m *machine) remember(o *base.IO, addresses ...string) {
+	pem, err := os.ReadFile(m.dir().Path(trust.CAFile))
+	for _, address := range append(addresses, m.localURL()) {
+		if err == nil {
+			_, err = base.SaveAuthority(address, pem)
+		}
+		if err == nil && m.token != "" {
+			_, err = base.SaveToken(address, m.token)
+		}
+	}
+	if err = cmp.Or(err, base.SaveDefault(m.localURL(), m.token != "")); err != nil {
+		o.Say("Warning: your commands need NOMAD_ADDR, NOMAD_CACERT and NOMAD_TOKEN, which were not saved: %v", err)
+	}
+}
+
+// quoted is a word for a shell.
+func quoted(word string) string {
+	if strings.Trim(strings.ToLower(word), "abcdefghijklmnopqrstuvwxyz0123456789/:._-") == "" {
+		return word
+	}
+	return fmt.Sprintf("'%s'", strings.ReplaceAll(word, "'", `'\''`))
+}

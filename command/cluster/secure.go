@@ -1,0 +1,146 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+// Secure is "operator secure".
+var Secure = &base.Command{
+	Name: "operator secure", Synopsis: "Give a running cluster certificates and access control",
+	Long: `Makes the cluster's authority, gives every agent a certificate, stops trusting the encrypt key alone, and turns access control on. No agent restarts and no configuration changes. With your own certificates (tls.rpc) it only turns access control on.
+
+Afterwards every caller needs a token, and https unless it calls loopback. This cannot be undone. All agents must be upgraded, and all servers up. Run it on a server: until it has finished, the network is not protected. If it is interrupted, run it again.`,
+	Example: "steppe operator secure",
+	New:     func() base.Runner { return &secure{} },
+}
+
+type secure struct {
+	welcome
+	client *api.Client
+}
+
+func (*secure) Flags(*flag.FlagSet) {}
+
+func (s *secure) Run(ctx context.Context, o *base.IO, _ []string) error {
+	s.client = o.Client
+	out, err := s.move(ctx, true)
+	if model.CodeOf(err) == model.CodeInvalid && s.encrypt(o) == nil { // an earlier run has ended plain http
+		out, err = s.move(ctx, true)
+	}
+	if model.CodeOf(err) == model.CodeNotFound {
+		return refuse("nothing was changed: the agent at %s or its leader is too old. Upgrade all agents first", o.Client.Config().Address)
+	} else if err != nil {
+		return err
+	}
+	s.address, s.caFile = s.client.Config().Address, s.client.Config().TLS.CACert
+	if out.Authority != "" {
+		if err := s.trust(o, out); err != nil {
+			return err
+		}
+		if out, err = s.move(ctx, false); err != nil {
+			return err
+		}
+		o.Say("Agents with certificates of the cluster's own authority: %d. The encrypt key alone admits nobody.", out.Agents)
+	}
+	if err := s.bootstrap(ctx, o); err != nil {
+		return err
+	}
+	if out.Authority != "" {
+		err = patiently(ctx, func() error { return s.invite(ctx, s.client) })
+	}
+	s.print(o)
+	for _, a := range out.Missed {
+		o.Print("\nThe %s %s was down and has no certificate. When it is back, run there the line that this prints:\n\n  steppe join-token create -role %[1]s -agent %[3]s", a.Role, base.Clean(a.Name), base.Clean(a.ID))
+	}
+	return err
+}
+
+// patiently repeats a call while agents make their connections anew.
+func patiently(ctx context.Context, call func() error) error {
+	for end := time.Now().Add(10 * time.Second); ; time.Sleep(4 * pollEvery) {
+		if err := call(); model.CodeOf(err) != model.CodeUnavailable || errors.Is(err, api.ErrNoAgent) || ctx.Err() != nil || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+func (s *secure) move(ctx context.Context, prepare bool) (out *join.Secured, err error) {
+	err = patiently(ctx, func() (err error) {
+		out, err = s.client.Cluster().Secure(ctx, prepare)
+		return err
+	})
+	return out, err
+}
+
+// trust saves the authority, unless the HTTP API has the operator's certificates.
+func (s *secure) trust(o *base.IO, out *join.Secured) (err error) {
+	host, plain := strings.CutPrefix(s.address, "http://")
+	if !plain {
+		return nil
+	}
+	s.address = "https://" + out.Address
+	for _, address := range []string{"https://" + host, s.address} {
+		if s.caFile, err = base.SaveAuthority(address, []byte(out.Authority)); err != nil {
+			return err
+		}
+	}
+	return s.encrypt(o)
+}
+
+// encrypt goes on by https, unless the agent is on loopback.
+func (s *secure) encrypt(o *base.IO) error {
+	cfg := s.client.Config()
+	u, err := url.Parse(cfg.Address)
+	if err != nil || u.Scheme != "http" || u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback() {
+		return err
+	}
+	// The caller's name for the agent may be in no certificate. All of them name localhost.
+	cfg.Address, cfg.TLS = "https://"+u.Host, api.TLSConfig{ServerName: "localhost"}
+	c, err := api.New(o.WithSaved(cfg))
+	if err == nil {
+		s.client = c
+	}
+	return err
+}
+
+// bootstrap turns access control on. The token is saved first, so that an interruption cannot lose it.
+func (s *secure) bootstrap(ctx context.Context, o *base.IO) error {
+	cfg := s.client.Config()
+	err := patiently(ctx, func() error { return isOperator(ctx, s.client) })
+	if model.CodeOf(err) == model.CodeUnavailable || ctx.Err() != nil {
+		return err // the saved token may be the only one
+	}
+	if err != nil {
+		s.token = uuid.NewString()
+	}
+	cfg.Token = cmp.Or(s.token, cfg.Token)
+	var path string
+	for _, address := range []string{cfg.Address, s.address} {
+		if path, err = base.SaveToken(address, cfg.Token); err != nil {
+			return fmt.Errorf("the operator's token cannot be saved, so access control was not changed: %w", err)
+		}
+	}
+	if s.client, err = api.New(cfg); err == nil && s.token != "" {
+		_, err = s.client.Put(ctx, "/v1/acl/bootstrap?enable=true", nil, map[string]string{"BootstrapSecret": s.token}, nil)
+	}
+	if err != nil {
+		return fmt.Errorf("access control may still be off: %w; run this again", err)
+	}
+	o.Say("Access control is on. Your commands use the token in %s.", path)
+	return nil
+}

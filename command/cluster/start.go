@@ -1,0 +1,168 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/trust"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/packaging"
+)
+
+const (
+	unit          = "steppe.service"
+	logFile       = "agent.log"
+	startPatience = time.Minute
+	pollEvery     = 50 * time.Millisecond
+)
+
+// bySystemd tells whether the machine's unit reads this configuration.
+func (m *machine) bySystemd() bool {
+	return m.configDir == systemConfig && os.Geteuid() == 0 && exists("/run/systemd/system")
+}
+
+func (m *machine) startLine() string {
+	if m.bySystemd() && systemctl("cat", unit) == nil {
+		return "systemctl enable --now steppe"
+	}
+	return "steppe agent -config " + quoted(m.configDir)
+}
+
+func systemctl(args ...string) error {
+	if out, err := exec.Command("systemctl", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("systemctl %s: %w: %s", strings.Join(args, " "), err, out)
+	}
+	return nil
+}
+
+// stopService ends the agent that the package has started. Its tasks go on.
+func (m *machine) stopService() error {
+	if !m.bySystemd() || systemctl("cat", unit) != nil {
+		return nil
+	}
+	return systemctl("stop", unit)
+}
+
+// process is an agent that was started.
+type process struct {
+	where string // for the user
+	ended func() bool
+	stop  func()
+	log   func() []byte
+}
+
+func startService(binary string) (*process, error) {
+	if systemctl("cat", unit) != nil { // installed without the package
+		text := strings.Replace(packaging.Unit, "/usr/bin/steppe", strconv.Quote(strings.ReplaceAll(binary, "%", "%%")), 1)
+		if err := cmp.Or(durable.WriteFile(filepath.Join("/etc/systemd/system", unit), []byte(text), 0o644), systemctl("daemon-reload")); err != nil {
+			return nil, err
+		}
+	}
+	return &process{
+		where: "as the service steppe (log: journalctl -u steppe)",
+		ended: func() bool { return systemctl("is-active", unit) != nil },
+		stop:  func() { _ = systemctl("stop", unit) },
+		log: func() []byte {
+			out, _ := exec.Command("journalctl", "-u", unit, "-n", "20", "-o", "cat").Output()
+			return out
+		},
+	}, systemctl("enable", "--now", unit)
+}
+
+func (m *machine) startDetached(binary string) (*process, error) {
+	log, err := os.OpenFile(m.dir().Path(logFile), os.O_WRONLY|os.O_CREATE|os.O_TRUNC|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+	cmd := exec.Command(binary, "agent", "-config", m.configDir)
+	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = "/", log, log, &syscall.SysProcAttr{Setsid: true}
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		return slices.Contains([]string{tokenVariable, "STEPPE_TOKEN", "NOMAD_TOKEN", "SUDO_COMMAND", "SSH_ORIGINAL_COMMAND"}, name)
+	})
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	life, end := context.WithCancel(context.Background())
+	go func() {
+		defer end()
+		_ = cmd.Wait() // the log tells why
+	}()
+	return &process{
+		where: fmt.Sprintf("as process %d (log: %s).\nAfter a reboot, start it with: %s", cmd.Process.Pid, log.Name(), m.startLine()),
+		ended: func() bool { return life.Err() != nil },
+		stop: func() {
+			_ = cmd.Process.Signal(syscall.SIGTERM)
+			<-life.Done()
+		},
+		log: func() []byte {
+			out, _ := os.ReadFile(log.Name())
+			return out
+		},
+	}, nil
+}
+
+// start runs the agent and waits until works says so. An agent that does not work is stopped.
+func (m *machine) start(ctx context.Context, o *base.IO, works func(context.Context, *api.Client) error) error {
+	// TLS also on loopback: another program may hold the port.
+	addr, _ := m.localHost()
+	c, err := api.New(api.Config{Address: "https://" + addr, Token: m.token, Dial: direct, TLS: api.TLSConfig{CACert: m.dir().Path(trust.CAFile), ServerName: "localhost"}})
+	binary, binaryErr := os.Executable()
+	if err := cmp.Or(err, binaryErr); err != nil {
+		return err
+	}
+	launch := m.startDetached
+	if m.bySystemd() {
+		launch = startService
+	}
+	p, err := launch(binary)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, startPatience)
+	defer cancel()
+	for ctx.Err() == nil {
+		time.Sleep(pollEvery)
+		fault := works(ctx, c)
+		if p.ended() {
+			err = errors.New("it has ended")
+			break
+		} else if fault == nil {
+			o.Say("The agent runs %s", p.where)
+			return nil
+		} else if err == nil || ctx.Err() == nil {
+			err = fault
+		}
+	}
+	lines := strings.Split(strings.TrimSpace(string(p.log())), "\n")
+	p.stop()
+	return fmt.Errorf("the agent does not work: %v. Its log ends:\n  %s\nRemove the cause and run this command again; -help lists options for ports and addresses",
+		cmp.Or(err, ctx.Err()), strings.Join(lines[max(len(lines)-6, 0):], "\n  "))
+}
+
+// member tells what keeps the agent from being a working member. It needs no token.
+func (m *machine) member(ctx context.Context, c *api.Client) error {
+	var roles map[string]struct{ Pending string }
+	if _, err := c.Get(ctx, "/v1/agent/health", nil, &roles); err != nil {
+		return fmt.Errorf("%w (agents need each other's gossip port, TCP and UDP, and the servers' rpc port)", err)
+	}
+	for _, r := range roles {
+		if r.Pending != "" {
+			return errors.New(r.Pending)
+		}
+	}
+	return nil
+}

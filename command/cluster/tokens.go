@@ -1,0 +1,135 @@
+package cluster
+
+import (
+	"context"
+	"flag"
+	"strconv"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model/join"
+)
+
+// The commands on join tokens and the certificates that they brought.
+var (
+	TokenCreate = &base.Command{
+		Name: "join-token create", Synopsis: "Make a token with which machines join",
+		Long:    "Prints the line to run on the new machine. The token is shown only now. A token for servers gives full control of the cluster.",
+		Example: "steppe join-token create\nsteppe join-token create -role server -single-use -ttl 10m",
+		New:     func() base.Runner { return &create{} },
+	}
+	TokenList = &base.Command{
+		Name: "join-token list", Synopsis: "List the join tokens", Example: "steppe join-token list",
+		Long: "Tokens are listed without their secrets, until at least a week after they have expired.",
+		New:  func() base.Runner { return &listTokens{} },
+	}
+	TokenRevoke = &base.Command{
+		Name: "join-token revoke", Synopsis: "Withdraw a join token", Args: "ID", MinArgs: 1, MaxArgs: 1,
+		Long:    "ID is the beginning of a token's id, or the token itself. Machines that have joined with it stay.",
+		Example: "steppe join-token revoke 8f3a",
+		New: func() base.Runner {
+			return revoke{api.Cluster.RevokeJoinToken, "The join token is withdrawn."}
+		},
+	}
+	CertificateList = &base.Command{
+		Name: "operator certificate list", Synopsis: "List the agents that join tokens admitted", Example: "steppe operator certificate list",
+		Long: "The list includes machines that got a certificate and never started an agent. The first server needed no token and is not listed.",
+		New:  func() base.Runner { return &listAgents{} },
+	}
+	CertificateRevoke = &base.Command{
+		Name: "operator certificate revoke", Synopsis: "Lock a client out", Args: "ID", MinArgs: 1, MaxArgs: 1,
+		Long:    "Servers end the client's connections and refuse new ones. steppe node purge does this too. steppe join-token create -agent readmits it.",
+		Example: "steppe operator certificate revoke 8f3a",
+		New: func() base.Runner {
+			return revoke{api.Cluster.RevokeCertificate, "The certificate is revoked."}
+		},
+	}
+)
+
+type create struct {
+	base.DataOptions
+	join.Options
+}
+
+func (c *create) Flags(fs *flag.FlagSet) {
+	c.DataFlags(fs)
+	fs.StringVar(&c.Role, "role", "", "The `role` of who joins: server or client. Default: client, or that of -agent.")
+	fs.DurationVar(&c.TTL, "ttl", join.DefaultTTL, "How long the token lasts.")
+	fs.BoolVar(&c.SingleUse, "single-use", false, "Admit one machine only.")
+	fs.StringVar(&c.AgentID, "agent", "", "Readmit the existing agent with this `id`, once.")
+}
+
+func (c *create) Run(ctx context.Context, o *base.IO, _ []string) error {
+	if c.TTL <= 0 {
+		return refuse("-ttl must be above 0: every join token expires")
+	}
+	t, err := o.Client.Cluster().CreateJoinToken(ctx, c.Options)
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(c.DataOptions, t); done || err != nil {
+		return err
+	}
+	o.Say("Token %s admits a %s until %s. Run on that machine as root:", base.ShortID(t.ID, c.Verbose), t.Role, base.Time(time.Unix(0, t.ExpireTime)))
+	o.Print("%s", joinLine(t))
+	return nil
+}
+
+type listTokens struct{ base.DataOptions }
+
+func (l *listTokens) Flags(fs *flag.FlagSet) { l.DataFlags(fs) }
+
+func (l *listTokens) Run(ctx context.Context, o *base.IO, _ []string) error {
+	tokens, err := o.Client.Cluster().JoinTokens(ctx)
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(l.DataOptions, tokens); done || err != nil {
+		return err
+	}
+	var rows [][]string
+	for _, t := range tokens {
+		rows = append(rows, []string{
+			base.ShortID(t.ID, l.Verbose), t.Role, t.Status(time.Now().UnixNano()), strconv.Itoa(t.Uses), base.YesNo(t.SingleUse),
+			base.Time(time.Unix(0, t.ExpireTime)), base.Dash(base.ShortID(t.AgentID, l.Verbose)),
+		})
+	}
+	o.Table([]string{"ID", "Role", "Status", "Uses", "Single Use", "Expires", "Agent"}, rows)
+	return nil
+}
+
+type listAgents struct{ base.DataOptions }
+
+func (l *listAgents) Flags(fs *flag.FlagSet) { l.DataFlags(fs) }
+
+func (l *listAgents) Run(ctx context.Context, o *base.IO, _ []string) error {
+	agents, err := o.Client.Cluster().Certificates(ctx)
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(l.DataOptions, agents); done || err != nil {
+		return err
+	}
+	var rows [][]string
+	for _, a := range agents {
+		rows = append(rows, []string{base.ShortID(a.ID, l.Verbose), base.Clean(a.Name), a.Role, base.Ago(a.JoinTime), base.ShortID(a.TokenID, l.Verbose), base.YesNo(a.Revoked)})
+	}
+	o.Table([]string{"ID", "Name", "Role", "Joined", "Token", "Revoked"}, rows)
+	return nil
+}
+
+type revoke struct {
+	call func(api.Cluster, context.Context, string) error
+	done string
+}
+
+func (revoke) Flags(*flag.FlagSet) {}
+
+func (r revoke) Run(ctx context.Context, o *base.IO, args []string) error {
+	if err := r.call(o.Client.Cluster(), ctx, args[0]); err != nil {
+		return err
+	}
+	o.Say("%s", r.done)
+	return nil
+}
