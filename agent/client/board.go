@@ -149,3 +149,13 @@ func (c *Client) ServesTLS() {
 		c.board.replace(&next)
 	}
 }
+
+// Registered tells whether servers have taken the node in since its start.
+func (c *Client) Registered() bool {
+	select {
+	case <-c.started:
+		return true
+	default:
+		return false
+	}
+}

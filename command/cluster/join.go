@@ -142,6 +142,9 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	c.remember(o)
 	o.Print("This machine has joined region %s as a %s.", t.Region, t.Role)
+	if c.server {
+		o.Say("It gets a vote once it has been stable for about ten seconds: see steppe operator raft list-peers.")
+	}
 	return c.finish()
 }
 

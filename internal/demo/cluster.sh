@@ -16,9 +16,14 @@ if [ "$(id -u)" -eq 0 ] && command -v ip >/dev/null && ip netns add "$tag-probe"
   spaces=1
 fi
 declare -A pid addr
+export XDG_CONFIG_HOME=$dir/user # the token of this cluster goes with it
+unset STEPPE_TOKEN STEPPE_CACERT
 
 say() { printf '\n== %s\n' "$*"; }
-die() { echo "cluster: $*" >&2; for h in "${hosts[@]}"; do echo "--- $h" >&2; tail -n 8 "$dir/$h.log" >&2 || true; done; exit 1; }
+die() { echo "cluster: $*" >&2; for h in "${hosts[@]}"; do echo "--- $h" >&2; tail -n 8 "$dir/$h/agent.log" >&2 || true; done; exit 1; }
+
+# lives HOST: agents are no children of this shell, and process 1 of a container may leave zombies.
+lives() { grep -qs '^State:[[:space:]]*[^Z[:space:]]' "/proc/${pid[$1]}/status"; }
 
 # stop_hosts HOST...: interrupts agents, waits, and kills what does not end.
 stop_hosts() {
@@ -26,7 +31,7 @@ stop_hosts() {
   for h in "$@"; do [ -n "${pid[$h]:-}" ] && kill -INT "${pid[$h]}" 2>/dev/null || true; done
   for _ in $(seq 150); do
     local alive=0
-    for h in "$@"; do [ -n "${pid[$h]:-}" ] && kill -0 "${pid[$h]}" 2>/dev/null && alive=1; done
+    for h in "$@"; do [ -n "${pid[$h]:-}" ] && lives "$h" && alive=1; done
     [ $alive -eq 0 ] && return 0
     sleep 0.1
   done
@@ -39,7 +44,7 @@ clean() {
   # Tasks outlive agents by design. Clients leave for good on SIGINT here, which
   # ends their tasks; one that was killed is started again for that.
   for h in c1 c2 c3; do
-    if [ -n "${pid[$h]:-}" ] && ! kill -0 "${pid[$h]}" 2>/dev/null; then
+    if [ -n "${pid[$h]:-}" ] && ! lives "$h"; then
       start "$h"
       sleep 1
     fi
@@ -73,37 +78,40 @@ make_network() {
   done
 }
 
-configure() {
-  local key i=10 h
-  key=$("$steppe" operator gossip keyring generate)
+# inside HOST COMMAND...: replaces the shell by a command on that machine.
+inside() {
+  # nsenter and not ip netns exec: the latter hides /sys/fs/cgroup.
+  [ $spaces -eq 1 ] && exec nsenter "--net=/run/netns/$tag-$1" "${@:2}"
+  exec "${@:2}"
+}
+
+# set_up HOST init|join ARGS...: what an operator runs on that machine.
+set_up() {
+  local h=$1
+  (inside "$h" "$steppe" "${@:2}" -name "$h" -bind "${addr[$h]}" -config-dir "$dir/$h.d" -data-dir "$dir/$h") >"$dir/$h.out" 2>&1 ||
+    die "steppe $2 failed on $h: $(cat "$dir/$h.out")"
+  pid[$h]=$(head -n 1 "$dir/$h/agent.lock")
+}
+
+form() {
+  local i=10 h
   for h in "${hosts[@]}"; do
     i=$((i + 1))
     if [ $spaces -eq 1 ]; then addr[$h]=$net.$i; else addr[$h]=127.77.0.$i; fi
   done
-  for h in "${hosts[@]}"; do
-    {
-      echo "name = \"$h\""
-      echo "data_dir = \"$dir/$h\""
-      echo "bind_addr = \"${addr[$h]}\""
-      echo "encrypt = \"$key\""
-      if [ "${h:0:1}" = s ]; then
-        printf 'server {\n  enabled = true\n  bootstrap_expect = 3\n  retry_join = ["%s", "%s", "%s"]\n  retry_interval = "1s"\n}\n' \
-          "${addr[s1]}" "${addr[s2]}" "${addr[s3]}"
-      else
-        echo 'leave_on_interrupt = true'
-        printf 'client {\n  enabled = true\n  servers = ["%s"]\n  options = { "driver.raw_exec.enable" = "1" }\n}\n' "${addr[s1]}"
-      fi
-    } >"$dir/$h.hcl"
-  done
+  printf 'leave_on_interrupt = true\nclient {\n  options = { "driver.raw_exec.enable" = "1" }\n}\n' >"$dir/client.hcl"
+  set_up s1 init -client=false
+  grep '^ *export ' "$dir/s1.out" >"$dir/env"
+  # shellcheck source=/dev/null
+  . "$dir/env"
+  for h in s2 s3; do set_up "$h" join "${addr[s1]}" - -client=false < <(grep -o 'steppe-server-.*' "$dir/s1.out"); done
+  for h in c1 c2 c3; do set_up "$h" join "${addr[s1]}" - -with "$dir/client.hcl" < <(grep -o 'steppe-client-.*' "$dir/s1.out"); done
 }
 
 start() {
-  local h=$1 in=()
-  # nsenter and not ip netns exec: the latter hides /sys/fs/cgroup.
-  [ $spaces -eq 1 ] && in=(nsenter "--net=/run/netns/$tag-$h")
-  setsid "${in[@]}" "$steppe" agent -config "$dir/$h.hcl" >>"$dir/$h.log" 2>&1 &
-  pid[$h]=$!
-  disown "${pid[$h]}"
+  inside "$1" setsid "$steppe" agent -config "$dir/$1.d" >>"$dir/$1/agent.log" 2>&1 &
+  pid[$1]=$!
+  disown "${pid[$1]}"
 }
 
 # until SECONDS COMMAND...: waits for it to succeed.
@@ -115,16 +123,17 @@ until_ok() {
     sleep 0.2
   done
 }
-on() { STEPPE_ADDR=http://${addr[$1]}:4646 "$steppe" "${@:2}"; }
+on() { STEPPE_ADDR=https://${addr[$1]}:4646 "$steppe" "${@:2}"; }
 ready_nodes() { [ "$(on s1 node status -t '{{range .}}{{.Status}}{{"\n"}}{{end}}' | grep -c '^ready$')" -eq 3 ]; }
+voters() { [ "$(on s1 operator api /v1/operator/raft/configuration </dev/null | grep -o '"Voter": *true' | wc -l)" -eq 3 ]; }
 running() { on "$1" job allocs -t '{{range .}}{{if eq .DesiredStatus "run"}}{{.ClientStatus}} {{.NodeName}}{{"\n"}}{{end}}{{end}}' "$2" | grep '^running' || true; }
 count_running() { [ "$(running "$1" "$2" | wc -l)" -eq "$3" ]; }
 
 make_network
-configure
-say "Starting three servers and three clients$([ $spaces -eq 1 ] && echo ', each in its network namespace')."
-for h in "${hosts[@]}"; do start "$h"; done
+say "Starting three servers and three clients by init and join$([ $spaces -eq 1 ] && echo ', each in its network namespace')."
+form
 until_ok 40 ready_nodes || die "the cluster did not form"
+until_ok 40 voters || die "the servers did not get their votes"
 on s1 server members
 on s1 node status
 
@@ -137,15 +146,14 @@ fi
 if [ -z "${ONCE:-}" ]; then
   say "Talk to it:"
   cat <<EOF
-  export STEPPE_ADDR=http://${addr[s1]}:4646 PATH=$PWD/bin:\$PATH
+  . $dir/env; export PATH=$PWD/bin:\$PATH
   steppe job run $examples/update.hcl
   steppe server members
 EOF
-  for h in "${hosts[@]}"; do echo "  $h  pid ${pid[$h]}  http://${addr[$h]}:4646  log $dir/$h.log"; done
+  for h in "${hosts[@]}"; do echo "  $h  pid ${pid[$h]}  https://${addr[$h]}:4646  log $dir/$h/agent.log"; done
   echo "Ctrl-C here stops everything and removes it."
-  wait "${pid[s1]}" || true
   # A killed server is no reason to end the others.
-  while sleep 3600; do :; done
+  while sleep 1; do :; done
 fi
 
 spread_job() {
@@ -168,6 +176,9 @@ job "$1" {
 }
 EOF
 }
+
+say "Nobody gets in without a token."
+if NOMAD_TOKEN='' on s2 job status; then die "a request without a token was answered"; fi
 
 say "A job with count 6 spreads over the three clients."
 spread_job six >"$dir/six.hcl"
