@@ -19,17 +19,17 @@ func (a *Agent) openWarning() string {
 			return ""
 		}
 	}
-	if a.guarded() {
+	if a.closed() {
 		return ""
 	}
 	return "this agent is open beyond loopback without access control: whoever reaches " + at.advertise +
 		" can run programs as root on every node. End that with: steppe operator secure"
 }
 
-// guarded tells whether access control is on. Before the cluster has said so, the agent's own files do.
-func (a *Agent) guarded() bool {
+// closed tells whether access control is on. Before the cluster has said so, the agent's own files do.
+func (a *Agent) closed() bool {
 	servers := a.liveServers()
-	if a.srv != nil && a.srv.store.Snapshot().ACLSettings() != nil || slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Meta.Guarded }) {
+	if a.guarded.IsSet() || slices.ContainsFunc(servers, func(m gossip.Member) bool { return m.Meta.Guarded }) {
 		return true
 	}
 	return (a.cfg.ACL.Enabled || a.cert.stage() == port.StageOwn) && (time.Since(a.started) < openPatience || len(servers) == 0 || a.srv != nil && a.srv.host.Leadership().Addr == "")
