@@ -167,6 +167,9 @@ func (s *Server) guardCall(ctx context.Context, spec Spec, req Message, bare fun
 	if err != nil {
 		return nil, err
 	}
+	if r, ok := req.(interface{ OwnKey(owner string) }); ok && !PrincipalOf(p).Management {
+		r.OwnKey(PrincipalOf(p).ID)
+	}
 	if r, ok := req.(Blocking); !ok || !r.Blocks() {
 		return bare(p, req)
 	}

@@ -58,6 +58,12 @@ var parts = []part{
 		{name: "machine lost → out on all nodes, worst", unit: " ms", most: 5000, find: metric("Services", "ms/loss")},
 		{name: "rules flushed → back, worst", unit: " ms", most: 5000, find: metric("Services", "ms/flush")},
 	}},
+	{name: "access", commands: []string{
+		goBench("agent", "Access$", "{20s,3s}"),
+	}, rows: []row{
+		{name: "reads a second, against an open agent", unit: " %", least: 95, find: metric("Access/read", "%rate")},
+		{name: "writes a second, with the audit log", unit: " %", least: 95, find: metric("Access/write", "%rate")},
+	}},
 	{name: "scheduler", commands: []string{
 		"GOMAXPROCS=1 " + goBench("sched", "Process1000$", "{3s,1x}"),
 		"GOMAXPROCS=1 " + goBench("sched/place", "Spread$/^datacenters$", "{3s,1x}"),

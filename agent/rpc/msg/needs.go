@@ -2,6 +2,7 @@ package msg
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model/acl"
@@ -89,5 +90,13 @@ func Start(req any) any {
 func DropToken(req any) {
 	if r, ok := Start(req).(interface{ dropToken() }); ok {
 		r.dropToken()
+	}
+}
+
+// OwnKey makes the request id its caller's. Otherwise one tenant could use up the id of
+// another's write, or be told its outcome.
+func (o *WriteOptions) OwnKey(owner string) {
+	if o.RequestID != "" && !strings.HasPrefix(o.RequestID, owner+"/") {
+		o.RequestID = owner + "/" + acl.Digest(o.RequestID)
 	}
 }

@@ -1,0 +1,30 @@
+package client
+
+import (
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+func TestExecWithoutIsolationNeedsMore(t *testing.T) {
+	for _, c := range []struct {
+		isolation plugins.FSIsolation
+		config    map[string]any
+		open      bool
+	}{
+		{plugins.FSNone, nil, true}, {plugins.FSImage, nil, false}, {plugins.FSImage, map[string]any{"privileged": false}, false},
+		{plugins.FSImage, map[string]any{"privileged": "true"}, true}, {plugins.FSImage, map[string]any{"pid_mode": "host"}, true},
+	} {
+		a := &msg.AssignedAlloc{Alloc: &model.Allocation{Namespace: "ns"}, Job: &model.Job{TaskGroups: []*model.TaskGroup{{Tasks: []*model.Task{{Name: "t", Config: c.config}}}}}}
+		for has, may := range map[acl.Capability]bool{acl.AllocExec: !c.open, acl.AllocNodeExec: true} {
+			who := &acl.Principal{Rules: acl.Rules{{Resource: acl.Namespace, Name: "ns", Capabilities: []acl.Capability{has}}}}
+			if err := mayEnter(rpc.WithPrincipal(t.Context(), who), a, "t", c.isolation); (err == nil) != may {
+				t.Errorf("%+v with %s: %v", c, has, err)
+			}
+		}
+	}
+}
