@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -215,6 +216,9 @@ func (d draw) body() fsm.Body {
 		yes := d.yes()
 		return &fsm.TransitionAllocs{Transitions: []fsm.AllocTransition{{ID: d.alloc(), Transition: model.DesiredTransition{Migrate: &yes}}}, Evals: d.evals(ns, job)}
 	case 20:
+		if count == 4 {
+			return d.access()
+		}
 		return d.config()
 	case 21, 22:
 		return d.launch(ns, job)
@@ -238,6 +242,19 @@ func (d draw) deployment(ns, job string) fsm.Body {
 		return &fsm.RevertJob{Namespace: ns, ID: job, Version: uint64(d.count(3)), DeploymentID: id, Eval: d.eval(ns, job)}
 	}
 	return &fsm.TagVersion{Namespace: ns, ID: job, Version: uint64(d.count(3)), Name: d.of("a", "b"), Remove: d.yes()}
+}
+
+func (d draw) access() fsm.Body {
+	key, other := d.of("a", "b"), d.of("a", "b")
+	token := &acl.Token{AccessorID: key, SecretID: other}
+	row := []acl.Row{
+		{Token: token}, {Policy: &acl.Policy{Name: key}}, {Role: &acl.Role{ID: key, Name: other}},
+		{Method: &acl.AuthMethod{Name: key, Default: d.yes(), Config: &acl.AuthConfig{ClaimMappings: map[string]string{"a": "1", "b": "2"}}}},
+		{Binding: &acl.BindingRule{ID: key, AuthMethod: other}}, {OneTime: &acl.OneTimeToken{Digest: key, AccessorID: other}}, {},
+	}[d.count(6)]
+	return []fsm.Body{
+		&fsm.PutACL{Row: row}, &fsm.PutACL{Row: row, Update: true}, &fsm.EnableACL{Token: token}, &fsm.DeleteACL{Noun: row.Head().Noun, Keys: []string{key}},
+	}[d.count(3)]
 }
 
 func (d draw) config() fsm.Body {

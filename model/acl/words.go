@@ -5,6 +5,32 @@ import (
 	"strings"
 )
 
+// Each of these allows one of the things that SubmitJob does.
+const (
+	RegisterJob               Capability = "register-job"
+	RevertJob                 Capability = "revert-job"
+	DeregisterJob             Capability = "deregister-job"
+	PurgeJob                  Capability = "purge-job"
+	EvaluateJob               Capability = "evaluate-job"
+	PlanJob                   Capability = "plan-job"
+	TagJobVersion             Capability = "tag-job-version"
+	StableJob                 Capability = "stable-job"
+	ForcePeriodicJob          Capability = "force-periodic-job"
+	FailDeployment            Capability = "fail-deployment"
+	PauseDeployment           Capability = "pause-deployment"
+	PromoteDeployment         Capability = "promote-deployment"
+	SetAllocHealthDeployment  Capability = "set-alloc-health-deployment"
+	GCAllocation              Capability = "gc-allocation"
+	DeleteServiceRegistration Capability = "delete-service-registration"
+)
+
+// Each of these allows an operator one thing that else needs management.
+const (
+	SnapshotSave  Capability = "snapshot-save"
+	KeyringRotate Capability = "keyring-rotate"
+	KeyringDelete Capability = "keyring-delete"
+)
+
 //msgp:ignore Vocabulary
 
 // Vocabulary is what a policy may say about one resource.
@@ -38,7 +64,6 @@ const (
 	namespaceReads  = " list-jobs parse-job read-job csi-list-volume csi-read-volume host-volume-read" + scalingReads
 	namespaceWrites = namespaceReads + ` submit-job dispatch-job scale-job read-logs read-fs alloc-exec alloc-lifecycle
 		csi-write-volume csi-mount-volume host-volume-create submit-recommendation`
-	// submitParts each allow one of the things that submit-job does.
 	submitParts = ` register-job revert-job deregister-job purge-job evaluate-job plan-job tag-job-version stable-job
 		force-periodic-job fail-deployment pause-deployment promote-deployment unblock-deployment cancel-deployment
 		set-alloc-health-deployment gc-allocation pause-allocation delete-service-registration`
@@ -55,7 +80,7 @@ var Vocabularies = map[Resource]Vocabulary{
 		Capabilities: words(`deny read-services alloc-node-exec csi-register-plugin host-volume-register host-volume-write
 			host-volume-delete sentinel-override` + namespaceWrites + submitParts),
 		implies: map[Capability][]Capability{
-			ReadJob: {ReadServices}, ReadFS: {ReadLogs}, SubmitJob: words("parse-job" + submitParts),
+			ReadJob: {ReadServices}, ReadFS: {ReadLogs}, SubmitJob: {ParseJob},
 			"host-volume-write": {HostVolumeRegister, HostVolumeDelete}, HostVolumeRegister: {HostVolumeCreate}, HostVolumeCreate: {HostVolumeRead},
 		},
 	},

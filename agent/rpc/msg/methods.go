@@ -7,13 +7,13 @@ import (
 
 // Jobs.
 var (
-	JobRegister    = rpc.Method[JobRegisterRequest, JobRegisterResponse]{Name: "Job.Register", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob)}
-	JobDeregister  = rpc.Method[JobDeregisterRequest, JobRegisterResponse]{Name: "Job.Deregister", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
-	JobEvaluate    = rpc.Method[JobEvaluateRequest, JobRegisterResponse]{Name: "Job.Evaluate", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	JobRegister    = rpc.Method[JobRegisterRequest, JobRegisterResponse]{Name: "Job.Register", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.RegisterJob)}
+	JobDeregister  = rpc.Method[JobDeregisterRequest, JobRegisterResponse]{Name: "Job.Deregister", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.DeregisterJob, acl.PurgeJob)}
+	JobEvaluate    = rpc.Method[JobEvaluateRequest, JobRegisterResponse]{Name: "Job.Evaluate", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.EvaluateJob)}
 	JobScale       = rpc.Method[JobScaleRequest, JobRegisterResponse]{Name: "Job.Scale", Forward: rpc.Leader, Keyed: true, Needs: named(acl.ScaleJob, acl.SubmitJob)}
-	JobPlan        = rpc.Method[JobPlanRequest, JobPlanResponse]{Name: "Job.Plan", Forward: rpc.Leader, Idempotent: true, Needs: object(acl.SubmitJob).Unaudited()}
+	JobPlan        = rpc.Method[JobPlanRequest, JobPlanResponse]{Name: "Job.Plan", Forward: rpc.Leader, Idempotent: true, Needs: object(acl.SubmitJob, acl.PlanJob).Unaudited()}
 	JobDispatch    = rpc.Method[JobDispatchRequest, JobLaunchResponse]{Name: "Job.Dispatch", Forward: rpc.Leader, Keyed: true, Needs: named(acl.DispatchJob)}
-	JobForce       = rpc.Method[JobForceRequest, JobLaunchResponse]{Name: "Job.PeriodicForce", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.DispatchJob)}
+	JobForce       = rpc.Method[JobForceRequest, JobLaunchResponse]{Name: "Job.PeriodicForce", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.ForcePeriodicJob, acl.DispatchJob)}
 	JobGet         = rpc.Method[JobQuery, JobResponse]{Name: "Job.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 	JobList        = rpc.Method[JobListRequest, JobListResponse]{Name: "Job.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ListJobs)}
 	JobStatuses    = rpc.Method[JobStatusesRequest, JobStatusesResponse]{Name: "Job.Statuses", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
@@ -22,18 +22,18 @@ var (
 	JobSubmission  = rpc.Method[JobQuery, JobSubmissionResponse]{Name: "Job.Submission", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 	JobScaleInfo   = rpc.Method[JobQuery, JobScaleStatusResponse]{Name: "Job.ScaleStatus", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJobScaling, acl.ReadJob)}
 	JobDeployments = rpc.Method[JobQuery, DeploymentsResponse]{Name: "Job.Deployments", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
-	JobRevert      = rpc.Method[JobRevertRequest, JobRegisterResponse]{Name: "Job.Revert", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
-	JobStable      = rpc.Method[JobStableRequest, WriteMeta]{Name: "Job.Stable", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
-	JobTag         = rpc.Method[JobTagRequest, WriteMeta]{Name: "Job.Tag", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	JobRevert      = rpc.Method[JobRevertRequest, JobRegisterResponse]{Name: "Job.Revert", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.RevertJob)}
+	JobStable      = rpc.Method[JobStableRequest, WriteMeta]{Name: "Job.Stable", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.StableJob)}
+	JobTag         = rpc.Method[JobTagRequest, WriteMeta]{Name: "Job.Tag", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.TagJobVersion)}
 )
 
 // Deployments.
 var (
 	DeploymentList    = rpc.Method[DeploymentListRequest, DeploymentsResponse]{Name: "Deployment.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
 	DeploymentGet     = rpc.Method[IDQuery, DeploymentResponse]{Name: "Deployment.Get", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
-	DeploymentStatus  = rpc.Method[DeploymentStatusRequest, DeploymentWriteResponse]{Name: "Deployment.Status", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob)}
-	DeploymentPromote = rpc.Method[DeploymentPromoteRequest, DeploymentWriteResponse]{Name: "Deployment.Promote", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob)}
-	AllocHealth       = rpc.Method[AllocHealthRequest, DeploymentWriteResponse]{Name: "Deployment.AllocHealth", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob)}
+	DeploymentStatus  = rpc.Method[DeploymentStatusRequest, DeploymentWriteResponse]{Name: "Deployment.Status", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.PauseDeployment)}
+	DeploymentPromote = rpc.Method[DeploymentPromoteRequest, DeploymentWriteResponse]{Name: "Deployment.Promote", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.PromoteDeployment)}
+	AllocHealth       = rpc.Method[AllocHealthRequest, DeploymentWriteResponse]{Name: "Deployment.AllocHealth", Forward: rpc.Leader, Keyed: true, Needs: object(acl.SubmitJob, acl.SetAllocHealthDeployment)}
 )
 
 // Services.
@@ -41,7 +41,7 @@ var (
 	ServiceList          = rpc.Method[ServiceQuery, ServiceListResponse]{Name: "Service.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.ReadServices)}
 	ServiceRegistrations = rpc.Method[ServiceQuery, RegistrationsResponse]{Name: "Service.Registrations", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob, acl.ReadServices)}
 	ServiceStatus        = rpc.Method[ServiceQuery, ServiceStatusResponse]{Name: "Service.Status", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
-	ServiceDelete        = rpc.Method[ServiceDeleteRequest, WriteMeta]{Name: "Service.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	ServiceDelete        = rpc.Method[ServiceDeleteRequest, WriteMeta]{Name: "Service.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob, acl.DeleteServiceRegistration)}
 	ServiceRenumber      = rpc.Method[ServiceRenumberRequest, WriteMeta]{Name: "Service.Renumber", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
 )
 
@@ -125,7 +125,7 @@ var (
 	Features          = rpc.Method[StatusRequest, FeaturesResponse]{Name: "Operator.Features", Idempotent: true, Needs: operatorRead}
 	FeatureActivate   = rpc.Method[FeatureActivateRequest, FeatureActivateResponse]{Name: "Operator.FeatureActivate", Forward: rpc.Leader, Needs: operatorWrite}
 	AutopilotHealth   = rpc.Method[StatusRequest, ServersHealthResponse]{Name: "Operator.AutopilotHealth", Forward: rpc.LeaderOrStale, Needs: operatorRead}
-	SnapshotSave      = rpc.StreamMethod[StatusRequest, Chunk]{Name: "Operator.SnapshotSave", Forward: rpc.LeaderOrStale, Needs: rpc.Management.Audited()}
+	SnapshotSave      = rpc.StreamMethod[StatusRequest, Chunk]{Name: "Operator.SnapshotSave", Forward: rpc.LeaderOrStale, Needs: rpc.Can(acl.Operator, acl.SnapshotSave).Audited()}
 	SnapshotRestore   = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotRestore", Forward: rpc.Leader, Needs: rpc.Management}
 	SnapshotRelease   = rpc.Method[BrakeReleaseRequest, CASResponse]{Name: "Operator.SnapshotRelease", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
 	SnapshotVerify    = rpc.StreamMethod[Chunk, WriteMeta]{Name: "Operator.SnapshotVerify", Needs: rpc.Management}
@@ -133,8 +133,8 @@ var (
 	SystemReconcile   = rpc.Method[SystemGCRequest, WriteMeta]{Name: "System.ReconcileSummaries", Forward: rpc.Leader, Needs: rpc.Management}
 	Search            = rpc.Method[SearchRequest, SearchResponse]{Name: "Search.Find", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
 	EventStream       = rpc.StreamMethod[EventStreamRequest, EventBatch]{Name: "Event.Stream", Needs: rpc.HandlerDecides}
-	SigningKeyRotate  = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.RotateSigning", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
-	SigningKeyDelete  = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.DeleteSigning", Forward: rpc.Leader, Keyed: true, Needs: rpc.Management}
+	SigningKeyRotate  = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.RotateSigning", Forward: rpc.Leader, Keyed: true, Needs: rpc.Can(acl.Operator, acl.KeyringRotate)}
+	SigningKeyDelete  = rpc.Method[NameRequest, WriteMeta]{Name: "Keyring.DeleteSigning", Forward: rpc.Leader, Keyed: true, Needs: rpc.Can(acl.Operator, acl.KeyringDelete)}
 	SigningKeys       = rpc.Method[StatusRequest, SigningKeysResponse]{Name: "Keyring.Public", Forward: rpc.LeaderOrStale, Needs: rpc.Public}
 )
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -41,7 +42,17 @@ func (r *ServiceQuery) Needs(usual rpc.Needs) rpc.Needs {
 
 // Needs implements rpc.Varying: one allocation belongs to its namespace.
 func (r *ClientGCRequest) Needs(usual rpc.Needs) rpc.Needs {
-	return when(r.AllocID != "", object(acl.SubmitJob).Audited(), usual)
+	return when(r.AllocID != "", object(acl.SubmitJob, acl.GCAllocation).Audited(), usual)
+}
+
+// Needs implements rpc.Varying: a purge is more than a stop.
+func (r *JobDeregisterRequest) Needs(usual rpc.Needs) rpc.Needs {
+	return when(r.Purge, named(acl.SubmitJob, acl.PurgeJob), usual)
+}
+
+// Needs implements rpc.Varying: the other statuses pause and resume.
+func (r *DeploymentStatusRequest) Needs(usual rpc.Needs) rpc.Needs {
+	return when(r.Status == model.DeploymentFailed, object(acl.SubmitJob, acl.FailDeployment), usual)
 }
 
 // Needs implements rpc.Varying: a request without Meta only reads.

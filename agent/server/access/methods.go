@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-bexpr"
+	"github.com/hashicorp/go-bexpr/grammar"
 	"github.com/mitchellh/pointerstructure"
 
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -103,7 +105,7 @@ func (d *Desk) admitBinding(snap *state.Snapshot, b *acl.BindingRule) error {
 	case (b.BindType == acl.BindManagement) != (b.BindName == ""):
 		return invalid("the bind types role and policy need a bind name, and management has none")
 	}
-	if _, err := mapClaims(m, nil).matches(b.Selector); err != nil {
+	if _, err := mapClaims(m, nil).matches(b.Selector); err != nil && !errors.Is(err, errUnmapped) { // the mapping may follow
 		return invalid(`the selector is not one such as '"ops" in list.groups' or 'value.team == "ops"': %w`, err)
 	}
 	return cmp.Or(checkText("description", b.Description), checkTemplate(m, "the bind name", b.BindName))
@@ -159,7 +161,35 @@ func (u user) matches(selector string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	tree, _ := grammar.Parse("", []byte(selector)) // the evaluator has parsed it, and keeps its tree to itself
+	if err := u.checkNames(tree); err != nil {
+		return false, err
+	}
 	return e.Evaluate(map[string]any{"value": u.values, "list": u.lists})
+}
+
+var errUnmapped = errors.New("is not in the method's ClaimMappings or ListClaimMappings")
+
+// checkNames refuses unmapped names, because "guests not in list.misspelled" is true of everybody.
+func (u user) checkNames(node any) error {
+	var path []string
+	switch n := node.(type) {
+	case *grammar.UnaryExpression:
+		return u.checkNames(n.Operand)
+	case *grammar.BinaryExpression:
+		return cmp.Or(u.checkNames(n.Left), u.checkNames(n.Right))
+	case *grammar.MatchExpression:
+		path = n.Selector.Path
+	case *grammar.CollectionExpression:
+		path = n.Selector.Path
+	}
+	if len(path) < 2 {
+		return nil
+	}
+	if _, mapped := u.values[path[1]]; path[0] == "value" && !mapped || path[0] == "list" && u.lists[path[1]] == nil {
+		return fmt.Errorf("%s.%s %w", path[0], path[1], errUnmapped)
+	}
+	return nil
 }
 
 var placeholder = regexp.MustCompile(`\$\{[^}]*\}`)

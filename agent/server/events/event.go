@@ -5,6 +5,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 )
 
 // Event types, as clients of the API know them.
@@ -52,7 +53,27 @@ func of(c *state.Change) (model.Event, bool) {
 	case state.TableRegistrations:
 		return ofService(c)
 	}
-	return model.Event{}, false
+	return ofACL(c)
+}
+
+var aclTopics = map[state.Table]string{
+	state.TableACLPolicies: "ACLPolicy", state.TableACLRoles: "ACLRole", state.TableACLTokens: "ACLToken",
+	state.TableACLMethods: "ACLAuthMethod", state.TableACLBindings: "ACLBindingRule",
+}
+
+// ofACL leaves secrets out.
+func ofACL(c *state.Change) (model.Event, bool) {
+	topic, verb, row := aclTopics[c.Table], "Upserted", acl.RowOf(c.After)
+	if c.After == nil {
+		verb, row = "Deleted", acl.RowOf(c.Before)
+	}
+	e := model.Event{Topic: topic, Type: topic + verb, Key: c.Key, Index: c.Index, Payload: map[string]any{topic: row.Public().Head().Value}}
+	if row.Role != nil {
+		e.FilterKeys = []string{row.Role.Name}
+	} else if row.Binding != nil {
+		e.FilterKeys = []string{row.Binding.AuthMethod}
+	}
+	return e, topic != ""
 }
 
 func ofJob(c *state.Change) (model.Event, bool) {

@@ -25,6 +25,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -49,6 +50,7 @@ const (
 // tables are those whose changes are events.
 var tables = []state.Table{
 	state.TableJobs, state.TableAllocs, state.TableEvals, state.TableNodes, state.TableDeployments, state.TableNodePools, state.TableRegistrations,
+	state.TableACLPolicies, state.TableACLRoles, state.TableACLTokens, state.TableACLMethods, state.TableACLBindings,
 }
 
 // Config is what Streams need.
@@ -220,6 +222,8 @@ func maySubscribe(who *acl.Principal, req *msg.EventStreamRequest) (err error) {
 	}
 	for topic := range req.Topics {
 		switch needs, ns := topicNeeds[topic], req.RequestNamespace(); {
+		case strings.HasPrefix(topic, "ACL") && !who.Management:
+			err = cmp.Or(err, rpc.Denied(who, "a management token"))
 		case needs.Resource == acl.Node:
 			err = cmp.Or(err, needs.Check(who, ""))
 		case needs.Resource == acl.Namespace && ns != model.AllNamespaces:
