@@ -183,10 +183,12 @@ func TestLoginByOIDC(t *testing.T) {
 		"not that of this login": func(l *acl.Login) { l.ClientNonce = "other" },
 		"AllowedRedirectURIs":    func(l *acl.Login) { l.RedirectURI += "/x" },
 		"another issuer":         func(l *acl.Login) { l.Iss = "x" },
-		"took longer":            func(*acl.Login) { is.now = is.now.Add(time.Hour) },
 	} {
 		l := begin(nil)
 		change(&l)
 		is.fails(want)(end(l))
 	}
+	late := begin(nil)
+	is.now = is.now.Add(time.Hour)
+	is.fails("took longer")(end(late))
 }
