@@ -54,6 +54,9 @@ func (q *request) listACL(r msg.ACLQuery) (rows []any, err error) {
 		return nil, err
 	}
 	out, err := msg.ACLRead.Call(q.r.Context(), q.servers(), &r)
+	if err != nil && q.unguarded() { // older servers do not know the method
+		err = bad(acl.Disabled)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +65,15 @@ func (q *request) listACL(r msg.ACLQuery) (rows []any, err error) {
 		rows = append(rows, row.Head().Value)
 	}
 	return orEmpty(rows), nil
+}
+
+// unguarded tells whether this agent takes access control to be off.
+func (q *request) unguarded() bool {
+	if q.s.cfg.Guard == nil || q.foreign() {
+		return !q.foreign()
+	}
+	who, err := q.s.cfg.Guard.Resolve(q.r.Context(), "")
+	return err == nil && who.Management
 }
 
 func (q *request) getACL(r msg.ACLQuery) (any, error) {
