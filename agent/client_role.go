@@ -147,7 +147,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.Guarded = a.guarded.Set
 	conf.ChrootEnv = cl.ChrootEnv
 	conf.Bridge = client.Bridge{
-		Name: cl.BridgeNetworkName, Subnet: cl.BridgeNetworkSubnet, AgentPorts: cl.BridgeNetworkAgentPorts,
+		Name: cl.BridgeNetworkName, Subnet: cl.BridgeNetworkSubnet, AgentPorts: cl.BridgeNetworkAgentPorts || a.portsAreGuarded(),
 		NoHairpin: cl.BridgeNetworkHairpin != nil && !*cl.BridgeNetworkHairpin, DNSForwarders: cl.DNSForwarders,
 	}
 	r := cl.Reserved

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/agent/server/auth"
 	"github.com/steppe-project/steppe/model"
 )
@@ -63,4 +64,9 @@ func (a *Agent) guardServer(s *serverRole) {
 	}
 	s.auth.Register(s.rpc, s.host.ReadIndex)
 	a.guard.Source = s.auth
+}
+
+// portsAreGuarded tells whether each port of the agent asks for a token, a certificate or a key.
+func (a *Agent) portsAreGuarded() bool {
+	return a.guarded.IsSet() && a.security.Encrypted() || a.cfg.ACL.Enabled && a.cert.stage() == port.StageOwn
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,9 +18,12 @@ import (
 
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/authority"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/rpc/port"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/join"
 )
 
 const (
@@ -140,6 +144,15 @@ func (g *guarded) identity(a *model.Allocation) string {
 
 // startWithNode also returns a connection with the certificate of the client ownNode.
 func startWithNode(t *testing.T) (*guarded, rpc.Caller) {
-	g := startGuarded(t, withACL)
-	return g, g.pool.At(g.ends.rpc.advertise)
+	g := startGuarded(t, withACL+`encrypt = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="`)
+	for stage := range int(port.StageOwn) {
+		must(g.moveTrust(t.Context(), &msg.TrustRequest{Stage: stage + 1}))
+	}
+	ca, key := g.cert.ca.Load(), must(authority.NewKey())
+	chain := must(ca.Issue(authority.Identity{ID: ownNode, Role: join.Client, Region: g.cfg.Region}, key.Public(), nil, time.Now()))
+	security := must(port.FromKey(g.ring.Keys()[0], ownNode, g.cfg.Region))
+	security.SetOwn(port.Own{CA: ca.Cert, Stage: port.StageOwn, Leaf: tls.Certificate{Certificate: chain, PrivateKey: key}})
+	pool := rpc.NewPool(security, g.log)
+	t.Cleanup(pool.Close)
+	return g, pool.At(g.ends.rpc.advertise)
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"net/url"
 	"os"
@@ -14,6 +15,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -75,6 +80,40 @@ func TestRemediesNameNoHiddenJob(t *testing.T) {
 		if all, own := g.want(200, rootSecret, request, body), g.want(200, secret, request, body); !strings.Contains(all, "hidden") || strings.Contains(own, "hidden") {
 			t.Errorf("%s: all %s, own %s", request, all, own)
 		}
+	}
+}
+
+func failure[T any](_ T, err error) error { return err }
+
+func TestNodeSpeaksOnlyForItself(t *testing.T) {
+	t.Parallel()
+	g, node := startWithNode(t)
+	ctx := t.Context()
+	must(msg.NodeRegisterAt.Call(ctx, node, &msg.NodeRegisterRequest{Node: testNode(ownNode)}))
+	g.want(200, rootSecret, "PUT /v1/node/"+ownNode+"/eligibility", `{"Eligibility":"ineligible"}`)
+	other := testNode(noSuchID)
+	must(msg.NodeRegisterAt.Call(ctx, g.servers(), &msg.NodeRegisterRequest{Node: other}))
+	a := g.place("default", "web")
+	session := must(msg.NodeSession.Open(ctx, node))
+	must(0, session.Send(&msg.NodeUp{Register: &msg.NodeRegister{Node: other}}))
+	for what, err := range map[string]error{
+		"session":   failure(session.Recv()),
+		"tunnel":    rpc.ServeTunnel(ctx, node, rpc.NodeHello{NodeID: other.ID, Secret: nodeSecret}, rpc.NewServer(rpc.Config{})),
+		"register":  failure(msg.NodeRegisterAt.Call(ctx, node, &msg.NodeRegisterRequest{Node: other})),
+		"away":      failure(msg.NodeAway.Call(ctx, node, &msg.NodeAwayRequest{NodeID: other.ID, SecretID: nodeSecret})),
+		"identity":  failure(msg.IdentitySign.Call(ctx, node, &msg.IdentityRequest{NodeID: other.ID, SecretID: nodeSecret, AllocID: a.ID})),
+		"begin":     failure(msg.NodeMayBegin.Call(ctx, node, &msg.NodeMayBeginRequest{AllocIDs: []string{a.ID}})),
+		"leaving":   failure(msg.RaftRemovePeer.Call(ctx, node, &msg.RaftPeerRequest{ID: g.id, Leaving: true})),
+		"keys":      failure(msg.Keyring.Call(ctx, node, &msg.KeyringRequest{Within: true})),
+		"to a node": failure(rpc.Ping.Call(metadata.AppendToOutgoingContext(ctx, "steppe-node", other.ID), node, &rpc.Nothing{})),
+		"hop":       failure(rpc.Ping.Call(metadata.AppendToOutgoingContext(ctx, "steppe-hop", "1"), node, &rpc.Nothing{})),
+	} {
+		if !refused(fmt.Sprint(err)) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	if !must(g.clientConfig()).Bridge.AgentPorts {
+		t.Error("containers do not reach a secured agent")
 	}
 }
 
