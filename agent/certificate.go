@@ -248,7 +248,7 @@ func (a *Agent) renew(ctx context.Context) error {
 	own, servers := a.cert.own.Load(), router{a}.Servers()
 	if a.cert.ca.Load() != nil {
 		for _, addr := range servers {
-			if _, _, err := a.cert.dir.Renew(ctx, addr, own); err != nil && model.CodeOf(err) != model.CodeUnavailable {
+			if _, _, err := a.cert.dir.Renew(ctx, addr, "", own); err != nil && model.CodeOf(err) != model.CodeUnavailable {
 				a.log.Warn("server keys were not fetched", "from", addr, "error", err)
 			}
 		}
@@ -259,7 +259,7 @@ func (a *Agent) renew(ctx context.Context) error {
 	if len(servers) == 0 {
 		return errNoServer
 	}
-	chain, stage, err := a.cert.dir.Renew(ctx, servers[rand.N(len(servers))], own)
+	chain, stage, err := a.cert.dir.Renew(ctx, servers[rand.N(len(servers))], hostOf(a.ends.http.advertise), own)
 	if err != nil {
 		if model.CodeOf(err) == model.CodeDenied {
 			a.cert.refusal.Store(new(err.Error()))

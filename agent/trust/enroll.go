@@ -47,10 +47,20 @@ func Answer(ctx context.Context, conn *tls.Conn, decide func(context.Context, Re
 	return errors.Join(err, conn.SetDeadline(time.Now().Add(port.HelloTimeout)), json.NewEncoder(conn).Encode(out))
 }
 
-func ask(ctx context.Context, addr string, pin [32]byte, show tls.Certificate, r Request) (*Grant, error) {
+// dial comes from the address from where it can: a client's certificate names the address that the server sees.
+func dial(ctx context.Context, addr, from string) (net.Conn, error) {
+	if ip := net.ParseIP(from); ip != nil {
+		if nc, err := (&net.Dialer{Timeout: port.DialTimeout, LocalAddr: &net.TCPAddr{IP: ip}}).DialContext(ctx, "tcp", addr); err == nil {
+			return nc, nil
+		}
+	}
+	return (&net.Dialer{Timeout: port.DialTimeout}).DialContext(ctx, "tcp", addr)
+}
+
+func ask(ctx context.Context, addr, from string, pin [32]byte, show tls.Certificate, r Request) (*Grant, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience+time.Second)
 	defer cancel()
-	nc, err := (&net.Dialer{Timeout: port.DialTimeout}).DialContext(ctx, "tcp", addr)
+	nc, err := dial(ctx, addr, from)
 	if err != nil {
 		return nil, model.Errorf(model.CodeUnavailable, "no server answers at %s: %w", addr, err)
 	}
@@ -87,7 +97,7 @@ func (d Dir) Join(ctx context.Context, addr string, t join.Ticket, id, name stri
 			return nil, err
 		}
 	}
-	grant, err := ask(ctx, addr, t.Pin, show, Request{Token: t.Text(), ID: id, Name: name})
+	grant, err := ask(ctx, addr, "", t.Pin, show, Request{Token: t.Text(), ID: id, Name: name})
 	if errors.Is(err, port.ErrOtherAuthority) {
 		err = model.Errorf(model.CodeDenied, "the join token is of another cluster than the server at %s, and was not sent: check the address, or get a token there with steppe join-token create", addr)
 	}
@@ -99,8 +109,8 @@ func (d Dir) Joined() error { return os.RemoveAll(d.Path(joinFile)) }
 
 // Renew returns a new certificate, also for an expired one, and the stage of the server at addr.
 // A server keeps the server keys that it lacked.
-func (d Dir) Renew(ctx context.Context, addr string, own *port.Own) (chain [][]byte, stage port.Stage, err error) {
-	grant, err := ask(ctx, addr, authority.Pin(own.CA), own.Leaf, Request{})
+func (d Dir) Renew(ctx context.Context, addr, from string, own *port.Own) (chain [][]byte, stage port.Stage, err error) {
+	grant, err := ask(ctx, addr, from, authority.Pin(own.CA), own.Leaf, Request{})
 	if err != nil {
 		return nil, 0, err
 	}

@@ -172,8 +172,10 @@ func (m *machine) check() error {
 	if c := m.cfg; c.DataDir != m.dataDir || c.Region != m.region || c.Key() != "" || c.TLS.RPC || c.TLS.HTTP || c.Server.Enabled != m.server || !c.ACL.Enabled {
 		return refuse("%s may not change data_dir, region, encrypt, tls, server.enabled or acl.enabled", m.with)
 	}
-	_, err = m.cfg.Validate()
-	return err
+	if _, err := m.cfg.Validate(); err != nil {
+		return refuse("%s", regexp.MustCompile(regexp.QuoteMeta(files[0])+`:\d+: `).ReplaceAllString(err.Error(), ""))
+	}
+	return nil
 }
 
 // text is the configuration.

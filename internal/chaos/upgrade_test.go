@@ -13,7 +13,7 @@ import (
 // TestUpgrade: servers and a client of the previous version are replaced by this
 // one, one after the other, while jobs are written through all of them. After each
 // step old and new together have one state; no acknowledged write is lost, and no
-// task notices.
+// task notices. Then one command secures the cluster.
 //
 //	s1 s2 s3 c1 ──► S1 s2 s3 c1 ──► S1 S2 s3 c1 ──► S1 S2 S3 c1 ──► S1 S2 S3 C1
 func TestUpgrade(t *testing.T) {
@@ -52,9 +52,11 @@ func TestUpgrade(t *testing.T) {
 	c.SameState()
 
 	client := c.Clients[0]
+	c.prints(c.Servers[0], false, "node c1", "operator", "secure")
 	client.Signal(syscall.SIGTERM)
 	client.Use(faults.Binary)
 	client.Start()
+	c.secure()
 	c.Servers[0].Register(c.Site.Script("last", model.JobTypeService, "raw_exec", 1, faults.Forever))
 	c.Servers[0].AwaitRunning("last", 1)
 	now := c.Site.Tasks()

@@ -124,6 +124,16 @@ func (a *Agent) UseTLS(c api.TLSConfig) {
 	}
 }
 
+// UseToken has the test talk to an agent of a secured cluster.
+func (a *Agent) UseToken(token string) {
+	a.site.t.Helper()
+	a.secure = true
+	var err error
+	if a.API, err = api.New(api.Config{Address: a.URL(), Dial: a.site.dial, Token: token, TLS: api.TLSConfig{CACert: filepath.Join(a.DataDir, "cluster-ca.pem")}}); err != nil {
+		a.site.t.Fatal(err)
+	}
+}
+
 // command is the binary with args, where the agent stands (inside) or the test.
 func (a *Agent) command(inside bool, args ...string) *exec.Cmd {
 	if a.site.kind == Loopback {

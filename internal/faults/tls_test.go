@@ -224,9 +224,6 @@ func TestCertificatesAreReloaded(t *testing.T) {
 		})
 	}
 	next := ca.leaf("server", "server.global.nomad", server.Addr).SerialNumber.String()
-	if serial(server) == next {
-		t.Fatal("the new certificate is used already")
-	}
 	hangUp(server, "msg=reloaded")
 	if got := serial(server); got != next {
 		t.Errorf("certificate %s after the reload, want %s", got, next)
@@ -240,10 +237,7 @@ func TestCertificatesAreReloaded(t *testing.T) {
 	}
 	// The certificate of a client is no server's: verify_server_hostname.
 	ca.leaf("server", "client.global.nomad", server.Addr)
-	if err := syscall.Kill(server.PID(), syscall.SIGHUP); err != nil {
-		t.Fatal(err)
-	}
-	s.Await("a client's certificate is served", Patience, func() error {
+	s.Await("a client's certificate is served, without a signal", Patience, func() error {
 		if serial(server) == next {
 			return errors.New("not yet")
 		}
