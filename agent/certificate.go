@@ -171,6 +171,9 @@ func (a *Agent) moveTrust(ctx context.Context, r *msg.TrustRequest) (*msg.TrustR
 		}
 		a.log.Info("moving to the cluster's own authority", "step", int(stage), "of", int(port.StageOwn))
 	}
+	if r.Redial {
+		a.pool.Redial()
+	}
 	if own := a.cert.own.Load(); own != nil {
 		out.Stage, out.Authority = int(own.Stage), own.CA.Raw
 	}
@@ -248,6 +251,9 @@ func (a *Agent) renew(ctx context.Context) error {
 	own, servers := a.cert.own.Load(), router{a}.Servers()
 	if a.cert.ca.Load() != nil {
 		for _, addr := range servers {
+			if own.Stage != port.StageOwn {
+				break // the others may have no authority yet
+			}
 			if _, _, err := a.cert.dir.Renew(ctx, addr, "", own); err != nil && model.CodeOf(err) != model.CodeUnavailable {
 				a.log.Warn("server keys were not fetched", "from", addr, "error", err)
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -257,7 +258,23 @@ func (d draw) access() fsm.Body {
 	}[d.count(3)]
 }
 
+func (d draw) joining() fsm.Body {
+	digest, id := d.of("a", "b"), d.one("agent", 3)
+	switch d.count(4) {
+	case 0:
+		return &fsm.CreateJoinTokens{Tokens: []join.Token{{ID: digest, Digest: digest, Role: join.Client, SingleUse: d.yes(), ExpireTime: int64(d.count(1)) << 62}}}
+	case 1:
+		return &fsm.WithdrawJoinToken{Digest: digest}
+	case 2:
+		return &fsm.RevokeAgent{ID: id}
+	}
+	return &fsm.JoinAgent{Digest: digest, Agent: join.Agent{ID: id, Key: d.of("k", "l")}}
+}
+
 func (d draw) config() fsm.Body {
+	if d.count(7) == 7 {
+		return d.joining()
+	}
 	switch d.count(12) {
 	case 9:
 		return &fsm.UpsertQuota{Quota: &tenancy.Quota{Name: d.of("q", "r"), Limits: []*tenancy.Limit{{
@@ -358,6 +375,12 @@ func rowsOf(s *state.Snapshot) map[row]any {
 	rows := map[row]any{}
 	for _, n := range slices.Collect(s.Namespaces(state.Range{})) {
 		rows[row{state.TableNamespaces, n.Name}] = n
+	}
+	for t := range s.JoinTokens() {
+		rows[row{state.TableJoinTokens, t.Digest}] = t
+	}
+	for a := range s.AllJoined() {
+		rows[row{state.TableJoined, a.ID}] = a
 	}
 	for q := range s.Quotas(state.Range{}) {
 		rows[row{state.TableQuotas, q.Name}] = q

@@ -30,11 +30,11 @@ type sealed struct {
 	rpcAddr string
 }
 
-// SetSeal changes how descriptions are proved, and tells this server's again.
+// SetSeal changes how descriptions are proved, and tells this server's with its first signature.
 func (p *Pool) SetSeal(s *Seal) error {
 	p.telling.Lock()
 	defer p.telling.Unlock()
-	if p.seal.Store(s); s.Sign == nil {
+	if before := p.seal.Swap(s); s.Sign == nil || before != nil && before.Sign != nil {
 		return nil
 	}
 	return p.tell(*p.now.Load())

@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -23,6 +24,7 @@ type Pool struct {
 
 	mu     sync.Mutex
 	conns  map[place]*conn
+	former []*conn // see Redial
 	closed bool
 }
 
@@ -40,10 +42,22 @@ func (p *Pool) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
+	for _, c := range p.former {
+		c.close()
+	}
 	for at, c := range p.conns {
 		c.close()
 		delete(p.conns, at)
 	}
+}
+
+// Redial has further calls make new connections, which show the agent's present certificate.
+// Calls in flight go on.
+func (p *Pool) Redial() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.former = slices.AppendSeq(p.former, maps.Values(p.conns))
+	clear(p.conns)
 }
 
 // At returns the way to the server at addr (host:port). Calls are not forwarded

@@ -105,7 +105,7 @@ func (m *machine) found(ctx context.Context, o *base.IO, keys map[string][]byte)
 		return err
 	}
 	m.remember(o, w.address)
-	w.print(o)
+	defer w.print(o) // last: a closed pipe ends the process
 	return m.finish()
 }
 

@@ -196,6 +196,11 @@ func TestTLS(t *testing.T) {
 	if err := server.Nodes(1); err != nil {
 		t.Error(err)
 	}
+
+	user := []string{"XDG_CONFIG_HOME=" + s.Dir()}
+	says("works", client, user, append([]string{"operator", "secure"}, cert...), "NOMAD_TOKEN=")
+	says("works", client, user, flags(cert...), "server.global")
+	says("no token", server, nil, flags(cert...), "Permission denied")
 }
 
 // TestCertificatesAreReloaded: SIGHUP has an agent use the certificates that are

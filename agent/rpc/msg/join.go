@@ -54,6 +54,8 @@ type SecureRequest struct {
 type TrustRequest struct {
 	Stage         int
 	Token, Server string
+	// Redial has the agent leave its connections to calls in flight.
+	Redial bool
 }
 
 // TrustResponse says whom an agent trusts.

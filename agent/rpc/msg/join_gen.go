@@ -418,11 +418,11 @@ func (z *SecureRequest) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z TrustRequest) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *TrustRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 3
+	// map header, size 4
 	// string "Stage"
-	o = append(o, 0x83, 0xa5, 0x53, 0x74, 0x61, 0x67, 0x65)
+	o = append(o, 0x84, 0xa5, 0x53, 0x74, 0x61, 0x67, 0x65)
 	o = msgp.AppendInt(o, z.Stage)
 	// string "Token"
 	o = append(o, 0xa5, 0x54, 0x6f, 0x6b, 0x65, 0x6e)
@@ -430,6 +430,9 @@ func (z TrustRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Server"
 	o = append(o, 0xa6, 0x53, 0x65, 0x72, 0x76, 0x65, 0x72)
 	o = msgp.AppendString(o, z.Server)
+	// string "Redial"
+	o = append(o, 0xa6, 0x52, 0x65, 0x64, 0x69, 0x61, 0x6c)
+	o = msgp.AppendBool(o, z.Redial)
 	return
 }
 
@@ -469,6 +472,12 @@ func (z *TrustRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Server")
 				return
 			}
+		case "Redial":
+			z.Redial, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Redial")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -482,8 +491,8 @@ func (z *TrustRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z TrustRequest) Msgsize() (s int) {
-	s = 1 + 6 + msgp.IntSize + 6 + msgp.StringPrefixSize + len(z.Token) + 7 + msgp.StringPrefixSize + len(z.Server)
+func (z *TrustRequest) Msgsize() (s int) {
+	s = 1 + 6 + msgp.IntSize + 6 + msgp.StringPrefixSize + len(z.Token) + 7 + msgp.StringPrefixSize + len(z.Server) + 7 + msgp.BoolSize
 	return
 }
 

@@ -26,7 +26,8 @@ const (
 	atOnce      = 32
 	askPatience = 20 * time.Second
 	askAgain    = 100 * time.Millisecond
-	perEntry    = 500 // tokens
+	lastCalls   = time.Second // for writes in flight
+	perEntry    = 500         // tokens
 )
 
 // agent is a living member with its last answer.
@@ -46,27 +47,56 @@ func (d *Desk) secure(ctx context.Context, r *msg.SecureRequest) (*join.Secured,
 		return nil, err
 	}
 	self, err := d.ask(ctx, gossip.Member{ID: d.ID}, &msg.TrustRequest{})
+	if err == nil && !self.Files {
+		err = d.securable(self)
+	}
+	if err == nil {
+		err = d.activate(ctx)
+	}
 	if err != nil || self.Files {
 		return &join.Secured{}, err
 	}
-	if err := d.securable(self); err != nil {
-		return nil, err
-	}
 	all, out := d.census(port.Stage(self.Stage))
-	if err := d.move(ctx, all, port.StageShared, ""); err != nil {
+	if err := d.move(ctx, all, msg.TrustRequest{}); err != nil {
 		return nil, err
 	}
 	ca, err := d.certify(ctx, all)
 	if err != nil {
 		return nil, err
 	}
-	for stage := port.StageShows; stage <= port.StageOwn && !r.Prepare; stage++ {
-		if err := d.move(ctx, all, stage, ""); err != nil {
-			return nil, err
+	out.Authority = string(authority.PEM(ca))
+	if r.Prepare || !slices.ContainsFunc(all, func(a *agent) bool { return a.Stage < int(port.StageOwn) }) {
+		return out, nil
+	}
+	return out, d.switchOver(ctx, all)
+}
+
+// switchOver ends the shared key's connections after calls have moved to new ones.
+func (d *Desk) switchOver(ctx context.Context, all []*agent) error {
+	for _, r := range []msg.TrustRequest{{Stage: int(port.StageShows)}, {Redial: true}} {
+		if err := d.move(ctx, all, r); err != nil {
+			return err
 		}
 	}
-	out.Authority = string(authority.PEM(ca))
-	return out, nil
+	select {
+	case <-time.After(lastCalls):
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	// The operator's own call may have come by such a connection.
+	return d.move(context.WithoutCancel(ctx), all, msg.TrustRequest{Stage: int(port.StageOwn)})
+}
+
+// activate spares the operator the wait for the feature level after an upgrade.
+func (d *Desk) activate(ctx context.Context) error {
+	err := fsm.Gate(feature.Access, d.Store.Snapshot().FeatureLevel())
+	if err != nil && !slices.ContainsFunc(d.Members(), func(m gossip.Member) bool { return m.Meta.Holds && m.Status == gossip.StatusAlive }) {
+		_, err = msg.FeatureActivate.Call(ctx, d.Reach(gossip.Member{ID: d.ID}), &msg.FeatureActivateRequest{})
+	}
+	if d.Store.Snapshot().FeatureLevel() >= feature.Access {
+		return nil
+	}
+	return err
 }
 
 // upgraded names the agents that are too old.
@@ -86,7 +116,7 @@ func (d *Desk) upgraded() error {
 	if len(old) > 0 {
 		return model.Errorf(model.CodeConflict, "nothing was changed: upgrade these agents first, or remove them if they are gone for good: %s", strings.Join(old, ", "))
 	}
-	return fsm.Gate(feature.Access, snap.FeatureLevel())
+	return nil
 }
 
 func (d *Desk) securable(self *msg.TrustResponse) error {
@@ -151,7 +181,7 @@ func (d *Desk) certify(ctx context.Context, all []*agent) ([]byte, error) {
 		if at = slices.IndexFunc(all, func(a *agent) bool { return a.server }); at < 0 {
 			return nil, model.Errorf(model.CodeUnavailable, "no server is known")
 		}
-		if err := d.move(ctx, all[at:at+1], port.StageAccepts, ""); err != nil {
+		if err := d.move(ctx, all[at:at+1], msg.TrustRequest{Stage: int(port.StageAccepts)}); err != nil {
 			return nil, err
 		}
 	}
@@ -174,21 +204,23 @@ func (d *Desk) certify(ctx context.Context, all []*agent) ([]byte, error) {
 			return nil, err
 		}
 	}
-	return ca, d.move(ctx, all, port.StageAccepts, all[at].Meta.RPCAddr)
+	return ca, d.move(ctx, all, msg.TrustRequest{Stage: int(port.StageAccepts), Server: all[at].Meta.RPCAddr})
 }
 
 // move brings agents to a stage: clients first, because a server's last stage ends their tunnels.
-func (d *Desk) move(ctx context.Context, all []*agent, stage port.Stage, server string) error {
+func (d *Desk) move(ctx context.Context, all []*agent, r msg.TrustRequest) error {
 	for _, servers := range []bool{false, true} {
 		var g errgroup.Group
 		g.SetLimit(atOnce)
 		errs := make([]error, len(all))
 		for i, a := range all {
-			if a.server != servers || stage != port.StageShared && a.Stage >= int(stage) {
+			if a.server != servers || r.Stage > 0 && a.Stage >= r.Stage {
 				continue
 			}
 			g.Go(func() error {
-				out, err := d.ask(ctx, a.Member, &msg.TrustRequest{Stage: int(stage), Token: a.token, Server: server})
+				own := r
+				own.Token = a.token
+				out, err := d.ask(ctx, a.Member, &own)
 				if err != nil {
 					errs[i] = fmt.Errorf("  %s: %v", a.Meta.Name, err)
 					return err
