@@ -3,6 +3,7 @@ package fsm_test
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -345,7 +346,7 @@ func TestMachine(t *testing.T) {
 			cmds := draw{rt}.entry()
 			outA, outB := a.applyCommands(cmds...), b.applyCommands(cmds...)
 			for j := range outA {
-				if fmt.Sprint(outA[j].Err) != fmt.Sprint(outB[j].Err) || fmt.Sprintf("%+v", outA[j].Value) != fmt.Sprintf("%+v", outB[j].Value) {
+				if fmt.Sprint(outA[j].Err) != fmt.Sprint(outB[j].Err) || !reflect.DeepEqual(outA[j].Value, outB[j].Value) {
 					rt.Fatalf("outcomes differ: %+v, %+v", outA[j], outB[j])
 				}
 			}

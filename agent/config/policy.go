@@ -89,6 +89,10 @@ func readPolicy(name string, src []byte) ([]*item, hcl.Diagnostics) {
 		return items, nil
 	case len(open) > 0 && strings.Contains(d.Detail, "EOF"):
 		return nil, fault(open[len(open)-1], "this bracket is never closed")
+	case strings.HasSuffix(d.Detail, "got: LBRACE"):
+		d.Detail = "this block has no type; if the file is JSON, remove what stands before it"
+	case d.Detail == "illegal char":
+		d.Detail = "this character belongs to neither HCL nor JSON"
 	case strings.Contains(d.Detail, "IDENT"):
 		d.Detail += "; text needs double quotes"
 	}

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -114,15 +115,23 @@ func (q *request) putACL(row acl.Row) (any, error) {
 
 func (q *request) writtenACL(out *msg.ACLRowResponse, err error) (any, error) {
 	if err != nil {
-		return nil, err
+		return nil, ofOldServers(err)
 	}
 	q.index(out.Index)
 	return out.Row.Head().Value, nil
 }
 
+// ofOldServers gives the answer that servers without access control give over HTTP.
+func ofOldServers(err error) error {
+	if err != nil && strings.HasPrefix(err.Error(), "unknown call ") {
+		return bad(acl.Disabled)
+	}
+	return err
+}
+
 func (q *request) deleteACL(noun acl.Noun) (any, error) {
 	out, err := msg.ACLDelete.Call(q.r.Context(), q.servers(), &msg.ACLDeleteRequest{WriteOptions: q.writeOptions(), Noun: noun, Key: q.r.PathValue("id")})
-	if noun == acl.Policies && model.CodeOf(err) == model.CodeNotFound && !q.strict() {
+	if err = ofOldServers(err); noun == acl.Policies && model.CodeOf(err) == model.CodeNotFound && !q.strict() {
 		out, err = &msg.WriteMeta{Index: 1}, nil
 	}
 	return q.written(out, err)
