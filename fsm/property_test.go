@@ -386,6 +386,14 @@ func rowsOf(s *state.Snapshot) map[row]any {
 	for q := range s.Quotas(state.Range{}) {
 		rows[row{state.TableQuotas, q.Name}] = q
 	}
+	for _, n := range []acl.Noun{acl.Policies, acl.Roles, acl.Tokens, acl.AuthMethods, acl.BindingRules, acl.OneTimeTokens} {
+		for r := range s.ACLRows(n, state.Range{}) {
+			rows[row{state.ACLTable(n), *r.Head().Key}] = r.Head().Value
+		}
+	}
+	if on := s.ACLSettings(); on != nil {
+		rows[row{state.TableACLSettings, "acl"}] = on
+	}
 	for p := range s.NodePools(state.Range{}) {
 		rows[row{state.TableNodePools, p.Name}] = p
 	}
