@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/google/uuid"
@@ -23,7 +24,7 @@ import (
 
 // Init is "init".
 var Init = &base.Command{
-	Name: "init", Synopsis: "Start a new, secure cluster on this machine", MaxArgs: 1, Offline: true,
+	Name: "init", Synopsis: "Start a new, secure cluster on this machine", Args: "[FILE]", MaxArgs: 1, Offline: true,
 	Long: `Writes the configuration, makes the cluster's keys and authority, and starts an agent that is server and client, with access control on. It prints the operator's token once, and the line that joins further machines. Your own commands on this machine need no variables afterwards.
 
 A machine that has an agent is left alone. Only the package's unchanged configuration is replaced; its jobs stay. If the command fails, run it again.
@@ -50,7 +51,7 @@ func (c *initCmd) Flags(fs *flag.FlagSet) {
 func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	example, option := len(args) > 0, ""
 	c.fs.Visit(func(f *flag.Flag) {
-		if f.Name == "short" {
+		if slices.Contains([]string{"short", "connect", "template", "list-templates"}, f.Name) {
 			example = true
 		} else if !strings.HasSuffix(f.Name, "-color") {
 			option = f.Name

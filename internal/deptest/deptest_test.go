@@ -16,6 +16,7 @@ const module = "github.com/steppe-project/steppe/"
 // "/..." : all below). Tests are not bound.
 type rule struct {
 	pkgs   string
+	but    string   // a package with a rule of its own
 	ban    []string // prefixes; ours without the module path
 	except []string
 	only   []string // of ours: nothing else but these
@@ -55,7 +56,9 @@ var rules = []rule{
 	{pkgs: "agent/server/...", only: []string{"model", "fsm", "sched", "agent/rpc", "agent/loop", "agent/server", "agent/consensus", "agent/gossip", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "agent/client/...", only: []string{"model", "plugins", "drivers", "agent/rpc", "agent/client", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "api", "website/console", "internal"}, why: "siblings on floor 4 never import one another"},
-	{pkgs: "command/...", only: []string{"model", "api", "command", "internal", "agent", "agent/config", "packaging"}, why: "the CLI talks to the HTTP API only"},
+	{pkgs: "command/cluster", only: []string{"model", "api", "command", "internal", "packaging", "agent/config", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port"},
+		why: "init and join write an agent's files"},
+	{pkgs: "command/...", but: "command/cluster", only: []string{"model", "api", "command", "internal", "agent", "agent/config"}, why: "the CLI talks to the HTTP API only"},
 }
 
 // onlyAllowed lists who may import something at all.
@@ -94,7 +97,7 @@ func list(t *testing.T) []pkg {
 
 func (r rule) covers(rel string) bool {
 	if base, ok := strings.CutSuffix(r.pkgs, "/..."); ok {
-		return rel == base || strings.HasPrefix(rel, base+"/")
+		return under(rel, base) && rel != r.but
 	}
 	return rel == r.pkgs
 }
