@@ -28,6 +28,10 @@ var levels = map[Kind]feature.Level{
 	KindJoinAgent:         feature.Access,
 	KindRevokeAgent:       feature.Access,
 
+	KindPutVariable:    feature.Variables,
+	KindDeleteVariable: feature.Variables,
+	KindUseVariableKey: feature.Variables,
+
 	KindRevertJob:         feature.Deployments,
 	KindTagVersion:        feature.Deployments,
 	KindDeploymentStatus:  feature.Deployments,

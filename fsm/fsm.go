@@ -98,6 +98,10 @@ var kinds = map[Kind]kind{
 	KindJoinAgent:         {func() command { return new(JoinAgent) }, nil},
 	KindRevokeAgent:       {func() command { return new(RevokeAgent) }, nil},
 
+	KindPutVariable:    {func() command { return new(PutVariable) }, variableResult},
+	KindDeleteVariable: {func() command { return new(DeleteVariable) }, variableResult},
+	KindUseVariableKey: {func() command { return new(UseVariableKey) }, nil},
+
 	KindCollect: {func() command { return new(Collect) }, func() result { return new(Collected) }},
 
 	KindEnableACL: {func() command { return new(EnableACL) }, aclRow},

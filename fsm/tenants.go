@@ -87,6 +87,9 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	for j := range x.Jobs(state.Range{Namespace: c.Name}) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has jobs, such as %q", c.Name, j.ID)
 	}
+	for range x.Variables(state.Range{Namespace: c.Name}) {
+		return nil, model.Errorf(model.CodeConflict, "namespace %q has variables: purge them first (steppe var list -namespace %[1]s)", c.Name)
+	}
 	for a := range x.Allocs(state.Range{Namespace: c.Name}) {
 		if !a.ClientTerminal() {
 			return nil, model.Errorf(model.CodeConflict, "namespace %q has live allocations, such as %s", c.Name, a.ID)

@@ -31,10 +31,24 @@ func (c *Client) openGate() *coldstart.Gate {
 // atServer calls a method at the server of the node's session.
 func atServer[Req, Resp any](c *Client, m rpc.Method[Req, Resp]) func(context.Context, *Req) (*Resp, error) {
 	return func(ctx context.Context, r *Req) (*Resp, error) {
-		addr := c.session.Server()
-		if addr == "" {
+		server := c.server()
+		if server == nil {
 			return nil, model.Errorf(model.CodeUnavailable, "no server is known")
 		}
-		return m.Call(ctx, c.cfg.Servers.At(addr), r)
+		return m.Call(ctx, server, r)
 	}
+}
+
+// server reaches the server of the session; nil while there is none.
+func (c *Client) server() rpc.Caller {
+	if addr := c.session.Server(); addr != "" {
+		return c.cfg.Servers.At(addr)
+	}
+	return nil
+}
+
+// registered is called whenever a session stands.
+func (c *Client) registered() {
+	c.startup.Do(func() { close(c.started) })
+	c.watcher.Moved()
 }

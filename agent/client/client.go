@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/report"
 	"github.com/steppe-project/steppe/agent/client/session"
 	"github.com/steppe-project/steppe/agent/client/stats"
+	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -67,6 +68,7 @@ type Client struct {
 	nets       *network.Hold  // what allocations have of them
 	place      *network.Place // of the networks
 	catalog    *catalog.Catalog
+	watcher    *watch.Watcher
 	allocs     *alloc.Set
 	reports    *report.Queue
 	session    *session.Session
@@ -167,7 +169,9 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.lease = c.openLease()
 	c.gate = c.openGate()
 	c.nets = network.NewHold(c.networks.Get, c.drivers.Caps)
+	c.watcher = watch.New(watch.Config{Node: msg.NodeProof{NodeID: id, SecretID: secret}, Server: c.server, Logger: c.log})
 	c.allocs = alloc.NewSet(alloc.Deps{
+		Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet),
 		DB: c.store, Drivers: c.drivers, Reports: c.reports, Node: c.board.current, Region: cfg.Region, Base: cfg.AllocDir, Artifacts: cfg.Artifacts,
 		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout, ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()),
 		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Hold: hold.Set{c.nets}, Sweep: driverset.Sweep, Place: driverset.Place, Logger: c.log,
@@ -189,7 +193,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.host = stats.NewHost(cfg.AllocDir, facts.Resources.Cpu.CpuShares)
 	c.session = session.New(session.Config{
 		Servers: cfg.Servers, Node: c.board.Node, Reports: c.reports, Apply: c.allocs.Apply, Confirmed: c.allocs.Confirmed, Guarded: cfg.Guarded,
-		Catalog: c.catalog, Lease: c.lease, Handlers: cfg.Handlers, Registered: func() { c.startup.Do(func() { close(c.started) }) }, Logger: c.log,
+		Catalog: c.catalog, Lease: c.lease, Handlers: cfg.Handlers, Registered: c.registered, Logger: c.log,
 	})
 	c.handle(cfg.Handlers)
 	return nil
@@ -348,6 +352,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.watchDisk, stop)
 	talk.run(c.talk, stop)
 	talk.run(c.catalog.Run, stop)
+	talk.run(c.watcher.Run, stop)
 	talk.run(c.gate.Run, stop)
 	<-ctx.Done()
 	var errs []error

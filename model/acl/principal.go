@@ -3,6 +3,8 @@ package acl
 import (
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/model"
 )
 
 // Kind is how a caller proved who it is.
@@ -48,12 +50,12 @@ const JobVariables = "nomad/jobs"
 
 // MayVariable tells whether the principal has a capability on a variable. A workload reads
 // its own paths below JobVariables. It reads its namespace's other paths until a policy of
-// its job has rules for variables.
+// its job has rules for variables. Registry logins belong to the whole cluster, and need management.
 func (p *Principal) MayVariable(namespace, path string, c Capability) bool {
 	if p.Management {
 		return true
 	}
-	if p.Rules.judge(Namespace, namespace, "", "").denied {
+	if strings.HasPrefix(path, model.RegistryLogins) || p.Rules.judge(Namespace, namespace, "", "").denied {
 		return false
 	}
 	v := p.Rules.judge(Variables, namespace, path, c)

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/hold"
 	"github.com/steppe-project/steppe/agent/client/report"
+	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
@@ -70,6 +71,10 @@ type Deps struct {
 	Withdrawn func(ctx context.Context, allocID string, registrationIDs []string)
 	// Sign has the servers sign an identity of a task.
 	Sign func(context.Context, *msg.IdentityRequest) (*msg.IdentityResponse, error)
+	// Watcher follows variables and services, and gets turns to restart.
+	Watcher *watch.Watcher
+	// RegistryLogin asks the servers for the login for a task's image; nil: there are none.
+	RegistryLogin func(context.Context, *msg.RegistryLoginRequest) (*msg.RegistryLogin, error)
 	// Sweep ends what is left of a task that no driver knows, by its labels.
 	Sweep func(allocID, task string) error
 	// Place makes the control groups that drivers of others expect.

@@ -261,6 +261,8 @@ type Chunk struct {
 	Data []byte
 	Err  string
 	Done bool
+	// VariableKey, in the first chunk of an upload, is the key of the archive's variables, or "none".
+	VariableKey string `msg:",omitempty"`
 }
 
 // SystemGCRequest collects what is over at once, whatever its age.

@@ -1158,16 +1158,34 @@ func (z *CASResponse) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Chunk) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 3
-	// string "Data"
-	o = append(o, 0x83, 0xa4, 0x44, 0x61, 0x74, 0x61)
-	o = msgp.AppendBytes(o, z.Data)
-	// string "Err"
-	o = append(o, 0xa3, 0x45, 0x72, 0x72)
-	o = msgp.AppendString(o, z.Err)
-	// string "Done"
-	o = append(o, 0xa4, 0x44, 0x6f, 0x6e, 0x65)
-	o = msgp.AppendBool(o, z.Done)
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.VariableKey == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Data"
+		o = append(o, 0xa4, 0x44, 0x61, 0x74, 0x61)
+		o = msgp.AppendBytes(o, z.Data)
+		// string "Err"
+		o = append(o, 0xa3, 0x45, 0x72, 0x72)
+		o = msgp.AppendString(o, z.Err)
+		// string "Done"
+		o = append(o, 0xa4, 0x44, 0x6f, 0x6e, 0x65)
+		o = msgp.AppendBool(o, z.Done)
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "VariableKey"
+			o = append(o, 0xab, 0x56, 0x61, 0x72, 0x69, 0x61, 0x62, 0x6c, 0x65, 0x4b, 0x65, 0x79)
+			o = msgp.AppendString(o, z.VariableKey)
+		}
+	}
 	return
 }
 
@@ -1207,6 +1225,12 @@ func (z *Chunk) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Done")
 				return
 			}
+		case "VariableKey":
+			z.VariableKey, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VariableKey")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1221,7 +1245,7 @@ func (z *Chunk) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Chunk) Msgsize() (s int) {
-	s = 1 + 5 + msgp.BytesPrefixSize + len(z.Data) + 4 + msgp.StringPrefixSize + len(z.Err) + 5 + msgp.BoolSize
+	s = 1 + 5 + msgp.BytesPrefixSize + len(z.Data) + 4 + msgp.StringPrefixSize + len(z.Err) + 5 + msgp.BoolSize + 12 + msgp.StringPrefixSize + len(z.VariableKey)
 	return
 }
 

@@ -76,6 +76,8 @@ type ImagePullRequest struct {
 	WriteOptions
 	NodeID string
 	Ref    string
+	// Login is added by the server that hands the request on.
+	Login *RegistryLogin `msg:",omitempty" json:"-"`
 }
 
 // ImagePullReport is how far a pull has come, in bytes; the last one has Image. Total is 0

@@ -1274,20 +1274,46 @@ func (z *ImagePullReport) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *ImagePullRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 3
-	// string "WriteOptions"
-	o = append(o, 0x83, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
-	o, err = z.WriteOptions.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "WriteOptions")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Login == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
-	// string "NodeID"
-	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
-	o = msgp.AppendString(o, z.NodeID)
-	// string "Ref"
-	o = append(o, 0xa3, 0x52, 0x65, 0x66)
-	o = msgp.AppendString(o, z.Ref)
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "WriteOptions"
+		o = append(o, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+		o, err = z.WriteOptions.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "WriteOptions")
+			return
+		}
+		// string "NodeID"
+		o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.NodeID)
+		// string "Ref"
+		o = append(o, 0xa3, 0x52, 0x65, 0x66)
+		o = msgp.AppendString(o, z.Ref)
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Login"
+			o = append(o, 0xa5, 0x4c, 0x6f, 0x67, 0x69, 0x6e)
+			if z.Login == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Login.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Login")
+					return
+				}
+			}
+		}
+	}
 	return
 }
 
@@ -1327,6 +1353,23 @@ func (z *ImagePullRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Ref")
 				return
 			}
+		case "Login":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Login = nil
+			} else {
+				if z.Login == nil {
+					z.Login = new(RegistryLogin)
+				}
+				bts, err = z.Login.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Login")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1341,7 +1384,12 @@ func (z *ImagePullRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ImagePullRequest) Msgsize() (s int) {
-	s = 1 + 13 + z.WriteOptions.Msgsize() + 7 + msgp.StringPrefixSize + len(z.NodeID) + 4 + msgp.StringPrefixSize + len(z.Ref)
+	s = 1 + 13 + z.WriteOptions.Msgsize() + 7 + msgp.StringPrefixSize + len(z.NodeID) + 4 + msgp.StringPrefixSize + len(z.Ref) + 6
+	if z.Login == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Login.Msgsize()
+	}
 	return
 }
 

@@ -205,6 +205,8 @@ func (g *Guard) asItself(ctx context.Context, node string, req any) error {
 		named = r.NodeID
 	case *msg.IdentityRequest:
 		named = r.NodeID
+	case interface{ AskingNode() string }:
+		named = r.AskingNode()
 	case *msg.NodeMayBeginRequest:
 		allocs = r.AllocIDs
 	case *msg.WithdrawnRequest:

@@ -1,0 +1,269 @@
+// Package watch brings variables and services to a node's templates, over one stream to the
+// server of the node's session.
+//
+// Contract and invariants:
+//
+//   - The stream opens with the first query. Servers push changes; nothing polls.
+//   - A value stays while the servers are away, and is never replaced by an older one.
+//   - All values of a message are set before any callback runs.
+//   - Values live in memory only.
+//
+// Example:
+//
+//	h := w.Watch(msg.WatchQuery{AllocID: id, Task: "web", Kind: msg.WatchVariable, Name: path}, wake)
+//	defer h.Close()
+//	value := h.Value() // after each wake
+package watch
+
+import (
+	"context"
+	"log/slog"
+	"reflect"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+// pause paces attempts to reach the servers.
+const pause = 200 * time.Millisecond
+
+var errNoServer = model.Errorf(model.CodeUnavailable, "the node has no session with a server")
+
+// Config is what a Watcher needs.
+type Config struct {
+	Node msg.NodeProof
+	// Server reaches the server of the node's session; nil while there is none.
+	Server func() rpc.Caller
+	Logger *slog.Logger
+}
+
+// Watcher holds the queries of a node. Its methods may be called from any goroutine.
+type Watcher struct {
+	cfg           Config
+	edited, moved chan struct{}
+
+	mu      sync.Mutex
+	last    uint64
+	handles map[uint64]*Handle
+	unsent  map[uint64]bool // ids added or closed since the last message
+}
+
+// Handle is one query.
+type Handle struct {
+	w       *Watcher
+	id      uint64
+	query   msg.WatchQuery
+	changed func()
+	value   *msg.WatchValue // guarded by w.mu
+}
+
+// New makes a Watcher; Run gets its answers.
+func New(cfg Config) *Watcher {
+	return &Watcher{cfg: cfg, edited: make(chan struct{}, 1), moved: make(chan struct{}, 1), handles: map[uint64]*Handle{}, unsent: map[uint64]bool{}}
+}
+
+// Watch follows a query. changed is called after each new value, the first included. It must
+// not block, and may be called once more after Close.
+func (w *Watcher) Watch(q msg.WatchQuery, changed func()) *Handle {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.last++
+	h := &Handle{w: w, id: w.last, query: q, changed: changed}
+	w.handles[h.id], w.unsent[h.id] = h, true
+	signal(w.edited)
+	return h
+}
+
+// Value is the newest answer; nil until there is one.
+func (h *Handle) Value() *msg.WatchValue {
+	h.w.mu.Lock()
+	defer h.w.mu.Unlock()
+	return h.value
+}
+
+// Close ends the query.
+func (h *Handle) Close() {
+	h.w.mu.Lock()
+	defer h.w.mu.Unlock()
+	delete(h.w.handles, h.id)
+	h.w.unsent[h.id] = true
+	signal(h.w.edited)
+}
+
+// Moved says that the node has a new session. The stream follows it: the old server may be
+// cut off from the leader.
+func (w *Watcher) Moved() { signal(w.moved) }
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// Run keeps the stream open until ctx ends.
+func (w *Watcher) Run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		var again <-chan time.Time
+		edited := w.edited
+		if w.rewind() {
+			err := w.stream(ctx)
+			w.cfg.Logger.Debug("the stream of watched values ended", "error", err)
+			again, edited = time.After(pause), nil
+		}
+		select {
+		case <-again:
+		case <-edited:
+		case <-w.moved:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// rewind marks all queries as unsent, and tells whether there are any.
+func (w *Watcher) rewind() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	clear(w.unsent)
+	for id := range w.handles {
+		w.unsent[id] = true
+	}
+	return len(w.handles) > 0
+}
+
+func (w *Watcher) stream(ctx context.Context) error {
+	server := w.cfg.Server()
+	if server == nil {
+		return errNoServer
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		select {
+		case <-w.moved:
+			w.Moved() // Run need not pause
+		case <-ctx.Done():
+		}
+		return errNoServer
+	})
+	g.Go(func() error {
+		st, err := msg.NodeWatch.Open(ctx, server)
+		if err != nil {
+			return err
+		}
+		defer st.Close()
+		g.Go(func() error {
+			for ctx.Err() == nil && st.Send(w.edits()) == nil {
+				select {
+				case <-w.edited:
+				case <-ctx.Done():
+				}
+			}
+			return nil // Recv tells why
+		})
+		for {
+			down, err := st.Recv()
+			if err != nil {
+				return err
+			}
+			for _, h := range w.store(down.Answers) {
+				h.changed()
+			}
+		}
+	})
+	return g.Wait()
+}
+
+func (w *Watcher) edits() *msg.WatchUp {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	up := &msg.WatchUp{NodeProof: w.cfg.Node}
+	for id := range w.unsent {
+		if h := w.handles[id]; h != nil {
+			up.Add = append(up.Add, msg.WatchAdd{ID: id, Query: h.query})
+		} else {
+			up.Drop = append(up.Drop, id)
+		}
+	}
+	clear(w.unsent)
+	return up
+}
+
+// store keeps the answers, and returns the handles whose value changed.
+func (w *Watcher) store(answers []msg.WatchAnswer) (changed []*Handle) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, a := range answers {
+		h := w.handles[a.ID]
+		if h == nil || a.Failed && h.value != nil || reflect.DeepEqual(h.value, a.Value) {
+			continue
+		}
+		h.value, changed = a.Value, append(changed, h)
+	}
+	return changed
+}
+
+// RestartTurn waits until the allocation may restart tasks, also while the servers are away.
+// The turn lasts until done is called; ctx bounds only the wait.
+func (w *Watcher) RestartTurn(ctx context.Context, allocID string) (done func(), err error) {
+	held, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	answer := make(chan error, 1)
+	var wg sync.WaitGroup
+	wg.Go(func() { w.holdTurn(held, allocID, answer) })
+	done = func() { cancel(); wg.Wait() }
+	select {
+	case err = <-answer:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
+		done()
+	}
+	return done, err
+}
+
+// holdTurn gets a turn, and claims it from each new leader until ctx ends.
+func (w *Watcher) holdTurn(ctx context.Context, allocID string, answer chan<- error) {
+	for held := false; ctx.Err() == nil; {
+		err := w.askTurn(ctx, &msg.RestartTurnRequest{NodeProof: w.cfg.Node, AllocID: allocID, Held: held}, func() {
+			if !held {
+				held = true
+				answer <- nil
+			}
+		})
+		if model.CodeOf(err) == model.CodeDenied {
+			if !held {
+				answer <- err
+			}
+			return
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (w *Watcher) askTurn(ctx context.Context, r *msg.RestartTurnRequest, granted func()) error {
+	server := w.cfg.Server()
+	if server == nil {
+		return errNoServer
+	}
+	st, err := msg.RestartTurn.Open(ctx, server)
+	if err != nil {
+		return err
+	}
+	defer st.Close()
+	_ = st.Send(r) // Recv tells why
+	for {
+		if _, err := st.Recv(); err != nil {
+			return err
+		}
+		granted()
+	}
+}

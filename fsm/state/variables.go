@@ -1,0 +1,56 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// The tables of variables.
+const (
+	TableVariables   Table = "variables"
+	TableVariableKey Table = "variable_key"
+)
+
+var (
+	variableSchema = declare(schema[model.SealedVariable]{
+		name: TableVariables, section: 47,
+		key:     func(v *model.SealedVariable) string { return v.Namespace + "/" + v.Path },
+		indexes: []index[model.SealedVariable]{{order: func(a, b *model.SealedVariable) int { return comparePair(a.Namespace, a.Path, b.Namespace, b.Path) }}},
+	})
+	variableKeySchema = declare(keyed(TableVariableKey, 48, func(*model.VariableKey) string { return "key" }))
+)
+
+// TopicVariable is one variable, whether it exists or not.
+func TopicVariable(namespace, path string) Topic { return TopicKey(TableVariables, namespace+"/"+path) }
+
+// Variable returns a variable, or nil.
+func (s *Snapshot) Variable(namespace, path string) *model.SealedVariable {
+	return variableSchema.tree(s, byKey).Get(func(v *model.SealedVariable) int { return comparePair(v.Namespace, v.Path, namespace, path) })
+}
+
+// Variables yields variables by namespace and path.
+func (s *Snapshot) Variables(r Range) iter.Seq[*model.SealedVariable] {
+	var in, from func(*model.SealedVariable) int
+	if !r.all() {
+		in = func(v *model.SealedVariable) int {
+			return cmp.Or(strings.Compare(v.Namespace, r.Namespace), comparePrefix(v.Path, r.Prefix))
+		}
+	}
+	if r.From != (Key{}) {
+		from = func(v *model.SealedVariable) int {
+			return comparePair(v.Namespace, v.Path, r.From.Namespace, r.From.ID)
+		}
+	}
+	return filter(variableSchema.tree(s, byKey).Scan(in, from, r.Reverse), func(v *model.SealedVariable) bool { return strings.HasPrefix(v.Path, r.Prefix) })
+}
+
+// VariableKeyID names the key of all variables; "" before there is one.
+func (s *Snapshot) VariableKeyID() string {
+	if k := variableKeySchema.get(s, "key"); k != nil {
+		return k.ID
+	}
+	return ""
+}

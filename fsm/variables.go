@@ -1,0 +1,115 @@
+package fsm
+
+import (
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// The kinds of variables.
+const (
+	KindPutVariable    Kind = 130
+	KindDeleteVariable Kind = 131
+	KindUseVariableKey Kind = 132
+)
+
+// VariableResult is the variable without its items. With Conflict the check-index did not
+// match, and nothing was changed.
+type VariableResult struct {
+	Variable model.Variable
+	Conflict bool
+}
+
+func variableResult() result { return new(VariableResult) }
+
+// checkVariable compares a variable's ModifyIndex, 0 for a missing one, with cas.
+func (x *tx) checkVariable(namespace, path string, cas *uint64) (*model.SealedVariable, *VariableResult) {
+	now, out := x.Variable(namespace, path), &VariableResult{Variable: model.Variable{Namespace: namespace, Path: path}}
+	if now != nil {
+		out.Variable = now.Variable
+	}
+	out.Conflict = cas != nil && *cas != out.Variable.ModifyIndex
+	return now, out
+}
+
+// PutVariable creates or replaces a variable. Fails with invalid for a missing namespace,
+// and with unavailable when the key has changed. Value: *VariableResult.
+type PutVariable struct {
+	Namespace, Path string
+	KeyID           string
+	Data            []byte
+	CAS             *uint64
+	// SameAs is the ModifyIndex at which the leader saw equal items. Apply cannot compare them.
+	SameAs uint64
+}
+
+// Kind is KindPutVariable.
+func (*PutVariable) Kind() Kind { return KindPutVariable }
+
+func (c *PutVariable) apart() string { return "variable " + c.Namespace + " " + c.Path }
+
+func (c *PutVariable) apply(x *tx) (result, error) {
+	if x.Txn.Namespace(c.Namespace) == nil {
+		return nil, model.Errorf(model.CodeInvalid, "variable %q is in nonexistent namespace %q", c.Path, c.Namespace)
+	}
+	if c.KeyID != x.VariableKeyID() {
+		return nil, model.Errorf(model.CodeUnavailable, "the key of variables changed during the write; try again")
+	}
+	now, out := x.checkVariable(c.Namespace, c.Path, c.CAS)
+	if out.Conflict || now != nil && now.ModifyIndex == c.SameAs {
+		return out, nil
+	}
+	v := &out.Variable
+	if v.ModifyIndex, v.ModifyTime = x.index, x.time; now == nil {
+		v.CreateIndex, v.CreateTime = x.index, x.time
+	}
+	x.Put(&model.SealedVariable{Variable: *v, KeyID: c.KeyID, Data: c.Data})
+	return out, nil
+}
+
+// DeleteVariable removes a variable, if it exists. Value: *VariableResult.
+type DeleteVariable struct {
+	Namespace, Path string
+	CAS             *uint64
+}
+
+// Kind is KindDeleteVariable.
+func (*DeleteVariable) Kind() Kind { return KindDeleteVariable }
+
+func (c *DeleteVariable) apart() string { return "variable " + c.Namespace + " " + c.Path }
+
+func (c *DeleteVariable) apply(x *tx) (result, error) {
+	now, out := x.checkVariable(c.Namespace, c.Path, c.CAS)
+	if now != nil && !out.Conflict {
+		x.Delete(now)
+	}
+	return out, nil
+}
+
+// UseVariableKey names the cluster's key. Fails with unavailable while variables exist, or
+// when the present key is not Replaces. No value.
+type UseVariableKey struct{ ID, Replaces string }
+
+// Kind is KindUseVariableKey.
+func (*UseVariableKey) Kind() Kind { return KindUseVariableKey }
+
+func (c *UseVariableKey) apply(x *tx) (result, error) {
+	if x.VariableKeyID() != c.Replaces || x.Count(state.TableVariables) > 0 {
+		return nil, model.Errorf(model.CodeUnavailable, "the cluster got a key of variables meanwhile; try again")
+	}
+	x.Put(&model.VariableKey{ID: c.ID})
+	return nil, nil
+}
+
+// KeepVariableKey lays the running cluster's key over a state without variables that is being
+// restored, so that the operator's copy of the key stays good. It tells whether it did.
+func KeepVariableKey(scratch *state.Store, ours *state.Snapshot) bool {
+	theirs, id := scratch.Snapshot(), ours.VariableKeyID()
+	if id == "" || theirs.Count(state.TableVariables) > 0 || theirs.FeatureLevel() < feature.Variables {
+		return false
+	}
+	x := scratch.Begin(theirs.Index())
+	x.Put(&model.VariableKey{ID: id})
+	x.Publish()
+	return true
+}

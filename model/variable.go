@@ -1,0 +1,97 @@
+package model
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// Limits of a variable. The size is that of all keys and values together.
+const (
+	MaxVariableBytes = 1 << 20
+	MaxVariablePath  = 128
+)
+
+// RegistryLogins is the path, in the default namespace, below which the cluster's registry
+// logins are kept. Only management tokens reach it.
+const RegistryLogins = "steppe/registries/"
+
+// Variable is named values under a path. Times are unix nanoseconds.
+type Variable struct {
+	Namespace   string
+	Path        string
+	CreateIndex uint64
+	ModifyIndex uint64
+	CreateTime  int64
+	ModifyTime  int64
+	Items       map[string]string `json:",omitempty"`
+}
+
+// SealedVariable is a variable as the log and the state hold it: Items is nil, and Data is
+// their ciphertext.
+type SealedVariable struct {
+	Variable
+	KeyID string
+	Data  []byte
+}
+
+// VariableKey names the key that seals all variables. The key itself is never in the state.
+type VariableKey struct{ ID string }
+
+var variablePath = regexp.MustCompile(`^[a-zA-Z0-9_~./-]+$`)
+
+// ValidateVariablePath refuses a path that no variable can have.
+func ValidateVariablePath(path string) error {
+	parts := strings.Split(path, "/")
+	switch {
+	case path == "":
+		return Errorf(CodeInvalid, "missing variable path")
+	case len(path) > MaxVariablePath:
+		return Errorf(CodeInvalid, "invalid path: it has %d bytes, and the limit is %d", len(path), MaxVariablePath)
+	case !variablePath.MatchString(path):
+		return Errorf(CodeInvalid, "invalid path %q: use letters, digits and - _ ~ . /", path)
+	case slices.ContainsFunc(parts, func(p string) bool { return p == "" || p == "." || p == ".." }):
+		return Errorf(CodeInvalid, `invalid path %q: no part between slashes may be empty, "." or ".."`, path)
+	case parts[0] != "nomad", len(parts) > 1 && parts[1] == "jobs", len(parts) == 3 && parts[1] == "job-templates":
+		return nil
+	}
+	return Errorf(CodeInvalid, `invalid path %q: "nomad" is reserved, except for nomad/jobs, what is below that, and nomad/job-templates/NAME`, path)
+}
+
+// Validate refuses a variable that cannot be stored. The error holds no value.
+func (v *Variable) Validate() error {
+	if err := ValidateVariablePath(v.Path); err != nil {
+		return err
+	}
+	size := 0
+	for _, key := range slices.Sorted(maps.Keys(v.Items)) {
+		if key == "" {
+			return Errorf(CodeInvalid, "variable %q has an item without a key", v.Path)
+		}
+		if !utf8.ValidString(key) || !utf8.ValidString(v.Items[key]) {
+			return Errorf(CodeInvalid, "variable %q: item %q is not UTF-8 text: convert it, or store it as base64 and use base64Decode in the template", v.Path, key)
+		}
+		size += len(key) + len(v.Items[key])
+	}
+	switch {
+	case v.Namespace == AllNamespaces:
+		return Errorf(CodeInvalid, `variable %q needs one namespace, not "*"`, v.Path)
+	case len(v.Items) == 0:
+		return Errorf(CodeInvalid, "variable missing required Items object: give %q at least one key and value", v.Path)
+	case size > MaxVariableBytes:
+		return Errorf(CodeInvalid, "variable %q has %d bytes, and the limit is %d (1 MiB): split it, or use an artifact", v.Path, size, MaxVariableBytes)
+	case strings.HasPrefix(v.Path, RegistryLogins) && (v.Namespace != DefaultNamespace || v.Items["username"] == "" || v.Items["password"] == ""):
+		return Errorf(CodeInvalid, "%s is reserved for registry logins, with a username and a password in the default namespace: use steppe registry login", RegistryLogins)
+	}
+	return nil
+}
+
+// A path has no colons or brackets, and a host name has no ~ or _.
+var hostInPath = strings.NewReplacer(":", "~", "[", "_", "]", "_")
+
+// RegistryLoginPath is the path of the login for a registry, "host[:port]".
+func RegistryLoginPath(host string) string {
+	return RegistryLogins + hostInPath.Replace(strings.ToLower(host))
+}
