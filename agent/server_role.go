@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/auth"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -119,7 +120,7 @@ func (a *Agent) newServer() error {
 
 // checkState loads a state into nowhere: a snapshot that cannot be loaded, or is another
 // region's, is refused before anything is replaced.
-func (a *Agent) checkState(r io.Reader) error {
+func (a *Agent) checkState(ctx context.Context, r io.Reader) error {
 	s := state.New()
 	if err := fsm.NewAt(s, understood()).Restore(r); err != nil {
 		return err
@@ -129,17 +130,21 @@ func (a *Agent) checkState(r io.Reader) error {
 			return model.Errorf(model.CodeInvalid, "the snapshot is of region %q, as its job %q tells, and this is region %q", j.Region, j.ID, a.cfg.Region)
 		}
 	}
-	return nil
+	return a.srv.server.Secrets().CheckSnapshot(ctx, s.Snapshot())
 }
 
 // adoptState puts the state of another cluster on hold: that cluster may still run the
 // same jobs. The hold is part of the restored state, so no leader sees one without the other.
-func (a *Agent) adoptState(r io.Reader) (io.WriterTo, error) {
+func (a *Agent) adoptState(ctx context.Context, r io.Reader) (io.WriterTo, error) {
 	s := state.New()
 	if err := fsm.NewAt(s, understood()).Restore(r); err != nil {
 		return nil, err
 	}
+	if err := a.srv.server.Secrets().AdoptSnapshot(ctx, s.Snapshot()); err != nil {
+		return nil, err
+	}
 	kept := state.KeepAccess(s, a.srv.store.Snapshot()) // an old snapshot must not open the cluster
+	kept = fsm.KeepVariableKey(s, a.srv.store.Snapshot()) || kept
 	if a.cert.own.Load() != nil {
 		fsm.KeepTrust(s, a.srv.store.Snapshot())
 		kept = true
@@ -172,7 +177,7 @@ func (a *Agent) serverConfig() server.Config {
 		ID: a.id, Addr: a.ends.rpc.advertise, Region: a.cfg.Region, Schedulers: schedulers,
 		LeaseTTL:    config.Duration(s.MinHeartbeatTTL) + config.Duration(s.HeartbeatGrace),
 		Understands: understood(), Initial: initialSettings(a.cfg), ServiceRange: s.ServiceRange, Issuer: s.OIDCIssuer,
-		ACL: accessConfig(a.cfg, a.guarded.IsSet()),
+		ACL: accessConfig(a.cfg, a.guarded.IsSet()), KeyDir: filepath.Join(a.dir.Path(), trust.KeysDir),
 		GC: control.GCConfig{
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),
 			BatchEval: config.Duration(s.BatchEvalGCThreshold), Job: config.Duration(s.JobGCThreshold),

@@ -453,16 +453,16 @@ func (c Cluster) SaveSnapshot(ctx context.Context, stale bool) (io.ReadCloser, e
 
 // RestoreSnapshot replaces the state by an archive's.
 func (c Cluster) RestoreSnapshot(ctx context.Context, archive io.Reader) error {
-	return c.upload(ctx, "/v1/operator/snapshot", archive)
+	return c.RestoreSnapshotWithKey(ctx, archive, "")
 }
 
 // VerifySnapshot checks an archive as RestoreSnapshot does, and changes nothing.
 func (c Cluster) VerifySnapshot(ctx context.Context, archive io.Reader) error {
-	return c.upload(ctx, "/v1/operator/snapshot/verify", archive)
+	return c.VerifySnapshotWithKey(ctx, archive, "")
 }
 
-func (c Cluster) upload(ctx context.Context, path string, archive io.Reader) error {
-	resp, err := c.c.Do(ctx, http.MethodPut, path, nil, archive)
+func (c Cluster) upload(ctx context.Context, path string, archive io.Reader, key string) error {
+	resp, err := c.c.Do(ctx, http.MethodPut, path, &Query{Header: http.Header{VariableKeyHeader: {key}}}, archive)
 	if err != nil {
 		return err
 	}

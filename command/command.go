@@ -32,6 +32,7 @@ import (
 	"github.com/steppe-project/steppe/command/server"
 	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/system"
+	"github.com/steppe-project/steppe/command/variable"
 	"github.com/steppe-project/steppe/command/whatif"
 )
 
@@ -60,6 +61,7 @@ func Tree() []*base.Command {
 		job.RunAny, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("start", job.Start), short("validate", job.Validate),
 		short("logs", alloc.Logs), short("exec", alloc.Exec),
 	}
+	list = append(list, variable.Commands()...)
 	list = append(list, access.Commands()...)
 	slices.SortFunc(list, func(a, b *base.Command) int { return strings.Compare(a.Name, b.Name) })
 	return list

@@ -261,7 +261,7 @@ func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, e
 		return ArchiveMeta{}, errNotLeader
 	}
 	return h.unpack(ctx, r, func(meta ArchiveMeta, state *os.File) error {
-		size, err := h.adopt(state)
+		size, err := h.adopt(ctx, state)
 		if err != nil {
 			return err
 		}
@@ -275,12 +275,12 @@ func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, e
 }
 
 // adopt lets Config.Adopt replace the state in a spool file, and returns where it ends.
-func (h *Host) adopt(spool *os.File) (size int64, err error) {
+func (h *Host) adopt(ctx context.Context, spool *os.File) (size int64, err error) {
 	const header = int64(headerBytes)
 	if size, err = spool.Seek(0, io.SeekEnd); err != nil || h.cfg.Adopt == nil {
 		return size, err
 	}
-	state, err := h.cfg.Adopt(io.NewSectionReader(spool, header, size-header))
+	state, err := h.cfg.Adopt(ctx, io.NewSectionReader(spool, header, size-header))
 	if err != nil || state == nil {
 		return size, err
 	}
@@ -314,7 +314,7 @@ func (h *Host) unpack(ctx context.Context, r io.Reader, use func(meta ArchiveMet
 		if _, err := spool.Seek(int64(headerBytes), io.SeekStart); err != nil {
 			return meta, fmt.Errorf("restore: %w", err)
 		}
-		if err := h.cfg.CheckState(spool); err != nil {
+		if err := h.cfg.CheckState(ctx, spool); err != nil {
 			return meta, badArchive("its state cannot be loaded", err)
 		}
 	}

@@ -85,7 +85,7 @@ func TestArchiveRoundTrip(t *testing.T) {
 func TestRestoreRefusesStateThatCannotBeLoaded(t *testing.T) {
 	archive, _ := archiveOf(t, 3)
 	m := startAlone(t, "", func(c *Config) {
-		c.CheckState = func(r io.Reader) error {
+		c.CheckState = func(_ context.Context, r io.Reader) error {
 			if err := new(ledger).Restore(r); err != nil {
 				return err
 			}

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"time"
@@ -123,10 +124,10 @@ type Config struct {
 	Machine Machine
 	// CheckState, when set, tries to load a state before an operator's snapshot
 	// replaces the cluster's with it: loading must not fail half way then.
-	CheckState func(r io.Reader) error
+	CheckState func(ctx context.Context, r io.Reader) error
 	// Adopt, when set, reads the state of an operator's snapshot and returns the state
 	// to restore in its place; nil restores it as it is.
-	Adopt func(r io.Reader) (io.WriterTo, error)
+	Adopt func(ctx context.Context, r io.Reader) (io.WriterTo, error)
 	// Deleted, when set, estimates the bytes deleted from the state so far.
 	Deleted func() int64
 	// Probe has the disk written to regularly, so that an idle server notices a hang, too.

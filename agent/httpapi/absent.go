@@ -111,11 +111,8 @@ func (s *Server) volumeRoutes() []Route {
 // laterRoutes are what later versions have.
 func (s *Server) laterRoutes() []Route {
 	empty := (*request).emptyList
-	variables := later("variables are")
 	return []Route{
 		get("/v1/job/{id}/actions", "No actions yet.", empty),
-		get("/v1/vars", "No variables yet.", empty),
-		get("/v1/var/{path...}", "No variables yet.", missing("variable")).with(http.MethodPut, variables).with(http.MethodDelete, variables),
 		get("/v1/client/allocation/{alloc}/snapshot", "Later.", later("moving an allocation's data is")),
 		put("/v1/acl/identity/client-introduction-token", "Clients join with join tokens.", later("clients join with steppe join and a join token; introduction tokens are")),
 		every("/v1/client/identity", "Later.", later("identities of nodes are")),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -69,7 +70,7 @@ func (s *Server) upload(q *request, to rpc.StreamMethod[msg.Chunk, msg.WriteMeta
 		return nil, err
 	}
 	defer st.Close()
-	if err := sendArchive(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes)); err != nil {
+	if err := sendArchive(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes), q.r.Header.Get(api.VariableKeyHeader)); err != nil {
 		return nil, bad("the snapshot ended early, nothing was restored: %v", err)
 	}
 	_ = st.CloseSend()
@@ -98,15 +99,15 @@ type archiveSender interface{ Send(*msg.Chunk) error }
 
 // sendArchive streams a snapshot archive to a server. The server discards an archive whose last
 // chunk is not Done. Only read errors are returned: the server's reply explains a failed send.
-func sendArchive(to archiveSender, r io.Reader) error {
-	for {
+func sendArchive(to archiveSender, r io.Reader, key string) error {
+	for ; ; key = "" {
 		buf := make([]byte, archiveChunkBytes) // a sent one may be shared with the receiver
 		n, err := io.ReadFull(r, buf)
 		end := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if err != nil && !end {
 			return err
 		}
-		if to.Send(&msg.Chunk{Data: buf[:n], Done: end}) != nil || end {
+		if to.Send(&msg.Chunk{Data: buf[:n], Done: end, VariableKey: key}) != nil || end {
 			return nil
 		}
 	}

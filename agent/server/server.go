@@ -51,6 +51,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/query"
 	"github.com/steppe-project/steppe/agent/server/route"
+	"github.com/steppe-project/steppe/agent/server/secrets"
 	"github.com/steppe-project/steppe/agent/server/session"
 	"github.com/steppe-project/steppe/agent/server/whatif"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -80,6 +81,8 @@ type Config struct {
 	ServiceRange string
 	// Issuer is named in the identities of tasks; it may be empty.
 	Issuer string
+	// KeyDir holds the key of the variables; "" keeps it in memory.
+	KeyDir string
 	// ACL holds the settings of access control.
 	ACL access.Config
 	// GC holds the ages for garbage collection; zero fields mean the defaults.
@@ -144,6 +147,7 @@ type Server struct {
 	autopilot *autopilot.Autopilot
 	features  *features.Desk
 	access    *access.Desk
+	secrets   *secrets.Desk
 	worlds    *whatif.Source
 	metrics   *metrics
 
@@ -180,6 +184,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		Store: deps.Store, Proposer: deps.Host, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
 		Federated: func() bool { return len(deps.Federated()) > 0 },
 	})
+	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Reach: s.reachPeer, Logger: deps.Logger})
 	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
 	s.catalog = catalog.NewFeed(deps.Store)
 	s.hub = session.New(session.Config{
@@ -217,9 +222,9 @@ func (s *Server) register() {
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 	}).Register(srv)
-	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}}).Register(srv)
+	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets}).Register(srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)
-	route.New(route.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels}).Register(srv)
+	route.New(route.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.secrets.Login}).Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
 		Reach: s.reach, Caller: srv.Caller(),
@@ -227,6 +232,7 @@ func (s *Server) register() {
 	(&enroll.Desk{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Reach: s.reach}).Register(srv)
 	s.features.Register(srv)
 	s.access.Register(srv)
+	s.secrets.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
 	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Now: d.Now}).Sign)
 	s.hub.Register(srv)
@@ -266,6 +272,7 @@ func (s *Server) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.hub.Run(ctx) })
 	g.Go(func() error { return s.catalog.Run(ctx) })
+	g.Go(func() error { return s.secrets.Run(ctx) })
 	g.Go(func() error { s.returnMemory(ctx); return nil })
 	g.Go(func() error { return s.terms(ctx) })
 	err := g.Wait()
@@ -321,3 +328,16 @@ func (s *Server) otherServers() []rpc.Caller {
 	}
 	return out
 }
+
+// reachPeer calls another member of Raft. Gossip knows a changed address first.
+func (s *Server) reachPeer(peer consensus.Server) rpc.Caller {
+	for _, m := range s.deps.Members() {
+		if m.ID == peer.ID && m.Meta.Server && m.Status == gossip.StatusAlive {
+			return s.reach(m)
+		}
+	}
+	return s.deps.Pool.At(peer.Addr)
+}
+
+// Secrets holds the key of the variables, which a restore needs.
+func (s *Server) Secrets() *secrets.Desk { return s.secrets }

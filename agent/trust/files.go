@@ -40,7 +40,9 @@ const (
 	AgentFile = "cluster-agent.pem" // certificate, authority and key: they change together
 	joinFile  = "cluster-join.pem"  // the key of a join that is not finished
 	stageFile = "trust-stage"
-	keysDir   = "server/keys"
+
+	// KeysDir holds the server keys, below the data directory.
+	KeysDir = "server/keys"
 
 	// AuthorityKey is the name of the authority among the server keys.
 	AuthorityKey = "authority"
@@ -146,7 +148,7 @@ func (d Dir) Accept(g *Grant, stage port.Stage) error {
 
 // Authority reads the authority with its key; nil on a client.
 func (d Dir) Authority() (*authority.Own, error) {
-	name := filepath.Join(keysDir, AuthorityKey)
+	name := filepath.Join(KeysDir, AuthorityKey)
 	text, err := d.read(name)
 	if text == nil {
 		return nil, err
@@ -164,11 +166,11 @@ func keyName(name string) bool {
 
 // ServerKeys reads the keys that only servers hold, by name.
 func (d Dir) ServerKeys() (map[string][]byte, error) {
-	files, err := os.ReadDir(d.Path(keysDir))
+	files, err := os.ReadDir(d.Path(KeysDir))
 	keys := map[string][]byte{}
 	for _, f := range files {
 		if err == nil && keyName(f.Name()) {
-			keys[f.Name()], err = d.read(filepath.Join(keysDir, f.Name()))
+			keys[f.Name()], err = d.read(filepath.Join(KeysDir, f.Name()))
 		}
 	}
 	return keys, err
@@ -180,11 +182,11 @@ func (d Dir) AddServerKeys(keys map[string][]byte) error {
 		if !keyName(name) {
 			return fmt.Errorf("%q is no name of a server key", name)
 		}
-		file := filepath.Join(keysDir, name)
+		file := filepath.Join(KeysDir, name)
 		if old, _ := d.read(file); old != nil && !bytes.Equal(old, key) {
 			return fmt.Errorf("%s differs from the other servers' key of that name: move it away to take theirs", d.Path(file))
 		}
-		if err := errors.Join(durable.MkdirAll(d.Path(keysDir), 0o700), d.write(file, key, 0o600)); err != nil {
+		if err := errors.Join(durable.MkdirAll(d.Path(KeysDir), 0o700), d.write(file, key, 0o600)); err != nil {
 			return err
 		}
 	}

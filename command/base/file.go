@@ -4,7 +4,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 
+	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -27,6 +30,16 @@ func (o *IO) ReadFile(path string, most int64) ([]byte, error) {
 		return nil, model.Errorf(model.CodeInvalid, "%s is larger than the limit of %s", path, Bytes(most))
 	}
 	return src, nil
+}
+
+// ReadKey reads the key of the variables from a file, or from standard input for "-".
+func (o *IO) ReadKey(path string) (string, error) {
+	src, err := o.ReadFile(path, 4<<10)
+	key := strings.TrimSpace(string(textfile.Decode(src)))
+	if err == nil && !regexp.MustCompile(`^steppe-[\w-]+$`).MatchString(key) {
+		err = model.Errorf(model.CodeInvalid, "%s does not hold the one line that steppe var key export writes", path)
+	}
+	return key, err
 }
 
 // WriteNew writes a file that does not exist yet.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 )
@@ -14,7 +15,7 @@ import (
 // SnapshotSave is "operator snapshot save".
 var SnapshotSave = &base.Command{
 	Name: "operator snapshot save", Synopsis: "Save the cluster's state to a file", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "The archive is verified after it was written, and a file that exists is replaced only then. It holds the whole state: keep it as safe as that.",
+	Long:    "The archive is verified after it was written, and a file that exists is replaced only then. It holds the whole state: keep it as safe as that. Variables in it are encrypted, and their key is not in it: see var key export.",
 	Example: "steppe operator snapshot save backup.snap",
 	New:     func() base.Runner { return &snapshotSave{} },
 }
@@ -34,6 +35,8 @@ func (*snapshotSave) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	o.Say("Wrote %s (%s)", args[0], base.Bytes(n))
+	// A token for backups may not see the variables, so this is said whether there are any or not.
+	o.Say("The key of the variables is not in the file. A restore on other servers needs it: steppe var key export FILE")
 	return nil
 }
 
@@ -72,12 +75,10 @@ var SnapshotRestore = &base.Command{
 	New:     func() base.Runner { return &snapshotRestore{} },
 }
 
-type snapshotRestore struct{}
+type snapshotRestore struct{ keyOptions }
 
-func (*snapshotRestore) Flags(*flag.FlagSet) {}
-
-func (*snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) error {
-	if err := withArchive(args[0], func(r io.Reader) error { return o.Client.Cluster().RestoreSnapshot(ctx, r) }); err != nil {
+func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) error {
+	if err := s.upload(ctx, o, args[0], o.Client.Cluster().RestoreSnapshotWithKey); err != nil {
 		return err
 	}
 	o.Say("Restored the state of %s", args[0])
@@ -107,6 +108,33 @@ func (*snapshotRelease) Run(ctx context.Context, o *base.IO, _ []string) error {
 	return err
 }
 
+// keyOptions give the key of a snapshot's variables.
+type keyOptions struct {
+	file    string
+	without bool
+}
+
+func (k *keyOptions) Flags(fs *flag.FlagSet) {
+	fs.StringVar(&k.file, "key", "", "The `file` that var key export wrote on the snapshot's cluster; - is standard input. Variables of another cluster need it.")
+	fs.BoolVar(&k.without, "without-key", false, "Do without that key. The variables cannot be read until var key import gives it.")
+}
+
+func (k *keyOptions) upload(ctx context.Context, o *base.IO, path string, send func(context.Context, io.Reader, string) error) (err error) {
+	key := ""
+	switch {
+	case k.without && k.file != "":
+		err = model.Errorf(model.CodeInvalid, "-key and -without-key exclude each other")
+	case k.without:
+		key = api.NoVariableKey
+	case k.file != "":
+		key, err = o.ReadKey(k.file)
+	}
+	if err != nil {
+		return err
+	}
+	return withArchive(path, func(r io.Reader) error { return send(ctx, r, key) })
+}
+
 // withArchive has a file used whose checksums are right.
 func withArchive(path string, use func(r io.Reader) error) error {
 	f, err := os.Open(path)
@@ -131,12 +159,10 @@ var SnapshotVerify = &base.Command{
 	New:     func() base.Runner { return &snapshotVerify{} },
 }
 
-type snapshotVerify struct{}
+type snapshotVerify struct{ keyOptions }
 
-func (*snapshotVerify) Flags(*flag.FlagSet) {}
-
-func (*snapshotVerify) Run(ctx context.Context, o *base.IO, args []string) error {
-	if err := withArchive(args[0], func(r io.Reader) error { return o.Client.Cluster().VerifySnapshot(ctx, r) }); err != nil {
+func (s *snapshotVerify) Run(ctx context.Context, o *base.IO, args []string) error {
+	if err := s.upload(ctx, o, args[0], o.Client.Cluster().VerifySnapshotWithKey); err != nil {
 		return err
 	}
 	o.Say("%s can be restored here", args[0])

@@ -69,6 +69,14 @@ func BadEncoding(name string, src []byte) hcl.Diagnostics {
 	return firstBadByte(name, src)
 }
 
+// ExactJSON tells whether JSON decodes without a character being replaced: it is UTF-8, and
+// has no half of a surrogate pair.
+func ExactJSON(src []byte) bool {
+	const half = len(`\ud800`)
+	escapes := regexp.MustCompile(`\\(?i:\\|ud[89ab]..\\ud[c-f]..|ud[89a-f]..)`)
+	return utf8.Valid(src) && !slices.ContainsFunc(escapes.FindAll(src, -1), func(e []byte) bool { return len(e) == half })
+}
+
 func firstBadByte(name string, src []byte) hcl.Diagnostics {
 	for at := 0; at < len(src); {
 		r, size := utf8.DecodeRune(src[at:])

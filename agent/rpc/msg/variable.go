@@ -63,7 +63,7 @@ type VariableResponse struct {
 // VariableKeyRequest carries a key as text; an export has none.
 type VariableKeyRequest struct {
 	WriteOptions
-	Key string
+	Secret string // the audit log would record a field named Key
 }
 
 // VariableKeyResponse is the cluster's key; an import gets only the ID.

@@ -420,9 +420,9 @@ func (z *VariableKeyRequest) MarshalMsg(b []byte) (o []byte, err error) {
 		err = msgp.WrapError(err, "WriteOptions")
 		return
 	}
-	// string "Key"
-	o = append(o, 0xa3, 0x4b, 0x65, 0x79)
-	o = msgp.AppendString(o, z.Key)
+	// string "Secret"
+	o = append(o, 0xa6, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74)
+	o = msgp.AppendString(o, z.Secret)
 	return
 }
 
@@ -450,10 +450,10 @@ func (z *VariableKeyRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "WriteOptions")
 				return
 			}
-		case "Key":
-			z.Key, bts, err = msgp.ReadStringBytes(bts)
+		case "Secret":
+			z.Secret, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
-				err = msgp.WrapError(err, "Key")
+				err = msgp.WrapError(err, "Secret")
 				return
 			}
 		default:
@@ -470,7 +470,7 @@ func (z *VariableKeyRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *VariableKeyRequest) Msgsize() (s int) {
-	s = 1 + 13 + z.WriteOptions.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Key)
+	s = 1 + 13 + z.WriteOptions.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Secret)
 	return
 }
 

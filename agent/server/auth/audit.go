@@ -80,7 +80,7 @@ func clip(text string) string { return text[:min(len(text), maxText)] }
 
 // naming are the only fields of a request that reach the log; holding those that are looked into.
 var (
-	naming  = strings.Fields("Namespace ID IDs Name Names JobID AllocID NodeID DeploymentID AccessorID Group Task TaskName Port Signal Tag Op Noun Key Address Eligibility AuthMethodName")
+	naming  = strings.Fields("Namespace ID IDs Name Names JobID AllocID NodeID DeploymentID AccessorID Group Task TaskName Port Signal Tag Op Noun Key Address Eligibility AuthMethodName Path")
 	holding = strings.Fields("WriteOptions Job Pool Tenant Quota Policy Role Token Method Binding Row Login")
 	fields  sync.Map // of a type, those that are naming or holding
 )

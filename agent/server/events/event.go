@@ -48,6 +48,8 @@ func of(c *state.Change) (model.Event, bool) {
 				FilterKeys: []string{d.JobID}, Index: c.Index, Payload: map[string]any{"Deployment": d},
 			}, true
 		}
+	case state.TableVariables:
+		return ofVariable(c), true
 	case state.TableNodePools:
 		return ofPool(c)
 	case state.TableRegistrations:
@@ -74,6 +76,18 @@ func ofACL(c *state.Change) (model.Event, bool) {
 		e.FilterKeys = []string{row.Binding.AuthMethod}
 	}
 	return e, topic != ""
+}
+
+const topicVariable = "Variable"
+
+// ofVariable has neither items nor their ciphertext.
+func ofVariable(c *state.Change) model.Event {
+	kind, row := "VariableUpserted", c.After
+	if row == nil {
+		kind, row = "VariableDeleted", c.Before
+	}
+	v := &row.(*model.SealedVariable).Variable
+	return model.Event{Topic: topicVariable, Type: kind, Key: v.Path, Namespace: v.Namespace, Index: c.Index, Payload: map[string]any{"Variable": v}}
 }
 
 func ofJob(c *state.Change) (model.Event, bool) {

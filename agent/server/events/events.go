@@ -50,7 +50,7 @@ const (
 // tables are those whose changes are events.
 var tables = []state.Table{
 	state.TableJobs, state.TableAllocs, state.TableEvals, state.TableNodes, state.TableDeployments, state.TableNodePools, state.TableRegistrations,
-	state.TableACLPolicies, state.TableACLRoles, state.TableACLTokens, state.TableACLMethods, state.TableACLBindings,
+	state.TableACLPolicies, state.TableACLRoles, state.TableACLTokens, state.TableACLMethods, state.TableACLBindings, state.TableVariables,
 }
 
 // Config is what Streams need.
@@ -208,6 +208,9 @@ var topicNeeds = map[string]rpc.Needs{
 }
 
 func mayRead(who *acl.Principal, e *model.Event) bool {
+	if e.Topic == topicVariable {
+		return who.MayVariable(e.Namespace, e.Key, acl.List)
+	}
 	name := e.Namespace
 	if e.Topic == model.TopicNodePool {
 		name = e.Key

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/secrets"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
@@ -70,7 +71,7 @@ func (w *chunkWriter) flush() error {
 // snapshotRestore replaces the cluster's state by an archive that is streamed
 // in. An archive that ends without Done is not used.
 func (d *Desk) snapshotRestore(ctx context.Context, st *rpc.Stream[msg.WriteMeta, msg.Chunk]) error {
-	if _, err := d.cfg.Host.RestoreSnapshot(ctx, &chunkReader{st: st}); err != nil {
+	if _, err := d.cfg.Host.RestoreSnapshot(upload(ctx, st)); err != nil {
 		return err
 	}
 	return st.Send(d.written())
@@ -97,11 +98,18 @@ func (d *Desk) snapshotRelease(ctx context.Context, r *msg.BrakeReleaseRequest) 
 // snapshotVerify tells whether an archive that is streamed in could be restored; the
 // answer has its index.
 func (d *Desk) snapshotVerify(ctx context.Context, st *rpc.Stream[msg.WriteMeta, msg.Chunk]) error {
-	meta, err := d.cfg.Host.VerifySnapshot(ctx, &chunkReader{st: st})
+	meta, err := d.cfg.Host.VerifySnapshot(upload(ctx, st))
 	if err != nil {
 		return err
 	}
 	return st.Send(&msg.WriteMeta{Index: meta.Index})
+}
+
+// upload returns the archive, and a context with the key that came in its first message.
+func upload(ctx context.Context, st *rpc.Stream[msg.WriteMeta, msg.Chunk]) (context.Context, io.Reader) {
+	r := &chunkReader{st: st}
+	_, r.err = r.Read(nil)
+	return secrets.WithKey(ctx, r.key), r
 }
 
 // chunkReader reads what arrives in messages.
@@ -109,10 +117,15 @@ type chunkReader struct {
 	st   *rpc.Stream[msg.WriteMeta, msg.Chunk]
 	rest []byte
 	done bool
+	key  string
+	err  error // of the first message
 }
 
 // Read implements io.Reader.
 func (r *chunkReader) Read(p []byte) (int, error) {
+	if r.err != nil {
+		return 0, r.err
+	}
 	for len(r.rest) == 0 {
 		if r.done {
 			return 0, io.EOF
@@ -126,7 +139,7 @@ func (r *chunkReader) Read(p []byte) (int, error) {
 		case c.Err != "":
 			return 0, model.Errorf(model.CodeInvalid, "the sender gave up: %s", c.Err)
 		}
-		r.rest, r.done = c.Data, c.Done
+		r.rest, r.done, r.key = c.Data, c.Done, c.VariableKey
 	}
 	n := copy(p, r.rest)
 	r.rest = r.rest[n:]

@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/secrets"
 	"github.com/steppe-project/steppe/fsm/state"
 )
 
@@ -22,6 +23,7 @@ type Consensus interface {
 type Config struct {
 	Store     *state.Store
 	Consensus Consensus
+	Secrets   *secrets.Desk
 }
 
 // Queries holds the read handlers.
@@ -39,6 +41,8 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.JobSummary, q.jobSummary)
 	rpc.Handle(srv, msg.JobSubmission, q.jobSubmission)
 	rpc.Handle(srv, msg.JobScaleInfo, q.jobScaleInfo)
+	rpc.Handle(srv, msg.VariableGet, q.variableGet)
+	rpc.Handle(srv, msg.VariableList, q.variableList)
 	rpc.Handle(srv, msg.ScalingList, q.scalingList)
 	rpc.Handle(srv, msg.ScalingGet, q.scalingGet)
 	rpc.Handle(srv, msg.JobDeployments, q.jobDeployments)

@@ -21,6 +21,7 @@ const (
 	contextDeployments = "deployment"
 	contextPools       = "node_pools"
 	contextNamespaces  = "namespaces"
+	contextVariables   = "vars"
 	contextGroups      = "groups"
 	contextTasks       = "tasks"
 	contextServices    = "services"
@@ -34,7 +35,7 @@ var aliases = map[string]string{"": contextAll, "deployments": contextDeployment
 
 // prefixContexts are searched by prefix in this order.
 var prefixContexts = []string{
-	contextAllocs, contextDeployments, contextEvals, contextJobs, contextNodes, contextPools, contextNamespaces,
+	contextAllocs, contextDeployments, contextEvals, contextJobs, contextNodes, contextPools, contextNamespaces, contextVariables,
 }
 
 // search finds ids by prefix, or names by part.
@@ -144,6 +145,8 @@ func (f *finding) candidates(snap *state.Snapshot, context string, fuzzy bool) i
 			})
 		}
 		return ids(f.nodes(snap, r), func(n *model.Node) string { return n.ID })
+	case contextVariables:
+		return f.variables(snap, r, fuzzy)
 	case contextPools:
 		return ids(permitted(f.ctx, seePool, snap.NodePools(r)), func(p *model.NodePool) string { return p.Name })
 	default:

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
 
 // relay is a handler that hands a stream on in both directions: of says which allocation
@@ -21,6 +22,11 @@ func relay[In, Out any](t *Routes, m rpc.StreamMethod[In, Out], of func(*In) (al
 		node, err := routeOf(ctx, t, of, first)
 		if err != nil {
 			return err
+		}
+		if pull, ok := any(first).(*msg.ImagePullRequest); ok {
+			if pull.Login, err = t.cfg.Login(ctx, pull.Ref); err != nil {
+				return err
+			}
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()

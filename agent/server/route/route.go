@@ -30,6 +30,8 @@ type Config struct {
 	Server *rpc.Server
 	// Tunnels are the nodes connected here.
 	Tunnels *rpc.Tunnels
+	// Login finds the cluster's login for the registry of an image.
+	Login func(ctx context.Context, image string) (*msg.RegistryLogin, error)
 }
 
 // Routes holds the handlers.

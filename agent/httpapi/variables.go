@@ -1,0 +1,150 @@
+package httpapi
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"strconv"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model"
+)
+
+func (s *Server) variableRoutes() []Route {
+	return []Route{
+		get("/v1/vars", "List variables, without their items.", s.listVariables),
+		// Clients take every 409 of this route for a variable.
+		get("/v1/var/{path...}", "Read, write or delete a variable. With a `cas` that is not its ModifyIndex, the answer is 409 and the present variable.", s.getVariable).
+			with(http.MethodPut, s.putVariable).with(http.MethodDelete, s.deleteVariable).faults(http.StatusBadRequest),
+		put("/v1/operator/variable-key/export", "Return the `Key` that encrypts the variables.", func(q *request) (any, error) {
+			out, err := msg.VariableKeyExport.Call(q.r.Context(), q.servers(), &msg.VariableKeyRequest{WriteOptions: q.writeOptions()})
+			return out, oldServers(err)
+		}),
+		put("/v1/operator/variable-key/import", "Give the `Key` back to servers that all lack it.", func(q *request) (any, error) {
+			var body struct{ Key string }
+			if err := q.body(&body, false); err != nil {
+				return nil, err
+			}
+			out, err := msg.VariableKeyImport.Call(q.r.Context(), q.servers(), &msg.VariableKeyRequest{WriteOptions: q.writeOptions(), Secret: body.Key})
+			return out, oldServers(err)
+		}),
+	}
+}
+
+// oldServers explains a write that the leader does not know. No write of variables is CodeNotFound otherwise.
+func oldServers(err error) error {
+	if model.CodeOf(err) == model.CodeNotFound {
+		return &statusError{http.StatusNotImplemented, "variables are not supported until all servers are upgraded: " + err.Error()}
+	}
+	return err
+}
+
+func (s *Server) listVariables(q *request) (any, error) {
+	out, err := msg.VariableList.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query})
+	if model.CodeOf(err) == model.CodeNotFound { // older servers
+		return q.emptyList()
+	}
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Variables), nil
+}
+
+func (s *Server) getVariable(q *request) (any, error) {
+	if q.r.PathValue("path") == "" {
+		return nil, bad("missing variable path")
+	}
+	out, err := msg.VariableGet.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query, ID: q.r.PathValue("path")})
+	if model.CodeOf(err) == model.CodeNotFound { // older servers
+		return missing("variable")(q)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if q.meta(out.QueryMeta); len(out.Variables) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "variable not found")
+	}
+	return out.Variables[0], nil
+}
+
+func (q *request) variableRequest() (*msg.VariableRequest, error) {
+	r := &msg.VariableRequest{WriteOptions: q.writeOptions(), Path: q.r.PathValue("path")}
+	if q.r.URL.Query().Has("cas") {
+		index, err := strconv.ParseUint(q.param("cas"), 10, 64)
+		if err != nil {
+			return nil, bad("can not parse cas: %q is no index", q.param("cas"))
+		}
+		r.CAS = &index
+	}
+	return r, nil
+}
+
+// exactItems refuses what encoding/json would change silently.
+type exactItems map[string]string
+
+func (e *exactItems) UnmarshalJSON(raw []byte) error {
+	if !textfile.ExactJSON(raw) {
+		return bad("Items holds something that is not UTF-8 text: convert it, or store it as base64")
+	}
+	if json.Unmarshal(raw, (*map[string]string)(e)) != nil {
+		return bad("Items must be an object whose values are strings")
+	}
+	return nil
+}
+
+func (s *Server) putVariable(q *request) (any, error) {
+	noLocks := later("locks on variables are")
+	if p := q.r.URL.Query(); p.Has("lock-acquire") || p.Has("lock-renew") || p.Has("lock-release") {
+		return noLocks(q)
+	}
+	var body struct {
+		Namespace string
+		Items     exactItems
+		Lock      *struct{}
+	}
+	r, err := q.variableRequest()
+	switch err = cmp.Or(err, q.body(&body, false)); {
+	case err != nil:
+		return nil, err
+	case body.Lock != nil:
+		return noLocks(q)
+	case len(body.Items) == 0:
+		return nil, bad("variable missing required Items object")
+	}
+	r.Namespace, r.Items = cmp.Or(body.Namespace, r.Namespace), body.Items
+	return q.variableWritten(msg.VariablePut.Call(q.r.Context(), q.servers(), r))
+}
+
+func (s *Server) deleteVariable(q *request) (any, error) {
+	r, err := q.variableRequest()
+	if err != nil {
+		return nil, err
+	}
+	v, err := q.variableWritten(msg.VariableDelete.Call(q.r.Context(), q.servers(), r))
+	if err != nil {
+		return nil, err
+	}
+	if v.ModifyIndex == 0 && q.strict() {
+		return nil, model.Errorf(model.CodeNotFound, "variable not found")
+	}
+	q.w.WriteHeader(http.StatusNoContent)
+	return nil, errDone
+}
+
+// variableWritten answers a conflict itself.
+func (q *request) variableWritten(out *msg.VariableResponse, err error) (*model.Variable, error) {
+	if err != nil {
+		return nil, oldServers(err)
+	}
+	if q.index(out.Index); !out.Conflict {
+		return out.Variable, nil
+	}
+	q.w.Header().Set("Content-Type", "application/json")
+	q.w.Header().Set(api.CodeHeader, string(model.CodeConflict))
+	q.w.WriteHeader(http.StatusConflict)
+	q.writeJSON(out.Variable)
+	return nil, errDone
+}

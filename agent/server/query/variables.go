@@ -1,0 +1,79 @@
+package query
+
+import (
+	"context"
+	"iter"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/secrets"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+func variablesMeta(m *msg.VariablesResponse) *msg.QueryMeta { return &m.QueryMeta }
+
+func (q *Queries) variableGet(ctx context.Context, r *msg.IDQuery) (*msg.VariablesResponse, error) {
+	ns := r.RequestNamespace()
+	if ns == model.AllNamespaces {
+		return nil, model.Errorf(model.CodeInvalid, `variable %q needs one namespace, not "*"`, r.ID)
+	}
+	return run(ctx, q, &r.QueryOptions, []state.Topic{state.TopicVariable(ns, r.ID)}, variablesMeta,
+		func(snap *state.Snapshot) (result[msg.VariablesResponse], error) {
+			res, sealed := result[msg.VariablesResponse]{resp: &msg.VariablesResponse{}, index: snap.TableIndex(state.TableVariables)}, snap.Variable(ns, r.ID)
+			if err := secrets.May(ctx, ns, r.ID, acl.Read); err != nil || sealed == nil {
+				return res, err
+			}
+			v, err := q.cfg.Secrets.Open(ctx, sealed)
+			res.resp.Variables, res.index = []*model.Variable{v}, sealed.ModifyIndex
+			return res, err
+		})
+}
+
+func (q *Queries) variableList(ctx context.Context, r *msg.IDQuery) (*msg.VariablesResponse, error) {
+	if err := hasRules(ctx, "variables:list"); err != nil && rpc.PrincipalOf(ctx).Workload == nil {
+		return nil, err
+	}
+	if strings.HasPrefix(r.Prefix, model.RegistryLogins) {
+		if err := secrets.May(ctx, r.RequestNamespace(), r.Prefix, acl.List); err != nil {
+			return nil, err
+		}
+	}
+	from, err := parseJob(r.NextToken)
+	if err != nil {
+		return nil, err
+	}
+	return run(ctx, q, &r.QueryOptions, table(state.TableVariables), variablesMeta,
+		func(snap *state.Snapshot) (result[msg.VariablesResponse], error) {
+			rows := listable(ctx, snap, state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix, From: from, Reverse: r.Reverse})
+			list, next, err := page(rows, &r.QueryOptions, nil, func(v *model.Variable) string { return v.Namespace + "." + v.Path })
+			return result[msg.VariablesResponse]{&msg.VariablesResponse{Variables: list}, snap.TableIndex(state.TableVariables), next}, err
+		})
+}
+
+// listable yields the variables that the caller may list, without items.
+func listable(ctx context.Context, snap *state.Snapshot, r state.Range) iter.Seq[*model.Variable] {
+	who := rpc.PrincipalOf(ctx)
+	return func(yield func(*model.Variable) bool) {
+		for v := range snap.Variables(r) {
+			if who.MayVariable(v.Namespace, v.Path, acl.List) && !yield(&v.Variable) {
+				return
+			}
+		}
+	}
+}
+
+func (f *finding) variables(snap *state.Snapshot, r state.Range, fuzzy bool) iter.Seq[msg.SearchMatch] {
+	if !fuzzy {
+		return ids(listable(f.ctx, snap, r), func(v *model.Variable) string { return v.Path })
+	}
+	return f.named(func(yield func(name string, m msg.SearchMatch) bool) {
+		for v := range listable(f.ctx, snap, state.Range{Namespace: r.Namespace}) {
+			if !yield(v.Path, msg.SearchMatch{ID: v.Path, Scope: []string{v.Namespace, v.Path}}) {
+				return
+			}
+		}
+	})
+}

@@ -1,0 +1,207 @@
+// Package secrets seals and opens variables, keeps their key, and serves the nodes' watches,
+// restart turns and registry logins.
+//
+// Contract and invariants:
+//
+//   - Items are sealed before they are proposed, bound to their namespace and path.
+//   - The key is random and lies in a file on each server. The state has only its id.
+//   - No write is proposed before a majority of the voters have the key on disk.
+//   - A server that lacks the key fetches it, and says so until it has it.
+//   - A node is answered only for its own live allocations, with the rights of the task.
+//
+// Example:
+//
+//	desk := secrets.New(cfg)
+//	desk.Register(srv)
+//	go desk.Run(ctx)
+package secrets
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/consensus"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// Host is the Raft host.
+type Host interface {
+	Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error)
+	ReadIndex(ctx context.Context) (uint64, error)
+	Servers() ([]consensus.Server, uint64)
+	Leadership() consensus.Leadership
+}
+
+// Config is what a Desk needs.
+type Config struct {
+	// ID is this server's. Dir holds its keys; "" keeps them in memory.
+	ID, Dir string
+	Store   *state.Store
+	Host    Host
+	// Reach calls another member of Raft.
+	Reach  func(consensus.Server) rpc.Caller
+	Logger *slog.Logger
+}
+
+// Desk holds the handlers.
+type Desk struct {
+	cfg    Config
+	leader rpc.Caller
+	keys   keyFiles
+	turns  turns
+
+	mu     sync.Mutex // held while a key is chosen and spread
+	safeID string     // the key that a majority had in the Raft configuration safeAt
+	safeAt []consensus.Server
+	unused *key // kept, so that failed attempts leave one file only
+}
+
+// New makes a Desk.
+func New(cfg Config) *Desk {
+	return &Desk{cfg: cfg, keys: keyFiles{dir: cfg.Dir}, turns: turns{groups: map[group][]*turn{}}}
+}
+
+// Register adds the handlers to srv. Package query answers reads.
+func (d *Desk) Register(srv *rpc.Server) {
+	d.leader = srv.Caller()
+	rpc.Handle(srv, msg.VariablePut, d.put)
+	rpc.Handle(srv, msg.VariableDelete, d.delete)
+	rpc.Handle(srv, msg.VariableKeyExport, d.exportKey)
+	rpc.Handle(srv, msg.VariableKeyImport, d.importKey)
+	rpc.Handle(srv, msg.VariableKeyGive, d.takeKey)
+	rpc.Handle(srv, msg.VariableKeyAsk, d.sendKey)
+	rpc.Handle(srv, msg.WatchIndex, d.watchIndex)
+	rpc.Handle(srv, msg.RegistryLoginGet, d.taskLogin)
+	rpc.HandleStream(srv, msg.NodeWatch, d.watch)
+	rpc.HandleStream(srv, msg.RestartTurn, d.restartTurn)
+}
+
+// Run fetches the key whenever this server lacks it, and notes each term, until ctx ends.
+func (d *Desk) Run(ctx context.Context) error {
+	w := d.cfg.Store.Watch(state.TopicTable(state.TableVariableKey))
+	defer w.Close()
+	for failures := 0; ctx.Err() == nil; {
+		var again <-chan time.Time
+		lead := d.cfg.Host.Leadership()
+		if lead.Self {
+			d.turns.begin(lead.Term, d.cfg.Store.Snapshot().Index())
+		}
+		if id := d.cfg.Store.Snapshot().VariableKeyID(); id == "" || d.fetch(ctx, id) != nil {
+			failures = 0
+		} else if again, failures = time.After(fetchPause), failures+1; failures == quietFetches {
+			d.cfg.Logger.Error(errNoKey(id).Error())
+		}
+		select {
+		case <-w.C():
+		case <-lead.Changed:
+		case <-again:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// May refuses a caller that lacks a capability on a variable.
+func May(ctx context.Context, namespace, path string, c acl.Capability) error {
+	who := rpc.PrincipalOf(ctx)
+	switch {
+	case who.MayVariable(namespace, path, c):
+		return nil
+	case strings.HasPrefix(path, model.RegistryLogins):
+		return rpc.Denied(who, "a management token")
+	}
+	return rpc.Denied(who, fmt.Sprintf("variables:%s on %q in %q", c, path, namespace))
+}
+
+// Open returns a variable with its items.
+func (d *Desk) Open(ctx context.Context, v *model.SealedVariable) (*model.Variable, error) {
+	return d.fetch(ctx, v.KeyID).open(v)
+}
+
+func (d *Desk) put(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
+	v := &model.Variable{Namespace: r.RequestNamespace(), Path: r.Path, Items: r.Items}
+	if err := May(ctx, v.Namespace, v.Path, acl.Write); err != nil {
+		return nil, err
+	}
+	if err := v.Validate(); err != nil {
+		return nil, err
+	}
+	k, err := d.activeKey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cmd := &fsm.PutVariable{Namespace: v.Namespace, Path: v.Path, KeyID: k.id, CAS: r.CAS}
+	if cmd.Data, err = k.seal(v); err != nil {
+		return nil, err
+	}
+	if now := d.cfg.Store.Snapshot().Variable(v.Namespace, v.Path); now != nil {
+		if old, err := k.open(now); err == nil && maps.Equal(old.Items, v.Items) {
+			cmd.SameAs = now.ModifyIndex
+		}
+	}
+	return d.write(ctx, r, cmd)
+}
+
+func (d *Desk) delete(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
+	if err := May(ctx, r.RequestNamespace(), r.Path, acl.Destroy); err != nil {
+		return nil, err
+	}
+	if err := model.ValidateVariablePath(r.Path); err != nil {
+		return nil, err
+	}
+	if r.Namespace == model.AllNamespaces {
+		return nil, model.Errorf(model.CodeInvalid, `variable %q needs one namespace, not "*"`, r.Path)
+	}
+	return d.write(ctx, r, &fsm.DeleteVariable{Namespace: r.RequestNamespace(), Path: r.Path, CAS: r.CAS})
+}
+
+// write proposes a change. A conflict shows items only to a caller that may read them.
+func (d *Desk) write(ctx context.Context, r *msg.VariableRequest, body fsm.Body) (*msg.VariableResponse, error) {
+	out, err := d.propose(ctx, r.RequestID, body)
+	if err != nil {
+		return nil, err
+	}
+	res := out.Value.(*fsm.VariableResult)
+	v := res.Variable
+	if v.Namespace != r.RequestNamespace() || v.Path != r.Path {
+		return nil, model.Errorf(model.CodeInvalid, "the idempotency token was used for another variable")
+	}
+	resp := &msg.VariableResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Variable: &v, Conflict: res.Conflict}
+	if !res.Conflict {
+		v.Items = r.Items
+	} else if now := d.cfg.Store.Snapshot().Variable(v.Namespace, v.Path); now != nil && May(ctx, v.Namespace, v.Path, acl.Read) == nil {
+		resp.Variable, err = d.Open(ctx, now)
+	}
+	return resp, err
+}
+
+// gate keeps a command from the log while older servers would stop at it.
+func (d *Desk) gate(body fsm.Body) error {
+	return fsm.Gate(fsm.Needs(body), d.cfg.Store.Snapshot().FeatureLevel())
+}
+
+func (d *Desk) propose(ctx context.Context, requestID string, body fsm.Body) (fsm.Outcome, error) {
+	if err := d.gate(body); err != nil {
+		return fsm.Outcome{}, err
+	}
+	cmd, err := fsm.NewCommand(body)
+	if err != nil {
+		return fsm.Outcome{}, err
+	}
+	cmd.RequestID = requestID
+	out, err := d.cfg.Host.Propose(ctx, cmd)
+	if err != nil {
+		return fsm.Outcome{}, err
+	}
+	return out[0], out[0].Err
+}

@@ -1,0 +1,201 @@
+package secrets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/consensus"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// peerTimeout bounds handing a key over.
+	peerTimeout = 3 * time.Second
+	// fetchPause paces a server that lacks the key. It logs that after quietFetches.
+	fetchPause   = 250 * time.Millisecond
+	quietFetches = 8
+)
+
+// enough calls servers at once, until need of them have succeeded.
+func enough(ctx context.Context, servers []consensus.Server, need int, call func(context.Context, consensus.Server) error) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	results := make(chan error, len(servers))
+	for _, s := range servers {
+		wg.Go(func() { results <- call(ctx, s) })
+	}
+	var failed error
+	for range servers {
+		if err := <-results; err != nil {
+			failed = errors.Join(failed, err)
+		} else if need--; need == 0 {
+			return nil
+		}
+	}
+	return fmt.Errorf("%d more must answer: %w", need, failed)
+}
+
+// fetch returns a key from this server's disk, else from another server, else nil.
+func (d *Desk) fetch(ctx context.Context, id string) *key {
+	if k := d.keys.get(id); k != nil || id == "" {
+		return k
+	}
+	servers, _ := d.cfg.Host.Servers()
+	others := slices.DeleteFunc(servers, func(s consensus.Server) bool { return s.ID == d.cfg.ID })
+	err := enough(ctx, others, 1, func(ctx context.Context, s consensus.Server) error {
+		_, err := msg.VariableKeyAsk.Call(ctx, d.cfg.Reach(s), &msg.VariableKeyAskRequest{KeyID: id, ServerID: d.cfg.ID})
+		return err
+	})
+	d.cfg.Logger.Debug("asked the other servers for the key of the variables", "key_id", id, "error", err)
+	return d.keys.get(id)
+}
+
+func (d *Desk) sendKey(ctx context.Context, r *msg.VariableKeyAskRequest) (*msg.Empty, error) {
+	servers, _ := d.cfg.Host.Servers()
+	k, i := d.keys.get(r.KeyID), slices.IndexFunc(servers, func(s consensus.Server) bool { return s.ID == r.ServerID })
+	if k == nil || i < 0 {
+		return nil, model.Errorf(model.CodeNotFound, "this server has no such key for a member of Raft with that id")
+	}
+	return &msg.Empty{}, d.give(ctx, servers[i], k)
+}
+
+func (d *Desk) give(ctx context.Context, to consensus.Server, k *key) error {
+	if to.ID == d.cfg.ID {
+		return d.keys.add(k)
+	}
+	if _, err := msg.VariableKeyGive.Call(ctx, d.cfg.Reach(to), &msg.VariableKeyRequest{Secret: k.text}); err != nil {
+		return fmt.Errorf("server %s: %w", to.Addr, err)
+	}
+	return nil
+}
+
+func (d *Desk) takeKey(_ context.Context, r *msg.VariableKeyRequest) (*msg.Empty, error) {
+	k, err := parseKey(r.Secret)
+	if err != nil {
+		return nil, err
+	}
+	return &msg.Empty{}, d.keys.add(k)
+}
+
+// spread returns when a majority of the voters have the key on disk. The others fetch it.
+func (d *Desk) spread(ctx context.Context, k *key) error {
+	if err := d.keys.add(k); err != nil {
+		return err
+	}
+	servers, _ := d.cfg.Host.Servers()
+	voters := slices.DeleteFunc(servers, func(s consensus.Server) bool { return !s.Voter })
+	if err := enough(ctx, voters, len(voters)/2+1, func(ctx context.Context, s consensus.Server) error { return d.give(ctx, s, k) }); err != nil {
+		return model.Errorf(model.CodeUnavailable, "nothing was changed, because too few servers have stored the key of the variables: %v", err)
+	}
+	return nil
+}
+
+// activeKey is the key to seal with. The leader makes one if no variable needs an earlier one.
+func (d *Desk) activeKey(ctx context.Context) (*key, error) {
+	if _, err := d.cfg.Host.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	if err := d.gate(&fsm.UseVariableKey{}); err != nil {
+		return nil, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	snap := d.cfg.Store.Snapshot()
+	id := snap.VariableKeyID()
+	k, err := d.fetch(ctx, id), error(nil)
+	if k == nil && snap.Count(state.TableVariables) > 0 {
+		return nil, errNoKey(id)
+	}
+	if k == nil && d.unused == nil {
+		if d.unused, err = newKey(); err != nil {
+			return nil, err
+		}
+	}
+	if k == nil {
+		k = d.unused
+	}
+	if at, _ := d.cfg.Host.Servers(); d.safeID != k.id || !slices.Equal(d.safeAt, at) {
+		if err := d.spread(ctx, k); err != nil {
+			return nil, err
+		}
+		d.safeID, d.safeAt = k.id, at
+	}
+	if k.id != id {
+		if _, err := d.propose(ctx, "", &fsm.UseVariableKey{ID: k.id, Replaces: id}); err != nil {
+			return nil, err
+		}
+		d.cfg.Logger.Info("made the key of the variables; snapshots lack it, so keep a copy: steppe var key export FILE", "key_id", k.id)
+	}
+	return k, nil
+}
+
+func (d *Desk) exportKey(ctx context.Context, _ *msg.VariableKeyRequest) (*msg.VariableKeyResponse, error) {
+	k, err := d.activeKey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &msg.VariableKeyResponse{ID: k.id, Key: k.text}, nil
+}
+
+func (d *Desk) importKey(ctx context.Context, r *msg.VariableKeyRequest) (*msg.VariableKeyResponse, error) {
+	k, err := parseKey(r.Secret)
+	if err != nil {
+		return nil, err
+	}
+	if id := d.cfg.Store.Snapshot().VariableKeyID(); id != k.id {
+		return nil, model.Errorf(model.CodeInvalid, "this is key %q, and the cluster's is %q; a snapshot's key goes to steppe operator snapshot restore -key", k.id, id)
+	}
+	return &msg.VariableKeyResponse{ID: k.id}, d.spread(ctx, k)
+}
+
+type givenKey struct{}
+
+// WithKey notes the key that the operator gave with a snapshot: see msg.Chunk.
+func WithKey(ctx context.Context, text string) context.Context {
+	return context.WithValue(ctx, givenKey{}, text)
+}
+
+// CheckSnapshot refuses a state whose variables the cluster could not read. It stores nothing.
+func (d *Desk) CheckSnapshot(ctx context.Context, snap *state.Snapshot) error {
+	_, err := d.keyOf(ctx, snap)
+	return err
+}
+
+// AdoptSnapshot gives the servers the key of a state that is about to be restored.
+func (d *Desk) AdoptSnapshot(ctx context.Context, snap *state.Snapshot) error {
+	k, err := d.keyOf(ctx, snap)
+	if k == nil {
+		return err
+	}
+	return d.spread(ctx, k)
+}
+
+// keyOf is the key of a snapshot; nil if it needs none, or the operator does without.
+func (d *Desk) keyOf(ctx context.Context, snap *state.Snapshot) (*key, error) {
+	text, _ := ctx.Value(givenKey{}).(string)
+	id := snap.VariableKeyID()
+	if snap.Count(state.TableVariables) == 0 || text == "none" {
+		return nil, nil
+	}
+	if text == "" {
+		if k := d.fetch(ctx, id); k != nil {
+			return k, nil
+		}
+		return nil, model.Errorf(model.CodeInvalid, "its variables need key %s, which this cluster lacks. Nothing was changed. "+
+			"Add -key FILE with what steppe var key export wrote on the snapshot's cluster, or -without-key to leave them unreadable", id)
+	}
+	k, err := parseKey(text)
+	if err == nil && k.id != id {
+		return nil, model.Errorf(model.CodeInvalid, "its variables need key %s, and the key given is %s. Nothing was changed", id, k.id)
+	}
+	return k, err
+}

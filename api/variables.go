@@ -1,0 +1,126 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Variables are the calls on variables.
+type Variables struct{ c *Client }
+
+// Variables returns the calls on variables.
+func (c *Client) Variables() Variables { return Variables{c} }
+
+// VariableConflict is the cause (errors.As) of a write whose check-index did not match.
+type VariableConflict struct {
+	// Current has items if the caller may read them, and ModifyIndex 0 if it does not exist.
+	Current *model.Variable
+}
+
+// Error holds no items.
+func (e *VariableConflict) Error() string {
+	if e.Current.ModifyIndex == 0 {
+		return fmt.Sprintf("check-and-set conflict: variable %q does not exist", e.Current.Path)
+	}
+	return fmt.Sprintf("check-and-set conflict: variable %q is at index %d", e.Current.Path, e.Current.ModifyIndex)
+}
+
+// List lists variables without their items.
+func (v Variables) List(ctx context.Context, q *Query) ([]*model.Variable, Meta, error) {
+	var out []*model.Variable
+	m, err := v.c.Get(ctx, "/v1/vars", q, &out)
+	return out, m, err
+}
+
+// Get reads a variable. Meta is set with CodeNotFound too, so that a caller can wait for one.
+func (v Variables) Get(ctx context.Context, path string, q *Query) (*model.Variable, Meta, error) {
+	return v.call(ctx, http.MethodGet, path, q, nil)
+}
+
+// Put creates a variable, or replaces all its items. cas, when set, is the ModifyIndex that it
+// must have; 0 = it must not exist.
+func (v Variables) Put(ctx context.Context, in *model.Variable, cas *uint64, q *Query) (*model.Variable, Meta, error) {
+	sent := *in
+	sent.Namespace = cmp.Or(in.Namespace, v.c.values(q).Get("namespace"), model.DefaultNamespace)
+	if err := sent.Validate(); err != nil { // JSON would replace bytes that are not UTF-8
+		return nil, Meta{}, err
+	}
+	body, err := json.Marshal(&sent)
+	if err != nil {
+		return nil, Meta{}, err
+	}
+	return v.call(ctx, http.MethodPut, in.Path, withCAS(q, cas), bytes.NewReader(body))
+}
+
+// Delete removes a variable; a missing one is CodeNotFound. cas is as for Put.
+func (v Variables) Delete(ctx context.Context, path string, cas *uint64, q *Query) (Meta, error) {
+	_, m, err := v.call(ctx, http.MethodDelete, path, with(withCAS(q, cas), "strict", "true"), nil)
+	return m, err
+}
+
+func withCAS(q *Query, cas *uint64) *Query {
+	if cas == nil {
+		return q
+	}
+	return with(q, "cas", strconv.FormatUint(*cas, 10))
+}
+
+func (v Variables) call(ctx context.Context, method, path string, q *Query, body io.Reader) (*model.Variable, Meta, error) {
+	if err := model.ValidateVariablePath(path); err != nil { // a valid path needs no escapes
+		return nil, Meta{}, err
+	}
+	resp, err := v.c.send(ctx, method, "/v1/var/"+path, q, body)
+	if err != nil {
+		return nil, Meta{}, err
+	}
+	defer resp.Body.Close()
+	out, meta, conflict := new(model.Variable), metaOf(resp.Header), resp.StatusCode == http.StatusConflict
+	if resp.StatusCode >= http.StatusBadRequest && !conflict {
+		return nil, meta, answerError(resp)
+	}
+	if err := json.NewDecoder(resp.Body).Decode(out); err != nil && resp.StatusCode != http.StatusNoContent {
+		return nil, meta, answerFault(ctx, "/v1/var/"+path, err)
+	}
+	if conflict {
+		return nil, meta, model.Errorf(model.CodeConflict, "%w", &VariableConflict{out})
+	}
+	return out, meta, nil
+}
+
+// ExportKey returns the key that encrypts the variables, and its id. Snapshots do not contain it.
+func (v Variables) ExportKey(ctx context.Context) (key, id string, err error) {
+	var out struct{ ID, Key string }
+	_, err = v.c.Put(ctx, "/v1/operator/variable-key/export", nil, nil, &out)
+	return out.Key, out.ID, err
+}
+
+// ImportKey gives the key back to servers that all lack it.
+func (v Variables) ImportKey(ctx context.Context, key string) error {
+	_, err := v.c.Put(ctx, "/v1/operator/variable-key/import", nil, map[string]string{"Key": key}, nil)
+	return err
+}
+
+const (
+	// VariableKeyHeader carries the key of an uploaded snapshot's variables.
+	VariableKeyHeader = "X-Steppe-Variable-Key"
+	// NoVariableKey in the place of a key accepts that the variables cannot be read.
+	NoVariableKey = "none"
+)
+
+// RestoreSnapshotWithKey is RestoreSnapshot for variables whose key the cluster lacks.
+func (c Cluster) RestoreSnapshotWithKey(ctx context.Context, archive io.Reader, key string) error {
+	return c.upload(ctx, "/v1/operator/snapshot", archive, key)
+}
+
+// VerifySnapshotWithKey checks an archive as RestoreSnapshotWithKey does, and changes nothing.
+func (c Cluster) VerifySnapshotWithKey(ctx context.Context, archive io.Reader, key string) error {
+	return c.upload(ctx, "/v1/operator/snapshot/verify", archive, key)
+}

@@ -1,0 +1,222 @@
+package variable
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/hcl/v2"
+	"github.com/hashicorp/hcl/v2/gohcl"
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+	"github.com/hashicorp/hcl/v2/hclwrite"
+	"github.com/zclconf/go-cty/cty"
+	"golang.org/x/term"
+	"golang.org/x/text/unicode/norm"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model"
+)
+
+// terminal is the terminal behind a stream; nil when there is none.
+func terminal(stream any) *os.File {
+	if f, ok := stream.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
+		return f
+	}
+	return nil
+}
+
+// output are the options that choose a format.
+type output struct {
+	formats          []string // the first is for terminals
+	format, template string
+	json             bool
+}
+
+func (p *output) flags(fs *flag.FlagSet, formats ...string) {
+	p.formats = formats
+	fs.StringVar(&p.format, "out", "", fmt.Sprintf("The `format`: %s. Default: %s on a terminal, else json.", strings.Join(formats, ", "), formats[0]))
+	fs.StringVar(&p.template, "template", "", "Print through a Go `template`.")
+	fs.StringVar(&p.template, "t", "", base.Unlisted)
+	fs.BoolVar(&p.json, "json", false, "The same as -out json.")
+}
+
+func (p *output) choose(o *base.IO) error {
+	switch {
+	case p.format != "":
+	case p.template != "":
+		p.format = "go-template"
+	case p.json || terminal(o.Out) == nil:
+		p.format = "json"
+	default:
+		p.format = p.formats[0]
+	}
+	switch {
+	case !slices.Contains(p.formats, p.format):
+		return invalid("-out is one of %s, not %q", strings.Join(p.formats, ", "), p.format)
+	case (p.format == "go-template") != (p.template != ""):
+		return invalid("-out go-template and -template go together")
+	case p.json && p.format != "json":
+		return invalid("-json excludes other formats")
+	}
+	return nil
+}
+
+func (p *output) data(o *base.IO, v any) (bool, error) {
+	return o.Data(base.DataOptions{JSON: p.format == "json", Template: p.template}, v)
+}
+
+func (p *output) print(o *base.IO, v *model.Variable) error {
+	if done, err := p.data(o, v); done || p.format == "none" {
+		return err
+	}
+	if p.format == "hcl" {
+		return writeHCL(o.Out, v)
+	}
+	o.Fields("Namespace", v.Namespace, "Path", v.Path, "Create Time", base.Time(time.Unix(0, v.CreateTime)),
+		"Modify Time", base.Time(time.Unix(0, v.ModifyTime)), "Check Index", strconv.FormatUint(v.ModifyIndex, 10))
+	o.Title("Items")
+	var pairs []string
+	for _, key := range base.Keys(v.Items) {
+		value := v.Items[key]
+		if value != strings.TrimSpace(base.Clean(value)) { // a line end in a password must be seen
+			value = strconv.Quote(value)
+		}
+		pairs = append(pairs, base.Clean(key), value)
+	}
+	o.Fields(pairs...)
+	return nil
+}
+
+// notComposed explains why HCL is refused: its strings are normalized, which changes their bytes.
+const notComposed = "has combining characters, which HCL would change"
+
+func writeHCL(w io.Writer, v *model.Variable) error {
+	items := map[string]cty.Value{}
+	for key, value := range v.Items {
+		if !norm.NFC.IsNormalString(key + " " + value) {
+			return invalid("item %q %s: use -out json", key, notComposed)
+		}
+		items[key] = cty.StringVal(value)
+	}
+	f := hclwrite.NewEmptyFile()
+	gohcl.EncodeIntoBody(&hclSpec{v.Namespace, v.Path, v.CreateIndex, v.ModifyIndex, v.CreateTime, v.ModifyTime}, f.Body())
+	f.Body().AppendNewline()
+	f.Body().SetAttributeValue("items", cty.ObjectVal(items))
+	_, err := f.WriteTo(w)
+	return err
+}
+
+// hclSpec is a variable's file without its items, which are a block or an object.
+type hclSpec struct {
+	Namespace   string `hcl:"namespace,optional"`
+	Path        string `hcl:"path,optional"`
+	CreateIndex uint64 `hcl:"create_index,optional"`
+	ModifyIndex uint64 `hcl:"modify_index,optional"`
+	CreateTime  int64  `hcl:"create_time,optional"`
+	ModifyTime  int64  `hcl:"modify_time,optional"`
+}
+
+// parseSpec reads a variable's file. format may be "".
+func parseSpec(name string, src []byte, format string) (*model.Variable, error) {
+	if name == "-" {
+		name = "standard input"
+	}
+	src = textfile.Decode(src)
+	if len(bytes.TrimSpace(src)) == 0 {
+		return nil, invalid("%s is empty", name)
+	}
+	if format == "json" || format == "" && textfile.IsJSON(src) {
+		return parseJSON(name, src)
+	}
+	if !norm.NFC.IsNormal(src) {
+		return nil, invalid("%s %s: use JSON, or KEY=@FILE", name, notComposed)
+	}
+	file, diags := hclsyntax.ParseConfig(src, name, hcl.InitialPos)
+	if diags.HasErrors() {
+		return nil, invalid("%w", textfile.Explain(name, src, diags))
+	}
+	v, diags := parseHCL(file.Body, src)
+	if diags.HasErrors() {
+		return nil, invalid("%w", diags)
+	}
+	return v, nil
+}
+
+func parseJSON(name string, src []byte) (*model.Variable, error) {
+	if diags := textfile.Explain(name, src, textfile.BadEncoding(name, src)); diags != nil {
+		return nil, invalid("%w", diags)
+	}
+	var syntax *json.SyntaxError
+	if errors.As(json.Unmarshal(src, new(json.RawMessage)), &syntax) {
+		return nil, invalid("%s:%d: %w", name, 1+bytes.Count(src[:syntax.Offset], []byte("\n")), syntax)
+	}
+	var spec struct {
+		model.Variable
+		// Tools such as jq round these to floats.
+		CreateTime, ModifyTime json.Number
+		Lock                   *struct{}
+	}
+	dec := json.NewDecoder(bytes.NewReader(src))
+	dec.DisallowUnknownFields()
+	switch err := dec.Decode(&spec); {
+	case err != nil:
+		return nil, invalid(`%s: %w; the form is {"Path": "...", "Items": {"KEY": "TEXT"}}`, name, err)
+	case spec.Lock != nil:
+		return nil, invalid("%s: locks on variables are not supported", name)
+	case !textfile.ExactJSON(src):
+		return nil, invalid(`%s has a \u escape that is half a character`, name)
+	case spec.Items == nil:
+		spec.Items = map[string]string{}
+	}
+	return &spec.Variable, nil
+}
+
+func parseHCL(body hcl.Body, src []byte) (*model.Variable, hcl.Diagnostics) {
+	items, rest, diags := body.PartialContent(&hcl.BodySchema{Attributes: []hcl.AttributeSchema{{Name: "items"}}, Blocks: []hcl.BlockHeaderSchema{{Type: "items"}}})
+	var spec hclSpec
+	diags = diags.Extend(gohcl.DecodeBody(rest, nil, &spec))
+	v := &model.Variable{Namespace: spec.Namespace, Path: spec.Path, ModifyIndex: spec.ModifyIndex, Items: map[string]string{}}
+	add := func(key string, expr hcl.Expression) {
+		value, more := expr.Value(nil)
+		if !more.HasErrors() && (value.Type() == cty.Number || value.Type() == cty.Bool) {
+			value = cty.StringVal(string(expr.Range().SliceBytes(src))) // as written: 007 is not 7
+		}
+		fault := ""
+		switch _, twice := v.Items[key]; {
+		case more.HasErrors() || value.IsNull() || value.Type() != cty.String:
+			fault = "Put its value in quotes, and write $${ for ${."
+		case twice:
+			fault = "It is given twice."
+		default:
+			v.Items[key] = value.AsString()
+			return
+		}
+		diags = diags.Append(&hcl.Diagnostic{Severity: hcl.DiagError, Summary: fmt.Sprintf("Invalid item %q", key), Detail: fault, Subject: expr.Range().Ptr()})
+	}
+	if a := items.Attributes["items"]; a != nil {
+		pairs, more := hcl.ExprMap(a.Expr)
+		diags = diags.Extend(more)
+		for _, pair := range pairs {
+			var key string
+			diags = diags.Extend(gohcl.DecodeExpression(pair.Key, nil, &key))
+			add(key, pair.Value)
+		}
+	}
+	for _, b := range items.Blocks {
+		attrs, more := b.Body.JustAttributes()
+		diags = diags.Extend(more)
+		for _, key := range base.Keys(attrs) {
+			add(key, attrs[key].Expr)
+		}
+	}
+	return v, diags
+}

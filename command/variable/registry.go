@@ -1,0 +1,183 @@
+package variable
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"golang.org/x/term"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model"
+)
+
+var loginCommand = &base.Command{
+	Name: "registry login", Synopsis: "Store a registry's login for all nodes", Args: "[REGISTRY]", MaxArgs: 1,
+	Long: "REGISTRY is host[:port] as in the names of images; without it, Docker Hub. The login is stored encrypted, and serves the jobs of all namespaces. A job's own auth block wins. " +
+		"The registry is not asked: try the login with steppe image pull. This needs a management token.",
+	Example: "steppe registry login -u ci registry.example.com\nsteppe registry login -u ci -password-stdin registry.example.com < token.txt",
+	New:     func() base.Runner { return &login{} },
+}
+
+var logoutCommand = &base.Command{
+	Name: "registry logout", Synopsis: "Delete a registry's login", Args: "[REGISTRY]", MaxArgs: 1,
+	Long:    "Images that nodes have already stay usable.",
+	Example: "steppe registry logout registry.example.com",
+	New:     func() base.Runner { return plain(logout) },
+}
+
+var loginsCommand = &base.Command{
+	Name: "registry list", Synopsis: "List the registry logins, without passwords",
+	Example: "steppe registry list",
+	New:     func() base.Runner { return &logins{} },
+}
+
+var registryAddress = regexp.MustCompile(`^(?:https?://)?((?:[a-z0-9][a-z0-9.-]*|\[[0-9a-f:.]+\])(?::[0-9]{1,5})?)(?:/v[12])?/?$`)
+
+// registryHost reads a registry as docker login takes it.
+func registryHost(args []string) (string, error) {
+	const hub = "docker.io"
+	if len(args) == 0 {
+		return hub, nil
+	}
+	m := registryAddress.FindStringSubmatch(strings.ToLower(strings.TrimSpace(args[0])))
+	switch {
+	case m == nil || !strings.ContainsAny(m[1], ".:") && m[1] != "localhost":
+		return "", invalid("a registry is what stands before the first slash of an image's name, such as registry.example.com:5000")
+	case m[1] == "index."+hub:
+		return hub, nil
+	}
+	return m[1], nil
+}
+
+type login struct {
+	user, password string
+	stdin          bool
+}
+
+func (l *login) Flags(fs *flag.FlagSet) {
+	fs.StringVar(&l.user, "u", "", "The user's `name`; also -username. Default: ask.")
+	fs.StringVar(&l.user, "username", "", base.Unlisted)
+	fs.StringVar(&l.password, "p", "", "The `password` or token; also -password. Other users of this machine can see it. Default: ask.")
+	fs.StringVar(&l.password, "password", "", base.Unlisted)
+	fs.BoolVar(&l.stdin, "password-stdin", false, "Read the password from standard input.")
+}
+
+func (l *login) Run(ctx context.Context, o *base.IO, args []string) error {
+	host, err := registryHost(args)
+	if err != nil {
+		return err
+	}
+	switch {
+	case l.stdin && (l.password != "" || l.user == ""):
+		err = invalid("-password-stdin needs -u, and excludes -p")
+	case l.stdin:
+		var src []byte
+		src, err = o.ReadFile("-", model.MaxVariableBytes)
+		l.password = strings.TrimRight(string(textfile.Decode(src)), "\n")
+	case l.user == "" || l.password == "":
+		err = l.ask(ctx, o)
+	}
+	if err != nil {
+		return err
+	}
+	if l.user == "" || l.password == "" {
+		return invalid("the user's name or the password is empty")
+	}
+	_, _, err = o.Client.Variables().Put(ctx, &model.Variable{
+		Namespace: model.DefaultNamespace, Path: model.RegistryLoginPath(host), Items: map[string]string{"registry": host, "username": l.user, "password": l.password},
+	}, nil, nil)
+	if err == nil {
+		o.Say("Stored the login for %s. Try it with: steppe image pull %[1]s/IMAGE", host)
+	}
+	return err
+}
+
+// ask prompts for what is missing. Ctrl-C ends it, and the terminal echoes again.
+func (l *login) ask(ctx context.Context, o *base.IO) error {
+	tty := terminal(o.In)
+	if tty == nil {
+		return invalid("there is no terminal to ask at: give -u NAME and -password-stdin")
+	}
+	before, err := term.GetState(int(tty.Fd()))
+	if err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	go func() { // ends with the process at the latest
+		var err error
+		if l.user == "" {
+			fmt.Fprint(o.Err, "Username: ")
+			l.user, err = bufio.NewReader(tty).ReadString('\n')
+			l.user = strings.TrimSpace(l.user)
+		}
+		if err == nil && l.password == "" {
+			fmt.Fprint(o.Err, "Password: ")
+			var typed []byte
+			typed, err = term.ReadPassword(int(tty.Fd()))
+			l.password = string(typed)
+			o.Say("")
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		_ = term.Restore(int(tty.Fd()), before) // fails when it is gone
+		return ctx.Err()
+	}
+}
+
+func logout(ctx context.Context, o *base.IO, args []string) error {
+	host, err := registryHost(args)
+	if err != nil {
+		return err
+	}
+	_, err = o.Client.Variables().Delete(ctx, model.RegistryLoginPath(host), nil, &api.Query{Namespace: model.DefaultNamespace})
+	if model.CodeOf(err) == model.CodeNotFound {
+		return model.Errorf(model.CodeNotFound, "there is no login for %s: see steppe registry list", host)
+	}
+	if err == nil {
+		o.Say("Deleted the login for %s", host)
+	}
+	return err
+}
+
+type logins struct{ base.DataOptions }
+
+func (l *logins) Flags(fs *flag.FlagSet) { l.DataFlags(fs) }
+
+func (l *logins) Run(ctx context.Context, o *base.IO, _ []string) error {
+	q := &api.Query{Namespace: model.DefaultNamespace, Prefix: model.RegistryLogins}
+	all, _, err := o.Client.Variables().List(ctx, q)
+	if err != nil {
+		return err
+	}
+	data, rows := []map[string]any{}, [][]string(nil)
+	for _, stub := range all {
+		v, _, err := o.Client.Variables().Get(ctx, stub.Path, q)
+		if err != nil {
+			return err
+		}
+		host := cmp.Or(v.Items["registry"], strings.TrimPrefix(v.Path, model.RegistryLogins))
+		data = append(data, map[string]any{"Registry": host, "Username": v.Items["username"], "ModifyTime": v.ModifyTime})
+		rows = append(rows, []string{host, v.Items["username"], base.Time(time.Unix(0, v.ModifyTime))})
+	}
+	if done, err := o.Data(l.DataOptions, data); done {
+		return err
+	}
+	if rows == nil {
+		o.Say("No registry logins: add one with steppe registry login")
+		return nil
+	}
+	o.Table([]string{"Registry", "Username", "Last Updated"}, rows)
+	return nil
+}

@@ -1,0 +1,272 @@
+// Package variable has the commands "var" and "registry".
+package variable
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Commands lists the commands of this package.
+func Commands() []*base.Command {
+	return []*base.Command{putCommand, getCommand, listCommand, purgeCommand, initCommand, exportCommand, importCommand, loginCommand, logoutCommand, loginsCommand}
+}
+
+func invalid(format string, args ...any) error {
+	return model.Errorf(model.CodeInvalid, format, args...)
+}
+
+func cleanPath(arg string) string { return strings.Trim(arg, " /") }
+
+// named adds path and namespace to "not found".
+func named(o *base.IO, path string, err error) error {
+	if model.CodeOf(err) == model.CodeNotFound {
+		return model.Errorf(model.CodeNotFound, "variable %q not found in namespace %q", path, cmp.Or(o.Client.Config().Namespace, model.DefaultNamespace))
+	}
+	return err
+}
+
+func checkIndexFlag(fs *flag.FlagSet, to **uint64) {
+	fs.Func("check-index", "Act only if the variable's ModifyIndex is this `index`; 0 means that it must not exist.", func(text string) error {
+		index, err := strconv.ParseUint(text, 10, 64)
+		if *to = &index; err != nil {
+			return invalid("it takes a number")
+		}
+		return nil
+	})
+}
+
+// plain is a command without options.
+type plain func(ctx context.Context, o *base.IO, args []string) error
+
+func (plain) Flags(*flag.FlagSet) {}
+
+func (p plain) Run(ctx context.Context, o *base.IO, args []string) error { return p(ctx, o, args) }
+
+var getCommand = &base.Command{
+	Name: "var get", Synopsis: "Show a variable", Args: "PATH", MinArgs: 1, MaxArgs: 1,
+	Example: "steppe var get db/main\nsteppe var get -item nginx.conf config/web > nginx.conf",
+	New:     func() base.Runner { return &get{} },
+}
+
+type get struct {
+	output
+	item string
+}
+
+func (g *get) Flags(fs *flag.FlagSet) {
+	g.flags(fs, "table", "json", "hcl", "go-template", "none")
+	fs.StringVar(&g.item, "item", "", "Print only the value of this `key`, byte for byte.")
+}
+
+func (g *get) Run(ctx context.Context, o *base.IO, args []string) error {
+	if err := g.choose(o); err != nil {
+		return err
+	}
+	v, _, err := o.Client.Variables().Get(ctx, cleanPath(args[0]), nil)
+	if err != nil {
+		return named(o, args[0], err)
+	}
+	if g.item == "" {
+		return g.print(o, v)
+	}
+	value, ok := v.Items[g.item]
+	if !ok {
+		return model.Errorf(model.CodeNotFound, "variable %q has no item %q; it has %q", v.Path, g.item, base.Keys(v.Items))
+	}
+	if terminal(o.Out) != nil && !strings.HasSuffix(value, "\n") {
+		value += "\n"
+	}
+	_, err = fmt.Fprint(o.Out, value)
+	return err
+}
+
+var listCommand = &base.Command{
+	Name: "var list", Synopsis: "List variables, without their values", Args: "[PREFIX]", MaxArgs: 1,
+	Example: "steppe var list\nsteppe var list -namespace '*' nomad/jobs",
+	New:     func() base.Runner { return &list{} },
+}
+
+type list struct {
+	output
+	base.ListOptions
+}
+
+func (l *list) Flags(fs *flag.FlagSet) {
+	l.flags(fs, "table", "json", "terse", "go-template")
+	l.ListFlags(fs)
+}
+
+func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
+	if err := l.choose(o); err != nil {
+		return err
+	}
+	q := l.Query()
+	q.Prefix = strings.TrimLeft(strings.Join(args, ""), "/")
+	all, meta, err := o.Client.Variables().List(ctx, q)
+	if err != nil {
+		return err
+	}
+	defer o.More(meta)
+	if l.format == "json" && q.PerPage > 0 { // existing scripts find the next token here
+		return o.PrintJSON(map[string]any{"Data": all, "QueryMeta": meta})
+	}
+	if done, err := l.data(o, all); done {
+		return err
+	}
+	var rows [][]string
+	for _, v := range all {
+		switch {
+		case l.format == "table":
+			rows = append(rows, []string{v.Namespace, v.Path, base.Time(time.Unix(0, v.ModifyTime))})
+		case o.Client.Config().Namespace == model.AllNamespaces:
+			o.Print("%s %s", v.Namespace, v.Path)
+		default:
+			o.Print("%s", v.Path)
+		}
+	}
+	if len(all) == 0 {
+		o.Say("No variables found")
+	} else if rows != nil {
+		o.Table([]string{"Namespace", "Path", "Last Updated"}, rows)
+	}
+	return nil
+}
+
+var purgeCommand = &base.Command{
+	Name: "var purge", Synopsis: "Delete a variable", Args: "PATH", MinArgs: 1, MaxArgs: 1,
+	Long:    "A variable that does not exist is no error.",
+	Example: "steppe var purge db/main",
+	New:     func() base.Runner { return &purge{} },
+}
+
+type purge struct{ cas *uint64 }
+
+func (p *purge) Flags(fs *flag.FlagSet) { checkIndexFlag(fs, &p.cas) }
+
+func (p *purge) Run(ctx context.Context, o *base.IO, args []string) error {
+	path := cleanPath(args[0])
+	_, err := o.Client.Variables().Delete(ctx, path, p.cas, nil)
+	if model.CodeOf(err) == model.CodeNotFound {
+		o.Say("Nothing was purged: %v", named(o, path, err))
+		return nil
+	}
+	if err == nil {
+		o.Say("Purged variable %q", path)
+	}
+	return err
+}
+
+var initCommand = &base.Command{
+	Name: "var init", Synopsis: "Write an example file for var put", Args: "[FILE]", MaxArgs: 1, Offline: true,
+	Long:    "The file is spec.nv.hcl or spec.nv.json unless another is named.",
+	Example: "steppe var init\nsteppe var put @spec.nv.hcl",
+	New:     func() base.Runner { return &example{} },
+}
+
+type example struct {
+	format string
+	quiet  bool
+}
+
+var examples = map[string]string{
+	"hcl": `# Store it with: steppe var put @FILE
+# Below nomad/jobs, only the job of that name reads it.
+path = "nomad/jobs/example"
+
+# namespace = "default"
+
+items {
+  user     = "app"
+  password = "change me"
+}
+`,
+	"json": `{
+  "Path": "nomad/jobs/example",
+  "Items": {
+    "user": "app",
+    "password": "change me"
+  }
+}
+`,
+}
+
+func (e *example) Flags(fs *flag.FlagSet) {
+	fs.StringVar(&e.format, "out", "", "The `format`: hcl or json. Default: hcl, unless FILE ends in .json.")
+	fs.BoolVar(&e.quiet, "quiet", false, "Say nothing on success.")
+}
+
+func (e *example) Run(_ context.Context, o *base.IO, args []string) error {
+	file := cmp.Or(strings.Join(args, ""), "spec.nv."+cmp.Or(e.format, "hcl"))
+	if e.format == "" && strings.HasSuffix(file, ".json") {
+		e.format = "json"
+	}
+	text, ok := examples[cmp.Or(e.format, "hcl")]
+	if !ok {
+		return invalid("-out is hcl or json, not %q", e.format)
+	}
+	err := writePrivate(file, text)
+	if err == nil && !e.quiet {
+		o.Say("Wrote %s; store it with: steppe var put @%[1]s", file)
+	}
+	return err
+}
+
+// writePrivate writes a new file that only its owner can read.
+func writePrivate(path, text string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if os.IsExist(err) {
+		return model.Errorf(model.CodeConflict, "%s exists: it was left alone", path)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	return cmp.Or(err, f.Sync(), f.Close())
+}
+
+var exportCommand = &base.Command{
+	Name: "var key export", Synopsis: "Save the key that encrypts the variables", Args: "FILE", MinArgs: 1, MaxArgs: 1,
+	Long:    "Snapshots do not contain the key, and restoring one on other servers needs it. Keep it apart from the snapshots. FILE may be - for standard output. This needs a management token.",
+	Example: "steppe var key export variables.key",
+	New:     func() base.Runner { return plain(exportKey) },
+}
+
+func exportKey(ctx context.Context, o *base.IO, args []string) error {
+	key, id, err := o.Client.Variables().ExportKey(ctx)
+	if err != nil {
+		return err
+	}
+	if args[0] == "-" {
+		_, err = fmt.Fprintln(o.Out, key)
+	} else if err = writePrivate(args[0], key+"\n"); err == nil {
+		o.Say("Wrote key %s to %s. Keep it apart from the snapshots: together they reveal all variables.", id, args[0])
+	}
+	return err
+}
+
+var importCommand = &base.Command{
+	Name: "var key import", Synopsis: "Give the key of the variables back to the servers", Args: "FILE", MinArgs: 1, MaxArgs: 1,
+	Long:    "This is needed only when no server has the key, as after snapshot restore -without-key. Any other key is refused. FILE may be - for standard input.",
+	Example: "steppe var key import variables.key",
+	New:     func() base.Runner { return plain(importKey) },
+}
+
+func importKey(ctx context.Context, o *base.IO, args []string) error {
+	key, err := o.ReadKey(args[0])
+	if err != nil {
+		return err
+	}
+	if err = o.Client.Variables().ImportKey(ctx, key); err == nil {
+		o.Say("The servers have the key")
+	}
+	return err
+}
