@@ -61,9 +61,11 @@ func (g *TaskGroup) NodeLevel() feature.Level {
 	return 0
 }
 
-// asksFiles tells whether a task of the group has artifacts or templates.
+// asksFiles tells whether a task of the group has artifacts, templates or a size for secrets/.
 func asksFiles(g *TaskGroup) bool {
-	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && len(t.Artifacts)+len(t.Templates) > 0 })
+	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool {
+		return t != nil && (len(t.Artifacts)+len(t.Templates) > 0 || t.Resources != nil && t.Resources.SecretsMB > 0)
+	})
 }
 
 // asksIdentity tells whether a task of the group gets a token.

@@ -310,14 +310,14 @@ type ScalingPolicy struct {
 	ModifyIndex uint64
 }
 
-// Consul is a block of a product that Steppe does without (refused at submit).
+// Consul is accepted when it names no other namespace, cluster or partition: Steppe's catalogue serves it.
 type Consul struct {
 	Namespace string
 	Cluster   string
 	Partition string
 }
 
-// Vault is a block of a product that Steppe does without (refused at submit).
+// Vault is accepted with a warning: templates read their secrets from variables.
 type Vault struct {
 	Policies             []string
 	Role                 string

@@ -104,6 +104,14 @@ type WaitConfig struct {
 	Max time.Duration
 }
 
+// Limit is Max, or four times Min without one.
+func (w *WaitConfig) Limit() time.Duration {
+	if w.Max == 0 {
+		return 4 * w.Min
+	}
+	return w.Max
+}
+
 // DispatchPayloadConfig names the file a dispatch payload is written to.
 type DispatchPayloadConfig struct{ File string }
 

@@ -24,7 +24,7 @@ var supported = map[string]string{
 	"ParameterizedJobConfig": "Payload MetaRequired MetaOptional",
 	"DispatchPayloadConfig":  "File",
 	"TaskGroup": `Name Count Constraints Affinities Spreads Tasks RestartPolicy ReschedulePolicy EphemeralDisk Update Migrate Stateful Networks Meta Services
-		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang DisruptionBudget Scaling`,
+		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang DisruptionBudget Scaling Consul`,
 	"ScalingPolicy":      "ID Namespace Type Target Policy Min Max Enabled CreateIndex ModifyIndex",
 	"DisconnectStrategy": "LostAfter StopOnClientAfter Replace Reconcile",
 	"Dependency":         "Name Job Namespace Group Condition",
@@ -37,18 +37,22 @@ var supported = map[string]string{
 	"UpdateStrategy":     "Stagger MaxParallel HealthCheck MinHealthyTime HealthyDeadline ProgressDeadline Canary AutoRevert AutoPromote",
 	"MigrateStrategy":    "MaxParallel MinHealthyTime HealthyDeadline",
 	"StatefulConfig":     "Ordered Partition",
-	"RestartPolicy":      "Interval Attempts Delay Mode",
+	"RestartPolicy":      "Interval Attempts Delay Mode RenderTemplates",
 	"ReschedulePolicy":   "Attempts Interval Delay DelayFunction MaxDelay Unlimited",
 	"EphemeralDisk":      "SizeMB",
 	"NetworkResource":    "ReservedPorts DynamicPorts MBits Hostname DNS",
 	"DNSConfig":          "Servers Searches Options",
 	"Port":               "Label Value To HostNetwork IgnoreCollision",
 	"Task": `Name Driver User Lifecycle Config Constraints Affinities Env Services Resources RestartPolicy DispatchPayload Meta KillTimeout LogConfig
-		Leader ShutdownDelay KillSignal Identity Identities Artifacts`,
+		Leader ShutdownDelay KillSignal Identity Identities Artifacts Templates Vault Consul`,
+	"Template":         "SourcePath DestPath EmbeddedTmpl ChangeMode ChangeScript ChangeSignal Once Splay Perms Uid Gid LeftDelim RightDelim Envvars VaultGrace Wait ErrMissingKey",
+	"ChangeScript":     "Command Args Timeout FailOnError RunOnFirstRender",
+	"WaitConfig":       "Min Max",
+	"Vault":            "Policies Role Namespace Cluster Env DisableFile ChangeMode ChangeSignal AllowTokenExpiration",
 	"TaskArtifact":     "GetterSource GetterOptions GetterHeaders GetterMode GetterInsecure RelativeDest Chown",
 	"WorkloadIdentity": "Name Audience ChangeMode ChangeSignal Env File Filepath TTL",
 	"TaskLifecycle":    "Hook Sidecar",
-	"Resources":        "CPU Cores MemoryMB Devices NUMA Networks IOPS",
+	"Resources":        "CPU Cores MemoryMB Devices NUMA Networks IOPS SecretsMB",
 	"NUMAResource":     "Affinity",
 	"RequestedDevice":  "Name Count Constraints Affinities",
 	"LogConfig":        "MaxFiles MaxFileSizeMB Disabled",
@@ -71,16 +75,16 @@ type refusal struct {
 // Hints that several rows share.
 const (
 	useCatalogue = "Steppe has its own catalogue: announce addresses with service blocks"
-	useSecrets   = "Steppe's own secrets come in a later version; until then pass values with job variables or env"
+	useSecrets   = "secrets are variables: a template block with env = true and nomadVar hands them to the task"
 	useNetwork   = "ports choose among the node's networks with host_network: delete it"
 	usePlain     = "delete it"
 )
 
 var refusals = []refusal{
-	{field: "Job.AllAtOnce RestartPolicy.RenderTemplates EphemeralDisk.Sticky EphemeralDisk.Migrate Resources.SecretsMB NUMAResource.Devices", hint: usePlain},
+	{field: "Job.AllAtOnce EphemeralDisk.Sticky EphemeralDisk.Migrate NUMAResource.Devices", hint: usePlain},
 	{field: "Job.Multiregion", hint: "register the job in each region"},
-	{field: "Job.ConsulNamespace TaskGroup.Consul Task.Consul Task.Kind Service.Kind", hint: useCatalogue},
-	{field: "Job.VaultNamespace Task.Vault Task.Secrets", hint: useSecrets},
+	{field: "Job.ConsulNamespace Task.Kind Service.Kind", hint: useCatalogue},
+	{field: "Job.VaultNamespace Task.Secrets", hint: useSecrets},
 
 	{field: "MigrateStrategy.HealthCheck", accepted: notManual, hint: "max_parallel and min_healthy_time work: delete it"},
 
@@ -89,7 +93,6 @@ var refusals = []refusal{
 	{field: "NetworkResource.Mode", accepted: knownNetwork, hint: `write mode = "bridge", "host" or "none"`},
 	{field: "NetworkResource.Device NetworkResource.CIDR NetworkResource.IP NetworkResource.CNI", hint: useNetwork},
 
-	{field: "Task.Templates", hint: "env works; write files from within the task, in a prestart task for example"},
 	{field: "Task.VolumeMounts Task.CSIPluginConfig Task.Schedule WorkloadIdentity.ServiceName WorkloadIdentity.ExtraClaims", hint: usePlain},
 	{field: "Task.ScalingPolicies", hint: "a scaling block of the group scales its count; a task has the cpu and memory that its resources say"},
 	{field: "Task.Actions", hint: "steppe exec runs a command in a running task"},
@@ -98,7 +101,7 @@ var refusals = []refusal{
 	{field: "Resources.DiskMB", hint: "ephemeral_disk of the group sets the disk"},
 
 	{field: "Service.Identity", hint: usePlain},
-	{field: "Service.Cluster", accepted: defaultCluster, hint: useCatalogue},
+	{field: "Service.Cluster Consul.Cluster Consul.Namespace Consul.Partition", accepted: defaultCluster, hint: useCatalogue},
 }
 
 func knownNetwork(v reflect.Value) bool {

@@ -178,6 +178,9 @@ func (v *validator) resources(p Path, r *Resources) {
 	if r.MemoryMaxMB != 0 && r.MemoryMaxMB != UnlimitedMemory && r.MemoryMaxMB < r.MemoryMB {
 		v.add(p.Attr("memory_max"), "", "must be at least memory (%d MB), but is %d", r.MemoryMB, r.MemoryMaxMB)
 	}
+	if r.SecretsMB < 0 || r.SecretsMB > max(0, r.MemoryMB) {
+		v.add(p.Attr("secrets"), "secrets/ is in memory", "must be from 0 to memory (%d MB), but is %d", r.MemoryMB, r.SecretsMB)
+	}
 	v.amount(p.Attr("memory_max"), max(0, r.MemoryMaxMB), 0, "MB")
 	seen := map[string]int{}
 	for _, d := range r.Devices {
@@ -202,7 +205,12 @@ func (v *validator) files(p Path, t *Task) {
 		v.oneOf(ap.Attr("mode"), a.GetterMode, "any", "file", "dir")
 		v.inside(ap.Attr("destination"), a.RelativeDest)
 	}
+	written := map[string]bool{}
 	for i, tmpl := range t.Templates {
+		if tmpl.DestPath != "" && written[path.Clean(tmpl.DestPath)] {
+			v.add(p.Index("template", i).Attr("destination"), "", "another template writes %q too", shorten(tmpl.DestPath))
+		}
+		written[path.Clean(tmpl.DestPath)] = true
 		v.template(p.Index("template", i), tmpl)
 	}
 	if d := t.DispatchPayload; d != nil {
@@ -224,6 +232,7 @@ func (v *validator) template(p Path, t *Template) {
 		v.add(p, "", "a template needs a destination")
 	}
 	v.inside(p.Attr("destination"), t.DestPath)
+	v.inside(p.Attr("source"), t.SourcePath)
 	v.oneOf(p.Attr("change_mode"), t.ChangeMode, "noop", "restart", "signal", "script")
 	if t.ChangeMode == "signal" && !validSignal(t.ChangeSignal) {
 		v.add(p.Attr("change_signal"), "such as SIGHUP", "%q is not a signal", shorten(t.ChangeSignal))
@@ -235,7 +244,7 @@ func (v *validator) template(p Path, t *Template) {
 		v.add(p.Attr("perms"), `such as "0644"`, "%q is not a file mode", shorten(t.Perms))
 	}
 	v.notNegative(p.Attr("splay"), t.Splay)
-	if w := t.Wait; w != nil && (w.Min < 0 || w.Max < w.Min) {
+	if w := t.Wait; w != nil && (w.Min < 0 || w.Limit() < w.Min) {
 		v.add(p.Attr("wait"), "", "wait needs 0 <= min <= max, not %s and %s", w.Min, w.Max)
 	}
 }

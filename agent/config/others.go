@@ -40,7 +40,7 @@ var others = []other{
 
 	{block: "client", names: "network_speed", why: "bandwidth is not shared out"},
 	{block: "client", names: "cni_path cni_config_dir", why: "the bridge is built in, and no CNI plugin is run"},
-	{block: "client", names: "template", why: "this version refuses jobs with such blocks"},
+	{block: "client", names: "template", why: "servers push changes, a job's wait block counts as written, and templates never run plugins or touch files outside their task"},
 	{block: "client", names: "host_volumes_dir host_volume_plugin_dir gc_volumes_on_node_gc", why: noVolumes},
 	{block: "client", names: "nomad_service_discovery", why: "the service catalogue is always on"},
 	{block: "client", names: "users alloc_mounts_dir common_plugin_dir", why: "this version has nothing that uses it"},

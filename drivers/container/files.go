@@ -113,10 +113,14 @@ func (p *planner) mount() error {
 	cfg := p.spec.Config
 	kernel := oci.Kernel{SharedIPC: p.t.hostIPC, ShmBytes: p.t.shmBytes, Cgroups: p.seesCgroups(), Writable: p.t.privileged}
 	own := tasks.TaskDir(p.c)
+	secrets := tasks.Secrets(own)
 	given := append(cfg.Mounts, // of files
 		oci.Bind(filepath.Join(p.c.AllocDir, "alloc"), "/alloc", false),
 		oci.Bind(filepath.Join(own, "local"), "/local", false),
-		oci.Bind(filepath.Join(own, "secrets"), "/secrets", false))
+		oci.Bind(filepath.Join(own, secrets), "/secrets", false))
+	if secrets == tasks.NestedSecrets {
+		p.spec.Image.Secrets = filepath.Join(own, secrets)
+	}
 	volumes, _, err := oci.VolumeMounts(p.c.Mounts)
 	if err != nil {
 		return err
@@ -261,6 +265,9 @@ func (p *planner) place(source string) (entry.Source, error) {
 	full := filepath.Join(own, source) // a relative one, and /local as the task names it
 	if first == "alloc" {
 		full = filepath.Join(p.c.AllocDir, source)
+	}
+	if rest, ok := strings.CutPrefix(full+"/", own+"/secrets/"); ok {
+		full = filepath.Join(own, tasks.Secrets(own), rest)
 	}
 	for _, s := range []entry.Source{{Base: shared}, {Base: own, Hidden: "private"}} { // which holds the container's records
 		if rel, err := filepath.Rel(s.Base, full); err == nil && filepath.IsLocal(rel) {

@@ -101,7 +101,7 @@ func (p *planner) make(d *Driver) error {
 	p.spec = &entry.Spec{
 		Config: cfg, Args: args, Env: p.env(), Cwd: cmp.Or(p.t.workDir, p.image.Config.WorkingDir, "/"), OpenStdin: p.t.interactive,
 		Image: &entry.Image{
-			Layers: p.image.Layers, Dir: filepath.Join(p.plan.State.Dir, "fs"),
+			Layers: p.image.Layers, Unrecorded: slices.Sorted(maps.Keys(p.c.Env)), Dir: filepath.Join(p.plan.State.Dir, "fs"),
 			User: cmp.Or(p.c.User, p.image.Config.User), Groups: p.t.groups, Volumes: map[string]string{},
 		},
 	}
@@ -253,5 +253,6 @@ func (d *Driver) inside(task *tasks.Task, command []string) (session.Command, er
 	if err := spec.Recall(); err != nil {
 		return nil, err
 	}
+	spec.Env = append(spec.Env, tasks.Env(task.Config)...)
 	return oci.Inside(task, spec)
 }

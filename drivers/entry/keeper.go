@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/opencontainers/cgroups"
 	"github.com/opencontainers/runc/libcontainer/configs"
@@ -73,7 +75,11 @@ func (s *Spec) remember() error {
 	if s.Image == nil {
 		return nil
 	}
-	b, err := json.Marshal(identity{s.UID, s.GID, s.Groups, s.Env, s.Cwd})
+	env := slices.DeleteFunc(slices.Clone(s.Env), func(kv string) bool {
+		name, _, _ := strings.Cut(kv, "=")
+		return slices.Contains(s.Image.Unrecorded, name)
+	})
+	b, err := json.Marshal(identity{s.UID, s.GID, s.Groups, env, s.Cwd})
 	if err != nil {
 		return err
 	}

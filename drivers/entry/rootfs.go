@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/moby/sys/user"
 	"golang.org/x/sys/unix"
@@ -34,6 +36,10 @@ type Image struct {
 	// Sources are files and directories of the machine that need care before
 	// Config.Mounts shows them.
 	Sources []Source
+	// Secrets, if set, is a directory whose files of root go to User.
+	Secrets string
+	// Unrecorded names the variables that Recall does not bring back, since they may be secrets.
+	Unrecorded []string
 }
 
 // enter mounts the image and completes s with what only the image knows.
@@ -53,6 +59,11 @@ func (s *Spec) enter(i *Image) error {
 	defer unix.Close(fd)
 	if err := s.become(i, fd); err != nil {
 		return err
+	}
+	if i.Secrets != "" && s.UID != 0 {
+		if err := giveTo(i.Secrets, s.UID); err != nil {
+			return fmt.Errorf("give secrets/ to the task's user: %w", err)
+		}
 	}
 	for path, dir := range i.Volumes {
 		if err := fillVolume(fd, path, dir); err != nil {
@@ -185,4 +196,19 @@ func (s *Spec) become(i *Image, root int) error {
 		caps.Effective, caps.Permitted, caps.Inheritable, caps.Ambient = i.Ambient, i.Ambient, i.Ambient, i.Ambient
 	}
 	return nil
+}
+
+// giveTo gives a user what root owns in a directory. The agent wrote it before the image's users were known.
+func giveTo(dir string, uid int) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+		if info, gone := root.Lstat(name); gone == nil && info.Sys().(*syscall.Stat_t).Uid == 0 {
+			return root.Lchown(name, uid, -1)
+		}
+		return err
+	})
 }

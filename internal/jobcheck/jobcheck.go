@@ -1,5 +1,5 @@
 // Package jobcheck finds, without an agent, what a node would refuse of a job's tasks:
-// drivers that do not exist, and settings that do not fit a built-in driver's schema.
+// drivers that do not exist, faulty templates, and settings that do not fit a built-in driver's schema.
 // It asks the drivers' own schemas and the node's own decoder.
 package jobcheck
 
@@ -56,6 +56,7 @@ func Drivers(j *model.Job, offered func(driver string) bool) Findings {
 	for _, g := range j.TaskGroups {
 		for _, t := range g.Tasks {
 			p := model.JobPath.Label("group", g.Name).Label("task", t.Name)
+			f.templates(p, t)
 			if d := decoders()[t.Driver]; d != nil {
 				f.config(p.Attr("config"), d, t, variablesOf(j, g, t))
 			} else if t.Driver != "" && (offered == nil || !offered(t.Driver)) {

@@ -31,6 +31,7 @@ func Cautions(j *model.Job) []model.Problem {
 		c.stalls(p, g)
 	}
 	c.noMesh()
+	c.templates()
 	withoutValue(j, func(p model.Path, attribute, operator string) {
 		if operator == "!=" || operator == "not" {
 			c.warn(p, `value is missing: %s is compared with the empty text; operator = "is_set" asks whether a node has it`, attribute)
@@ -51,6 +52,28 @@ func (c *checker) noEffect(p model.Path, g *model.TaskGroup) {
 	for _, t := range g.Tasks {
 		if t.Resources != nil && t.Resources.IOPS != 0 {
 			c.warn(p.Label("task", t.Name).Attr("resources").Attr("iops"), "iops of task %q has no effect: disk operations are not shared out", t.Name)
+		}
+	}
+}
+
+// templates says once where the values of vault blocks come from, and finds settings without effect.
+func (c *checker) templates() {
+	told := false
+	for _, g := range c.job.TaskGroups {
+		for _, t := range g.Tasks {
+			p := model.JobPath.Label("group", g.Name).Label("task", t.Name)
+			if t.Vault != nil && !told {
+				told = true
+				c.warn(p.Attr("vault"), `vault: the values come from Steppe's variables (secret "kv/data/app" reads kv/app); tasks get no VAULT_TOKEN, and the block's settings have no effect`)
+			}
+			for i, block := range t.Templates {
+				if block.VaultGrace != 0 {
+					c.warn(p.Index("template", i), "vault_grace of template %s has no effect: variables have no lease", block.DestPath)
+				}
+				if block.Envvars && block.ChangeMode == "signal" {
+					c.warn(p.Index("template", i), `a signal does not change the environment that template %s sets; change_mode = "restart" does`, block.DestPath)
+				}
+			}
 		}
 	}
 }

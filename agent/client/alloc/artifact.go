@@ -22,7 +22,7 @@ import (
 
 // provide brings the task's files. It holds no right to start, so it holds up no other task.
 func (p *startPlan) provide(ctx context.Context, given *hold.Given) error {
-	if len(p.task.Artifacts) == 0 {
+	if len(p.task.Artifacts)+len(p.task.Templates) == 0 {
 		return nil
 	}
 	_, b, err := p.describe(ctx, given)
@@ -36,6 +36,9 @@ func (p *startPlan) provide(ctx context.Context, given *hold.Given) error {
 		if err := p.fetch(ctx, b, i, *a); err != nil {
 			return fmt.Errorf("artifact %s: %w", artifact.Shown(a.GetterSource), err)
 		}
+	}
+	if set := p.r.tasks[p.index].templates; set != nil {
+		return set.Prepare(ctx, b, p.ran)
 	}
 	return nil
 }

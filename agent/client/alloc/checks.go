@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/check"
-	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -102,25 +101,7 @@ func (v *resolver) script(task string, c *model.ServiceCheck) check.Probe {
 	r, b := v.r, v.build(task)
 	b.Given, b.HostEnv = v.given.Task(task), r.deps.HostEnv
 	return check.Script(func(ctx context.Context) (*plugins.ExecResult, error) {
-		live, err := r.Live(ctx, task)
-		if err != nil || len(live) == 0 {
-			return nil, cmp.Or(err, fmt.Errorf("task %q does not run", task))
-		}
-		d, err := r.Driver(ctx, live[0])
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", plugins.ErrUnavailable, err)
-		}
-		execer, ok := d.Driver.(plugins.ExecTasker)
-		if !ok || !d.Caps.Exec {
-			return nil, fmt.Errorf("the driver %s cannot run commands in a task: use an http, tcp or grpc check", d.Name)
-		}
-		b := b
-		b.Caps = d.Caps
-		env, command := hook.NewEnv(&b), append([]string{c.Command}, c.Args...)
-		for i := range command {
-			command[i] = env.Replace(command[i])
-		}
-		return execer.ExecTask(ctx, live[0].ID, command, c.Timeout)
+		return r.execIn(ctx, b, append([]string{c.Command}, c.Args...), c.Timeout)
 	})
 }
 
@@ -156,7 +137,7 @@ func (r *Runner) runChecks(s *service) {
 
 func (r *Runner) startCheck(s *service, c *checkSpec, from check.State) monitor {
 	ctx, stop := context.WithCancel(s.ctx)
-	m := check.NewMonitor(&c.ServiceCheck, c.probe, from)
+	m := check.NewMonitor(&c.ServiceCheck, r.masked(c.probe), from)
 	complained := false // the loop owns it
 	changed := func(state check.State) {
 		r.postWhile(ctx, func() {

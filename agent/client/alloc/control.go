@@ -140,7 +140,11 @@ func (r *Runner) noteFor(name string, e *model.TaskEvent) {
 
 // noteDriver adds a driver's message to the history of its task.
 func (r *Runner) noteDriver(e *plugins.TaskEvent) {
-	r.noteFor(e.TaskName, task.DriverEvent(e.Timestamp, e.Message, e.Annotations))
+	note := task.DriverEvent(e.Timestamp, r.mask(e.Message), e.Annotations)
+	for k, v := range e.Annotations {
+		note.Details[k] = r.mask(v)
+	}
+	r.noteFor(e.TaskName, note)
 }
 
 // Has tells whether the allocation has a task of that name.

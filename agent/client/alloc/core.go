@@ -36,6 +36,7 @@ type coreTask struct {
 	nonce     uint64 // restarts asked for
 	revive    bool
 	unhealthy string // why a check asked for the last restart
+	doomed    string // why it is to stop as failed
 	routed    bool   // nodes may send it new connections
 }
 
@@ -248,6 +249,9 @@ func (c *Core) desired(o Order, t *coreTask, w wish, now time.Time) task.Desired
 		d.Policy = *c.group.RestartPolicy
 	default:
 		d.Policy = *model.NewRestartPolicy(o.Assigned.Job.Type)
+	}
+	if t.doomed != "" {
+		d.Stop, d.Fails, d.StopEvent = true, true, task.Event(model.EventSetupFailure, now, t.doomed)
 	}
 	switch w.stop {
 	case causeSibling:

@@ -2,10 +2,7 @@ package alloc
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/task"
@@ -16,7 +13,7 @@ import (
 // signTimeout bounds one request for a token.
 const signTimeout = 3 * time.Second
 
-// token is a signed identity. It is kept in the task's private directory, so that the task
+// token is a signed identity. The agent keeps a sealed copy, so that the task
 // can start again while the servers are away.
 type token struct {
 	Text           string
@@ -25,14 +22,9 @@ type token struct {
 
 func due(at time.Time) bool { return !at.IsZero() && !time.Now().Before(at) }
 
-func (r *Runner) tokenPath(taskName, name string) string {
-	return filepath.Join(r.dir.PrivatePath(taskName), "identity-"+name+".json")
-}
-
 // keptToken is an expired one where none can be read.
 func (r *Runner) keptToken(taskName, name string) (t token) {
-	data, err := os.ReadFile(r.tokenPath(taskName, name))
-	if err != nil || json.Unmarshal(data, &t) != nil {
+	if !r.dir.Unseal(taskName, "identity-"+name, &t) {
 		return token{Renew: time.Now(), Expires: time.Now()}
 	}
 	return t
@@ -59,8 +51,7 @@ func (r *Runner) keepToken(taskName string, w *model.WorkloadIdentity, t token) 
 			return err
 		}
 	}
-	data, err := json.Marshal(t)
-	return errors.Join(err, os.WriteFile(r.tokenPath(taskName, w.Name), data, 0o600))
+	return r.dir.Seal(taskName, "identity-"+w.Name, t)
 }
 
 // awaitTokens waits for a valid token of each identity that the task gets.

@@ -95,7 +95,7 @@ func (r *Runner) stderrTail(ctx context.Context, task string, since time.Time) s
 		}
 		return nil
 	})
-	return lastLines(text.String())
+	return lastLines(r.mask(text.String()))
 }
 
 // colorCodes are the terminal's control sequences, which programs write into pipes too.

@@ -33,7 +33,7 @@ func (r *Runner) retake(ctx context.Context, t *taskRun) {
 		t.status.Phase, t.status.Started, t.status.StartedAt = task.Running, true, time.Now()
 	}
 	t.running = &instance{
-		id: rec.Handle.Config.ID, handle: rec.Handle, pump: r.resumeOutput(t, rec.Handle), ended: make(chan struct{}),
+		id: rec.Handle.Config.ID, handle: wholeHandle(r.dir, rec.Handle), pump: r.resumeOutput(t, rec.Handle), ended: make(chan struct{}),
 	}
 	t.gone, t.missed = make(chan struct{}), r.deps.Boot
 	r.follow(t.index, t.task.Driver, t.running, true)
@@ -59,7 +59,7 @@ func (r *Runner) restartUnclear(ctx context.Context, t *taskRun) {
 
 // disposeLeftover is for a task that has ended, which its driver may remember.
 func (r *Runner) disposeLeftover(ctx context.Context, t *taskRun) {
-	handle := t.recorder.record.Handle
+	handle := wholeHandle(r.dir, t.recorder.record.Handle)
 	in := &instance{id: handle.Config.ID, handle: handle}
 	t.gone = make(chan struct{})
 	gone, driver, name, rec := t.gone, t.task.Driver, t.task.Name, &t.recorder

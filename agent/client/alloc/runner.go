@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/client/logpump"
 	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/agent/client/template"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -67,22 +68,26 @@ type event struct {
 // taskRun is one task of the allocation.
 type taskRun struct {
 	*coreTask
-	history  []*model.TaskEvent // at most MaxTaskEvents; replaced, not changed
-	running  *instance          // the started instance, if any
-	gone     chan struct{}
-	cancel   context.CancelFunc // gives up the start under way
-	recorder recorder
-	network  *plugins.NetworkOverride // what its driver has made for it
-	missed   bool                     // it ran before the machine booted, and its driver has not said what is left
+	history   []*model.TaskEvent // at most MaxTaskEvents; replaced, not changed
+	running   *instance          // the started instance, if any
+	gone      chan struct{}
+	cancel    context.CancelFunc // gives up the start under way
+	recorder  recorder
+	network   *plugins.NetworkOverride // what its driver has made for it
+	templates *template.Set            // nil without any; never replaced
+	turns     []chan struct{}          // closed when it is ready after a restart for its templates
+	missed    bool                     // it ran before the machine booted, and its driver has not said what is left
 }
 
 // instance is one start of a task as its goroutines see it.
 type instance struct {
-	id      string
-	handle  *plugins.TaskHandle
-	network *plugins.NetworkOverride
-	pump    *logpump.Pump // of its output; nil when its driver needs none
-	ended   chan struct{} // closed by the loop when its end was seen
+	id       string
+	handle   *plugins.TaskHandle
+	network  *plugins.NetworkOverride
+	pump     *logpump.Pump // of its output; nil when its driver needs none
+	ended    chan struct{} // closed by the loop when its end was seen
+	known    chan struct{} // closed when its driver knows it
+	unfollow func()        // ends the following of its templates; may be nil
 }
 
 // newRunner makes a runner for an assignment. records are what earlier runs
@@ -103,7 +108,7 @@ func newRunner(deps *Deps, a *msg.AssignedAlloc, records map[string]*db.TaskReco
 	}
 	for i, ct := range core.tasks {
 		t := ct.task
-		tr := &taskRun{coreTask: ct, gone: closedChan()}
+		tr := &taskRun{coreTask: ct, gone: closedChan(), templates: r.newTemplates(t)}
 		if rec := records[t.Name]; rec != nil {
 			r.haveState = true
 			core.Resume(i, rec.Status)
@@ -236,6 +241,11 @@ func (r *Runner) run(ctx context.Context) {
 	cut := time.AfterFunc(startGrace, cancel)
 	r.wg.Wait()
 	cut.Stop()
+	for _, t := range r.tasks {
+		if t.templates != nil {
+			t.templates.Close()
+		}
+	}
 }
 
 func (r *Runner) loop(ctx context.Context) {
@@ -252,6 +262,7 @@ func (r *Runner) loop(ctx context.Context) {
 		if r.finished() {
 			r.lastWords(ctx)
 			r.give(ctx)
+			r.dropSecrets()
 			r.conclude()
 			return
 		}
@@ -312,6 +323,7 @@ func (r *Runner) settle(ctx context.Context) time.Duration {
 		}
 		r.report(true)
 	}
+	r.endTurns()
 	wake := r.core.WakeAt(r.order(), time.Now())
 	if wake.IsZero() {
 		return time.Hour // nothing but events

@@ -28,6 +28,7 @@ type startPlan struct {
 	gone     <-chan struct{}
 	recorder *recorder
 	first    bool    // the record with this id was written with the assignment
+	ran      bool    // the task has started before
 	tokens   []token // of the task's ExposedIdentities
 }
 
@@ -45,7 +46,7 @@ func (r *Runner) start(ctx context.Context, t *taskRun) {
 	a := r.Assigned()
 	p := &startPlan{
 		r: r, index: t.index, assigned: build{a.Alloc, a.Job, r.core.group}, task: t.task,
-		gone: t.gone, recorder: &t.recorder, first: !t.status.Started && t.status.Restarts == 0 && !r.haveState,
+		gone: t.gone, ran: t.status.Started, recorder: &t.recorder, first: !t.status.Started && t.status.Restarts == 0 && !r.haveState,
 	}
 	if p.first {
 		p.id = t.recorder.record.ID
@@ -87,7 +88,7 @@ func (p *startPlan) run(wait, call context.Context) {
 		return
 	}
 	started := time.Now()
-	if err := p.keep(call, in); err != nil {
+	if err := p.keep(call, in, driver.Caps); err != nil {
 		p.abandon(call, driver)
 		in.hush(true)
 		p.fail(task.StartFailed, plugins.Recoverable(fmt.Errorf("the started task could not be recorded and was ended: %w", err)))
@@ -177,8 +178,12 @@ func (p *startPlan) prepare(ctx context.Context, given *hold.Given) (*driverset.
 	if err != nil {
 		return nil, nil, err
 	}
+	b.Rendered = p.r.tasks[p.index].templates.Env()
 	if err := hook.Prepare(ctx, b); err != nil {
 		return nil, nil, err
+	}
+	if !p.ran && hook.SecretsMB(p.task) > 0 && !p.r.dir.InMemory(p.task.Name) {
+		p.r.post(event{task: p.index, note: task.SetupEvent(time.Now(), onDisk)})
 	}
 	if err := p.keepTokens(); err != nil {
 		return nil, nil, plugins.Recoverable(fmt.Errorf("identity: %w", err))
@@ -227,12 +232,16 @@ func (p *startPlan) mark(ctx context.Context) error {
 }
 
 // keep makes the handle durable, in the state file and beside the task.
-func (p *startPlan) keep(ctx context.Context, in *instance) error {
-	done, err := p.recorder.change(ctx, p.r.deps.DB, p.r.id, func(rec *db.TaskRecord) { rec.Handle, rec.Network = in.handle, in.network })
+func (p *startPlan) keep(ctx context.Context, in *instance, caps *plugins.Capabilities) error {
+	handle, err := p.sealHandle(in.handle, caps)
 	if err != nil {
 		return err
 	}
-	data, err := json.Marshal(strayTask{Driver: p.task.Driver, Handle: in.handle})
+	done, err := p.recorder.change(ctx, p.r.deps.DB, p.r.id, func(rec *db.TaskRecord) { rec.Handle, rec.Network = handle, in.network })
+	if err != nil {
+		return err
+	}
+	data, err := json.Marshal(strayTask{Driver: p.task.Driver, Handle: handle})
 	if err != nil {
 		return err
 	}
@@ -265,7 +274,7 @@ func (p *startPlan) fail(kind task.Kind, err error) {
 		return // it is the agent that ends, not the task
 	}
 	p.r.post(event{task: p.index, seen: task.Observed{
-		Kind: kind, Err: err.Error(), Recoverable: plugins.IsRecoverable(err) || errors.Is(err, plugins.ErrUnavailable),
+		Kind: kind, Err: p.r.mask(err.Error()), Recoverable: plugins.IsRecoverable(err) || errors.Is(err, plugins.ErrUnavailable),
 	}})
 }
 

@@ -162,7 +162,9 @@ func (s *Set) settleStrays(ctx context.Context, assigned map[string]bool) {
 // directory; one that the servers still know (it has ended) keeps it for now.
 func (s *Set) endStray(ctx context.Context, id string, st *stray, known bool) {
 	for name, t := range st.tasks {
+		t.Handle = wholeHandle(st.dir, t.Handle)
 		s.endTask(ctx, id, name, t)
+		_ = st.dir.DropSecrets(name) // Remove tries again
 	}
 	if s.deps.Sweep != nil {
 		if err := s.deps.Sweep(id, ""); err != nil {

@@ -29,6 +29,8 @@ type follower struct {
 func (r *Runner) follow(index int, driver string, in *instance, recover bool) {
 	f := &follower{r: r, index: index, name: r.tasks[index].task.Name, driver: driver, in: in, began: r.tasks[index].status.LastRestart, recover: recover}
 	ctx := r.ctx
+	in.known = make(chan struct{})
+	r.followTemplates(r.tasks[index], in)
 	r.wg.Go(func() { f.run(ctx) })
 	for _, w := range r.tasks[index].task.ExposedIdentities() {
 		if w.TTL > 0 {
@@ -47,6 +49,10 @@ func (f *follower) run(ctx context.Context) {
 		if over {
 			f.in.hush(true)
 			seen.Stderr = f.r.stderrTail(ctx, f.name, f.began)
+			if seen.Exit != nil {
+				exit := *seen.Exit
+				exit.Err, seen.Exit = f.r.mask(exit.Err), &exit
+			}
 			f.r.post(event{task: f.index, seen: seen})
 			return
 		}
@@ -70,6 +76,9 @@ func (f *follower) once(ctx context.Context) (seen task.Observed, over bool) {
 		} else if err != nil {
 			return f.vanished(ctx, d, err), true
 		}
+	}
+	if !isClosed(f.in.known) {
+		close(f.in.known)
 	}
 	result, err := d.WaitTask(ctx, f.in.id)
 	if err == nil {
@@ -220,6 +229,9 @@ func (r *Runner) dispose(ctx context.Context, t *taskRun) {
 		return
 	}
 	close(in.ended)
+	if in.unfollow != nil {
+		in.unfollow()
+	}
 	driver, name, gone, rec := t.task.Driver, t.task.Name, t.gone, &t.recorder
 	r.wg.Go(func() {
 		defer r.post(event{task: -1}) // someone may wait for gone

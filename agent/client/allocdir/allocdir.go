@@ -31,7 +31,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
+	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -50,7 +52,10 @@ const (
 const recordName = ".steppe-task.json"
 
 // Dir is one allocation's directory.
-type Dir struct{ path string }
+type Dir struct {
+	path    string
+	sealing sync.Mutex
+}
 
 // New names the directory of an allocation; nothing is created.
 func New(base, allocID string) (*Dir, error) {
@@ -116,6 +121,10 @@ type Owner struct {
 	Isolated bool
 	// Mounted: root mounts the directories for the task, which never uses their paths on the machine.
 	Mounted bool
+	// SecretsMB, if set, puts secrets/ in memory.
+	SecretsMB int
+	// Nested: the driver shows the task a directory inside secrets/ (tasks.Secrets).
+	Nested bool
 }
 
 // BuildTask creates a task's directories. It may be called again. A user
@@ -129,18 +138,27 @@ func (d *Dir) BuildTask(task string, owner Owner) error {
 			return err
 		}
 	}
+	if owner.SecretsMB > 0 {
+		if err := d.mountSecrets(task, owner.SecretsMB); err != nil {
+			return err
+		}
+	}
 	uid, gid, known := owner.lookup()
 	secrets := os.FileMode(0o700)
-	if owner.Isolated && !known {
+	if owner.Isolated && !known && !owner.Nested {
 		secrets = 0o777
 	}
 	err := build(d.TaskPath(task), []entry{
 		{"", 0o777 | os.ModeSticky}, {Local, 0o777}, {Secrets, secrets}, {Private, 0o700}, {Temp, 0o777 | os.ModeSticky},
 	})
+	given := []string{Local, Secrets}
+	if owner.Nested && err == nil {
+		given, err = given[:1], build(d.TaskPath(task), []entry{{tasks.NestedSecrets, 0o777}})
+	}
 	if err != nil || !known {
 		return err
 	}
-	for _, name := range []string{Local, Secrets} {
+	for _, name := range given {
 		err := os.Lchown(filepath.Join(d.TaskPath(task), name), uid, gid)
 		if err != nil && os.Geteuid() == 0 {
 			return fmt.Errorf("give %s to the task's user: %w", name, err)

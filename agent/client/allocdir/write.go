@@ -4,47 +4,136 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path"
 	"strings"
-	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
-// WriteSecret replaces a file below a task's secrets/ or local/, readable by whoever may
-// enter secrets/. Links that the task made do not lead out of that directory.
+// File is what the agent writes for a task.
+type File struct {
+	Path     string // clean, in the allocation's directory
+	Data     []byte
+	Mode     os.FileMode
+	UID, GID int // -1: the task's
+	// InPlace keeps the inode, since a mount of the single file would not see a new one.
+	InPlace bool
+}
+
+// Write replaces a file atomically, unless InPlace is set. It follows no link, because tasks run meanwhile.
+func (d *Dir) Write(task string, f File) error {
+	var owner unix.Stat_t
+	if err := unix.Lstat(path.Join(d.path, d.SecretsPath(task)), &owner); err != nil {
+		return err
+	}
+	if owner.Uid == 0 && !strings.HasPrefix(f.Path, task+"/"+Secrets+"/") {
+		_ = unix.Lstat(path.Join(d.path, task, Local), &owner) // a container's user is known only once it has run
+	}
+	dir, err := d.descend(path.Dir(f.Path), &owner)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(dir)
+	fill := func(out *os.File) error {
+		_, err := out.Write(f.Data)
+		if errors.Is(err, unix.ENOSPC) && strings.HasPrefix(f.Path, task+"/"+Secrets+"/") {
+			err = errors.New("secrets/ is full: raise secrets in the task's resources block")
+		}
+		return errors.Join(err, out.Truncate(int64(len(f.Data))), out.Chown(f.UID, f.GID), out.Chmod(f.Mode), out.Close())
+	}
+	if f.InPlace {
+		if out, err := openPlain(dir, path.Base(f.Path), unix.O_WRONLY); err == nil {
+			return fill(out)
+		}
+	}
+	next := "." + rand.Text()
+	out, err := openPlain(dir, next, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL)
+	if err != nil {
+		return err
+	}
+	if err = errors.Join(out.Chown(int(owner.Uid), int(owner.Gid)), fill(out)); err == nil {
+		err = unix.Renameat(dir, next, dir, path.Base(f.Path))
+	}
+	if err != nil {
+		_ = unix.Unlinkat(dir, next, 0)
+	}
+	return err
+}
+
+// Read reads a file of at most limit bytes, and follows no link.
+func (d *Dir) Read(name string, limit int64) ([]byte, error) {
+	dir, err := d.descend(path.Dir(name), nil)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(dir)
+	in, err := openPlain(dir, path.Base(name), unix.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	data, err := io.ReadAll(io.LimitReader(in, limit+1))
+	if int64(len(data)) > limit {
+		return nil, fmt.Errorf("%s is larger than %d bytes", path.Base(name), limit)
+	}
+	return data, err
+}
+
+// descend opens a directory. With an owner, it makes what is missing.
+func (d *Dir) descend(dir string, owner *unix.Stat_t) (int, error) {
+	const flags = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_CLOEXEC
+	at, err := unix.Open(d.path, flags, 0)
+	for name := range strings.SplitSeq(dir, "/") {
+		if err != nil {
+			break
+		}
+		parent := at
+		made := owner != nil && unix.Mkdirat(parent, name, 0o755) == nil
+		if at, err = unix.Openat(parent, name, flags|unix.O_NOFOLLOW, 0); errors.Is(err, unix.ENOTDIR) {
+			err = fmt.Errorf("%s is a link or a file, not a directory", name)
+		} else if err == nil && made {
+			_, _ = unix.Fchmod(at, 0o755), unix.Fchown(at, int(owner.Uid), int(owner.Gid))
+		}
+		unix.Close(parent)
+	}
+	return at, err
+}
+
+// openPlain opens a regular file that has no other name.
+func openPlain(dir int, name string, flags int) (*os.File, error) {
+	var st unix.Stat_t
+	plain := func() bool { return st.Mode&unix.S_IFMT == unix.S_IFREG && st.Nlink <= 1 }
+	if unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW) != nil || plain() { // opening a device may act on it
+		fd, err := unix.Openat(dir, name, flags|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0o600)
+		if err != nil {
+			return nil, &os.PathError{Op: "open", Path: name, Err: err}
+		}
+		if unix.Fstat(fd, &st) == nil && plain() {
+			return os.NewFile(uintptr(fd), name), nil
+		}
+		unix.Close(fd)
+	}
+	return nil, fmt.Errorf("%s is a link or not a regular file", name)
+}
+
+// Locate turns a clean path, as the task's directories are named in job files, into the real one.
+func (d *Dir) Locate(task, name string) string {
+	if rest, ok := strings.CutPrefix(name+"/", task+"/"+Secrets+"/"); ok {
+		return path.Join(d.SecretsPath(task), rest)
+	}
+	return name
+}
+
+// WriteSecret replaces a file below a task's secrets/ or local/, readable by whoever may enter secrets/.
 func (d *Dir) WriteSecret(task, name string, data []byte) error {
-	all, err := d.Open()
-	if err != nil {
+	secrets, err := os.Lstat(path.Join(d.path, d.SecretsPath(task)))
+	name = path.Join(task, name)
+	if err := errors.Join(err, Writable(task, name)); err != nil {
 		return err
 	}
-	defer all.Close()
-	secrets, err := all.Lstat(path.Join(task, Secrets))
-	if err != nil {
-		return err
-	}
-	top, name, _ := strings.Cut(name, "/")
-	root, err := all.OpenRoot(path.Join(task, top))
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	if err := root.MkdirAll(path.Dir(name), 0o755); err != nil {
-		return err
-	}
-	next := name + "." + rand.Text()
-	f, err := root.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	owner := secrets.Sys().(*syscall.Stat_t)
-	if err = errors.Join(err, f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(secrets.Mode()&0o644), f.Close()); err == nil {
-		err = root.Rename(next, name)
-	}
-	if err != nil {
-		return errors.Join(err, root.Remove(next))
-	}
-	return nil
+	return d.Write(task, File{Path: d.Locate(task, name), Data: data, Mode: secrets.Mode() & 0o644, UID: -1, GID: -1})
 }
 
 // Writable tells why a job may not have a file put at a clean path of its allocation's directory.

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -45,7 +46,7 @@ func giveToTask(root *os.Root, task, from string) error {
 	if err != nil {
 		return err
 	}
-	secrets, err := root.Lstat(path.Join(task, allocdir.Secrets))
+	secrets, err := root.Lstat(path.Join(task, tasks.Secrets(path.Join(root.Name(), task))))
 	if err != nil {
 		return err
 	}

@@ -35,6 +35,8 @@ type Build struct {
 	Given *hold.Task
 	// Tokens are the task's signed identities, by variable.
 	Tokens map[string]string
+	// Rendered are the variables of templates with env = true. Their values are not interpolated.
+	Rendered map[string]string
 
 	Env    *Env
 	Config *plugins.TaskConfig

@@ -86,7 +86,13 @@ func newEnv(b *Build, user string) *Env {
 	for k, v := range inOrder(b.Tokens) {
 		e.set(k, v)
 	}
+	for k, v := range inOrder(b.Rendered) { // the env block may name them
+		e.set(k, v)
+	}
 	e.addJobEnv(b.Task.Env)
+	for k, v := range inOrder(b.Rendered) { // and they win over it
+		e.set(k, v)
+	}
 	return e
 }
 

@@ -12,7 +12,10 @@ import (
 // Lay makes a task's environment and directories, for the files that it gets before Prepare.
 func Lay(ctx context.Context, b *Build) error {
 	b.Config, b.Env = &plugins.TaskConfig{}, NewEnv(b)
-	return directories(ctx, b)
+	if err := directories(ctx, b); err != nil {
+		return err
+	}
+	return payload(ctx, b) // a template may read it
 }
 
 // Path turns a destination of the job file into a path in the allocation's directory.
@@ -25,5 +28,5 @@ func (b *Build) Path(destination string) (string, error) {
 	} else if !onMachine {
 		rel = path.Join(b.Task.Name, name)
 	}
-	return rel, allocdir.Writable(b.Task.Name, rel)
+	return b.Dir.Locate(b.Task.Name, rel), allocdir.Writable(b.Task.Name, rel)
 }

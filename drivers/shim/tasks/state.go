@@ -168,3 +168,15 @@ func newestRun(parent string) string {
 	}
 	return best
 }
+
+// NestedSecrets is what a container sees as /secrets, if the host has made it. It is open to all
+// of an image's users, while secrets/ around it is closed to those of the machine.
+const NestedSecrets = "secrets/.container"
+
+// Secrets is the directory of a task's secrets, relative to its directory.
+func Secrets(taskDir string) string {
+	if info, err := os.Lstat(filepath.Join(taskDir, NestedSecrets)); err == nil && info.IsDir() {
+		return NestedSecrets
+	}
+	return filepath.Dir(NestedSecrets)
+}

@@ -1,0 +1,77 @@
+package alloc
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/agent/client/check"
+	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/client/template"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	handleName = "handle"
+	onDisk     = "secrets/ is on disk until the allocation ends, because this agent may not mount a tmpfs: run it as root"
+)
+
+// sealHandle seals a handle whose environment may hold secrets, and returns what may be written to disk.
+func (p *startPlan) sealHandle(h *plugins.TaskHandle, caps *plugins.Capabilities) (*plugins.TaskHandle, error) {
+	if len(p.tokenEnv()) == 0 && !slices.ContainsFunc(p.task.Templates, func(t *model.Template) bool { return t.Envvars }) {
+		return h, nil
+	}
+	bare, config := *h, *h.Config
+	bare.Config, config.Env, config.Msgpack = &config, nil, nil
+	if !caps.RotatesLogs {
+		bare.DriverState = nil // third-party drivers copy the configuration into it
+	}
+	return &bare, p.r.dir.Seal(p.task.Name, handleName, h)
+}
+
+// wholeHandle undoes sealHandle. After a boot the bare handle has to do: the task is gone.
+func wholeHandle(dir *allocdir.Dir, bare *plugins.TaskHandle) *plugins.TaskHandle {
+	var h plugins.TaskHandle
+	if bare.Config.Env == nil && dir.Unseal(bare.Config.Name, handleName, &h) && h.Config.ID == bare.Config.ID {
+		return &h
+	}
+	return bare
+}
+
+// dropSecrets follows the end of the allocation.
+func (r *Runner) dropSecrets() {
+	for _, t := range r.tasks {
+		if hook.SecretsMB(t.task) == 0 {
+			continue
+		}
+		if err := r.dir.DropSecrets(t.task.Name); err != nil {
+			r.log.Warn("secrets/ stays until the allocation's directory is removed", "task", t.task.Name, "error", err)
+		}
+	}
+}
+
+var signedToken = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`eyJ[\w-]+\.[\w-]+\.[\w-]+`) })
+
+// mask hides tokens, and the values that any task of the allocation was given, in a text for the servers.
+func (r *Runner) mask(text string) string {
+	if strings.Contains(text, "eyJ") {
+		text = signedToken().ReplaceAllString(text, "***")
+	}
+	var values []string
+	for _, t := range r.tasks {
+		values = append(values, t.templates.Values()...)
+	}
+	return template.Mask(text, values)
+}
+
+func (r *Runner) masked(probe check.Probe) check.Probe {
+	return func(ctx context.Context) check.Result {
+		result := probe(ctx)
+		result.Output = r.mask(result.Output)
+		return result
+	}
+}

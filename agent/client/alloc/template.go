@@ -1,0 +1,162 @@
+package alloc
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/agent/client/template"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	eventTemplate = "Template"
+	// turnLimit bounds a restart's turn in a group without a healthy_deadline.
+	turnLimit = 5 * time.Minute
+)
+
+// newTemplates is nil for a task without any.
+func (r *Runner) newTemplates(t *model.Task) *template.Set {
+	if len(t.Templates) == 0 {
+		return nil
+	}
+	return template.New(template.Config{
+		Dir: r.dir, Task: t,
+		Watch: func(q msg.WatchQuery, changed func()) template.Handle { return r.deps.Watcher.Watch(q, changed) },
+		Tell:  func(text string) { r.noteFor(t.Name, task.Event(eventTemplate, time.Now(), text)) },
+	})
+}
+
+// followTemplates acts on changes while an instance runs. Called on the loop.
+func (r *Runner) followTemplates(t *taskRun, in *instance) {
+	if t.templates == nil {
+		return
+	}
+	ctx, stop := context.WithCancel(r.ctx)
+	in.unfollow = stop
+	p := &startPlan{r: r, index: t.index, assigned: buildOf(r.Assigned()), task: t.task, id: in.id}
+	r.wg.Go(func() {
+		for _, w := range p.task.ExposedIdentities() {
+			p.tokens = append(p.tokens, r.keptToken(p.task.Name, w.Name))
+		}
+		for ; ctx.Err() == nil; pause(ctx, attachPause) {
+			given, err := r.acquireHold(ctx, p.assigned)
+			if err != nil {
+				continue // retakeHold has logged it
+			}
+			if _, b, err := p.describe(ctx, given); err == nil {
+				b.Env = hook.NewEnv(b)
+				select {
+				case <-in.known:
+					t.templates.Follow(ctx, b, &changer{r, t, in, b})
+				case <-ctx.Done():
+				}
+				return
+			}
+		}
+	})
+}
+
+// changer is the template.Actor of one instance.
+type changer struct {
+	r  *Runner
+	t  *taskRun
+	in *instance
+	b  *hook.Build
+}
+
+func (c *changer) Turn(ctx context.Context) (func(), error) {
+	notice := time.AfterFunc(waitNotice, func() {
+		c.t.templates.Tell("A template has changed; the restart waits for its turn (max_parallel of the update block)")
+	})
+	defer notice.Stop()
+	return c.r.deps.Watcher.RestartTurn(ctx, c.r.id)
+}
+
+func (c *changer) Restart(done func()) {
+	r, t, ready, limit := c.r, c.t, make(chan struct{}), turnLimit
+	if u := groupOf(r.Assigned()).Update; u != nil && u.HealthyDeadline > 0 {
+		limit = u.HealthyDeadline
+	}
+	r.post(event{task: -1, apply: func() {
+		if t.running == c.in && t.serves() {
+			t.nonce, t.revive, t.unhealthy = t.nonce+1, false, ""
+		}
+		t.turns = append(t.turns, ready)
+	}})
+	r.wg.Go(func() {
+		defer done()
+		select {
+		case <-ready:
+		case <-time.After(limit):
+		case <-r.quit:
+		}
+	})
+}
+
+// endTurns lets other instances restart when a task is ready again, or has ended. Called on the loop.
+func (r *Runner) endTurns() {
+	for _, t := range r.tasks {
+		if len(t.turns) == 0 {
+			continue
+		}
+		checks := r.core.checks
+		if u := r.core.group.Update; u != nil {
+			checks = r.core.gate(u)
+		}
+		if t.status.Phase == task.Dead || t.serves() && checks.failing == "" && !checks.opening {
+			for _, ready := range t.turns {
+				close(ready)
+			}
+			t.turns = nil
+		}
+	}
+}
+
+func (c *changer) Signal(ctx context.Context, signal string) error {
+	return c.r.Signal(ctx, c.b.Task.Name, signal)
+}
+
+func (c *changer) Script(ctx context.Context, s *model.ChangeScript) error {
+	out, err := c.r.execIn(ctx, *c.b, append([]string{s.Command}, s.Args...), cmp.Or(s.Timeout, callTimeout))
+	if err == nil && out.Exit != (plugins.ExitResult{}) {
+		err = fmt.Errorf("%s: %s", cmp.Or(out.Exit.Err, fmt.Sprint("exit code ", out.Exit.ExitCode)), lastLines(c.r.mask(string(out.Stdout)+string(out.Stderr))))
+	}
+	if err == nil {
+		return nil
+	}
+	if err = fmt.Errorf("change_script %s failed: %w", s.Command, err); s.FailOnError {
+		c.r.postWhile(ctx, func() { c.t.doomed = c.r.mask(err.Error()) })
+		return nil
+	}
+	return err
+}
+
+// execIn runs a command in the task of b, with ${...} replaced.
+func (r *Runner) execIn(ctx context.Context, b hook.Build, command []string, timeout time.Duration) (*plugins.ExecResult, error) {
+	live, err := r.Live(ctx, b.Task.Name)
+	if err != nil || len(live) == 0 {
+		return nil, cmp.Or(err, fmt.Errorf("task %q does not run", b.Task.Name))
+	}
+	d, err := r.Driver(ctx, live[0])
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", plugins.ErrUnavailable, err)
+	}
+	execer, ok := d.Driver.(plugins.ExecTasker)
+	if !ok || !d.Caps.Exec {
+		return nil, fmt.Errorf("the driver %s cannot run commands in a task: use an http, tcp or grpc check, and no change_script", d.Name)
+	}
+	t := r.tasks[slices.IndexFunc(r.tasks, func(t *taskRun) bool { return t.recorder.key == live[0].Task })]
+	b.Caps, b.Rendered = d.Caps, t.templates.Env()
+	env := hook.NewEnv(&b)
+	for i := range command {
+		command[i] = env.Replace(command[i])
+	}
+	return execer.ExecTask(ctx, live[0].ID, command, timeout)
+}

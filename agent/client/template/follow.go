@@ -1,0 +1,169 @@
+package template
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Actor carries out change modes on a running task.
+type Actor interface {
+	// Turn waits until the group's max_parallel lets the task restart.
+	Turn(ctx context.Context) (done func(), err error)
+	// Restart begins a restart, and calls done when the task is ready again.
+	Restart(done func())
+	Signal(ctx context.Context, signal string) error
+	Script(ctx context.Context, script *model.ChangeScript) error
+}
+
+// Follow renders again when values change, and acts. It returns when ctx ends or the task restarts.
+func (s *Set) Follow(ctx context.Context, b *hook.Build, a Actor) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.absent() > 0 { // the state was lost under a running task
+		s.review(b, true)
+	}
+	for ctx.Err() == nil {
+		s.refresh(ctx, b)
+		var splay time.Duration
+		owed := s.owed("restart", "signal", "script")
+		for _, t := range owed {
+			splay = max(splay, t.Splay)
+		}
+		if len(owed) == 0 {
+			s.await(ctx, forever)
+			continue
+		}
+		if splay > 0 {
+			sleep(ctx, rand.N(splay))
+			s.refresh(ctx, b)
+		}
+		if len(s.owed("restart")) == 0 {
+			s.notify(ctx, a)
+		} else if s.restart(ctx, b, a) {
+			return
+		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// refresh writes what has changed, once the outputs have been quiet as the wait blocks ask.
+func (s *Set) refresh(ctx context.Context, b *hook.Build) {
+	var first, last time.Time
+	for seen := []output(nil); ctx.Err() == nil; {
+		p := s.render(b, false)
+		if p.pending {
+			s.await(ctx, forever)
+			continue
+		}
+		if !slices.EqualFunc(seen, p.outputs, func(a, b output) bool { return a.text == b.text }) {
+			if seen, last = p.outputs, time.Now(); first.IsZero() {
+				first = last
+			}
+		}
+		var rest time.Duration
+		for _, o := range p.outputs {
+			if w := s.Task.Templates[o.index].Wait; w != nil {
+				rest = max(rest, min(w.Min-time.Since(last), w.Limit()-time.Since(first)))
+			}
+		}
+		if rest > 0 {
+			s.await(ctx, rest)
+			continue
+		}
+		if len(p.outputs) > 0 {
+			if err := errors.Join(s.write(p), s.save()); err != nil {
+				p.err, s.polls = err, true
+			}
+		}
+		s.tell(p.trouble("the task keeps its files"))
+		return
+	}
+}
+
+// owed lists the templates of these change modes whose output is news to the task.
+func (s *Set) owed(modes ...string) (out []*model.Template) {
+	for i, t := range s.Task.Templates {
+		if f := s.state.Files[i]; f.Sum != f.Acted && slices.Contains(modes, t.ChangeMode) {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+func changed(list []*model.Template) string {
+	var names []string
+	for _, t := range list {
+		names = append(names, t.DestPath)
+	}
+	return fmt.Sprintf("Rendered anew: %.300s", strings.Join(names, ", "))
+}
+
+// restart restarts the task in its turn, unless the outputs have changed back by then.
+func (s *Set) restart(ctx context.Context, b *hook.Build, a Actor) bool {
+	done, err := a.Turn(ctx)
+	if err != nil {
+		if ctx.Err() == nil {
+			s.tell("The task cannot restart for its templates, trying again: " + err.Error())
+		}
+		sleep(ctx, pollPause)
+		return false
+	}
+	brief, cancel := context.WithTimeout(ctx, patience) // others wait for the turn
+	defer cancel()
+	if len(s.wake) > 0 {
+		s.refresh(brief, b)
+	}
+	owed := s.owed("restart")
+	if len(owed) == 0 || ctx.Err() != nil {
+		done()
+		return false
+	}
+	s.Tell(changed(owed) + "; the task restarts")
+	a.Restart(done)
+	return true
+}
+
+// notify sends each owed signal, and runs each owed script, once.
+func (s *Set) notify(ctx context.Context, a Actor) {
+	owed, did := s.owed("signal", "script"), map[string]bool{}
+	if len(owed) == 0 || ctx.Err() != nil {
+		return
+	}
+	s.Tell(changed(owed))
+	for _, t := range owed {
+		what := "SIG" + strings.TrimPrefix(t.ChangeSignal, "SIG")
+		act := func() error { return a.Signal(ctx, what) }
+		if c := t.ChangeScript; t.ChangeMode == "script" {
+			what, act = fmt.Sprintf("%q %q", c.Command, c.Args), func() error { return a.Script(ctx, c) }
+		}
+		if did[what] {
+			continue
+		}
+		did[what] = true
+		if err := act(); ctx.Err() != nil {
+			return // the next agent acts
+		} else if err != nil {
+			s.Tell(s.mask(err.Error()))
+		}
+	}
+	for i := range s.state.Files {
+		s.state.Files[i].Acted = s.state.Files[i].Sum
+	}
+	if err := s.save(); err != nil {
+		s.tell(err.Error())
+	}
+}

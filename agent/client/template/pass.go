@@ -1,0 +1,264 @@
+package template
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/render"
+	"github.com/steppe-project/steppe/model"
+)
+
+// maxQueries bounds the variables and services that one task watches.
+const maxQueries = 2000
+
+var errPending = errors.New("no server has answered yet")
+
+// query is a watched value.
+type query struct {
+	Handle
+	value *msg.WatchValue // as the current pass sees it
+	used  bool
+	// own are the allocation's own instances. They stay while it restarts, or else a task that
+	// lists its own service would restart for ever.
+	own map[string]*model.ServiceRegistration
+}
+
+// pass is one rendering of all templates. It is their render.Source.
+type pass struct {
+	*Set
+	b          *hook.Build
+	outputs    []output // those to write
+	missing    []string
+	err        error
+	pending    bool // a query has no answer yet
+	unanswered bool // the same, for the current template
+}
+
+type output struct {
+	index      int
+	path, text string
+	now        time.Time
+	env        map[string]string
+	empty      []string
+}
+
+// render renders all templates. With force, unchanged outputs are to be written too.
+func (s *Set) render(b *hook.Build, force bool) *pass {
+	select {
+	case <-s.wake:
+	default:
+	}
+	for stable := false; !stable; { // one change may reach several queries
+		stable = true
+		for _, q := range s.handles {
+			value := q.Value()
+			stable, q.value, q.used = stable && value == q.value, value, false
+		}
+	}
+	p := &pass{Set: s, b: b}
+	s.polls = false
+	for i, t := range s.Task.Templates {
+		if t.Once && s.state.Files[i].Sum != "" && !force {
+			continue
+		}
+		if err := p.one(i, t, force); err != nil && p.err == nil {
+			p.err = fmt.Errorf("template %s: %w", t.DestPath, err)
+		}
+	}
+	var values []string
+	for key, q := range s.handles {
+		if !q.used {
+			q.Close()
+			delete(s.handles, key)
+		} else if q.value != nil {
+			for _, v := range q.value.Variables {
+				values = slices.AppendSeq(values, maps.Values(v.Items))
+			}
+		}
+	}
+	s.state.Values = remember(s.state.Values, values)
+	return p
+}
+
+func (p *pass) one(index int, t *model.Template, force bool) error {
+	f := &p.state.Files[index]
+	name, err := p.b.Path(t.DestPath)
+	if err == nil {
+		err = p.parse(t, f)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		p.missing = append(p.missing, "source "+t.SourcePath+" (an artifact or a prestart task brings it)")
+		return nil
+	} else if err != nil {
+		return err
+	}
+	in := render.Input{Source: p, Now: f.Now, Strict: t.ErrMissingKey}
+	if p.unanswered = false; f.Sum != "" && !force {
+		if r, err := f.parsed.Render(in); err == nil && len(r.Missing) == 0 && sum(r.Text) == f.Sum {
+			return nil
+		}
+	}
+	in.Now = time.Now()
+	r, err := f.parsed.Render(in)
+	if p.missing = append(p.missing, r.Missing...); p.unanswered || len(r.Missing) > 0 {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	env, err := envOf(t, r.Text)
+	if err == nil {
+		p.outputs = append(p.outputs, output{index, name, r.Text, in.Now, env, r.Empty})
+	}
+	return err
+}
+
+// parse reads a source once, since the destination may replace it.
+func (p *pass) parse(t *model.Template, f *file) (err error) {
+	if t.SourcePath != "" && f.Source == nil {
+		text, err := p.File(t.SourcePath)
+		if err != nil {
+			return err
+		}
+		f.Source = []byte(text)
+	}
+	if f.parsed == nil {
+		f.parsed, err = render.Parse(t.EmbeddedTmpl+string(f.Source), t.LeftDelim, t.RightDelim)
+	}
+	return err
+}
+
+// trouble words what kept a template from being rendered; "" for nothing.
+func (p *pass) trouble(consequence string) string {
+	switch {
+	case p.err != nil:
+		return fmt.Sprintf("%v; %s", p.err, consequence)
+	case len(p.missing) > 0:
+		slices.Sort(p.missing)
+		return fmt.Sprintf("Missing: %s; %s", strings.Join(slices.Compact(p.missing), ", "), consequence)
+	}
+	return ""
+}
+
+func (p *pass) ask(key msg.WatchQuery) (*query, error) {
+	key.AllocID, key.Task, key.Namespace = p.b.Alloc.ID, p.Task.Name, cmp.Or(key.Namespace, p.b.Alloc.Namespace)
+	q, wake := p.handles[key], p.wake
+	switch {
+	case q != nil:
+	case len(key.Name)+len(key.Namespace) > 512:
+		return nil, errors.New("the name is too long")
+	case len(p.handles) >= maxQueries:
+		p.polls = true // the end of this pass may close some
+		return nil, fmt.Errorf("a task watches at most %d values", maxQueries)
+	default:
+		q = &query{own: map[string]*model.ServiceRegistration{}, Handle: p.Watch(key, func() {
+			select {
+			case wake <- struct{}{}:
+			default:
+			}
+		})}
+		p.handles[key] = q
+	}
+	if q.used = true; q.value == nil {
+		p.pending, p.unanswered = true, true
+		return nil, errPending
+	}
+	if q.value.Denied != "" {
+		return nil, errors.New(q.value.Denied)
+	}
+	return q, nil
+}
+
+func (p *pass) Variable(namespace, path string) (*model.Variable, error) {
+	if model.ValidateVariablePath(path) != nil {
+		return nil, nil
+	}
+	q, err := p.ask(msg.WatchQuery{Kind: msg.WatchVariable, Namespace: namespace, Name: path})
+	if err != nil || len(q.value.Variables) == 0 {
+		return nil, err
+	}
+	return q.value.Variables[0], nil
+}
+
+func (p *pass) Variables(namespace, prefix string) ([]*model.Variable, error) {
+	q, err := p.ask(msg.WatchQuery{Kind: msg.WatchVariables, Namespace: namespace, Name: prefix})
+	if err != nil {
+		return nil, err
+	}
+	return q.value.Variables, nil
+}
+
+func (p *pass) Instances(service string) (out []*model.ServiceRegistration, err error) {
+	key := msg.WatchQuery{Kind: msg.WatchService, Name: service}
+	if service == "" {
+		key.Kind = msg.WatchServices
+	}
+	q, err := p.ask(key)
+	if err != nil {
+		return nil, err
+	}
+	for _, shared := range q.value.Instances {
+		r, id, own := *shared, shared.ID, shared.AllocID == p.b.Alloc.ID
+		if addr, err := netip.ParseAddr(r.Address); err == nil && addr.IsLoopback() && p.b.Given != nil {
+			r.Address = cmp.Or(p.b.Given.Host, r.Address) // the machine's loopback is not the task's
+		}
+		if service == "" {
+			id, own = r.ServiceName, p.offers(r.ServiceName)
+		}
+		if !own {
+			out = append(out, &r)
+		} else if q.own[id] == nil || r.Ready() || service == "" {
+			q.own[id] = &r
+		}
+	}
+	return slices.AppendSeq(out, maps.Values(q.own)), nil
+}
+
+// offers tells whether the task's group has a service of this name.
+func (p *pass) offers(name string) bool {
+	for _, s := range p.b.Group.EachService {
+		if s.Name == name || strings.Contains(s.Name, "${") && hook.NewServiceEnv(p.b).Replace(s.Name) == name {
+			return true
+		}
+	}
+	return false
+}
+
+func (p *pass) Env(name string) (string, bool) {
+	value, read := p.state.Env[name]
+	if !read {
+		if v, ok := p.b.Env.Lookup(name); ok {
+			value = &v
+		}
+		if len(name) < 256 && len(p.state.Env) < maxQueries {
+			p.state.Env[name] = value
+		}
+	}
+	return *cmp.Or(value, new(string)), value != nil
+}
+
+func (p *pass) File(name string) (string, error) {
+	if len(name) > 1024 {
+		return "", errors.New("the file's name is too long")
+	}
+	at, err := p.b.Path(name)
+	if err != nil {
+		return "", err
+	}
+	p.polls = true
+	data, err := p.Dir.Read(at, render.MaxBytes)
+	inside := slices.ContainsFunc([]string{"/local/", "/secrets/", "/alloc/", p.Dir.Path() + "/"}, func(dir string) bool { return strings.HasPrefix(name, dir) })
+	if err != nil && path.IsAbs(name) && !inside {
+		return "", fmt.Errorf("%s is not in the task's directories, and a template reads no file of the node", name)
+	}
+	return string(data), err
+}

@@ -1,0 +1,280 @@
+// Package template keeps the files of one task's template blocks in step with variables and services.
+//
+// Contract and invariants:
+//
+//   - All templates of a task are rendered from the same values, so a change acts once.
+//   - A file is written when its output changes. An action is owed while the output differs from
+//     what the task started with or was last told of.
+//   - Time and environment alone change no output of a running task.
+//   - A file that cannot be rendered stays as it is, and the task may start again with it.
+//   - The state is sealed (allocdir.Seal): it outlives the agent, and not a boot.
+//
+// Example:
+//
+//	s := template.New(config)
+//	defer s.Close()
+//	err := s.Prepare(ctx, build, false) // before each start
+//	s.Follow(ctx, build, actor)         // while that start runs
+package template
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/render"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// patience is how long a start waits for the servers before it uses the files that it has.
+	patience = 2 * time.Second
+	// pollPause paces the reading of files, and new attempts after a failed write.
+	pollPause = 2 * time.Second
+	stateName = "templates"
+)
+
+// Handle is a watched query; *watch.Handle is one.
+type Handle interface {
+	Value() *msg.WatchValue
+	Close()
+}
+
+// Config is what a Set needs.
+type Config struct {
+	Dir   *allocdir.Dir
+	Task  *model.Task
+	Watch func(q msg.WatchQuery, changed func()) Handle
+	// Tell adds an event to the task's history.
+	Tell func(text string)
+}
+
+// Set is the templates of one task.
+type Set struct {
+	Config
+	wake  chan struct{}
+	given atomic.Pointer[given]
+
+	mu      sync.Mutex // Prepare and Follow hold it throughout
+	state   state
+	handles map[msg.WatchQuery]*query
+	told    string
+	polls   bool
+}
+
+// given is what other goroutines read.
+type given struct {
+	env    map[string]string
+	values []string
+}
+
+type state struct {
+	Files []file
+	// Env is what templates have read of the environment since the task started.
+	Env map[string]*string
+	// Values are those of variables that the task may have, the newest last.
+	Values []string
+}
+
+// file is the state of one template.
+type file struct {
+	Sum, Acted string // of the output on disk, and of the one that the task knows
+	Now        time.Time
+	Source     []byte
+	Env        map[string]string
+
+	parsed *render.Template
+}
+
+// New makes a Set, with the state that an earlier run of the agent left.
+func New(c Config) *Set {
+	s := &Set{Config: c, wake: make(chan struct{}, 1), handles: map[msg.WatchQuery]*query{}}
+	if !c.Dir.Unseal(c.Task.Name, stateName, &s.state) || len(s.state.Files) != len(c.Task.Templates) {
+		s.state = state{Files: make([]file, len(c.Task.Templates)), Env: map[string]*string{}}
+	}
+	s.publish()
+	return s
+}
+
+// Close ends the queries, once Prepare and Follow have returned.
+func (s *Set) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, q := range s.handles {
+		q.Close()
+	}
+	clear(s.handles)
+}
+
+// Env is what templates with env = true set. A nil Set has none.
+func (s *Set) Env() map[string]string {
+	if s == nil {
+		return nil
+	}
+	return s.given.Load().env
+}
+
+// Values are the texts to Mask. A nil Set has none.
+func (s *Set) Values() []string {
+	if s == nil {
+		return nil
+	}
+	return s.given.Load().values
+}
+
+func (s *Set) publish() {
+	g := &given{env: map[string]string{}, values: spellings(s.state.Values)}
+	for _, f := range s.state.Files {
+		maps.Copy(g.env, f.Env)
+	}
+	s.given.Store(g)
+}
+
+func (s *Set) save() error {
+	s.publish()
+	if err := s.Dir.Seal(s.Task.Name, stateName, &s.state); err != nil {
+		return plugins.Recoverable(fmt.Errorf("cannot keep the state of templates: %w", err))
+	}
+	return nil
+}
+
+// Prepare writes the files for a start, and waits for values that are missing. ran says that
+// the task has run before. The caller has called hook.Lay.
+func (s *Set) Prepare(ctx context.Context, b *hook.Build, ran bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	policy := cmp.Or(b.Task.RestartPolicy, b.Group.RestartPolicy, &model.RestartPolicy{})
+	clear(s.state.Env)
+	s.review(b, ran)
+	for late, force := time.Now().Add(patience), policy.RenderTemplates; ctx.Err() == nil; {
+		p := s.render(b, force)
+		if p.pending && time.Now().Before(late) {
+			s.await(ctx, time.Until(late))
+			continue
+		}
+		before := s.absent()
+		if err := s.write(p); err != nil {
+			return plugins.Recoverable(err)
+		}
+		switch absent := s.absent(); {
+		case absent == 0:
+			s.tell(p.trouble("the task starts with the files that it has"))
+			for i, t := range s.Task.Templates {
+				if f := &s.state.Files[i]; f.Acted != "" || t.ChangeMode != "script" || !t.ChangeScript.RunOnFirstRender {
+					f.Acted = f.Sum
+				}
+			}
+			return s.save()
+		case p.err != nil:
+			return errors.New(s.mask(p.err.Error()))
+		case absent == before: // else one may read what another has just written
+			s.tell(p.trouble("the task waits"))
+			s.await(ctx, forever)
+		}
+	}
+	return ctx.Err()
+}
+
+func (s *Set) absent() (n int) {
+	for _, f := range s.state.Files {
+		if f.Sum == "" {
+			n++
+		}
+	}
+	return n
+}
+
+// review forgets files that are gone, and takes over those that outlived the state.
+func (s *Set) review(b *hook.Build, ran bool) {
+	for i, t := range s.Task.Templates {
+		f := &s.state.Files[i]
+		name, err := b.Path(t.DestPath)
+		if err != nil || !ran {
+			continue
+		}
+		data, err := s.Dir.Read(name, render.MaxBytes)
+		if errors.Is(err, fs.ErrNotExist) {
+			f.Sum = ""
+		} else if f.Sum == "" && len(data) > 0 { // a loss of power may leave an empty file
+			if f.Env, err = envOf(t, string(data)); err == nil {
+				f.Sum, f.Acted = sum(string(data)), sum(string(data))
+			}
+		}
+	}
+}
+
+func sum(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
+
+const forever = time.Duration(1<<63 - 1)
+
+// await returns when a value may have changed, or after limit.
+func (s *Set) await(ctx context.Context, limit time.Duration) {
+	if s.polls {
+		limit = min(limit, pollPause)
+	}
+	select {
+	case <-s.wake:
+	case <-time.After(limit):
+	case <-ctx.Done():
+	}
+}
+
+// write puts a pass's new outputs on disk.
+func (s *Set) write(p *pass) error {
+	s.publish() // the task may print a value as soon as it has it
+	for _, o := range p.outputs {
+		t, f := s.Task.Templates[o.index], &s.state.Files[o.index]
+		mode, _ := strconv.ParseUint(cmp.Or(t.Perms, "644"), 8, 32)
+		err := s.Dir.Write(s.Task.Name, allocdir.File{
+			Path: o.path, Data: []byte(o.text), Mode: os.FileMode(mode).Perm(), UID: t.Uid, GID: t.Gid, InPlace: mounted(p.b, o.path),
+		})
+		if err != nil {
+			return fmt.Errorf("template %s: cannot write it: %w", t.DestPath, err)
+		}
+		f.Sum, f.Now, f.Env = sum(o.text), o.now, o.env
+		if len(o.empty) > 0 {
+			s.Tell(fmt.Sprintf("%s: no value for %s; error_on_missing_key = true makes that an error", t.DestPath, strings.Join(o.empty, ", ")))
+		}
+	}
+	return nil
+}
+
+// mounted tells whether a task of the group may mount this single file.
+func mounted(b *hook.Build, name string) bool {
+	return slices.ContainsFunc(b.Group.Tasks, func(t *model.Task) bool {
+		return strings.Contains(b.Env.Replace(fmt.Sprint(t.Config["volumes"], t.Config["mount"], t.Config["mounts"])), path.Base(name))
+	})
+}
+
+// tell makes an event of a trouble that is new.
+func (s *Set) tell(text string) {
+	if text != s.told && text != "" {
+		s.Tell(s.mask(text))
+	}
+	s.told = text
+}
+
+// mask spares what the job file spells out, so that a value "web" does not hide the path config/web.
+func (s *Set) mask(text string) string {
+	return fmt.Sprintf("%.600s", Mask(text, slices.DeleteFunc(spellings(s.state.Values), func(v string) bool {
+		return slices.ContainsFunc(s.Task.Templates, func(t *model.Template) bool {
+			return strings.Contains(t.EmbeddedTmpl, v) || strings.Contains(t.DestPath, v)
+		})
+	})))
+}

@@ -1,0 +1,238 @@
+package render
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/BurntSushi/toml"
+	"go.yaml.in/yaml/v3"
+)
+
+func dataFunctions() functions {
+	return functions{
+		"parseJSON": document("JSON", json.Unmarshal), "parseYAML": document("YAML", yaml.Unmarshal),
+		"toJSON": toJSON("", true), "toJSONPretty": toJSON("  ", true), "toUnescapedJSON": toJSON("", false), "toUnescapedJSONPretty": toJSON("  ", false),
+		"toYAML": func(v any) (string, error) {
+			var out strings.Builder
+			e := yaml.NewEncoder(&out)
+			e.SetIndent(2)
+			room(size(v), 8) // each line of a text is indented
+			err := errors.Join(e.Encode(v), e.Close())
+			return strings.TrimSpace(out.String()), err
+		},
+		"toTOML": func(m map[string]any) (string, error) {
+			out := &output{budget: &budget{}} // each table repeats the names of its parents
+			err := toml.NewEncoder(out).Encode(m)
+			return strings.TrimSpace(out.text.String()), err
+		},
+		"explodeMap": explode,
+		"explode": func(pairs []pair) (map[string]any, error) {
+			flat := map[string]any{}
+			for _, p := range pairs {
+				flat[p.Key] = p.Value
+			}
+			return explode(flat)
+		},
+		"byKey": func(pairs []pair) map[string]map[string]pair {
+			out := map[string]map[string]pair{}
+			for _, p := range pairs {
+				if top, rest, ok := strings.Cut(p.Key, "/"); ok {
+					if out[top] == nil {
+						out[top] = map[string]pair{}
+					}
+					out[top][rest] = pair{p.Path, rest, p.Value}
+				}
+			}
+			return out
+		},
+		"mergeMap": func(a, b map[string]any) map[string]any { return merge(b, a) }, "mergeMapWithOverride": merge,
+	}
+}
+
+func document(format string, unmarshal func([]byte, any) error) any {
+	return reading(format, func(text string) (v any, err error) {
+		if len(text) > maxParsed {
+			panic(fmt.Errorf("it reads at most %d KiB", maxParsed>>10))
+		}
+		err = unmarshal([]byte(text), &v)
+		return plain(v), err
+	})
+}
+
+// plain makes text of YAML's times, whose methods are not metered, and of keys.
+func plain(v any) any {
+	switch v := v.(type) {
+	case interface{ Format(string) string }:
+		return strings.TrimSuffix(v.Format("2006-01-02T15:04:05.999999999Z07:00"), "T00:00:00Z")
+	case []any:
+		for i := range v {
+			v[i] = plain(v[i])
+		}
+	case map[string]any, map[any]any:
+		out := map[string]any{}
+		for k, e := range reflect.ValueOf(v).Seq2() {
+			out[fmt.Sprint(plain(k.Interface()))] = plain(e.Interface())
+		}
+		return out
+	}
+	return v
+}
+
+func toJSON(indent string, escapeHTML bool) any {
+	return func(v any) (string, error) {
+		var out strings.Builder
+		e := json.NewEncoder(&out)
+		e.SetIndent("", indent)
+		e.SetEscapeHTML(escapeHTML)
+		err := e.Encode(v)
+		return strings.TrimSpace(out.String()), err
+	}
+}
+
+// explode nests the keys of a map at their slashes.
+func explode(flat map[string]any) (map[string]any, error) {
+	out, parts := map[string]any{}, 0
+	for _, key := range slices.Sorted(maps.Keys(flat)) {
+		at, names := out, split("/", key)
+		parts += len(names)
+		if room(parts, 256); len(names) > maxDepth {
+			return nil, errLarge
+		}
+		for i, name := range names[:len(names)-1] {
+			if _, taken := flat[strings.Join(names[:i+1], "/")]; taken {
+				return nil, fmt.Errorf("%q is both a value and a directory", name)
+			}
+			if at[name] == nil {
+				at[name] = map[string]any{}
+			}
+			at = at[name].(map[string]any)
+		}
+		at[names[len(names)-1]] = flat[key]
+	}
+	return out, nil
+}
+
+// merge makes a new map, in which over wins.
+func merge(under, over map[string]any) map[string]any {
+	out := maps.Collect(maps.All(under))
+	for k, v := range over {
+		if inner, ok := v.(map[string]any); ok {
+			old, _ := out[k].(map[string]any)
+			v = merge(old, inner)
+		}
+		out[k] = v
+	}
+	return out
+}
+
+// scratch is a template's notepad. It is a function so that printing it shows nothing of the run.
+type scratch func() *run
+
+func (s scratch) String() string    { return "scratch" }
+func (s scratch) Key(k string) bool { _, ok := s().scratch[k]; return ok }
+func (s scratch) Get(k string) any  { return s.own(s().scratch[k]) }
+
+// own copies a map on its way in or out, because MapSet changes it.
+func (s scratch) own(v any) any {
+	if m, ok := s().charge(v).(map[string]any); ok {
+		return maps.Collect(maps.All(m))
+	}
+	return v
+}
+
+func (s scratch) Set(k string, v any) string { s().scratch[k] = s.own(v); return "" }
+
+func (s scratch) SetX(k string, v any) string {
+	if s.Key(k) {
+		return ""
+	}
+	return s.Set(k, v)
+}
+
+func (s scratch) table(k string) map[string]any {
+	s.SetX(k, map[string]any{})
+	m, ok := s().scratch[k].(map[string]any)
+	if !ok {
+		panic(fmt.Errorf("%q is not a map", k))
+	}
+	return m
+}
+
+func (s scratch) MapSet(k, name string, v any) string { s.table(k)[name] = s.own(v); return "" }
+
+func (s scratch) MapSetX(k, name string, v any) string {
+	if _, ok := s.table(k)[name]; ok {
+		return ""
+	}
+	return s.MapSet(k, name, v)
+}
+
+func (s scratch) MapValues(k string) (out []any) {
+	m, _ := s.Get(k).(map[string]any)
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		out = append(out, m[name])
+	}
+	return out
+}
+
+func numberFunctions() functions {
+	return functions{
+		"parseBool":  reading("true or false", strconv.ParseBool),
+		"parseInt":   reading("a whole number", func(s string) (int64, error) { return strconv.ParseInt(strings.TrimSpace(s), 10, 64) }),
+		"parseUint":  reading("a whole number from 0", func(s string) (uint64, error) { return strconv.ParseUint(strings.TrimSpace(s), 10, 64) }),
+		"parseFloat": reading("a number", func(s string) (float64, error) { return strconv.ParseFloat(strings.TrimSpace(s), 64) }),
+		"add":        arithmetic(func(a, b int) int { return a + b }, func(a, b float64) float64 { return a + b }),
+		"subtract":   arithmetic(func(a, b int) int { return a - b }, func(a, b float64) float64 { return a - b }),
+		"multiply":   arithmetic(func(a, b int) int { return a * b }, func(a, b float64) float64 { return a * b }),
+		"divide":     arithmetic(func(a, b int) int { return a / b }, func(a, b float64) float64 { return a / b }),
+		"modulo":     arithmetic(func(a, b int) int { return a % b }, math.Mod),
+		"minimum":    arithmetic(func(a, b int) int { return min(a, b) }, math.Min),
+		"maximum":    arithmetic(func(a, b int) int { return max(a, b) }, math.Max),
+		"loop":       loop,
+	}
+}
+
+// arithmetic takes the left operand last, where a pipe puts it.
+func arithmetic(whole func(a, b int) int, broken func(a, b float64) float64) any {
+	return func(b, a any) (any, error) {
+		switch x, y := reflect.ValueOf(a), reflect.ValueOf(b); {
+		case !numeric(x) || !numeric(y):
+			return nil, fmt.Errorf("it takes numbers, not %T and %T: parseInt makes one of a text", b, a)
+		case x.CanFloat() || y.CanFloat():
+			return broken(float(a), float(b)), nil
+		}
+		return whole(integer(a), integer(b)), nil
+	}
+}
+
+func numeric(v reflect.Value) bool { return v.CanInt() || v.CanUint() || v.CanFloat() }
+func float(v any) float64          { return reflect.ValueOf(v).Convert(reflect.TypeFor[float64]()).Float() }
+
+// integer is 0 for what is no number.
+func integer(v any) int {
+	if n := convert(v, reflect.TypeFor[int]()); n.IsValid() {
+		return int(n.Int())
+	}
+	n, _ := strconv.Atoi(fmt.Sprint(v))
+	return n
+}
+
+// loop counts from 0, or from its first argument, to before its last.
+func loop(first any, end ...any) (out []int) {
+	from, to := 0, integer(first)
+	if len(end) > 0 {
+		from, to = to, integer(end[0])
+	}
+	for i := from; i < to; i++ {
+		out = append(out, i)
+		room(len(out), wordBytes)
+	}
+	return out
+}

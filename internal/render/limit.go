@@ -1,0 +1,221 @@
+package render
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+)
+
+// MaxBytes bounds a template, its output, and a file that it reads.
+const MaxBytes = 4 << 20
+
+const (
+	maxActions     = 10_000
+	maxNodes       = 100_000
+	maxSyntaxDepth = 400
+	maxDepth       = 64 // of templates that call templates, and of values
+	maxSteps       = 1_000_000
+	maxValue       = 2 * MaxBytes // the arguments of one call
+	maxMade        = 64 << 20     // all results and output
+	maxParsed      = 256 << 10    // YAML takes a hundred times its size
+	maxLayout      = 200
+	maxTime        = 5 * time.Second
+	wordBytes      = 16
+)
+
+// renderings bounds how many templates use their budgets at once.
+var renderings = make(chan struct{}, 4)
+
+var errLarge = fmt.Errorf("a value is larger than %d MiB or nested deeper than %d", maxValue>>20, maxDepth)
+
+// budget is what a rendering has used. Its checks panic, and text/template makes an
+// error of a function's panic.
+type budget struct {
+	deadline           time.Time
+	steps, depth, made int
+}
+
+func (b *budget) step() string {
+	switch b.steps++; {
+	case b.steps > maxSteps:
+		panic(fmt.Errorf("the template takes more than %d steps", maxSteps))
+	case b.made > maxMade:
+		panic(fmt.Errorf("the template takes more than %d MiB of memory", maxMade>>20))
+	case time.Now().After(b.deadline):
+		panic(fmt.Errorf("the template takes longer than %v", maxTime))
+	}
+	return ""
+}
+
+func (b *budget) enter() string {
+	if b.depth++; b.depth > maxDepth {
+		panic(fmt.Errorf("templates call each other deeper than %d", maxDepth))
+	}
+	return b.step()
+}
+
+func (b *budget) leave() string { b.depth--; return "" }
+
+func (b *budget) charge(v any) any {
+	b.made += size(v)
+	b.step()
+	return v
+}
+
+// room checks a result's size before it is made.
+func room(count, each int) {
+	if each > 0 && count > maxValue/each {
+		panic(errLarge)
+	}
+}
+
+// size is about what a value takes when it is printed.
+func size(value any) (total int) {
+	var add func(v reflect.Value, depth int)
+	add = func(v reflect.Value, depth int) {
+		switch total += wordBytes; v.Kind() {
+		case reflect.String:
+			total += v.Len()
+		case reflect.Pointer, reflect.Interface:
+			add(v.Elem(), depth)
+		case reflect.Slice:
+			for i := range v.Len() {
+				add(v.Index(i), depth+1)
+			}
+		case reflect.Struct:
+			for i := range v.NumField() {
+				add(v.Field(i), depth+1)
+			}
+		case reflect.Map:
+			for k, e := range v.Seq2() {
+				add(k, depth+1)
+				add(e, depth+1)
+			}
+		}
+		if total > maxValue || depth > maxDepth {
+			panic(errLarge)
+		}
+	}
+	add(reflect.ValueOf(value), 0)
+	return total
+}
+
+// metered wraps a function: it converts the arguments and charges the result.
+func (b *budget) metered(function any) func(...any) (any, error) {
+	f := reflect.ValueOf(function)
+	t := f.Type()
+	fixed := t.NumIn()
+	if t.IsVariadic() {
+		fixed--
+	}
+	return func(args ...any) (any, error) {
+		if len(args) < fixed || len(args) > fixed && !t.IsVariadic() {
+			return nil, fmt.Errorf("it takes %d arguments, not %d", fixed, len(args))
+		}
+		size(args)
+		in := make([]reflect.Value, len(args))
+		for i, arg := range args {
+			want := t.In(min(i, fixed))
+			if i >= fixed {
+				want = want.Elem()
+			}
+			if in[i] = convert(arg, want); !in[i].IsValid() {
+				return nil, fmt.Errorf("argument %d is of type %T, not %s", i+1, arg, want)
+			}
+		}
+		out := f.Call(in)
+		if len(out) == 2 && !out[1].IsNil() {
+			return nil, out[1].Interface().(error)
+		}
+		return b.charge(out[0].Interface()), nil
+	}
+}
+
+// convert lets an item stand for its text, and any list for another. The result is invalid if nothing fits.
+func convert(arg any, want reflect.Type) reflect.Value {
+	if i, ok := arg.(*item); ok {
+		arg = i.Value()
+	}
+	switch v := reflect.ValueOf(arg); {
+	case arg == nil:
+		return reflect.Zero(want)
+	case v.Type().AssignableTo(want):
+		return v
+	case want.Kind() == reflect.Int && v.CanConvert(want):
+		return v.Convert(want)
+	case want.Kind() == reflect.String && (v.CanInt() || v.CanFloat() || v.Kind() == reflect.Bool):
+		return reflect.ValueOf(fmt.Sprint(arg)).Convert(want)
+	case want.Kind() == reflect.Slice && v.Kind() == reflect.Slice:
+		list := reflect.MakeSlice(want, 0, v.Len())
+		for _, e := range v.Seq2() {
+			if e = convert(e.Interface(), want.Elem()); !e.IsValid() {
+				return e
+			}
+			list = reflect.Append(list, e)
+		}
+		return list
+	}
+	if all, ok := arg.(items); ok {
+		return convert(all.ItemsMap(), want)
+	}
+	return reflect.Value{}
+}
+
+// output is a bounded text.
+type output struct {
+	*budget
+	text strings.Builder
+}
+
+func (o *output) Write(p []byte) (int, error) {
+	if o.made += len(p); o.text.Len()+len(p) > MaxBytes {
+		return 0, fmt.Errorf("the output is larger than %d MiB", MaxBytes>>20)
+	}
+	return o.text.Write(p)
+}
+
+// printf bounds what widths and repeated arguments make of a short format.
+func printf(format string, args ...any) string {
+	room(strings.Count(format, "*"), len(args))
+	widest, number, inVerb := 0, 0, false
+	for _, c := range format {
+		if inVerb && c >= '0' && c <= '9' {
+			number = min(number*10+int(c-'0'), maxValue)
+			widest = max(widest, number)
+			continue
+		}
+		if inVerb && c == '*' {
+			for _, arg := range args {
+				if v := convert(arg, reflect.TypeFor[int]()); v.IsValid() {
+					widest = max(widest, int(v.Int()), -int(v.Int()))
+				}
+			}
+		}
+		number, inVerb = 0, !inVerb && c == '%' || inVerb && strings.ContainsRune("+-# .*[]", c)
+	}
+	total := 0
+	for _, arg := range args {
+		padded := 1
+		if _, text := arg.(string); !text {
+			padded = size(arg) / wordBytes // a width counts for each element
+		}
+		total += size(arg) + padded*min(widest, maxValue)
+	}
+	room(1+strings.Count(format, "["), total)
+	return fmt.Sprintf(format, args...)
+}
+
+// reading hides a parser's error, which quotes its input. An empty text is the zero value.
+func reading[T any](what string, parse func(string) (T, error)) func(string) (T, error) {
+	return func(text string) (v T, err error) {
+		if text == "" {
+			return v, nil
+		}
+		if v, err = parse(text); err != nil {
+			err = errors.New("the text is not " + what)
+		}
+		return v, err
+	}
+}

@@ -1,0 +1,199 @@
+package render
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"text/template"
+	"time"
+
+	"github.com/hashicorp/go-sockaddr"
+	addresses "github.com/hashicorp/go-sockaddr/template"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Source is what a template reads. An empty namespace is the task's. An error says why there is
+// no answer now, and becomes part of Result.Missing.
+type Source interface {
+	// Variable is nil when there is none.
+	Variable(namespace, path string) (*model.Variable, error)
+	Variables(namespace, prefix string) ([]*model.Variable, error)
+	// Instances are those of a service. Without a name there is one of each service.
+	Instances(service string) ([]*model.ServiceRegistration, error)
+	Env(name string) (string, bool)
+	// File fails the rendering with any error but fs.ErrNotExist.
+	File(path string) (string, error)
+}
+
+// Input is all that a rendering depends on.
+type Input struct {
+	Source
+	Now time.Time
+	// Strict makes an absent item or map key an error.
+	Strict bool
+}
+
+// Result is a rendering. Text is valid when nothing is missing.
+type Result struct {
+	Text    string
+	Missing []string
+	// Empty are the fields that were printed and had no value.
+	Empty []string
+}
+
+// maxNamed bounds the lists of a Result, which become events.
+const maxNamed = 4
+
+type functions = map[string]any
+
+// run is one rendering.
+type run struct {
+	budget
+	in      Input
+	text    string
+	set     *template.Template
+	result  Result
+	scratch map[string]any
+}
+
+// Render runs the template. It goes on after a missing value, to ask for the others too.
+func (t *Template) Render(in Input) (Result, error) {
+	renderings <- struct{}{}
+	defer func() { <-renderings }()
+	r := &run{in: in, text: t.text, scratch: map[string]any{}, budget: budget{deadline: time.Now().Add(maxTime)}}
+	r.set = r.bind(t, r.functions())
+	text, err := r.execute(r.set, rootName, nil)
+	if len(r.result.Missing) > 0 {
+		return Result{Missing: r.result.Missing}, nil // an error may only follow from them
+	}
+	r.result.Text = text
+	return r.result, placed(err)
+}
+
+// bind gives a template the functions that it uses.
+func (r *run) bind(t *Template, known functions) *template.Template {
+	bound := functions{"_step": r.step, "_enter": r.enter, "_leave": r.leave, "_field": r.field}
+	for name := range t.used {
+		if f := known[name]; f != nil {
+			bound[name] = r.metered(f)
+		}
+	}
+	set := template.New(rootName).Funcs(bound).Option("missingkey=zero")
+	if r.in.Strict {
+		set.Option("missingkey=error")
+	}
+	for name, tree := range t.trees {
+		template.Must(set.AddParseTree(name, tree))
+	}
+	return set
+}
+
+func (r *run) execute(set *template.Template, name string, dot any) (string, error) {
+	out := &output{budget: &r.budget}
+	err := set.ExecuteTemplate(out, name, dot)
+	return out.text.String(), err
+}
+
+// placed words the innermost error of text/template as an *Error.
+func placed(err error) error {
+	if err == nil {
+		return nil
+	}
+	m := regexp.MustCompile(`(?s).*` + rootName + `:(\d+):(\d+): executing ".*?" at <.*?>: (?:error calling (?:_\w+: )?)?(.*)`).FindStringSubmatch(err.Error())
+	if m == nil {
+		return err
+	}
+	line, _ := strconv.Atoi(m[1])
+	column, _ := strconv.Atoi(m[2])
+	return &Error{Line: line, Column: column + 1, Message: m[3]}
+}
+
+// miss notes a missing value. After the first, a name that the text lacks may be made of missing values.
+func (r *run) miss(name, format string, args ...any) {
+	if len(r.result.Missing) == 0 || name != "" && strings.Contains(r.text, `"`+name+`"`) {
+		r.result.Missing = named(r.result.Missing, fmt.Sprintf(format, args...))
+	}
+}
+
+func named(list []string, name string) []string {
+	if len(list) == maxNamed || slices.Contains(list, name) {
+		return list
+	}
+	return append(list, name)
+}
+
+func (r *run) field(name string, v any) any {
+	if i, ok := v.(*item); v == nil || ok && i == nil {
+		r.result.Empty = named(r.result.Empty, name)
+	}
+	return v
+}
+
+func (r *run) functions() functions {
+	all := functions{
+		"env": func(name string) string { v, _ := r.in.Env(name); return v },
+		"envOrDefault": func(name, otherwise string) string {
+			if v, ok := r.in.Env(name); ok {
+				return v
+			}
+			return otherwise
+		},
+		"mustEnv": func(name string) (string, error) {
+			if v, _ := r.in.Env(name); v != "" {
+				return v, nil
+			}
+			return "", fmt.Errorf("the task has no variable %s", name)
+		},
+		"executeTemplate": func(name string, dot ...any) (string, error) { return r.execute(r.set, name, append(dot, nil)[0]) },
+		"timestamp": func(layout ...string) string {
+			return moment(r.in.Now.UnixNano()).Format(append(layout, time.RFC3339)[0])
+		},
+		"scratch":  func() scratch { return func() *run { return r } },
+		"sockaddr": r.sockaddr,
+	}
+	for _, more := range []functions{printers(), r.variableFunctions(), r.serviceFunctions(), r.textFunctions(), dataFunctions(), numberFunctions(), r.sprig()} {
+		maps.Copy(all, more)
+	}
+	return all
+}
+
+// sockaddr runs a template of go-sockaddr within this rendering's bounds.
+func (r *run) sockaddr(words ...string) (string, error) {
+	known := printers()
+	for _, more := range []functions{addresses.SourceFuncs, addresses.SortFuncs, addresses.FilterFuncs, addresses.HelperFuncs} {
+		maps.Copy(known, more)
+	}
+	t, err := parseWith("{{ "+strings.Join(words, " ")+" }}", "", "", known)
+	if err != nil {
+		return "", err
+	}
+	all, err := sockaddr.GetAllInterfaces()
+	if err != nil {
+		return "", err
+	}
+	text, err := r.execute(r.bind(t, known), rootName, all)
+	return text, placed(err)
+}
+
+// moment is a time in nanoseconds. A time.Time has methods that would escape the bounds.
+type moment int64
+
+func (m moment) Time() moment   { return m }
+func (m moment) UTC() moment    { return m }
+func (m moment) Unix() int64    { return int64(m) / int64(time.Second) }
+func (m moment) String() string { return time.Unix(0, int64(m)).UTC().String() }
+
+func (m moment) Format(layout string) string {
+	if len(layout) > maxLayout {
+		panic(errors.New("the layout is too long"))
+	}
+	if layout == "unix" {
+		return strconv.FormatInt(m.Unix(), 10)
+	}
+	return time.Unix(0, int64(m)).UTC().Format(layout)
+}
