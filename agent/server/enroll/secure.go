@@ -236,13 +236,13 @@ func (d *Desk) move(ctx context.Context, all []*agent, r msg.TrustRequest) error
 	return nil
 }
 
-// ask repeats a call while the agent cannot be reached: the last stage ends the connection that carries it.
+// ask repeats a call unless the agent refuses it: the last stage ends the connection that carries it.
 func (d *Desk) ask(ctx context.Context, m gossip.Member, r *msg.TrustRequest) (*msg.TrustResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, askPatience)
 	defer cancel()
 	for {
 		out, err := msg.AgentTrust.Call(ctx, d.Reach(m), r)
-		if code := model.CodeOf(err); err == nil || code != model.CodeUnavailable && code != model.CodeNotFound {
+		if code := model.CodeOf(err); err == nil || code == model.CodeInvalid || code == model.CodeConflict || code == model.CodeDenied {
 			return out, err
 		}
 		select {
