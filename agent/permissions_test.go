@@ -114,6 +114,9 @@ func callMethod(ctx context.Context, m rpc.Listed, a *model.Allocation, secret s
 	}
 	_ = json.Unmarshal(fmt.Appendf(nil, `{%s,"AllocID":%q,"Start":{"AllocID":%[2]q},"DeploymentID":%q,"NodeID":%q,"Kind":"job","Name":"x","Pool":{"Name":"x"},"Meta":{"k":"v"},"Noun":"token"}`,
 		jobJSON("default", "web", ""), a.ID, a.DeploymentID, node), req) // fields of another type stay empty
+	if _, ok := req.(interface{ AskingNode() string }); ok {
+		must(0, json.Unmarshal([]byte(`{"SecretID":"`+nodeSecret+`","Task":"t","Add":[{}]}`), req))
+	}
 	if gc, ok := req.(*msg.ClientGCRequest); ok {
 		gc.AllocID = ""
 	}
@@ -232,6 +235,7 @@ func callRoute(method, base, path string, a *model.Allocation, secret string) st
 
 // routeBodies are the fields without which a route does not get as far as its check.
 var routeBodies = map[string]string{
+	"/var/":                       `"Items":{"k":"v"}`,
 	`/jobs$|/job/{id}(/plan)?$`:   jobJSON("default", "web", ""),
 	`/pools?\b|/namespace|/quota`: `"Name":"x"`,
 	`/agent/keyring`:              `"Key":"AAAAAAAAAAAAAAAAAAAAAA=="`,

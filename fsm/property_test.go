@@ -272,7 +272,25 @@ func (d draw) joining() fsm.Body {
 	return &fsm.JoinAgent{Digest: digest, Agent: join.Agent{ID: id, Key: d.of("k", "l")}}
 }
 
+func (d draw) variable() fsm.Body {
+	ns, path, key := d.of("default", "other"), d.of("a", "a/b"), d.of("", "k")
+	var cas *uint64
+	if d.yes() {
+		cas = new(uint64)
+	}
+	switch d.count(3) {
+	case 0:
+		return &fsm.UseVariableKey{ID: "k", Replaces: key}
+	case 1:
+		return &fsm.DeleteVariable{Namespace: ns, Path: path, CAS: cas}
+	}
+	return &fsm.PutVariable{Namespace: ns, Path: path, KeyID: key, Data: []byte(d.of("x", "y")), CAS: cas}
+}
+
 func (d draw) config() fsm.Body {
+	if d.count(7) == 7 {
+		return d.variable()
+	}
 	if d.count(7) == 7 {
 		return d.joining()
 	}
@@ -376,6 +394,12 @@ func rowsOf(s *state.Snapshot) map[row]any {
 	rows := map[row]any{}
 	for _, n := range slices.Collect(s.Namespaces(state.Range{})) {
 		rows[row{state.TableNamespaces, n.Name}] = n
+	}
+	for v := range s.Variables(state.Range{}) {
+		rows[row{state.TableVariables, v.Namespace + "/" + v.Path}] = v
+	}
+	if k := s.VariableKey(); k != nil {
+		rows[row{state.TableVariableKey, "key"}] = k
 	}
 	for t := range s.JoinTokens() {
 		rows[row{state.TableJoinTokens, t.Digest}] = t

@@ -29,6 +29,13 @@ type ImagePull struct {
 	// Digest, if set, is that of the image that other instances of the same version of
 	// the job run: this one runs the same, wherever its tag points now.
 	Digest string
+	// AskLogin offers the cluster's registry logins. A driver that would contact a registry
+	// without credentials of the task may answer with an Image that has no Digest and one name.
+	// It is then called again without AskLogin.
+	AskLogin bool
+	// Username and Password are the cluster's login for the image's registry, if it has one.
+	// They must reach no disk and no log.
+	Username, Password string
 }
 
 // ImageProgress is how far a pull has come. Total is 0 while it is not known.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -55,7 +56,8 @@ func (c *Client) pullImage(ctx context.Context, st *rpc.Stream[msg.ImagePullRepo
 	if err != nil {
 		return err
 	}
-	got, err := k.PullImage(ctx, &plugins.ImagePull{Ref: req.Ref}, func(p plugins.ImageProgress) {
+	login := cmp.Or(req.Login, &msg.RegistryLogin{})
+	got, err := k.PullImage(ctx, &plugins.ImagePull{Ref: req.Ref, Username: login.Username, Password: login.Password}, func(p plugins.ImageProgress) {
 		_ = st.Send(&msg.ImagePullReport{Done: p.Done, Total: p.Total}) // a caller that is gone ends ctx
 	})
 	if err != nil {
@@ -68,7 +70,7 @@ func (c *Client) pullImage(ctx context.Context, st *rpc.Stream[msg.ImagePullRepo
 // it. What follows the @ of a digest has no slash.
 func withoutSecret(ref string) error {
 	if i := strings.LastIndexByte(ref, '@'); i >= 0 && strings.Contains(ref[i:], "/") {
-		return model.Errorf(model.CodeInvalid, `the name of an image carries no user and password: those of registries are in the agent's configuration, see auth of the plugin "docker"`)
+		return model.Errorf(model.CodeInvalid, `the name of an image carries no user and password: use steppe registry login, or the agent's configuration, see auth of the plugin "docker"`)
 	}
 	return nil
 }

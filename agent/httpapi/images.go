@@ -45,12 +45,21 @@ func (s *Server) imagePull(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A server adds the registry's login, so this agent's own node is asked directly only without one.
+	out, err := q.pullVia(q.servers(), id, body.Ref)
+	if code := model.CodeOf(err); (code == model.CodeUnavailable || code == model.CodeNotFound) && s.cfg.Local != nil && id == s.cfg.Local.NodeID() {
+		return q.pullVia(caller, id, body.Ref)
+	}
+	return out, err
+}
+
+func (q *request) pullVia(caller rpc.Caller, nodeID, ref string) (any, error) {
 	st, err := msg.ClientImagePull.Open(q.r.Context(), caller)
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	if err := ended(st.Send(&msg.ImagePullRequest{WriteOptions: q.writeOptions(), NodeID: id, Ref: body.Ref})); err != nil {
+	if err := ended(st.Send(&msg.ImagePullRequest{WriteOptions: q.writeOptions(), NodeID: nodeID, Ref: ref})); err != nil {
 		return nil, err
 	}
 	_ = st.CloseSend() // Recv tells of a stream that broke

@@ -99,20 +99,24 @@ func (p *output) print(o *base.IO, v *model.Variable) error {
 // notComposed explains why HCL is refused: its strings are normalized, which changes their bytes.
 const notComposed = "has combining characters, which HCL would change"
 
+// writeHCL quotes every key, because a first key "for" would begin a loop.
 func writeHCL(w io.Writer, v *model.Variable) error {
-	items := map[string]cty.Value{}
-	for key, value := range v.Items {
-		if !norm.NFC.IsNormalString(key + " " + value) {
-			return invalid("item %q %s: use -out json", key, notComposed)
-		}
-		items[key] = cty.StringVal(value)
-	}
 	f := hclwrite.NewEmptyFile()
 	gohcl.EncodeIntoBody(&hclSpec{v.Namespace, v.Path, v.CreateIndex, v.ModifyIndex, v.CreateTime, v.ModifyTime}, f.Body())
-	f.Body().AppendNewline()
-	f.Body().SetAttributeValue("items", cty.ObjectVal(items))
-	_, err := f.WriteTo(w)
+	text := append(f.Bytes(), "\nitems = {\n"...)
+	for _, key := range base.Keys(v.Items) {
+		if !norm.NFC.IsNormalString(key + " " + v.Items[key]) {
+			return invalid("item %q %s: use -out json", key, notComposed)
+		}
+		text = fmt.Appendf(text, "  %s = %s\n", quote(key), quote(v.Items[key]))
+	}
+	_, err := w.Write(append(text, "}\n"...))
 	return err
+}
+
+// quote writes an HCL string. HCL misreads its own escape after a further $ or %.
+func quote(text string) string {
+	return strings.NewReplacer("$$${", `\u0024$${`, "%%%{", `\u0025%%{`).Replace(string(hclwrite.TokensForValue(cty.StringVal(text)).Bytes()))
 }
 
 // hclSpec is a variable's file without its items, which are a block or an object.
@@ -142,7 +146,7 @@ func parseSpec(name string, src []byte, format string) (*model.Variable, error) 
 	}
 	file, diags := hclsyntax.ParseConfig(src, name, hcl.InitialPos)
 	if diags.HasErrors() {
-		return nil, invalid("%w", textfile.Explain(name, src, diags))
+		return nil, invalid("%w\n%s", textfile.Explain(name, src, diags), `The form is: items = { "KEY" = "TEXT" }`)
 	}
 	v, diags := parseHCL(file.Body, src)
 	if diags.HasErrors() {

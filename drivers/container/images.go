@@ -47,7 +47,14 @@ func (d *Driver) PullImage(ctx context.Context, p *plugins.ImagePull, report fun
 	// if one has it at all.
 	moves := name.Digest == "" && name.Tag == "latest" && r.Digest == "" && (findErr != nil || !here.Loaded)
 	r.Fresh = r.Digest == "" && (t.pull.force || moves || p.Task == nil)
+	r.Local = p.AskLogin && (r.Auth == nil || t.pull.softFail)
+	if p.Username != "" {
+		r.Login = &image.Auth{Username: p.Username, Password: p.Password}
+	}
 	img, err := pull(ctx, conf, t, images, r, report)
+	if errors.Is(err, image.ErrRemote) {
+		return &plugins.Image{Names: []string{name.String()}}, nil
+	}
 	if err != nil && r.Auth != nil && t.pull.softFail && ctx.Err() == nil {
 		r.Auth = nil
 		img, err = pull(ctx, conf, t, images, r, report)

@@ -26,7 +26,7 @@ const (
 // The list never changes. A later table's ordinal is its section number.
 var baseTables = []Table{
 	TableNamespaces, TableNodePools, TableConfig, TableNodes, TableJobs, TableJobVersions, TableSubmissions,
-	TableJobSummary, TableEvals, TableDeployments, TableAllocs, TableRequests, "services", "variables", TableScaling,
+	TableJobSummary, TableEvals, TableDeployments, TableAllocs, TableRequests, "services", TableVariables, TableScaling,
 }
 
 // declare fills these while the package is initialized.

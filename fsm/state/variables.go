@@ -47,9 +47,12 @@ func (s *Snapshot) Variables(r Range) iter.Seq[*model.SealedVariable] {
 	return filter(variableSchema.tree(s, byKey).Scan(in, from, r.Reverse), func(v *model.SealedVariable) bool { return strings.HasPrefix(v.Path, r.Prefix) })
 }
 
+// VariableKey returns the row that names the key, or nil.
+func (s *Snapshot) VariableKey() *model.VariableKey { return variableKeySchema.get(s, "key") }
+
 // VariableKeyID names the key of all variables; "" before there is one.
 func (s *Snapshot) VariableKeyID() string {
-	if k := variableKeySchema.get(s, "key"); k != nil {
+	if k := s.VariableKey(); k != nil {
 		return k.ID
 	}
 	return ""

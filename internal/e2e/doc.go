@@ -10,6 +10,8 @@
 //	until PATTERN PROGRAM ARGS...     run it again and again until its output matches
 //	set NAME PROGRAM ARGS...          run it; its output becomes a variable
 //	archive FILE NAME                 write an image with the program guest (testdata/guest)
+//	registry FILE USER PASSWORD       serve that image to one user, at $REGISTRY on loopback
+//	nowhere NAME TEXT                 no file of an agent has the text
 //	agent NAME [-dev] [-unit] [FILE]  start an agent (again) with a configuration, in a control group as a service manager would; it answers at $STEPPE_ADDR
 //	end NAME | crash NAME              end an agent by SIGINT | by SIGKILL
 //	terminate NAME                    end it, and all that is left in its unit, by SIGTERM

@@ -11,7 +11,7 @@ func ToImagePull(p *plugins.ImagePull) *image.PullRequest {
 	if p == nil {
 		return nil
 	}
-	return &image.PullRequest{Task: ToTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest}
+	return &image.PullRequest{Task: ToTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest, AskLogin: p.AskLogin, Username: p.Username, Password: p.Password}
 }
 
 // FromImagePull converts what is to be pulled.
@@ -19,7 +19,7 @@ func FromImagePull(p *image.PullRequest) *plugins.ImagePull {
 	if p == nil {
 		return nil
 	}
-	return &plugins.ImagePull{Task: FromTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest}
+	return &plugins.ImagePull{Task: FromTaskConfig(p.Task), Ref: p.Ref, Digest: p.Digest, AskLogin: p.AskLogin, Username: p.Username, Password: p.Password}
 }
 
 // ToImageProgress converts how far a pull has come.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -35,7 +36,7 @@ func (p *startPlan) pull(ctx context.Context, d *driverset.Driver, c *plugins.Ta
 			p.r.post(event{task: p.index, note: task.PullEvent(now, g.Ref, pulled(g))})
 		}
 	}
-	image, err := images.PullImage(ctx, &plugins.ImagePull{Task: c, Digest: p.r.deps.digestOf(p.assigned, p.task.Name)}, report)
+	image, err := p.pullWithLogin(ctx, images, plugins.ImagePull{Task: c, Digest: p.r.deps.digestOf(p.assigned, p.task.Name)}, report)
 	if err != nil {
 		return err
 	}
@@ -46,6 +47,33 @@ func (p *startPlan) pull(ctx context.Context, d *driverset.Driver, c *plugins.Ta
 		p.r.post(event{task: p.index, note: task.PullEvent(time.Now(), firstOf(image.Names, image.Digest), words)})
 	}
 	return nil
+}
+
+// loginTimeout bounds asking the servers for a registry login.
+const loginTimeout = 3 * time.Second
+
+// pullWithLogin asks the servers for a login only when the driver needs a registry.
+func (p *startPlan) pullWithLogin(ctx context.Context, images plugins.ImageKeeper, want plugins.ImagePull, report func(plugins.ImageProgress)) (*plugins.Image, error) {
+	offer := want
+	offer.AskLogin = p.r.deps.RegistryLogin != nil
+	image, err := images.PullImage(ctx, &offer, report)
+	if err != nil || !offer.AskLogin || image.Digest != "" || len(image.Names) != 1 {
+		return image, err
+	}
+	soon, cancel := context.WithTimeout(ctx, loginTimeout)
+	defer cancel()
+	node := p.r.deps.Node()
+	login, unknown := p.r.deps.RegistryLogin(soon, &msg.RegistryLoginRequest{
+		NodeProof: msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}, AllocID: p.assigned.alloc.ID, Task: p.task.Name, Image: image.Names[0],
+	})
+	if unknown == nil {
+		want.Username, want.Password = login.Username, login.Password
+	}
+	image, err = images.PullImage(ctx, &want, report)
+	if err != nil && unknown != nil && model.CodeOf(unknown) != model.CodeNotFound { // older servers have no logins
+		err = plugins.Recoverable(fmt.Errorf("%w; the servers did not say whether there is a registry login: %v", err, unknown))
+	}
+	return image, err
 }
 
 func firstOf(list []string, otherwise string) string {

@@ -34,7 +34,7 @@ func (d *Desk) taskLogin(ctx context.Context, r *msg.RegistryLoginRequest) (*msg
 		return nil, err
 	}
 	if !namesRegistry(a, t, registryOf(r.Image)) {
-		return nil, model.Errorf(model.CodeDenied, "Permission denied: task %q does not name the registry %s", r.Task, registryOf(r.Image))
+		return nil, model.Errorf(model.CodeDenied, "task %q does not name the registry %s", r.Task, registryOf(r.Image))
 	}
 	return d.Login(ctx, r.Image)
 }

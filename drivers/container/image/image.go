@@ -49,6 +49,10 @@ type Request struct {
 	// Digest, if set, is the one to have, whatever Ref's tag points at now.
 	Digest string
 	Auth   *Auth
+	// Login is the cluster's. It counts without Auth; if the registry refuses it, the machine's own credentials are tried.
+	Login *Auth
+	// Local fails with ErrRemote instead of asking a registry.
+	Local bool
 	// Fresh asks the registry although an image of that name is here.
 	Fresh bool
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/steppe-project/steppe/drivers/container/image/registry"
 )
 
 // reportEvery is how often the progress of a pull is told.
@@ -21,6 +23,9 @@ type pull struct {
 	err         error
 	loads       bool // from an archive
 }
+
+// ErrRemote says that a Request with Local needs a registry.
+var ErrRemote = errors.New("a registry must be asked")
 
 // Pull has an image here. A registry is asked when neither the digest nor the name is
 // here, or for a name with r.Fresh. report may be nil; it is never called twice at a time.
@@ -41,16 +46,33 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 	if n.Host == "" {
 		return nil, fmt.Errorf("image %s: %w, and a digest alone names no registry", n, ErrNotFound)
 	}
-	key := fmt.Sprint(n, r.Fresh)
-	if r.Auth != nil {
-		key = fmt.Sprintf("%s %q %q", key, r.Auth.Username, r.Auth.Password)
+	if r.Local {
+		return nil, ErrRemote
 	}
-	p := s.join(key, n, r.Auth)
-	return s.wait(ctx, key, p, report)
+	as := func(auth *Auth, source string) (*Image, error) {
+		var c *registry.Credentials
+		key := fmt.Sprint(n, r.Fresh)
+		if auth != nil && auth.Username != "" {
+			c = &registry.Credentials{Username: auth.Username, Password: auth.Password, Source: source}
+			key = fmt.Sprintf("%s %q %q", key, auth.Username, auth.Password)
+		}
+		return s.wait(ctx, key, s.join(key, n, c), report)
+	}
+	if r.Auth != nil || r.Login == nil {
+		return as(r.Auth, "the job")
+	}
+	img, err := as(r.Login, "steppe registry login")
+	if e := (*registry.Error)(nil); errors.As(err, &e) && e.Kind == registry.Refused { // an expired login must not stop public images
+		if img, again := as(nil, ""); again == nil {
+			s.o.Log.Warn("an image was pulled without the cluster's login", "error", err)
+			return img, nil
+		}
+	}
+	return img, err
 }
 
 // join takes part in a pull that goes on, or begins one.
-func (s *Store) join(key string, n Name, auth *Auth) *pull {
+func (s *Store) join(key string, n Name, auth *registry.Credentials) *pull {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.pulls[key]; p != nil {
@@ -107,7 +129,7 @@ func (s *Store) wait(ctx context.Context, key string, p *pull, report func(Progr
 }
 
 // pull asks the mirrors of a registry, then itself. What one of them had sent is not fetched again.
-func (s *Store) pull(ctx context.Context, n Name, auth *Auth, p *pull) (*Image, error) {
+func (s *Store) pull(ctx context.Context, n Name, auth *registry.Credentials, p *pull) (*Image, error) {
 	var failed error
 	for _, m := range s.o.Registries[n.Host].Mirrors {
 		src, err := s.mirror(ctx, m, n)

@@ -16,16 +16,14 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// client speaks to a registry with the credentials of the job, or those that Docker's users have.
-func (s *Store) client(ctx context.Context, host, repository string, auth *Auth) (*registry.Client, error) {
+// client speaks to a registry with the given credentials, or those that Docker's users have.
+func (s *Store) client(ctx context.Context, host, repository string, auth *registry.Credentials) (*registry.Client, error) {
 	o := registry.Options{Host: host, Repository: repository, Plain: s.o.Registries[host].Insecure || isLoopback(host), Pause: s.pause}
 	var err error
 	if o.Transport, err = s.transport(host); err != nil {
 		return nil, err
 	}
-	if auth != nil && auth.Username != "" {
-		o.Credentials = &registry.Credentials{Username: auth.Username, Password: auth.Password, Source: "the job"}
-	} else {
+	if o.Credentials = auth; auth == nil {
 		keys := registry.Keychain{Config: s.o.DockerConfig, Helper: s.o.CredentialHelper}
 		if o.Credentials, err = keys.Find(ctx, host, repository); err != nil {
 			return nil, err

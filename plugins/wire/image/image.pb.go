@@ -32,6 +32,9 @@ type PullRequest struct {
 	Task          *driver.TaskConfig     `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
 	Ref           string                 `protobuf:"bytes,2,opt,name=ref,proto3" json:"ref,omitempty"`
 	Digest        string                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	AskLogin      bool                   `protobuf:"varint,4,opt,name=ask_login,json=askLogin,proto3" json:"ask_login,omitempty"`
+	Username      string                 `protobuf:"bytes,5,opt,name=username,proto3" json:"username,omitempty"`
+	Password      string                 `protobuf:"bytes,6,opt,name=password,proto3" json:"password,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -83,6 +86,27 @@ func (x *PullRequest) GetRef() string {
 func (x *PullRequest) GetDigest() string {
 	if x != nil {
 		return x.Digest
+	}
+	return ""
+}
+
+func (x *PullRequest) GetAskLogin() bool {
+	if x != nil {
+		return x.AskLogin
+	}
+	return false
+}
+
+func (x *PullRequest) GetUsername() string {
+	if x != nil {
+		return x.Username
+	}
+	return ""
+}
+
+func (x *PullRequest) GetPassword() string {
+	if x != nil {
+		return x.Password
 	}
 	return ""
 }
@@ -560,11 +584,14 @@ var File_plugins_wire_image_image_proto protoreflect.FileDescriptor
 
 const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\n" +
-	"\x1eplugins/wire/image/image.proto\x12\x17steppe.plugins.image.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a plugins/wire/driver/driver.proto\"~\n" +
+	"\x1eplugins/wire/image/image.proto\x12\x17steppe.plugins.image.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a plugins/wire/driver/driver.proto\"\xd3\x01\n" +
 	"\vPullRequest\x12E\n" +
 	"\x04task\x18\x01 \x01(\v21.hashicorp.nomad.plugins.drivers.proto.TaskConfigR\x04task\x12\x10\n" +
 	"\x03ref\x18\x02 \x01(\tR\x03ref\x12\x16\n" +
-	"\x06digest\x18\x03 \x01(\tR\x06digest\"\x83\x01\n" +
+	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x1b\n" +
+	"\task_login\x18\x04 \x01(\bR\baskLogin\x12\x1a\n" +
+	"\busername\x18\x05 \x01(\tR\busername\x12\x1a\n" +
+	"\bpassword\x18\x06 \x01(\tR\bpassword\"\x83\x01\n" +
 	"\fPullResponse\x12=\n" +
 	"\bprogress\x18\x01 \x01(\v2!.steppe.plugins.image.v1.ProgressR\bprogress\x124\n" +
 	"\x05image\x18\x02 \x01(\v2\x1e.steppe.plugins.image.v1.ImageR\x05image\"F\n" +
