@@ -68,7 +68,11 @@ func startPeer(t *testing.T, name string, expect int, join ...*guarded) *guarded
 	cfg.Ports.HTTP, cfg.Ports.RPC, cfg.Ports.Serf, cfg.Ports.WAN = 0, 0, 0, -1
 	cfg.Server.Enabled, cfg.Server.BootstrapExpect, cfg.Server.HeartbeatGrace, cfg.Encrypt = true, expect, "10m", strings.Repeat("A", 43)+"="
 	for _, g := range join {
-		cfg.Server.RetryJoin = append(cfg.Server.RetryJoin, g.members()[0].Addr)
+		for _, m := range g.members() {
+			if m.ID == g.id {
+				cfg.Server.RetryJoin = append(cfg.Server.RetryJoin, m.Addr)
+			}
+		}
 	}
 	return runGuarded(t, cfg)
 }

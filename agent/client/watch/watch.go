@@ -44,10 +44,12 @@ type Config struct {
 
 // Watcher holds the queries of a node. Its methods may be called from any goroutine.
 type Watcher struct {
-	cfg           Config
-	edited, moved chan struct{}
+	cfg    Config
+	edited chan struct{}
 
 	mu      sync.Mutex
+	session context.Context // ends when the node has a new session
+	move    context.CancelFunc
 	last    uint64
 	handles map[uint64]*Handle
 	unsent  map[uint64]bool // ids added or closed since the last message
@@ -64,7 +66,8 @@ type Handle struct {
 
 // New makes a Watcher; Run gets its answers.
 func New(cfg Config) *Watcher {
-	return &Watcher{cfg: cfg, edited: make(chan struct{}, 1), moved: make(chan struct{}, 1), handles: map[uint64]*Handle{}, unsent: map[uint64]bool{}}
+	session, move := context.WithCancel(context.Background())
+	return &Watcher{cfg: cfg, edited: make(chan struct{}, 1), session: session, move: move, handles: map[uint64]*Handle{}, unsent: map[uint64]bool{}}
 }
 
 // Watch follows a query. changed is called after each new value, the first included. It must
@@ -97,7 +100,18 @@ func (h *Handle) Close() {
 
 // Moved says that the node has a new session. The stream follows it: the old server may be
 // cut off from the leader.
-func (w *Watcher) Moved() { signal(w.moved) }
+func (w *Watcher) Moved() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.move()
+	w.session, w.move = context.WithCancel(context.Background())
+}
+
+func (w *Watcher) presentSession() context.Context {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.session
+}
 
 func signal(c chan struct{}) {
 	select {
@@ -110,16 +124,16 @@ func signal(c chan struct{}) {
 func (w *Watcher) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		var again <-chan time.Time
-		edited := w.edited
+		edited, moved := w.edited, w.presentSession().Done()
 		if w.rewind() {
-			err := w.stream(ctx)
+			err := w.stream(ctx, moved)
 			w.cfg.Logger.Debug("the stream of watched values ended", "error", err)
 			again, edited = time.After(pause), nil
 		}
 		select {
 		case <-again:
 		case <-edited:
-		case <-w.moved:
+		case <-moved:
 		case <-ctx.Done():
 		}
 	}
@@ -137,7 +151,7 @@ func (w *Watcher) rewind() bool {
 	return len(w.handles) > 0
 }
 
-func (w *Watcher) stream(ctx context.Context) error {
+func (w *Watcher) stream(ctx context.Context, moved <-chan struct{}) error {
 	server := w.cfg.Server()
 	if server == nil {
 		return errNoServer
@@ -145,8 +159,7 @@ func (w *Watcher) stream(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		select {
-		case <-w.moved:
-			w.Moved() // Run need not pause
+		case <-moved:
 		case <-ctx.Done():
 		}
 		return errNoServer
@@ -250,6 +263,10 @@ func (w *Watcher) holdTurn(ctx context.Context, allocID string, answer chan<- er
 }
 
 func (w *Watcher) askTurn(ctx context.Context, r *msg.RestartTurnRequest, granted func()) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stay := context.AfterFunc(w.presentSession(), cancel) // a waiter follows the session; a holder would lose its turn
+	defer stay()
 	server := w.cfg.Server()
 	if server == nil {
 		return errNoServer
@@ -264,6 +281,8 @@ func (w *Watcher) askTurn(ctx context.Context, r *msg.RestartTurnRequest, grante
 		if _, err := st.Recv(); err != nil {
 			return err
 		}
-		granted()
+		if stay() {
+			granted()
+		}
 	}
 }

@@ -24,6 +24,8 @@ var (
 	// VariableKeyAsk has the receiver give a key to a member of Raft. The answer has no key,
 	// because some clusters cannot tell a calling server from a client.
 	VariableKeyAsk = rpc.Method[VariableKeyAskRequest, Empty]{Name: "Variables.KeyAsk", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	// LeaderTurn is a RestartTurn whose certificate the node's server has checked.
+	LeaderTurn = rpc.StreamMethod[RestartTurnRequest, Empty]{Name: "Watch.LeaderTurn", Forward: rpc.Leader, Inside: true, Needs: rpc.ServerOnly}
 	// WatchIndex is the index of the last change of anything that nodes watch.
 	WatchIndex = rpc.Method[Empty, WriteMeta]{Name: "Watch.Index", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
@@ -33,7 +35,7 @@ var (
 	// NodeWatch carries all queries of a node, and their answers whenever they change.
 	NodeWatch = rpc.StreamMethod[WatchUp, WatchDown]{Name: "Watch.Stream", Inside: true, Needs: rpc.NodeOnly}
 	// RestartTurn answers when it is an allocation's turn. The turn ends with the stream.
-	RestartTurn = rpc.StreamMethod[RestartTurnRequest, Empty]{Name: "Watch.RestartTurn", Forward: rpc.Leader, Inside: true, Needs: rpc.NodeOnly}
+	RestartTurn = rpc.StreamMethod[RestartTurnRequest, Empty]{Name: "Watch.RestartTurn", Inside: true, Needs: rpc.NodeOnly}
 	// RegistryLoginGet gives a node the login for the image of one of its tasks.
 	RegistryLoginGet = rpc.Method[RegistryLoginRequest, RegistryLogin]{Name: "Variables.RegistryLogin", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 )

@@ -83,7 +83,8 @@ func (d *Desk) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.WatchIndex, d.watchIndex)
 	rpc.Handle(srv, msg.RegistryLoginGet, d.taskLogin)
 	rpc.HandleStream(srv, msg.NodeWatch, d.watch)
-	rpc.HandleStream(srv, msg.RestartTurn, d.restartTurn)
+	rpc.HandleStream(srv, msg.RestartTurn, d.relayTurn)
+	rpc.HandleStream(srv, msg.LeaderTurn, d.restartTurn)
 }
 
 // Run fetches the key whenever this server lacks it, and notes each term, until ctx ends.

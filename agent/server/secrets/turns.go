@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -92,6 +94,38 @@ func advance(line []*turn) {
 }
 
 var errDeposed = model.Errorf(model.CodeUnavailable, "the leader has changed")
+
+// relayTurn carries a node's request to the leader, until that one is replaced.
+func (d *Desk) relayTurn(ctx context.Context, node *rpc.Stream[msg.Empty, msg.RestartTurnRequest]) error {
+	r, err := node.Recv()
+	if err != nil {
+		return err
+	}
+	lead := d.cfg.Host.Leadership()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		select {
+		case <-lead.Changed:
+		case <-ctx.Done():
+		}
+		return errDeposed
+	})
+	g.Go(func() error {
+		leader, err := msg.LeaderTurn.Open(ctx, d.leader)
+		if err != nil {
+			return err
+		}
+		defer leader.Close()
+		_ = leader.Send(r) // Recv tells why
+		for err == nil {
+			if _, err = leader.Recv(); err == nil {
+				err = node.Send(&msg.Empty{})
+			}
+		}
+		return err
+	})
+	return g.Wait()
+}
 
 func (d *Desk) restartTurn(ctx context.Context, st *rpc.Stream[msg.Empty, msg.RestartTurnRequest]) error {
 	r, err := st.Recv()
