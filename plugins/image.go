@@ -55,6 +55,8 @@ type Image struct {
 	Created, LastUsed time.Time
 	// Tasks are the ids of the tasks that use it.
 	Tasks []string
+	// Ports are those of its EXPOSE, such as "80/tcp".
+	Ports []string
 }
 
 // ImagePrune says what to remove.

@@ -59,6 +59,8 @@ type loaded struct {
 	submission *model.JobSubmission
 	warnings   []string
 	region     string // that the file names; "" for none
+	from       string // its place in a bundle
+	converted  bool   // the report of its bundle has its problems
 }
 
 // load reads the job of a file. One that names no namespace, or the default one, is for the
@@ -93,6 +95,11 @@ func (f *fileOptions) read(in io.Reader, path string) (*loaded, error) {
 	if err != nil {
 		return nil, err
 	}
+	return f.decode(name, src)
+}
+
+// decode reads a job file of either form.
+func (f *fileOptions) decode(name string, src []byte) (*loaded, error) {
 	if f.json || isAPIJSON(src) {
 		return fromJSON(name, src)
 	}
@@ -203,11 +210,8 @@ func (l *loaded) check(o *base.IO) error {
 	for _, w := range l.warnings {
 		o.Say("%s %s", o.Paint(base.Yellow, "Warning:"), w)
 	}
-	job := *l.job
-	job.NodePool = cmp.Or(job.NodePool, model.DefaultNodePool)
-	drivers := jobcheck.Drivers(&job, l.offered(o))
-	l.caution(o, drivers.Cautions)
-	problems := append(rules.Problems(&job), drivers.Problems...)
+	problems, cautions := l.problems(l.offered(o))
+	l.caution(o, cautions)
 	if len(problems) == 0 {
 		return nil
 	}
@@ -256,4 +260,12 @@ func (l *loaded) offered(o *base.IO) func(driver string) bool {
 		nodes, err := list() // the request that follows reports an agent that does not answer
 		return err != nil || slices.ContainsFunc(nodes, func(n *model.NodeListStub) bool { return n.Drivers[driver] != nil })
 	}
+}
+
+func (l *loaded) problems(offered func(driver string) bool) (problems, cautions []model.Problem) {
+	job := *l.job
+	job.NodePool = cmp.Or(job.NodePool, model.DefaultNodePool)
+	drivers := jobcheck.Drivers(&job, offered)
+	problems = append(rules.Problems(&job), drivers.Problems...)
+	return problems, drivers.Cautions
 }

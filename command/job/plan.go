@@ -54,6 +54,9 @@ func (p *plan) Flags(fs *flag.FlagSet) {
 }
 
 func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
+	if isBundle(o, args[0]) {
+		return p.bundle(ctx, o, args)
+	}
 	req, err := p.keep.request()
 	if err != nil {
 		return err
@@ -93,6 +96,21 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 		return &base.Exit{Code: planChanges}
 	}
 	return err
+}
+
+// bundle is apply -dry-run with the exit codes of plan.
+func (p *plan) bundle(ctx context.Context, o *base.IO, args []string) error {
+	if p.file.json || p.data != (base.DataOptions{}) {
+		return model.Errorf(model.CodeInvalid, "a plan as data is for one job file: steppe convert writes them")
+	}
+	a := &apply{file: File{p.file}, keep: p.keep, dryRun: true}
+	if err := a.Run(ctx, o, args); err != nil {
+		return &base.Exit{Code: planError, Text: err.Error()}
+	}
+	if a.changed {
+		return &base.Exit{Code: planChanges}
+	}
+	return nil
 }
 
 func (p *plan) print(o *base.IO, job *model.Job, out *api.JobPlan, path string) {

@@ -152,10 +152,11 @@ func (r *restart) batches(ctx context.Context, o *base.IO, job *model.Job, alloc
 
 // goOn asks the operator. No answer is no.
 func (r *restart) goOn(ctx context.Context, o *base.IO, answers *bufio.Reader) bool {
-	if r.yes {
-		return true
-	}
-	o.Say("Go on with the next batch? [y/N]")
+	return r.yes || confirm(ctx, o, answers, "Go on with the next batch?")
+}
+
+func confirm(ctx context.Context, o *base.IO, answers *bufio.Reader, question string) bool {
+	o.Say("%s [y/N]", question)
 	answer := make(chan string, 1)
 	go func() { line, _ := answers.ReadString('\n'); answer <- line }() // a read of a terminal cannot be cancelled
 	select {

@@ -62,10 +62,10 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 // isFile tells a job file from an image. A name with a job file's ending is one that is
 // not there, and job run says so.
 func isFile(arg string) bool {
-	if info, err := os.Stat(arg); arg == "-" || err == nil && !info.IsDir() {
+	if info, err := os.Stat(arg); arg == "-" || err == nil && (!info.IsDir() || arg[0] == '.' || arg[0] == '/' || strings.HasSuffix(arg, "/")) {
 		return true
 	}
-	return slices.Contains([]string{".hcl", ".nomad", ".json"}, strings.ToLower(filepath.Ext(arg)))
+	return slices.Contains([]string{".hcl", ".nomad", ".json", ".yaml", ".yml"}, strings.ToLower(filepath.Ext(arg)))
 }
 
 func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -73,6 +73,7 @@ func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
 		if len(args) > 1 {
 			return model.Errorf(model.CodeInvalid, "%s is a job file, which takes no arguments: set variables with -var", args[0])
 		}
+		r.bundle.envFiles = r.envFiles
 		return r.run.Run(ctx, o, args)
 	}
 	r.image, r.command = args[0], args[1:]

@@ -20,7 +20,17 @@ type validate struct{ file fileOptions }
 
 func (v *validate) Flags(fs *flag.FlagSet) { v.file.register(fs) }
 
-func (v *validate) Run(_ context.Context, o *base.IO, args []string) error {
+func (v *validate) Run(ctx context.Context, o *base.IO, args []string) error {
+	if isBundle(o, args[0]) {
+		b, err := new(bundleOptions).read(ctx, o, v.file, args)
+		if err == nil {
+			err = b.check(o, false)
+		}
+		if err == nil {
+			o.Print("Job validation successful")
+		}
+		return err
+	}
 	l, err := v.file.load(o, args[0])
 	if err != nil {
 		return err

@@ -129,8 +129,8 @@ type hclSpec struct {
 	ModifyTime  int64  `hcl:"modify_time,optional"`
 }
 
-// parseSpec reads a variable's file. format may be "".
-func parseSpec(name string, src []byte, format string) (*model.Variable, error) {
+// ParseSpec reads a variable's file. format may be "".
+func ParseSpec(name string, src []byte, format string) (*model.Variable, error) {
 	if name == "-" {
 		name = "standard input"
 	}

@@ -106,7 +106,7 @@ func (p *put) variable(o *base.IO, args []string) (*model.Variable, error) {
 		if err != nil {
 			return nil, err
 		}
-		if v, err = parseSpec(strings.TrimPrefix(args[0], "@"), src, p.in); err != nil {
+		if v, err = ParseSpec(strings.TrimPrefix(args[0], "@"), src, p.in); err != nil {
 			return nil, err
 		}
 		args = args[1:]

@@ -44,7 +44,7 @@ func ToImage(i *plugins.Image) *image.Image {
 		return nil
 	}
 	return &image.Image{
-		Digest: i.Digest, Names: i.Names, Size: i.Size,
+		Digest: i.Digest, Names: i.Names, Size: i.Size, Ports: i.Ports,
 		Created: ToTime(i.Created), LastUsed: ToTime(i.LastUsed), Tasks: i.Tasks,
 	}
 }
@@ -55,7 +55,7 @@ func FromImage(p *image.Image) *plugins.Image {
 		return nil
 	}
 	return &plugins.Image{
-		Digest: p.Digest, Names: filled(p.Names), Size: p.Size,
+		Digest: p.Digest, Names: filled(p.Names), Size: p.Size, Ports: filled(p.Ports),
 		Created: FromTime(p.Created), LastUsed: FromTime(p.LastUsed), Tasks: filled(p.Tasks),
 	}
 }

@@ -57,6 +57,7 @@ type Image struct {
 	Size              int64 // bytes
 	Created, LastUsed time.Time
 	Tasks             []string // ids of those that use it
+	Ports             []string // of its EXPOSE, such as "80/tcp"
 }
 
 // ImagesRequest asks for the images of a node.

@@ -630,9 +630,9 @@ func (z *ForwardStart) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 6
+	// map header, size 7
 	// string "Digest"
-	o = append(o, 0x86, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
+	o = append(o, 0x87, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
 	o = msgp.AppendString(o, z.Digest)
 	// string "Names"
 	o = append(o, 0xa5, 0x4e, 0x61, 0x6d, 0x65, 0x73)
@@ -654,6 +654,12 @@ func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.AppendArrayHeader(o, uint32(len(z.Tasks)))
 	for za0002 := range z.Tasks {
 		o = msgp.AppendString(o, z.Tasks[za0002])
+	}
+	// string "Ports"
+	o = append(o, 0xa5, 0x50, 0x6f, 0x72, 0x74, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
+	for za0003 := range z.Ports {
+		o = msgp.AppendString(o, z.Ports[za0003])
 	}
 	return
 }
@@ -738,6 +744,25 @@ func (z *Image) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Ports":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ports")
+				return
+			}
+			if cap(z.Ports) >= int(zb0004) {
+				z.Ports = (z.Ports)[:zb0004]
+			} else {
+				z.Ports = make([]string, zb0004)
+			}
+			for za0003 := range z.Ports {
+				z.Ports[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Ports", za0003)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -759,6 +784,10 @@ func (z *Image) Msgsize() (s int) {
 	s += 5 + msgp.Int64Size + 8 + msgp.TimeSize + 9 + msgp.TimeSize + 6 + msgp.ArrayHeaderSize
 	for za0002 := range z.Tasks {
 		s += msgp.StringPrefixSize + len(z.Tasks[za0002])
+	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0003 := range z.Ports {
+		s += msgp.StringPrefixSize + len(z.Ports[za0003])
 	}
 	return
 }

@@ -232,6 +232,7 @@ type Image struct {
 	Created       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
 	LastUsed      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
 	Tasks         []string               `protobuf:"bytes,6,rep,name=tasks,proto3" json:"tasks,omitempty"`
+	Ports         []string               `protobuf:"bytes,7,rep,name=ports,proto3" json:"ports,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -304,6 +305,13 @@ func (x *Image) GetLastUsed() *timestamppb.Timestamp {
 func (x *Image) GetTasks() []string {
 	if x != nil {
 		return x.Tasks
+	}
+	return nil
+}
+
+func (x *Image) GetPorts() []string {
+	if x != nil {
+		return x.Ports
 	}
 	return nil
 }
@@ -598,14 +606,15 @@ const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\bProgress\x12\x10\n" +
 	"\x03ref\x18\x01 \x01(\tR\x03ref\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\x03R\x04done\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\x03R\x05total\"\xce\x01\n" +
+	"\x05total\x18\x03 \x01(\x03R\x05total\"\xe4\x01\n" +
 	"\x05Image\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\tR\x05names\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x03R\x04size\x124\n" +
 	"\acreated\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x127\n" +
 	"\tlast_used\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\blastUsed\x12\x14\n" +
-	"\x05tasks\x18\x06 \x03(\tR\x05tasks\"!\n" +
+	"\x05tasks\x18\x06 \x03(\tR\x05tasks\x12\x14\n" +
+	"\x05ports\x18\a \x03(\tR\x05ports\"!\n" +
 	"\vLoadRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"F\n" +
 	"\fLoadResponse\x126\n" +

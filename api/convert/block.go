@@ -1,0 +1,157 @@
+package convert
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Block is a block of a job file that is being written. Its attributes come before its blocks.
+type Block struct {
+	head       string
+	attributes [][2]string
+	blocks     []*Block
+}
+
+// NewJob begins a job file.
+func NewJob(id string) *Block { return new(Block).Add("job", id) }
+
+// Add appends a block.
+func (b *Block) Add(name string, label ...string) *Block {
+	for _, l := range label {
+		name += " " + quote(l)
+	}
+	b.blocks = append(b.blocks, &Block{head: name})
+	return b.blocks[len(b.blocks)-1]
+}
+
+// One returns the block of a name, which is added when it is missing.
+func (b *Block) One(name string) *Block {
+	if i := slices.IndexFunc(b.blocks, func(c *Block) bool { return c.head == name }); i >= 0 {
+		return b.blocks[i]
+	}
+	return b.Add(name)
+}
+
+// Set sets an attribute to a string, number, bool, time.Duration, []string or map[string]string.
+// An empty string, a nil list and an empty map set nothing. Nodes still fill in ${...}: see Literal.
+func (b *Block) Set(name string, value any) *Block {
+	text := expression(value)
+	if i := slices.IndexFunc(b.attributes, func(a [2]string) bool { return a[0] == name }); i >= 0 && text != "" {
+		b.attributes[i][1] = text
+	} else if text != "" {
+		b.attributes = append(b.attributes, [2]string{name, text})
+	}
+	return b
+}
+
+// Literal keeps nodes from filling in a text of env, meta or a service.
+func Literal(text string) string {
+	return placeholder.ReplaceAllString(text, "$$$0")
+}
+
+// Setting keeps nodes from filling in a text of a driver's config.
+func Setting(text string) string {
+	return strings.NewReplacer("${", "$${", "%{", "%%{").Replace(text)
+}
+
+var (
+	placeholder = regexp.MustCompile(`\$\{[^}]*\}`)
+	// opening finds what begins a template in HCL. The parser leaves a node's values as they are.
+	opening    = regexp.MustCompile(`\$+\{(?:(?:NOMAD_\w+|(?:attr|node|meta)(?:\.[a-zA-Z]\w*)+)\})?|%\{`)
+	identifier = regexp.MustCompile(`^[a-zA-Z_]\w*$`)
+	control    = regexp.MustCompile(`[\x00-\x08\x0b-\x1f\x7f\x{feff}]`)
+	escapes    = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`, "\t", `\t`)
+)
+
+func escapeTemplates(text string) string {
+	if !strings.Contains(text, "{") {
+		return text
+	}
+	return opening.ReplaceAllStringFunc(text, func(found string) string {
+		if found[1] == '{' && strings.HasSuffix(found, "}") {
+			return found
+		}
+		return found[:1] + found
+	})
+}
+
+func quote(text string) string {
+	return `"` + control.ReplaceAllStringFunc(escapeTemplates(escapes.Replace(text)), func(c string) string { return fmt.Sprintf(`\u%04x`, []rune(c)[0]) }) + `"`
+}
+
+// newLine stands for a line break and the attribute's indentation.
+const newLine = "\x00"
+
+func expression(value any) string {
+	switch v := value.(type) {
+	case string:
+		if v == "" {
+			return ""
+		}
+		if strings.HasSuffix(v, "\n") && !strings.Contains(v, "EOT") && !strings.ContainsAny(v, "%") && !strings.Contains(v, "${") && !control.MatchString(v) {
+			return "<<EOT\n" + v + "EOT"
+		}
+		return quote(v)
+	case time.Duration:
+		return quote(v.String())
+	case []string:
+		if v == nil {
+			return ""
+		}
+		quoted := make([]string, len(v))
+		for i := range v {
+			quoted[i] = quote(v[i])
+		}
+		return "[" + strings.Join(quoted, ", ") + "]"
+	case map[string]string:
+		if len(v) == 0 {
+			return ""
+		}
+		var out strings.Builder
+		for _, key := range slices.Sorted(maps.Keys(v)) {
+			name := key
+			if !identifier.MatchString(key) || key == "for" {
+				name = quote(key)
+			}
+			out.WriteString(newLine + "  " + name + " = " + quote(v[key]))
+		}
+		return "{" + out.String() + newLine + "}"
+	case bool, int, int32, int64, uint, uint16, uint32, uint64:
+		return fmt.Sprint(v)
+	}
+	panic(fmt.Sprintf("convert: no attribute is a %T", value))
+}
+
+// Bytes is the block's text.
+func (b *Block) Bytes() []byte {
+	var out bytes.Buffer
+	b.write(&out, "")
+	return out.Bytes()
+}
+
+func (b *Block) write(out *bytes.Buffer, indent string) {
+	if len(b.attributes)+len(b.blocks) == 0 {
+		out.WriteString(indent + b.head + " {}\n")
+		return
+	}
+	out.WriteString(indent + b.head + " {\n")
+	width := 0
+	for _, a := range b.attributes {
+		width = max(width, len(a[0]))
+	}
+	for _, a := range b.attributes {
+		fmt.Fprintf(out, "%s  %-*s = %s\n", indent, width, a[0], strings.ReplaceAll(a[1], newLine, "\n  "+indent))
+	}
+	for i, child := range b.blocks {
+		if i+len(b.attributes) > 0 {
+			out.WriteByte('\n')
+		}
+		child.write(out, indent+"  ")
+	}
+	out.WriteString(indent + "}\n")
+}

@@ -1,0 +1,124 @@
+// Package convert holds what the converters of Kubernetes and Compose files share: their
+// input, their result with its report, and a writer of job files.
+//
+// Contract and invariants:
+//
+//   - A converter writes job files. Running a manifest parses these, so what steppe convert
+//     prints is what runs.
+//   - Every field of the input is mapped, or has a note. The same input gives the same bytes.
+//   - No job file and no note holds the value of a secret.
+//
+// Example:
+//
+//	result, err := kubernetes.Convert([]convert.Source{{Name: "app.yaml", Data: data}}, convert.Options{})
+//	if err == nil && result.Count(convert.Refused) == 0 {
+//		os.Stdout.Write(result.Jobs[0].HCL)
+//	}
+package convert
+
+import (
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Source is a file. Relative paths in it count from the directory of Name.
+type Source struct {
+	Name string
+	Data []byte
+}
+
+// Options are what the files do not say.
+type Options struct {
+	// Namespace is that of objects which name none; "" is the default one.
+	Namespace string
+	// Exposed, if set, asks for the ports in an image's EXPOSE.
+	Exposed func(image string) (ports []int, known bool)
+	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
+	Env, EnvFiles, Profiles []string
+	Project                 string
+}
+
+// usualPorts are those that common images expose.
+var usualPorts = map[string][]int{
+	"nginx": {80}, "httpd": {80}, "wordpress": {80}, "nextcloud": {80}, "redis": {6379}, "valkey": {6379}, "postgres": {5432}, "mysql": {3306},
+	"mariadb": {3306}, "mongo": {27017}, "memcached": {11211}, "rabbitmq": {5672}, "nats": {4222}, "elasticsearch": {9200, 9300},
+}
+
+// Ports are those that an image exposes. Where the image cannot be asked, they are guessed
+// from its name.
+func (o Options) Ports(image string) (ports []int, guessed bool) {
+	if o.Exposed != nil {
+		if ports, known := o.Exposed(image); known {
+			return ports, false
+		}
+	}
+	name, _, _ := strings.Cut(image, "@")
+	name, _, _ = strings.Cut(path.Base(name), ":")
+	return usualPorts[name], true
+}
+
+// Result is what files become. Volumes are part of the jobs, which make them on first use.
+type Result struct {
+	Namespaces []string
+	Variables  []*model.Variable
+	Jobs       []*Job
+	Notes      []Note
+}
+
+// Job is a job file, and where it comes from.
+type Job struct {
+	Namespace, ID string
+	From          Place
+	HCL           []byte
+}
+
+// Place is a line of a file, in an object such as "Deployment web".
+type Place struct {
+	File   string
+	Line   int
+	Object string
+}
+
+// String is "file:line: object".
+func (p Place) String() string {
+	return strings.TrimSuffix(fmt.Sprintf("%s:%d: %s", p.File, p.Line, p.Object), ": ")
+}
+
+// Verdict says what became of an object or a field.
+type Verdict string
+
+// The verdicts.
+const (
+	Mapped  Verdict = "mapped"
+	Differs Verdict = "differs"
+	// Dropped is not mapped, and the workload behaves as before.
+	Dropped Verdict = "not mapped"
+	// Refused is not mapped, and the workload would behave otherwise. The result does without it.
+	Refused Verdict = "refused"
+)
+
+// Note is a line of the report. Text names the field, the difference, and what to do.
+type Note struct {
+	Place
+	Verdict Verdict
+	Text    string
+}
+
+// Note adds a line to the report.
+func (r *Result) Note(at Place, v Verdict, format string, args ...any) {
+	r.Notes = append(r.Notes, Note{at, v, fmt.Sprintf(format, args...)})
+}
+
+// Count counts the notes of a verdict.
+func (r *Result) Count(v Verdict) int {
+	n := 0
+	for _, note := range r.Notes {
+		if note.Verdict == v {
+			n++
+		}
+	}
+	return n
+}

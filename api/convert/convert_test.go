@@ -1,0 +1,61 @@
+package convert
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/api/jobspec"
+)
+
+func TestTextStaysText(t *testing.T) {
+	parts := []string{"$", "%", "{", "}", "${", "%{", "${NOMAD_X}", "${attr.a}", "${var.a}", `"`, `\`, "\n", "\r", "\x00", "EOT", " ", "é", "~", "{{ $x }}", "for"}
+	dice := rand.New(rand.NewPCG(1, 1))
+	for range 3000 {
+		text := ""
+		for range 1 + dice.IntN(5) {
+			text += parts[dice.IntN(len(parts))]
+		}
+		job := NewJob("j")
+		job.Add("task", "t").Set("env", map[string]string{"for": text}).Add("template").Set("data", text)
+		f, err := jobspec.Parse("", job.Bytes(), jobspec.Options{})
+		if err != nil {
+			t.Fatalf("%q: %v", text, err)
+		}
+		if task := f.Job.TaskGroups[0].Tasks[0]; task.Env["for"] != text || task.Templates[0].EmbeddedTmpl != text {
+			t.Fatalf("%q became %q and %q", text, task.Env["for"], task.Templates[0].EmbeddedTmpl)
+		}
+	}
+}
+
+func TestRecognize(t *testing.T) {
+	for text, want := range map[string]Format{
+		"\ufeffkind: Pod\r\n": Kubernetes, `{"kind": "List"}`: Kubernetes, "  kind: Pod": Kubernetes, "name: a\nservices:\n\tweb:": Compose,
+		"# a\njob \"a\" {\nx = <<E\nkind: Pod\nE\n}": "", `{"job": {"kind": "x"}}`: "", "global: {}": "", "": "",
+	} {
+		if got := Recognize([]byte(text)); got != want {
+			t.Errorf("%q: %q", text, got)
+		}
+	}
+}
+
+func TestBadYAML(t *testing.T) {
+	bomb := "a0: &a0 [x]\n"
+	for i := range 40 {
+		bomb += fmt.Sprintf("a%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
+	}
+	for text, want := range map[string]string{
+		"a:\n\tb: 1": "f:2: the line is indented with a tab", "a: 1\n  b: 1": "f:2: mapping values", "a: 1\na: 2": `f:2: the key "a" is in line 1`,
+		"a:\n\u00a0 b: 1": "f:2: the line has a no-break", "a: 1\nb: \xe9": "f:2: the line is not UTF-8", bomb: "aliases", "a: &a [*a]": "aliases",
+		strings.Repeat(" ", MaxSourceBytes+1): "too large",
+	} {
+		if _, err := Documents(Source{"f", []byte(text)}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.40q: %v", text, err)
+		}
+	}
+	docs, err := Documents(Source{"f", []byte("{\n\t\"a\": \"\\\\/\\/\\ud83d\\ude00\"}")})
+	if err != nil || docs[0].Content[1].Value != `\//😀` {
+		t.Error(docs, err)
+	}
+}

@@ -1,0 +1,162 @@
+package convert
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// MaxSourceBytes bounds one file.
+	MaxSourceBytes = 16 << 20
+	// aliasBytes is what aliases may add to a file, beyond ten times its size.
+	aliasBytes = 1 << 20
+	maxDepth   = 200
+)
+
+// Format is a kind of file.
+type Format string
+
+// The formats that are converted.
+const (
+	Kubernetes Format = "Kubernetes"
+	Compose    Format = "Compose"
+)
+
+var (
+	jobStart      = regexp.MustCompile(`\A(\s*(#|//).*\n)*\s*(/\*|(job|variables?|locals)[\s"{])`)
+	kubernetesKey = regexp.MustCompile(`(?m)^(- )?["']?(apiVersion|kind)["']? *:`)
+	composeKey    = regexp.MustCompile(`(?m)^["']?(services|include)["']? *:`)
+)
+
+// Recognize tells the format of a text; "" for a job file or anything else.
+func Recognize(data []byte) Format {
+	switch data = textfile.Decode(data); {
+	case jobStart.Match(data): // it may hold YAML in a template
+		return ""
+	case kubernetesKey.Match(data):
+		return Kubernetes
+	case composeKey.Match(data):
+		return Compose
+	}
+	docs, _ := Documents(Source{Data: data}) // JSON, or YAML that is indented as a whole
+	for _, doc := range docs {
+		if doc.Kind == yaml.SequenceNode && len(doc.Content) > 0 {
+			doc = doc.Content[0]
+		}
+		for i := 0; i < len(doc.Content); i += 2 {
+			if format := (map[string]Format{"apiVersion": Kubernetes, "kind": Kubernetes, "services": Compose})[doc.Content[i].Value]; format != "" {
+				return format
+			}
+		}
+	}
+	return ""
+}
+
+// Documents parses YAML or JSON as people save it, and leaves out empty documents. Following
+// the result's aliases takes bounded time, and no mapping has a key twice.
+func Documents(s Source) ([]*yaml.Node, error) {
+	if len(s.Data) > MaxSourceBytes {
+		return nil, model.Errorf(model.CodeInvalid, "%s is too large: a file has at most %d MiB", s.Name, MaxSourceBytes>>20)
+	}
+	s.Data = textfile.Decode(s.Data)
+	text := s.Data
+	if textfile.IsJSON(text) {
+		text = jsonEscape.ReplaceAllFunc(text, yamlEscape)
+	}
+	var docs []*yaml.Node
+	budget := aliasBytes + 10*len(text)
+	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var doc yaml.Node
+		if err := decoder.Decode(&doc); errors.Is(err, io.EOF) {
+			return docs, nil
+		} else if err != nil {
+			return nil, s.explain(err)
+		}
+		if err := s.inspect(&doc, 0, &budget); err != nil {
+			return nil, err
+		}
+		if root := doc.Content[0]; root.Tag != "!!null" {
+			docs = append(docs, root)
+		}
+	}
+}
+
+// jsonEscape finds the escapes of JSON; the YAML parser lacks the slash and surrogate pairs.
+var jsonEscape = regexp.MustCompile(`(?i)\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|\\.`)
+
+func yamlEscape(escape []byte) []byte {
+	var text string
+	if (len(escape) > 2 || escape[1] == '/') && json.Unmarshal([]byte(`"`+string(escape)+`"`), &text) == nil {
+		return []byte(text)
+	}
+	return escape
+}
+
+func (s Source) fault(line int, text string) error {
+	return model.Errorf(model.CodeInvalid, "%s:%d: %s", s.Name, line, text)
+}
+
+const noBreakSpace = "the line has a no-break space, as text from a web page does: replace it with a plain space"
+
+func (s Source) inspect(n *yaml.Node, depth int, budget *int) error {
+	if *budget -= 4 + len(n.Value); *budget < 0 || depth > maxDepth {
+		return s.fault(n.Line, "aliases make the file too large, or it is nested too deeply")
+	}
+	if n.Kind == yaml.AliasNode {
+		return s.inspect(n.Alias, depth+1, budget)
+	}
+	lines := map[string]int{}
+	for i, child := range n.Content {
+		if n.Kind == yaml.MappingNode && i%2 == 0 && child.Value != "<<" {
+			if strings.HasPrefix(child.Value, "\u00a0") {
+				return s.fault(child.Line, noBreakSpace)
+			}
+			if first := lines[child.Value]; first > 0 {
+				return s.fault(child.Line, "the key "+strconv.Quote(child.Value)+" is in line "+strconv.Itoa(first)+" already: check the indentation, and put --- between documents")
+			}
+			lines[child.Value] = child.Line
+		}
+		if err := s.inspect(child, depth+1, budget); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var yamlError = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
+
+// explain names the likely cause of a syntax error. It quotes no line, which may be a secret.
+func (s Source) explain(err error) error {
+	m := yamlError.FindStringSubmatch(err.Error())
+	at, _ := strconv.Atoi(cmp.Or(m[1], "1"))
+	number := 0
+	for line := range strings.Lines(string(s.Data)) {
+		number++
+		near := number >= at-1 && number <= at+2
+		switch indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]; {
+		case !utf8.ValidString(line):
+			return s.fault(number, "the line is not UTF-8: save the file as UTF-8")
+		case strings.ContainsFunc(line, func(r rune) bool { return r < ' ' && r != '\t' && r != '\n' && r != '\r' }):
+			return s.fault(number, "the line has a control character: delete it")
+		case near && strings.Contains(indent, "\t") && !textfile.IsJSON(s.Data):
+			return s.fault(number, "the line is indented with a tab: YAML takes spaces only")
+		case near && strings.Contains(line, "\u00a0"):
+			return s.fault(number, noBreakSpace)
+		case near && strings.Contains(line, "{{"):
+			return s.fault(number, m[2]+"; if this is a chart, render it first: helm template CHART | steppe apply -")
+		}
+	}
+	return s.fault(at, m[2]+": check the indentation and the quotes from this line on")
+}

@@ -1,0 +1,172 @@
+package job
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/term"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Apply is "apply".
+var Apply = &base.Command{
+	Name: "apply", Synopsis: "Make the cluster run what a directory holds", Args: "DIR|FILE|- ...", MinArgs: 1, MaxArgs: -1,
+	Long: `Reads job files, variables (*.nv.hcl, *.nv.json), Kubernetes manifests and Compose files, with subdirectories. Nothing is written unless all of them are valid. It makes missing namespaces, writes variables, registers jobs in the order of their dependencies, and follows those that changed. Applying the same files again changes nothing.
+
+Jobs and variables belong to a set, which is called after the directory. A job has the name in its meta steppe.set; the variable steppe/sets/NAME lists the set's variables. -prune removes those that the files no longer have, after listing them. Volumes and namespaces are never pruned.
+
+Exit codes are those of job run.`,
+	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\nhelm template shop | steppe apply -set shop -",
+	New:     func() base.Runner { return &apply{} },
+}
+
+type apply struct {
+	following
+	bundleOptions
+	file               File
+	keep               keepOptions
+	set                string
+	prune, dryRun, yes bool
+	whole              bool // the arguments hold the whole set
+	changed            bool // set by Run
+}
+
+func (a *apply) Flags(fs *flag.FlagSet) {
+	a.following.Flags(fs)
+	fs.Lookup("detach").Usage = "Return once everything is registered."
+	a.bundleOptions.register(fs)
+	fs.Lookup("force").Usage += " Also take over jobs of another set."
+	a.file.Register(fs)
+	a.keep.register(fs)
+	fs.StringVar(&a.set, "set", "", "The set's `name`. Default: that of the first argument's directory.")
+	fs.BoolVar(&a.prune, "prune", false, "Remove the set's jobs and variables that the files do not have.")
+	fs.BoolVar(&a.dryRun, "dry-run", false, "Show the difference, and change nothing.")
+	fs.BoolVar(&a.yes, "yes", false, "Prune without asking at a terminal.")
+}
+
+var notInSetName = regexp.MustCompile(`[^a-zA-Z0-9_-]`)
+
+// maxSetName leaves room in the path of a variable.
+const maxSetName = 100
+
+// nameSet calls the set after the directory of path, unless it has a name.
+func (a *apply) nameSet(path string) error {
+	if a.whole = true; a.set == "" {
+		dir, err := filepath.Abs(path)
+		if err != nil {
+			return err
+		}
+		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+			if dir, a.whole = filepath.Dir(dir), false; a.prune {
+				return model.Errorf(model.CodeInvalid, "-prune needs a directory, or -set: it would remove what the files beside %s hold", path)
+			}
+		}
+		a.set = notInSetName.ReplaceAllStringFunc(filepath.Base(dir), func(c string) string { return fmt.Sprintf("_%x", []rune(c)[0]) })
+	}
+	if notInSetName.MatchString(a.set) || len(a.set) > maxSetName {
+		return model.Errorf(model.CodeInvalid, "%q cannot name a set: give -set up to %d letters, digits, - and _", a.set, maxSetName)
+	}
+	return nil
+}
+
+func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
+	if err := a.nameSet(args[0]); err != nil {
+		return err
+	}
+	a.pull = !a.dryRun
+	b, err := a.read(ctx, o, a.file.options, args)
+	if err != nil {
+		return err
+	}
+	if err := b.check(o, a.force); err != nil {
+		return err
+	}
+	set, err := a.compare(ctx, o, b)
+	if err != nil {
+		return err
+	}
+	a.show(o, set.steps)
+	if a.dryRun {
+		return nil
+	}
+	if !a.agreed(ctx, o, set.steps) {
+		return &base.Exit{Code: base.ExitError, Text: "Nothing was changed."}
+	}
+	if err := set.carryOut(ctx); err != nil || a.detach {
+		return err
+	}
+	return a.follow(ctx, o, set.steps)
+}
+
+var stepColors = map[verb]string{verbCreate: base.Green, verbUpdate: base.Yellow, verbRemove: base.Red}
+
+func (a *apply) show(o *base.IO, steps []*step) {
+	for _, s := range steps {
+		word := fmt.Sprintf("%-10s", s.verb)
+		if color, changes := stepColors[s.verb]; changes {
+			word, a.changed = o.Paint(color, word), true
+		}
+		o.Print("%s %s", word, base.Clean(s.what))
+		if a.dryRun && s.diff != "" {
+			o.Print("    %s", strings.ReplaceAll(strings.TrimSpace(s.diff), "\n", "\n    "))
+		}
+	}
+	if !a.changed {
+		o.Say("Nothing to change in the set %q.", a.set)
+	}
+}
+
+// agreed asks before anything is removed, where somebody can answer.
+func (a *apply) agreed(ctx context.Context, o *base.IO, steps []*step) bool {
+	in, ok := o.In.(*os.File)
+	if a.yes || !ok || !term.IsTerminal(int(in.Fd())) || !slices.ContainsFunc(steps, func(s *step) bool { return s.verb == verbRemove }) {
+		return true
+	}
+	return confirm(ctx, o, bufio.NewReader(in), "Go on, and remove these?")
+}
+
+// follow follows the jobs that changed, and returns the first failure.
+func (a *apply) follow(ctx context.Context, o *base.IO, steps []*step) error {
+	var first error
+	for _, s := range steps {
+		switch {
+		case s.registered == nil || ctx.Err() != nil:
+		case s.job.IsTemplate():
+			registered(o, s.job)
+		default:
+			if first == nil && len(needs(s.job)) > 0 {
+				awaitPlacement(ctx, o, s.job)
+			}
+			err := a.end(ctx, o, s.registered, s.job.ID, s.job.Namespace)
+			if exit := new(base.Exit); err != nil && first != nil && (!errors.As(err, &exit) || exit.Text != "") {
+				o.Say("%v", err)
+			}
+			first = cmp.Or(first, err)
+		}
+	}
+	return first
+}
+
+// awaitPlacement gives the servers a moment to see that a job's dependencies are met.
+func awaitPlacement(ctx context.Context, o *base.IO, job *model.Job) {
+	ctx, cancel := context.WithTimeout(ctx, nodesPatience)
+	defer cancel()
+	for ; ctx.Err() == nil; base.Sleep(ctx, 50*time.Millisecond) {
+		if allocs, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, &api.Query{Namespace: job.Namespace}); err != nil || slices.ContainsFunc(allocs, base.Live) {
+			return
+		}
+	}
+}

@@ -1,0 +1,313 @@
+package job
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/variable"
+	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model"
+)
+
+// bundleOptions say how Kubernetes and Compose files are read.
+type bundleOptions struct {
+	force              bool
+	profiles, envFiles base.Strings
+	project            string
+	pull               bool // nodes may pull an image to tell its ports
+}
+
+func (b *bundleOptions) forceFlag(fs *flag.FlagSet) {
+	fs.BoolVar(&b.force, "force", false, "Go on without what the report of a Kubernetes or Compose file refuses.")
+}
+
+func (b *bundleOptions) register(fs *flag.FlagSet) {
+	b.forceFlag(fs)
+	fs.Var(&b.profiles, "profile", "A Compose `profile` to turn on; may be given many times. Default COMPOSE_PROFILES.")
+	fs.Var(&b.envFiles, "env-file", "A `file` with values for Compose files, instead of .env.")
+	fs.StringVar(&b.project, "project-name", "", "The Compose project's `name`. Default: the file's, else its directory's.")
+}
+
+// bundle is what a number of files hold, in any format.
+type bundle struct {
+	convert.Result
+	jobs    []*loaded
+	sources map[convert.Format][]convert.Source
+}
+
+func hasEnding(path string, endings ...string) bool {
+	return slices.ContainsFunc(endings, func(e string) bool { return strings.HasSuffix(strings.ToLower(path), e) })
+}
+
+// isBundle tells a directory, a Kubernetes file or a Compose file from a job file. It leaves
+// standard input to be read again.
+func isBundle(o *base.IO, path string) bool {
+	if info, err := os.Stat(path); path != "-" && (err != nil || !info.Mode().IsRegular()) {
+		return err == nil && info.IsDir()
+	}
+	var data []byte
+	if path == "-" {
+		data, _ = io.ReadAll(io.LimitReader(o.In, convert.MaxSourceBytes)) // the next reader gets the error
+		o.In = io.MultiReader(bytes.NewReader(data), o.In)
+	} else if !hasEnding(path, ".hcl", ".nomad") {
+		data, _ = o.ReadFile(path, convert.MaxSourceBytes)
+	}
+	return convert.Recognize(data) != "" || hasEnding(path, ".yaml", ".yml") && !isJobFile(data)
+}
+
+var jobKey = regexp.MustCompile(`(?m)^\s*job[ "][^:]*\{|"(job|Job|TaskGroups)"\s*:\s*[{\[]`)
+
+func isJobFile(data []byte) bool { return jobKey.Match(textfile.Decode(data)) }
+
+// composeFiles are those that Compose reads in a directory, in its order.
+func composeFiles(dir string) []string {
+	var files []string
+	for _, part := range []string{"", ".override"} {
+		for _, name := range []string{"compose*.yaml", "compose*.yml", "docker-compose*.yml", "docker-compose*.yaml"} {
+			path := filepath.Join(dir, strings.Replace(name, "*", part, 1))
+			if _, err := os.Stat(path); err == nil && (part == "" || len(files) > 0) {
+				files = append(files, path)
+				break
+			}
+		}
+	}
+	return files
+}
+
+// filesIn lists what may be read of a directory. Below a Compose project lie its own
+// sources and settings, so only job files and variables count beside it.
+func filesIn(o *base.IO, dir string) ([]string, error) {
+	files := composeFiles(dir)
+	project := len(files) > 0
+	dir += string(filepath.Separator) // it may be a link
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil || path == dir || slices.Contains(files[:min(2, len(files))], path):
+			return err
+		case d.IsDir() && (project || d.Name()[0] == '.'):
+			return fs.SkipDir
+		case d.IsDir() && len(composeFiles(path)) > 0:
+			return model.Errorf(model.CodeInvalid, "%s is a Compose project: apply it by itself", path)
+		case d.IsDir() || d.Name()[0] == '.':
+		case hasEnding(path, ".hcl", ".nomad", ".nv.json"), !project && hasEnding(path, ".yaml", ".yml", ".json"):
+			files = append(files, path)
+		case hasEnding(path, ".yaml", ".yml"):
+			o.Say("%s: skipped beside a Compose file; name it to have it read", base.Clean(path))
+		}
+		return nil
+	})
+	return files, err
+}
+
+// read reads files and directories, and converts what needs it.
+func (b *bundleOptions) read(ctx context.Context, o *base.IO, files fileOptions, paths []string) (*bundle, error) {
+	all := &bundle{sources: map[convert.Format][]convert.Source{}}
+	files.strict = false // a -var is for some of the files
+	for _, path := range paths {
+		found := []string{path}
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			if found, err = filesIn(o, path); err != nil {
+				return nil, err
+			}
+		}
+		for _, file := range found {
+			if err := all.add(o, &files, file, file == path); err != nil {
+				return nil, err
+			}
+		}
+	}
+	options := convert.Options{
+		Namespace: namespaceOf(o), Exposed: exposedPorts(ctx, o, b.pull), Env: os.Environ(), EnvFiles: b.envFiles, Profiles: b.profiles, Project: b.project,
+	}
+	if err := cmp.Or(all.convert(convert.Kubernetes, kubernetes.Convert, options), all.convert(convert.Compose, compose.Convert, options), all.parse(o)); err != nil {
+		return nil, err
+	}
+	if len(all.jobs)+len(all.Variables)+len(all.Notes) == 0 {
+		return nil, model.Errorf(model.CodeInvalid, "%s holds no job file, Kubernetes manifest or Compose file", strings.Join(paths, ", "))
+	}
+	return all, all.order()
+}
+
+func namespaceOf(o *base.IO) string {
+	if o.Client == nil || o.Client.Config().Namespace == model.AllNamespaces {
+		return model.DefaultNamespace
+	}
+	return cmp.Or(o.Client.Config().Namespace, model.DefaultNamespace)
+}
+
+// add reads one file. One that was only found in a directory may be of another kind.
+func (b *bundle) add(o *base.IO, files *fileOptions, path string, named bool) error {
+	data, err := o.ReadFile(path, convert.MaxSourceBytes)
+	if err != nil {
+		return err
+	}
+	if path == "-" {
+		path = "stdin"
+	}
+	source := convert.Source{Name: path, Data: textfile.Decode(data)}
+	switch format := convert.Recognize(data); {
+	case hasEnding(path, ".nv.hcl", ".nv.json"):
+		v, err := variable.ParseSpec(path, data, "")
+		if err == nil {
+			v.Namespace = cmp.Or(v.Namespace, namespaceOf(o))
+			b.Variables = append(b.Variables, v)
+		}
+		return err
+	case format != "":
+		b.sources[format] = append(b.sources[format], source)
+		return nil
+	case isJobFile(data) || hasEnding(path, ".nomad", ".nomad.hcl", ".steppe.hcl") || named && hasEnding(path, ".hcl"):
+		l, err := files.decode(path, source.Data)
+		if err == nil {
+			l.inNamespace(o)
+			l.from = path
+			b.jobs = append(b.jobs, l)
+		}
+		return err
+	}
+	if _, err := convert.Documents(source); err != nil && !hasEnding(path, ".hcl") {
+		return err
+	}
+	const other = "it has no job block, no kind as a Kubernetes manifest has, and no services as a Compose file has"
+	if named {
+		return model.Errorf(model.CodeInvalid, "%s: %s", path, other)
+	}
+	o.Say("%s: skipped: %s", base.Clean(path), other)
+	return nil
+}
+
+func (b *bundle) convert(format convert.Format, by func([]convert.Source, convert.Options) (*convert.Result, error), o convert.Options) error {
+	if len(b.sources[format]) == 0 {
+		return nil
+	}
+	r, err := by(b.sources[format], o)
+	if err == nil {
+		b.Namespaces, b.Variables = append(b.Namespaces, r.Namespaces...), append(b.Variables, r.Variables...)
+		b.Jobs, b.Notes = append(b.Jobs, r.Jobs...), append(b.Notes, r.Notes...)
+	}
+	return err
+}
+
+// parse reads the converted jobs. One that the servers would refuse becomes a note at its origin.
+func (b *bundle) parse(o *base.IO) error {
+	parsed, problems := make([]*loaded, len(b.Jobs)), make([][]model.Problem, len(b.Jobs))
+	var group errgroup.Group
+	group.SetLimit(runtime.GOMAXPROCS(0))
+	for i, j := range b.Jobs {
+		group.Go(func() error {
+			l, err := new(fileOptions).parse(j.ID+".hcl", j.HCL)
+			if err != nil {
+				return model.Errorf(model.CodeInvalid, "%s: its job file is not valid: %w", j.From, err)
+			}
+			l.inNamespace(o)
+			l.from, l.converted, parsed[i] = j.From.String(), true, l
+			problems[i], _ = l.problems(nil)
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return err
+	}
+	for i, l := range parsed {
+		for _, p := range problems[i] {
+			b.Note(b.Jobs[i].From, convert.Refused, "the job cannot run: %s", p)
+		}
+		if len(problems[i]) == 0 {
+			b.jobs = append(b.jobs, l)
+		}
+	}
+	return nil
+}
+
+func keyOf(namespace, name string) string { return namespace + "/" + name }
+
+// needs are the keys of the other jobs that a job depends on.
+func needs(job *model.Job) []string {
+	all := slices.Clone(job.DependsOn)
+	for _, g := range job.TaskGroups {
+		all = append(all, g.DependsOn...)
+	}
+	var keys []string
+	for _, d := range all {
+		if d.Job != "" {
+			keys = append(keys, keyOf(cmp.Or(d.Namespace, job.Namespace), d.Job))
+		}
+	}
+	return keys
+}
+
+// order puts jobs after those that they depend on, and refuses two objects of one name.
+func (b *bundle) order() error {
+	left, paths := map[string]*loaded{}, map[string]bool{}
+	for _, v := range b.Variables {
+		if err := v.Validate(); err != nil {
+			return err
+		}
+		if paths[keyOf(v.Namespace, v.Path)] {
+			return model.Errorf(model.CodeInvalid, "two files have the variable %q: rename one", v.Path)
+		}
+		paths[keyOf(v.Namespace, v.Path)] = true
+	}
+	for _, l := range b.jobs {
+		key := keyOf(l.job.Namespace, l.job.ID)
+		if other := left[key]; other != nil {
+			return model.Errorf(model.CodeInvalid, "%s: the job %q comes from %s already: rename one", l.from, l.job.ID, other.from)
+		}
+		left[key] = l
+	}
+	var ordered []*loaded
+	var visit func(key string)
+	visit = func(key string) {
+		if l := left[key]; l != nil {
+			delete(left, key) // the servers refuse a cycle
+			for _, need := range needs(l.job) {
+				visit(need)
+			}
+			ordered = append(ordered, l)
+		}
+	}
+	for _, l := range b.jobs {
+		visit(keyOf(l.job.Namespace, l.job.ID))
+	}
+	b.jobs = ordered
+	return nil
+}
+
+var verdictColors = map[convert.Verdict]string{convert.Mapped: base.Green, convert.Differs: base.Yellow, convert.Dropped: base.Yellow, convert.Refused: base.Red}
+
+// check prints the report, and fails for what is refused.
+func (b *bundle) check(o *base.IO, force bool) error {
+	slices.SortStableFunc(b.Notes, func(x, y convert.Note) int { return cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Line, y.Line)) })
+	for _, n := range b.Notes {
+		o.Say("%s %s: %s", o.Paint(verdictColors[n.Verdict], fmt.Sprintf("%-10s", n.Verdict)), base.Clean(n.Place.String()), base.Clean(n.Text))
+	}
+	if n := b.Count(convert.Refused); n > 0 && !force {
+		return &base.Exit{Code: base.ExitError, Text: fmt.Sprintf("%d refused, because the application would behave otherwise. Change those lines, or go on without them: -force", n)}
+	}
+	for _, l := range b.jobs {
+		if l.converted {
+			continue
+		}
+		if err := l.check(o); err != nil {
+			return err
+		}
+	}
+	return nil
+}

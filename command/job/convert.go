@@ -1,0 +1,108 @@
+package job
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"net/url"
+	"os"
+	"path/filepath"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Convert is "convert".
+var Convert = &base.Command{
+	Name: "convert", Synopsis: "Turn Kubernetes or Compose files into job files", Args: "FILE|DIR|- ...", MinArgs: 1, MaxArgs: -1,
+	Long: `Prints the job files that steppe apply would run, and on standard error a report: what is mapped, what differs, and what is not mapped, each with file and line. The values of ConfigMaps and secrets are variables: -o writes them too, and nothing prints them.
+
+No agent is needed. One that answers is asked for the ports of the images that it has.
+
+Exit codes: 0 nothing was refused (or -force), 1 something was, or an error.`,
+	Example: "steppe convert app.yaml\nsteppe convert -o jobs docker-compose.yml && steppe apply jobs",
+	New:     func() base.Runner { return &converter{} },
+}
+
+type converter struct {
+	bundleOptions
+	dir string
+}
+
+func (c *converter) Flags(fs *flag.FlagSet) {
+	c.register(fs)
+	fs.StringVar(&c.dir, "o", "", "Write a file for each job and variable into this `directory`. No file is overwritten.")
+}
+
+func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
+	b, err := c.read(ctx, o, fileOptions{}, args)
+	if err != nil {
+		return err
+	}
+	if len(b.sources) == 0 {
+		return model.Errorf(model.CodeInvalid, "there is nothing to convert: job files run as they are")
+	}
+	if c.dir != "" {
+		if err := b.check(o, c.force); err != nil {
+			return err
+		}
+		return c.write(o, b)
+	}
+	for _, j := range b.Jobs {
+		o.Print("# %s\n%s", base.Clean(j.From.String()), j.HCL)
+	}
+	err = b.check(o, c.force)
+	if len(b.Jobs) > 1 || len(b.Variables) > 0 {
+		o.Say("A job file holds one job, and no values of variables. -o DIR writes all of them for steppe apply.")
+	}
+	return err
+}
+
+func (c *converter) write(o *base.IO, b *bundle) error {
+	files := map[string][]byte{}
+	put := func(namespace, name string, data []byte) {
+		if namespace != "" && namespace != model.DefaultNamespace {
+			name = filepath.Join(url.PathEscape(namespace), name)
+		}
+		files[name] = data
+	}
+	for _, j := range b.Jobs {
+		put(j.Namespace, url.PathEscape(j.ID)+".hcl", j.HCL)
+	}
+	for _, v := range b.Variables {
+		spec := map[string]any{"Path": v.Path, "Items": v.Items}
+		if v.Namespace != model.DefaultNamespace {
+			spec["Namespace"] = v.Namespace
+		}
+		data, err := json.MarshalIndent(spec, "", "  ")
+		if err != nil {
+			return err
+		}
+		put(v.Namespace, v.Path+".nv.json", append(data, '\n'))
+	}
+	if err := os.MkdirAll(c.dir, 0o755); err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(c.dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for name := range files {
+		if _, err := root.Lstat(name); err == nil {
+			return model.Errorf(model.CodeConflict, "%s exists already: choose an empty directory", filepath.Join(c.dir, name))
+		}
+	}
+	for _, name := range base.Keys(files) {
+		mode := os.FileMode(0o644)
+		if hasEnding(name, ".nv.json") {
+			mode = 0o600
+		}
+		if err := errors.Join(root.MkdirAll(filepath.Dir(name), 0o755), root.WriteFile(name, files[name], mode)); err != nil {
+			return err
+		}
+		o.Print("%s", filepath.Join(c.dir, name))
+	}
+	return nil
+}

@@ -1,0 +1,276 @@
+package job
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/jobdiff"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+const (
+	// setMeta names a job's set.
+	setMeta = "steppe.set"
+	// setLists is where each set lists its variables, since these have no labels.
+	setLists = "steppe/sets/"
+)
+
+type verb string
+
+const (
+	verbCreate    verb = "create"
+	verbUpdate    verb = "update"
+	verbRemove    verb = "remove"
+	verbUnchanged verb = "unchanged"
+	verbKeep      verb = "keep"
+)
+
+// step is what becomes of one object.
+type step struct {
+	verb       verb
+	what, diff string
+	do         func(context.Context) error
+
+	job        *model.Job
+	registered *api.Registered
+}
+
+// set is the way from what the cluster has to what a bundle holds.
+type set struct {
+	options *apply
+	o       *base.IO
+	steps   []*step
+	// listed and wanted are the keys of the variables: in the set's list, and in the bundle.
+	listed, wanted map[string]string
+}
+
+func notFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }
+
+func (s *set) add(v verb, kind, namespace, name string, do func(context.Context) error) *step {
+	if namespace != "" && namespace != namespaceOf(s.o) {
+		name += " in " + namespace
+	}
+	s.steps = append(s.steps, &step{verb: v, what: kind + " " + name, do: do})
+	return s.steps[len(s.steps)-1]
+}
+
+// compare finds the steps, and changes nothing.
+func (a *apply) compare(ctx context.Context, o *base.IO, b *bundle) (*set, error) {
+	s := &set{options: a, o: o, listed: map[string]string{}, wanted: map[string]string{}}
+	if err := s.namespaces(ctx, b); err != nil {
+		return nil, err
+	}
+	if list, _, err := o.Client.Variables().Get(ctx, setLists+a.set, &api.Query{Namespace: namespaceOf(o)}); err == nil {
+		s.listed = list.Items
+	} else if !notFound(err) && len(b.Variables) > 0 { // a token for jobs alone applies jobs
+		return nil, err
+	}
+	for _, v := range b.Variables {
+		if err := s.variable(ctx, v); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.leftJobs(ctx, b); err != nil { // first: they may hold ports and volumes
+		return nil, err
+	}
+	for _, l := range b.jobs {
+		if err := s.job(ctx, l); err != nil {
+			return nil, fmt.Errorf("%s: %w", l.from, err)
+		}
+	}
+	return s, s.leftVariables(ctx)
+}
+
+func (s *set) namespaces(ctx context.Context, b *bundle) error {
+	names := append([]string{namespaceOf(s.o)}, b.Namespaces...)
+	for _, v := range b.Variables {
+		names = append(names, v.Namespace)
+	}
+	for _, l := range b.jobs {
+		names = append(names, l.job.Namespace)
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if _, _, err := s.o.Client.Namespaces().Get(ctx, name, nil); notFound(err) {
+			s.add(verbCreate, "namespace", "", name, func(ctx context.Context) error {
+				return s.o.Client.Namespaces().Apply(ctx, &tenancy.Namespace{Name: name, Meta: map[string]string{setMeta: s.options.set}})
+			})
+		} else if err != nil && model.CodeOf(err) != model.CodeDenied {
+			return err
+		}
+	}
+	return nil
+}
+
+// variable names the keys that differ, and no value.
+func (s *set) variable(ctx context.Context, v *model.Variable) error {
+	q, action := &api.Query{Namespace: v.Namespace}, verbUpdate
+	s.wanted[keyOf(v.Namespace, v.Path)] = "variable"
+	have, _, err := s.o.Client.Variables().Get(ctx, v.Path, q)
+	switch {
+	case notFound(err):
+		have, action = &model.Variable{}, verbCreate
+	case err != nil:
+		return err
+	case maps.Equal(have.Items, v.Items):
+		s.add(verbUnchanged, "variable", v.Namespace, v.Path, nil)
+		return nil
+	}
+	var lines []string
+	for _, key := range base.Keys(have.Items) {
+		if _, stays := v.Items[key]; !stays {
+			lines = append(lines, "- "+base.Clean(key))
+		}
+	}
+	for _, key := range base.Keys(v.Items) {
+		if old, was := have.Items[key]; !was {
+			lines = append(lines, "+ "+base.Clean(key))
+		} else if old != v.Items[key] {
+			lines = append(lines, "+/- "+base.Clean(key))
+		}
+	}
+	s.add(action, "variable", v.Namespace, v.Path, func(ctx context.Context) error {
+		_, _, err := s.o.Client.Variables().Put(ctx, v, &have.ModifyIndex, q)
+		return err
+	}).diff = strings.Join(lines, "\n")
+	return nil
+}
+
+func (s *set) job(ctx context.Context, l *loaded) error {
+	a, job, jobs := s.options, l.job, s.o.Client.Jobs()
+	req, err := a.keep.request()
+	if err != nil {
+		return err
+	}
+	if l.region != "" {
+		jobs = s.o.Client.WithRegion(l.region).Jobs()
+	}
+	have, _, err := jobs.Get(ctx, job.ID, &api.Query{Namespace: job.Namespace})
+	if err != nil && !notFound(err) {
+		return err
+	}
+	if job.Meta == nil {
+		job.Meta = map[string]string{}
+	}
+	st := s.add(verbCreate, "job", job.Namespace, job.ID, nil)
+	if job.Meta[setMeta] = s.name(); err == nil {
+		if other := have.Meta[setMeta]; other != "" && other != s.name() && !have.Stop && !a.force {
+			return model.Errorf(model.CodeConflict, "the job %q belongs to the set %q, not %q: -namespace NAME runs both, steppe apply -set %[2]s updates it, and -force takes it over", job.ID, path.Base(other), a.set)
+		}
+		plan, err := jobs.PlanWith(ctx, job, req, true, nil)
+		if st.verb = verbUnchanged; err != nil || plan.Diff.Type == jobdiff.None && !have.Stop {
+			return err
+		}
+		st.verb, st.diff, req.JobModifyIndex = verbUpdate, diffText(s.o, plan.Diff, false), plan.JobModifyIndex
+	}
+	req.EnforceIndex, req.Submission, st.job = true, l.submission, job
+	st.do = func(ctx context.Context) (err error) {
+		if st.registered, err = jobs.Register(ctx, job, req); err == nil {
+			warn(s.o, st.registered.Warnings)
+			note(s.o.Say, st.registered.Note)
+		}
+		return err
+	}
+	return nil
+}
+
+// left adds the step for what the files no longer have.
+func (s *set) left(kind, namespace, name string, remove func(context.Context) error) {
+	if s.options.prune {
+		s.add(verbRemove, kind, namespace, name, remove)
+	} else if s.options.whole {
+		s.add(verbKeep, kind, namespace, name, nil).what += ": no file has it, and -prune removes it"
+	}
+}
+
+func (s *set) leftJobs(ctx context.Context, b *bundle) error {
+	wanted := map[string]bool{}
+	for _, l := range b.jobs {
+		wanted[keyOf(l.job.Namespace, l.job.ID)] = true
+	}
+	all, _, err := s.o.Client.Jobs().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"meta": "true"}})
+	for _, j := range all {
+		if j.Meta[setMeta] == s.name() && j.ParentID == "" && !wanted[keyOf(j.Namespace, j.ID)] {
+			s.left("job", j.Namespace, j.ID, func(ctx context.Context) error {
+				_, err := s.o.Client.Jobs().Deregister(ctx, j.ID, true, false, &api.Query{Namespace: j.Namespace})
+				return err
+			})
+		}
+	}
+	return err
+}
+
+// name has the command's namespace, so that one directory is a set of its own in each.
+func (s *set) name() string {
+	return strings.TrimPrefix(keyOf(namespaceOf(s.o), s.options.set), model.DefaultNamespace+"/")
+}
+
+// leftVariables spares those that another set lists, too.
+func (s *set) leftVariables(ctx context.Context) error {
+	vars, gone := s.o.Client.Variables(), maps.Clone(s.listed)
+	if maps.DeleteFunc(gone, func(key, _ string) bool { return s.wanted[key] != "" }); len(gone) == 0 {
+		return nil
+	}
+	lists, _, err := vars.List(ctx, &api.Query{Namespace: model.AllNamespaces, Prefix: setLists})
+	for _, list := range lists {
+		if list.Path != setLists+s.options.set || list.Namespace != namespaceOf(s.o) {
+			if list, _, err = vars.Get(ctx, list.Path, &api.Query{Namespace: list.Namespace}); err != nil {
+				return err
+			}
+			maps.DeleteFunc(gone, func(key, _ string) bool { return list.Items[key] != "" })
+		}
+	}
+	for _, key := range base.Keys(gone) {
+		namespace, path, _ := strings.Cut(key, "/")
+		s.left("variable", namespace, path, func(ctx context.Context) error {
+			if _, err := vars.Delete(ctx, path, nil, &api.Query{Namespace: namespace}); !notFound(err) {
+				return err
+			}
+			return nil
+		})
+	}
+	return err
+}
+
+// carryOut takes the steps. A variable is listed before it is written and after it is removed,
+// so an interruption leaves none that a later prune misses.
+func (s *set) carryOut(ctx context.Context) error {
+	both := maps.Clone(s.listed)
+	maps.Copy(both, s.wanted)
+	for _, st := range s.steps {
+		var err error
+		if strings.HasPrefix(st.what, "variable ") {
+			err = s.list(ctx, both)
+		}
+		if err == nil && st.do != nil {
+			err = st.do(ctx)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w; the steps before it are done, and running the command again goes on", st.what, err)
+		}
+	}
+	if s.options.prune {
+		return s.list(ctx, s.wanted)
+	}
+	return nil
+}
+
+func (s *set) list(ctx context.Context, keys map[string]string) (err error) {
+	path, q := setLists+s.options.set, &api.Query{Namespace: namespaceOf(s.o)}
+	switch {
+	case maps.Equal(keys, s.listed):
+	case len(keys) == 0:
+		_, err = s.o.Client.Variables().Delete(ctx, path, nil, q)
+	default:
+		_, _, err = s.o.Client.Variables().Put(ctx, &model.Variable{Path: path, Items: keys}, nil, q)
+	}
+	s.listed = keys
+	return err
+}
