@@ -51,7 +51,7 @@ func main() {
 func run(ctx context.Context) (err error) {
 	steppe := flag.String("steppe", "bin/steppe", "the `binary` to measure")
 	isQuick := flag.Bool("quick", false, "measure less: half a minute instead of three")
-	only := flag.String("only", "memory,latency,tasks,containers", "what to measure, a `list` with commas")
+	only := flag.String("only", "memory,latency,tasks,templates,containers", "what to measure, a `list` with commas")
 	pprofDir := flag.String("pprof", "", "write a CPU profile of the agent during the latency figures into this `directory`")
 	flag.Parse()
 	size := full
@@ -73,7 +73,7 @@ func run(ctx context.Context) (err error) {
 	for _, part := range []struct {
 		name string
 		run  func(context.Context) error
-	}{{"memory", m.memory}, {"latency", m.latency}, {"tasks", m.hundred}, {"containers", m.containers}} {
+	}{{"memory", m.memory}, {"latency", m.latency}, {"tasks", m.hundred}, {"templates", m.templates}, {"containers", m.containers}} {
 		if !strings.Contains(","+*only+",", ","+part.name+",") {
 			continue
 		}

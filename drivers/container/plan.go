@@ -95,6 +95,9 @@ func (p *planner) make(d *Driver) error {
 		Version: specs.Version, Namespaces: p.namespaces(), Readonlyfs: p.t.readOnly, AppArmorProfile: p.t.apparmor,
 		NoNewPrivileges: p.t.noNewPrivs || !oci.Filtered && !p.t.privileged, Sysctl: p.t.sysctl,
 	}
+	if len(p.t.labels) > 0 && tasks.Secrets(tasks.TaskDir(p.c)) == tasks.NestedSecrets {
+		p.t.labels = nil // they may hold secrets, and go nowhere but into libcontainer's state on disk
+	}
 	for _, k := range slices.Sorted(maps.Keys(p.t.labels)) {
 		cfg.Labels = append(cfg.Labels, k+"="+p.t.labels[k])
 	}

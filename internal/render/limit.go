@@ -143,7 +143,7 @@ func convert(arg any, want reflect.Type) reflect.Value {
 		return reflect.Zero(want)
 	case v.Type().AssignableTo(want):
 		return v
-	case want.Kind() == reflect.Int && v.CanConvert(want):
+	case (want.Kind() == reflect.Int || want.Kind() == reflect.Uint) && v.CanConvert(want):
 		return v.Convert(want)
 	case want.Kind() == reflect.String && (v.CanInt() || v.CanFloat() || v.Kind() == reflect.Bool):
 		return reflect.ValueOf(fmt.Sprint(arg)).Convert(want)

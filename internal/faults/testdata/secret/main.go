@@ -1,0 +1,20 @@
+// Command secret gives up root as a database does, and runs if its file, environment and argument agree.
+package main
+
+import (
+	"log"
+	"os"
+	"syscall"
+	"time"
+)
+
+func main() {
+	_ = syscall.Setuid(999) // fails for another user than root
+	data, err := os.ReadFile("/secrets/db/password")
+	if err != nil || string(data) != os.Getenv("PW") || string(data) != os.Args[1] {
+		log.Fatalf("%q, %v", data, err)
+	}
+	if len(os.Args) == 2 {
+		time.Sleep(time.Hour)
+	}
+}
