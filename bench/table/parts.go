@@ -58,6 +58,16 @@ var parts = []part{
 		{name: "machine lost → out on all nodes, worst", unit: " ms", most: 5000, find: metric("Services", "ms/loss")},
 		{name: "rules flushed → back, worst", unit: " ms", most: 5000, find: metric("Services", "ms/flush")},
 	}},
+	{name: "templates", root: true, commands: []string{
+		buildAgentbench,
+		agentbench + "templates",
+		goBench("agent", "Watch$/idle-1000", "{30x,5x}"),
+	}, rows: []row{
+		{name: "submit → running, p50, more with a template", unit: " ms", most: 15, find: cell(`a template adds`, "ms")},
+		{name: "var put → 100 raw_exec tasks restarted once", unit: " s", most: 2, find: cell(`raw_exec, var put`, "ms"), scale: 1e-3},
+		{name: "the same for exec tasks", unit: " s", most: 2, find: cell(`exec, var put`, "ms"), scale: 1e-3},
+		{name: "1,000 watched variables, server included, share of a core", unit: " %", most: 1, find: metric("Watch/idle-1000", "%core")},
+	}},
 	{name: "access", commands: []string{
 		goBench("agent", "Access$", "{20s,3s}"),
 	}, rows: []row{

@@ -41,7 +41,7 @@ func passwordContainers(t *testing.T, s *Site, a *Agent) (jobs []string) {
 	s.Await("the image is loaded", Patience, func() error { _, err := a.CLI("image", "load", program+".tar"); return err })
 	for user, perms := range map[string]string{"": "644", "1234": "400"} {
 		job, task := passwordJob(s, "container"+user, "docker", "")
-		task.Config = map[string]any{"image": "localhost/secret:1", "network_mode": "host", "command": "/secret", "args": []string{"${PW}"}, "labels": map[string]any{"auth": "${PW}"}}
+		task.Config = map[string]any{"image": "localhost/secret:1", "network_mode": "host", "command": "secret", "args": []string{"${PW}"}, "labels": map[string]any{"auth": "${PW}"}}
 		task.User, task.Templates[1].Perms, task.Resources.MemoryMB = user, perms, 64
 		a.Register(job)
 		jobs = append(jobs, job.ID)
@@ -107,7 +107,7 @@ func TestTemplates(t *testing.T) {
 			for _, job := range jobs {
 				command := []string{"/bin/sh", "-c", `test "$PW" = ` + password}
 				if strings.HasPrefix(job, "container") {
-					command = []string{"/secret", password, "once"}
+					command = []string{"secret", password, "once"}
 				}
 				s.Await("a command in "+job+" has the task's environment", Patience, func() error {
 					_, err := a.CLI(append([]string{"alloc", "exec", "-job", job}, command...)...)

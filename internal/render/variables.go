@@ -267,7 +267,7 @@ func (r *run) secret(name string, arguments ...string) (*secret, error) {
 	switch {
 	case short != name:
 	case strings.Contains(r.text, ".Data.data.") || strings.Contains(r.text, ".Data.data "): // files may leave /data/ out for a version 2 store
-		maps.Copy(second, data)
+		second = merge(data, second)
 	default:
 		return &secret{Data: data}, nil
 	}
