@@ -131,6 +131,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.NodePool, conf.NodeClass, conf.Meta, conf.Options = cl.NodePool, cl.NodeClass, cl.NodeMeta(), cl.OptionsMap
 	conf.StateDir = orDefault(cl.StateDir, filepath.Join(a.cfg.DataDir, "client"))
 	conf.AllocDir = orDefault(cl.AllocDir, filepath.Join(a.cfg.DataDir, "alloc"))
+	conf.VolumesDir = orDefault(cl.HostVolumesDir, filepath.Join(a.cfg.DataDir, "host_volumes"))
 	conf.ImageDir = filepath.Join(a.cfg.DataDir, "images")
 	conf.PluginDir = orDefault(a.cfg.PluginDir, filepath.Join(a.cfg.DataDir, "plugins"))
 	conf.Dev, conf.HTTPAddr, conf.TLS = a.cfg.Dev, a.ends.http.advertise, a.servesTLS()

@@ -33,6 +33,7 @@ import (
 	"github.com/steppe-project/steppe/command/service"
 	"github.com/steppe-project/steppe/command/system"
 	"github.com/steppe-project/steppe/command/variable"
+	"github.com/steppe-project/steppe/command/volume"
 	"github.com/steppe-project/steppe/command/whatif"
 )
 
@@ -49,6 +50,7 @@ func Tree() []*base.Command {
 		nodepool.Apply, nodepool.Delete, nodepool.Info, nodepool.Init, nodepool.Jobs, nodepool.List, nodepool.Nodes,
 		namespace.Apply, namespace.Delete, namespace.Inspect, namespace.List, namespace.Status,
 		quota.Apply, quota.Delete, quota.Init, quota.Inspect, quota.List, quota.Status,
+		volume.Create, volume.Delete, volume.Init, volume.List, volume.Register, volume.Status,
 		scaling.PolicyList, scaling.PolicyInfo,
 		service.List, service.Info, service.Delete, service.Renumber,
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,

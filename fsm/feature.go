@@ -32,6 +32,9 @@ var levels = map[Kind]feature.Level{
 	KindDeleteVariable: feature.Variables,
 	KindUseVariableKey: feature.Variables,
 
+	KindPutVolume:    feature.Volumes,
+	KindDeleteVolume: feature.Volumes,
+
 	KindRevertJob:         feature.Deployments,
 	KindTagVersion:        feature.Deployments,
 	KindDeploymentStatus:  feature.Deployments,

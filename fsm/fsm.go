@@ -102,6 +102,9 @@ var kinds = map[Kind]kind{
 	KindDeleteVariable: {func() command { return new(DeleteVariable) }, variableResult},
 	KindUseVariableKey: {func() command { return new(UseVariableKey) }, nil},
 
+	KindPutVolume:    {func() command { return new(PutVolume) }, nil},
+	KindDeleteVolume: {func() command { return new(DeleteVolume) }, nil},
+
 	KindCollect: {func() command { return new(Collect) }, func() result { return new(Collected) }},
 
 	KindEnableACL: {func() command { return new(EnableACL) }, aclRow},

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -19,7 +20,8 @@ const (
 // updates, stops, deployment, new evaluations and the status of the one that
 // was processed. Whether it fits was verified by the planner, on the newest
 // state; here a placement is refused only when its job version or node is
-// gone, and with it all of its gang. Then the evaluation, if it was to be complete or to
+// gone or a volume cannot be had, and with it all of its gang.
+// Then the evaluation, if it was to be complete or to
 // wait for something else (which alone would wake it), stays pending, so that it is processed
 // again. A placement whose allocation exists already is skipped. Value: *model.PlanResult.
 type ApplyPlan struct{ Plan *model.Plan }
@@ -41,6 +43,7 @@ type planApply struct {
 	refused  map[string]string      // placements that cannot be made, and why
 	nodes    map[string]*model.Node // of those that are to be made, by id
 	spared   map[string]bool        // those of gangs: what they were to replace goes on
+	volumes  *claims.Ledger         // nil until a placement asks for one
 }
 
 func (c *ApplyPlan) apply(x *tx) (result, error) {
@@ -168,6 +171,9 @@ func (p *planApply) fault(g *model.PlanGroup, pl *model.Placement) string {
 			return refusedYielded // its room may be another's
 		}
 	}
+	if why := p.volumeFault(g, pl, node); why != "" {
+		return why
+	}
 	put(&p.nodes, pl.ID, node)
 	// Only stateful groups read the sequence, and making it allocates.
 	allocs := func(yield func(*model.Allocation) bool) { p.AllocsByJob(p.job.Namespace, p.job.ID)(yield) }
@@ -211,6 +217,7 @@ func (p *planApply) place(g *model.PlanGroup, pl *model.Placement) {
 	if pl.Canary {
 		a.DeploymentStatus = &model.AllocDeploymentStatus{Canary: true, ModifyIndex: p.index}
 	}
+	a.Volumes, a.DiskFrom = p.claim(g, pl, node), p.diskSources(a)
 	p.Put(a)
 	p.tally.count(nil, a)
 	if a.PreviousAllocation != "" {

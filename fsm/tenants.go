@@ -87,6 +87,9 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	for j := range x.Jobs(state.Range{Namespace: c.Name}) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has jobs, such as %q", c.Name, j.ID)
 	}
+	for v := range x.Volumes(state.Range{Namespace: c.Name}) {
+		return nil, model.Errorf(model.CodeConflict, "namespace %q has volumes, such as %q: delete them first", c.Name, v.Name)
+	}
 	for range x.Variables(state.Range{Namespace: c.Name}) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has variables: purge them first (steppe var list -namespace %[1]s)", c.Name)
 	}

@@ -63,6 +63,9 @@ type Allocation struct {
 	// Services are those of the newest report; feature level Services. Existing clients read a
 	// map under the JSON name "Services".
 	Services []*AllocService `msg:",omitempty" json:"ServiceStates,omitempty"`
+	// Volumes and DiskFrom are fixed at placement; feature level Volumes.
+	Volumes  []*VolumeClaim `msg:",omitempty" json:",omitempty"`
+	DiskFrom []*DiskSource  `msg:",omitempty" json:",omitempty"`
 }
 
 // ServerTerminal: the servers want it ended.

@@ -2282,8 +2282,8 @@ func (z *AllocatedTaskResources) Msgsize() (s int) {
 func (z *Allocation) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(34)
-	var zb0001Mask uint64 /* 34 bits */
+	zb0001Len := uint32(36)
+	var zb0001Mask uint64 /* 36 bits */
 	_ = zb0001Mask
 	if z.UnknownSince == 0 {
 		zb0001Len--
@@ -2292,6 +2292,14 @@ func (z *Allocation) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Services == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200000000
+	}
+	if z.Volumes == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400000000
+	}
+	if z.DiskFrom == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -2484,6 +2492,43 @@ func (z *Allocation) MarshalMsg(b []byte) (o []byte, err error) {
 						err = msgp.WrapError(err, "Services", za0005)
 						return
 					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x400000000) == 0 { // if not omitted
+			// string "Volumes"
+			o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Volumes)))
+			for za0006 := range z.Volumes {
+				if z.Volumes[za0006] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Volumes[za0006].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Volumes", za0006)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x800000000) == 0 { // if not omitted
+			// string "DiskFrom"
+			o = append(o, 0xa8, 0x44, 0x69, 0x73, 0x6b, 0x46, 0x72, 0x6f, 0x6d)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.DiskFrom)))
+			for za0007 := range z.DiskFrom {
+				if z.DiskFrom[za0007] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					// map header, size 3
+					// string "AllocID"
+					o = append(o, 0x83, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
+					o = msgp.AppendString(o, z.DiskFrom[za0007].AllocID)
+					// string "NodeID"
+					o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+					o = msgp.AppendString(o, z.DiskFrom[za0007].NodeID)
+					// string "NodeName"
+					o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+					o = msgp.AppendString(o, z.DiskFrom[za0007].NodeName)
 				}
 			}
 		}
@@ -2891,6 +2936,101 @@ func (z *Allocation) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Volumes":
+			var zb0007 uint32
+			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Volumes")
+				return
+			}
+			if cap(z.Volumes) >= int(zb0007) {
+				z.Volumes = (z.Volumes)[:zb0007]
+			} else {
+				z.Volumes = make([]*VolumeClaim, zb0007)
+			}
+			for za0006 := range z.Volumes {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Volumes[za0006] = nil
+				} else {
+					if z.Volumes[za0006] == nil {
+						z.Volumes[za0006] = new(VolumeClaim)
+					}
+					bts, err = z.Volumes[za0006].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Volumes", za0006)
+						return
+					}
+				}
+			}
+		case "DiskFrom":
+			var zb0008 uint32
+			zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "DiskFrom")
+				return
+			}
+			if cap(z.DiskFrom) >= int(zb0008) {
+				z.DiskFrom = (z.DiskFrom)[:zb0008]
+			} else {
+				z.DiskFrom = make([]*DiskSource, zb0008)
+			}
+			for za0007 := range z.DiskFrom {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.DiskFrom[za0007] = nil
+				} else {
+					if z.DiskFrom[za0007] == nil {
+						z.DiskFrom[za0007] = new(DiskSource)
+					}
+					var zb0009 uint32
+					zb0009, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "DiskFrom", za0007)
+						return
+					}
+					for zb0009 > 0 {
+						zb0009--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "DiskFrom", za0007)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "AllocID":
+							z.DiskFrom[za0007].AllocID, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "DiskFrom", za0007, "AllocID")
+								return
+							}
+						case "NodeID":
+							z.DiskFrom[za0007].NodeID, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "DiskFrom", za0007, "NodeID")
+								return
+							}
+						case "NodeName":
+							z.DiskFrom[za0007].NodeName, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "DiskFrom", za0007, "NodeName")
+								return
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "DiskFrom", za0007)
+								return
+							}
+						}
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2965,6 +3105,22 @@ func (z *Allocation) Msgsize() (s int) {
 			s += msgp.NilSize
 		} else {
 			s += z.Services[za0005].Msgsize()
+		}
+	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0006 := range z.Volumes {
+		if z.Volumes[za0006] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Volumes[za0006].Msgsize()
+		}
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0007 := range z.DiskFrom {
+		if z.DiskFrom[za0007] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 8 + msgp.StringPrefixSize + len(z.DiskFrom[za0007].AllocID) + 7 + msgp.StringPrefixSize + len(z.DiskFrom[za0007].NodeID) + 9 + msgp.StringPrefixSize + len(z.DiskFrom[za0007].NodeName)
 		}
 	}
 	return
@@ -5854,6 +6010,76 @@ func (z *DisconnectStrategy) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z DiskSource) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "AllocID"
+	o = append(o, 0x83, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
+	o = msgp.AppendString(o, z.AllocID)
+	// string "NodeID"
+	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.NodeID)
+	// string "NodeName"
+	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.NodeName)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *DiskSource) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "AllocID":
+			z.AllocID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AllocID")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "NodeName":
+			z.NodeName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeName")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z DiskSource) Msgsize() (s int) {
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.AllocID) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z DispatchPayloadConfig) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
@@ -7579,6 +7805,569 @@ func (z *HostNetworkInfo) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *HostNetworkInfo) Msgsize() (s int) {
 	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.CIDR) + 10 + msgp.StringPrefixSize + len(z.Interface) + 14 + msgp.StringPrefixSize + len(z.ReservedPorts)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 23
+	// string "Namespace"
+	o = append(o, 0xde, 0x0, 0x17, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o = msgp.AppendString(o, z.Namespace)
+	// string "ID"
+	o = append(o, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "Name"
+	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "PluginID"
+	o = append(o, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
+	o = msgp.AppendString(o, z.PluginID)
+	// string "NodePool"
+	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x6f, 0x6c)
+	o = msgp.AppendString(o, z.NodePool)
+	// string "NodeID"
+	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.NodeID)
+	// string "NodeName"
+	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.NodeName)
+	// string "Constraints"
+	o = append(o, 0xab, 0x43, 0x6f, 0x6e, 0x73, 0x74, 0x72, 0x61, 0x69, 0x6e, 0x74, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Constraints)))
+	for za0001 := range z.Constraints {
+		if z.Constraints[za0001] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 3
+			// string "LTarget"
+			o = append(o, 0x83, 0xa7, 0x4c, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
+			o = msgp.AppendString(o, z.Constraints[za0001].LTarget)
+			// string "RTarget"
+			o = append(o, 0xa7, 0x52, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
+			o = msgp.AppendString(o, z.Constraints[za0001].RTarget)
+			// string "Operand"
+			o = append(o, 0xa7, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x6e, 0x64)
+			o = msgp.AppendString(o, z.Constraints[za0001].Operand)
+		}
+	}
+	// string "RequestedCapacityMinBytes"
+	o = append(o, 0xb9, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x4d, 0x69, 0x6e, 0x42, 0x79, 0x74, 0x65, 0x73)
+	o = msgp.AppendInt64(o, z.RequestedCapacityMinBytes)
+	// string "RequestedCapacityMaxBytes"
+	o = append(o, 0xb9, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x4d, 0x61, 0x78, 0x42, 0x79, 0x74, 0x65, 0x73)
+	o = msgp.AppendInt64(o, z.RequestedCapacityMaxBytes)
+	// string "CapacityBytes"
+	o = append(o, 0xad, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x42, 0x79, 0x74, 0x65, 0x73)
+	o = msgp.AppendInt64(o, z.CapacityBytes)
+	// string "RequestedCapabilities"
+	o = append(o, 0xb5, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x62, 0x69, 0x6c, 0x69, 0x74, 0x69, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.RequestedCapabilities)))
+	for za0002 := range z.RequestedCapabilities {
+		if z.RequestedCapabilities[za0002] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 2
+			// string "AttachmentMode"
+			o = append(o, 0x82, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
+			o = msgp.AppendString(o, z.RequestedCapabilities[za0002].AttachmentMode)
+			// string "AccessMode"
+			o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+			o = msgp.AppendString(o, z.RequestedCapabilities[za0002].AccessMode)
+		}
+	}
+	// string "Parameters"
+	o = append(o, 0xaa, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.Parameters)))
+	for za0003, za0004 := range z.Parameters {
+		o = msgp.AppendString(o, za0003)
+		o = msgp.AppendString(o, za0004)
+	}
+	// string "HostPath"
+	o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
+	o = msgp.AppendString(o, z.HostPath)
+	// string "State"
+	o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x74, 0x65)
+	o = msgp.AppendString(o, z.State)
+	// string "Static"
+	o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x69, 0x63)
+	o = msgp.AppendBool(o, z.Static)
+	// string "OnFirstUse"
+	o = append(o, 0xaa, 0x4f, 0x6e, 0x46, 0x69, 0x72, 0x73, 0x74, 0x55, 0x73, 0x65)
+	o = msgp.AppendBool(o, z.OnFirstUse)
+	// string "KeptBy"
+	o = append(o, 0xa6, 0x4b, 0x65, 0x70, 0x74, 0x42, 0x79)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.KeptBy)))
+	for za0005 := range z.KeptBy {
+		o = msgp.AppendString(o, z.KeptBy[za0005])
+	}
+	// string "CreateIndex"
+	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.CreateIndex)
+	// string "CreateTime"
+	o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendInt64(o, z.CreateTime)
+	// string "ModifyIndex"
+	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.ModifyIndex)
+	// string "ModifyTime"
+	o = append(o, 0xaa, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendInt64(o, z.ModifyTime)
+	// string "Allocations"
+	o = append(o, 0xab, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Allocations)))
+	for za0006 := range z.Allocations {
+		if z.Allocations[za0006] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Allocations[za0006].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Allocations", za0006)
+				return
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *HostVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "PluginID":
+			z.PluginID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PluginID")
+				return
+			}
+		case "NodePool":
+			z.NodePool, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodePool")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "NodeName":
+			z.NodeName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeName")
+				return
+			}
+		case "Constraints":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Constraints")
+				return
+			}
+			if cap(z.Constraints) >= int(zb0002) {
+				z.Constraints = (z.Constraints)[:zb0002]
+			} else {
+				z.Constraints = make([]*Constraint, zb0002)
+			}
+			for za0001 := range z.Constraints {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Constraints[za0001] = nil
+				} else {
+					if z.Constraints[za0001] == nil {
+						z.Constraints[za0001] = new(Constraint)
+					}
+					var zb0003 uint32
+					zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Constraints", za0001)
+						return
+					}
+					for zb0003 > 0 {
+						zb0003--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Constraints", za0001)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "LTarget":
+							z.Constraints[za0001].LTarget, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Constraints", za0001, "LTarget")
+								return
+							}
+						case "RTarget":
+							z.Constraints[za0001].RTarget, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Constraints", za0001, "RTarget")
+								return
+							}
+						case "Operand":
+							z.Constraints[za0001].Operand, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Constraints", za0001, "Operand")
+								return
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Constraints", za0001)
+								return
+							}
+						}
+					}
+				}
+			}
+		case "RequestedCapacityMinBytes":
+			z.RequestedCapacityMinBytes, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequestedCapacityMinBytes")
+				return
+			}
+		case "RequestedCapacityMaxBytes":
+			z.RequestedCapacityMaxBytes, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequestedCapacityMaxBytes")
+				return
+			}
+		case "CapacityBytes":
+			z.CapacityBytes, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CapacityBytes")
+				return
+			}
+		case "RequestedCapabilities":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequestedCapabilities")
+				return
+			}
+			if cap(z.RequestedCapabilities) >= int(zb0004) {
+				z.RequestedCapabilities = (z.RequestedCapabilities)[:zb0004]
+			} else {
+				z.RequestedCapabilities = make([]*HostVolumeCapability, zb0004)
+			}
+			for za0002 := range z.RequestedCapabilities {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.RequestedCapabilities[za0002] = nil
+				} else {
+					if z.RequestedCapabilities[za0002] == nil {
+						z.RequestedCapabilities[za0002] = new(HostVolumeCapability)
+					}
+					var zb0005 uint32
+					zb0005, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "RequestedCapabilities", za0002)
+						return
+					}
+					for zb0005 > 0 {
+						zb0005--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "RequestedCapabilities", za0002)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "AttachmentMode":
+							z.RequestedCapabilities[za0002].AttachmentMode, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "RequestedCapabilities", za0002, "AttachmentMode")
+								return
+							}
+						case "AccessMode":
+							z.RequestedCapabilities[za0002].AccessMode, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "RequestedCapabilities", za0002, "AccessMode")
+								return
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "RequestedCapabilities", za0002)
+								return
+							}
+						}
+					}
+				}
+			}
+		case "Parameters":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Parameters")
+				return
+			}
+			if z.Parameters == nil {
+				z.Parameters = make(map[string]string, zb0006)
+			} else if len(z.Parameters) > 0 {
+				clear(z.Parameters)
+			}
+			for zb0006 > 0 {
+				var za0004 string
+				zb0006--
+				var za0003 string
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Parameters")
+					return
+				}
+				za0004, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Parameters", za0003)
+					return
+				}
+				z.Parameters[za0003] = za0004
+			}
+		case "HostPath":
+			z.HostPath, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "HostPath")
+				return
+			}
+		case "State":
+			z.State, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "State")
+				return
+			}
+		case "Static":
+			z.Static, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Static")
+				return
+			}
+		case "OnFirstUse":
+			z.OnFirstUse, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OnFirstUse")
+				return
+			}
+		case "KeptBy":
+			var zb0007 uint32
+			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "KeptBy")
+				return
+			}
+			if cap(z.KeptBy) >= int(zb0007) {
+				z.KeptBy = (z.KeptBy)[:zb0007]
+			} else {
+				z.KeptBy = make([]string, zb0007)
+			}
+			for za0005 := range z.KeptBy {
+				z.KeptBy[za0005], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "KeptBy", za0005)
+					return
+				}
+			}
+		case "CreateIndex":
+			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateIndex")
+				return
+			}
+		case "CreateTime":
+			z.CreateTime, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateTime")
+				return
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		case "ModifyTime":
+			z.ModifyTime, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyTime")
+				return
+			}
+		case "Allocations":
+			var zb0008 uint32
+			zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Allocations")
+				return
+			}
+			if cap(z.Allocations) >= int(zb0008) {
+				z.Allocations = (z.Allocations)[:zb0008]
+			} else {
+				z.Allocations = make([]*AllocListStub, zb0008)
+			}
+			for za0006 := range z.Allocations {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Allocations[za0006] = nil
+				} else {
+					if z.Allocations[za0006] == nil {
+						z.Allocations[za0006] = new(AllocListStub)
+					}
+					bts, err = z.Allocations[za0006].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Allocations", za0006)
+						return
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *HostVolume) Msgsize() (s int) {
+	s = 3 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.StringPrefixSize + len(z.PluginID) + 9 + msgp.StringPrefixSize + len(z.NodePool) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 12 + msgp.ArrayHeaderSize
+	for za0001 := range z.Constraints {
+		if z.Constraints[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 8 + msgp.StringPrefixSize + len(z.Constraints[za0001].LTarget) + 8 + msgp.StringPrefixSize + len(z.Constraints[za0001].RTarget) + 8 + msgp.StringPrefixSize + len(z.Constraints[za0001].Operand)
+		}
+	}
+	s += 26 + msgp.Int64Size + 26 + msgp.Int64Size + 14 + msgp.Int64Size + 22 + msgp.ArrayHeaderSize
+	for za0002 := range z.RequestedCapabilities {
+		if z.RequestedCapabilities[za0002] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 15 + msgp.StringPrefixSize + len(z.RequestedCapabilities[za0002].AttachmentMode) + 11 + msgp.StringPrefixSize + len(z.RequestedCapabilities[za0002].AccessMode)
+		}
+	}
+	s += 11 + msgp.MapHeaderSize
+	if z.Parameters != nil {
+		for za0003, za0004 := range z.Parameters {
+			_ = za0004
+			s += msgp.StringPrefixSize + len(za0003) + msgp.StringPrefixSize + len(za0004)
+		}
+	}
+	s += 9 + msgp.StringPrefixSize + len(z.HostPath) + 6 + msgp.StringPrefixSize + len(z.State) + 7 + msgp.BoolSize + 11 + msgp.BoolSize + 7 + msgp.ArrayHeaderSize
+	for za0005 := range z.KeptBy {
+		s += msgp.StringPrefixSize + len(z.KeptBy[za0005])
+	}
+	s += 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.ArrayHeaderSize
+	for za0006 := range z.Allocations {
+		if z.Allocations[za0006] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Allocations[za0006].Msgsize()
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z HostVolumeCapability) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "AttachmentMode"
+	o = append(o, 0x82, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
+	o = msgp.AppendString(o, z.AttachmentMode)
+	// string "AccessMode"
+	o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+	o = msgp.AppendString(o, z.AccessMode)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *HostVolumeCapability) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "AttachmentMode":
+			z.AttachmentMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AttachmentMode")
+				return
+			}
+		case "AccessMode":
+			z.AccessMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AccessMode")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z HostVolumeCapability) Msgsize() (s int) {
+	s = 1 + 15 + msgp.StringPrefixSize + len(z.AttachmentMode) + 11 + msgp.StringPrefixSize + len(z.AccessMode)
 	return
 }
 
@@ -24528,6 +25317,121 @@ func (z VersionRef) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *VolumeClaim) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 8
+	// string "Request"
+	o = append(o, 0x88, 0xa7, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74)
+	o = msgp.AppendString(o, z.Request)
+	// string "Name"
+	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "ID"
+	o = append(o, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "HostPath"
+	o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
+	o = msgp.AppendString(o, z.HostPath)
+	// string "ReadOnly"
+	o = append(o, 0xa8, 0x52, 0x65, 0x61, 0x64, 0x4f, 0x6e, 0x6c, 0x79)
+	o = msgp.AppendBool(o, z.ReadOnly)
+	// string "Exclusive"
+	o = append(o, 0xa9, 0x45, 0x78, 0x63, 0x6c, 0x75, 0x73, 0x69, 0x76, 0x65)
+	o = msgp.AppendBool(o, z.Exclusive)
+	// string "Make"
+	o = append(o, 0xa4, 0x4d, 0x61, 0x6b, 0x65)
+	o = msgp.AppendBool(o, z.Make)
+	// string "Seed"
+	o = append(o, 0xa4, 0x53, 0x65, 0x65, 0x64)
+	o = msgp.AppendBool(o, z.Seed)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *VolumeClaim) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Request":
+			z.Request, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Request")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "HostPath":
+			z.HostPath, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "HostPath")
+				return
+			}
+		case "ReadOnly":
+			z.ReadOnly, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ReadOnly")
+				return
+			}
+		case "Exclusive":
+			z.Exclusive, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Exclusive")
+				return
+			}
+		case "Make":
+			z.Make, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Make")
+				return
+			}
+		case "Seed":
+			z.Seed, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Seed")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *VolumeClaim) Msgsize() (s int) {
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Request) + 5 + msgp.StringPrefixSize + len(z.Name) + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.BoolSize + 5 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *VolumeMount) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 5
@@ -24618,47 +25522,65 @@ func (z *VolumeMount) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 9
-	// string "Name"
-	o = append(o, 0x89, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Type"
-	o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
-	o = msgp.AppendString(o, z.Type)
-	// string "Source"
-	o = append(o, 0xa6, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Source)
-	// string "ReadOnly"
-	o = append(o, 0xa8, 0x52, 0x65, 0x61, 0x64, 0x4f, 0x6e, 0x6c, 0x79)
-	o = msgp.AppendBool(o, z.ReadOnly)
-	// string "Sticky"
-	o = append(o, 0xa6, 0x53, 0x74, 0x69, 0x63, 0x6b, 0x79)
-	o = msgp.AppendBool(o, z.Sticky)
-	// string "AccessMode"
-	o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
-	o = msgp.AppendString(o, z.AccessMode)
-	// string "AttachmentMode"
-	o = append(o, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
-	o = msgp.AppendString(o, z.AttachmentMode)
-	// string "MountOptions"
-	o = append(o, 0xac, 0x4d, 0x6f, 0x75, 0x6e, 0x74, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
-	if z.MountOptions == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		// map header, size 2
-		// string "FSType"
-		o = append(o, 0x82, 0xa6, 0x46, 0x53, 0x54, 0x79, 0x70, 0x65)
-		o = msgp.AppendString(o, z.MountOptions.FSType)
-		// string "MountFlags"
-		o = append(o, 0xaa, 0x4d, 0x6f, 0x75, 0x6e, 0x74, 0x46, 0x6c, 0x61, 0x67, 0x73)
-		o = msgp.AppendArrayHeader(o, uint32(len(z.MountOptions.MountFlags)))
-		for za0001 := range z.MountOptions.MountFlags {
-			o = msgp.AppendString(o, z.MountOptions.MountFlags[za0001])
+	// check for omitted fields
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
+	_ = zb0001Mask
+	if z.Create == false {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Type"
+		o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
+		o = msgp.AppendString(o, z.Type)
+		// string "Source"
+		o = append(o, 0xa6, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Source)
+		// string "ReadOnly"
+		o = append(o, 0xa8, 0x52, 0x65, 0x61, 0x64, 0x4f, 0x6e, 0x6c, 0x79)
+		o = msgp.AppendBool(o, z.ReadOnly)
+		// string "Sticky"
+		o = append(o, 0xa6, 0x53, 0x74, 0x69, 0x63, 0x6b, 0x79)
+		o = msgp.AppendBool(o, z.Sticky)
+		// string "AccessMode"
+		o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+		o = msgp.AppendString(o, z.AccessMode)
+		// string "AttachmentMode"
+		o = append(o, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
+		o = msgp.AppendString(o, z.AttachmentMode)
+		// string "MountOptions"
+		o = append(o, 0xac, 0x4d, 0x6f, 0x75, 0x6e, 0x74, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+		if z.MountOptions == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 2
+			// string "FSType"
+			o = append(o, 0x82, 0xa6, 0x46, 0x53, 0x54, 0x79, 0x70, 0x65)
+			o = msgp.AppendString(o, z.MountOptions.FSType)
+			// string "MountFlags"
+			o = append(o, 0xaa, 0x4d, 0x6f, 0x75, 0x6e, 0x74, 0x46, 0x6c, 0x61, 0x67, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.MountOptions.MountFlags)))
+			for za0001 := range z.MountOptions.MountFlags {
+				o = msgp.AppendString(o, z.MountOptions.MountFlags[za0001])
+			}
+		}
+		// string "PerAlloc"
+		o = append(o, 0xa8, 0x50, 0x65, 0x72, 0x41, 0x6c, 0x6c, 0x6f, 0x63)
+		o = msgp.AppendBool(o, z.PerAlloc)
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Create"
+			o = append(o, 0xa6, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65)
+			o = msgp.AppendBool(o, z.Create)
 		}
 	}
-	// string "PerAlloc"
-	o = append(o, 0xa8, 0x50, 0x65, 0x72, 0x41, 0x6c, 0x6c, 0x6f, 0x63)
-	o = msgp.AppendBool(o, z.PerAlloc)
 	return
 }
 
@@ -24787,6 +25709,12 @@ func (z *VolumeRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "PerAlloc")
 				return
 			}
+		case "Create":
+			z.Create, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Create")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -24810,7 +25738,7 @@ func (z *VolumeRequest) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(z.MountOptions.MountFlags[za0001])
 		}
 	}
-	s += 9 + msgp.BoolSize
+	s += 9 + msgp.BoolSize + 7 + msgp.BoolSize
 	return
 }
 

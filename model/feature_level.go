@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksVolumes):
+		return feature.Volumes
 	case slices.ContainsFunc(j.TaskGroups, asksFiles):
 		return feature.Variables
 	case slices.ContainsFunc(j.TaskGroups, asksIdentity):
@@ -53,6 +55,8 @@ const AttrLevel = "steppe.feature_level"
 // NodeLevel returns the lowest AttrLevel of agents that run the group rightly; 0 for any agent.
 func (g *TaskGroup) NodeLevel() feature.Level {
 	switch {
+	case asksVolumes(g):
+		return feature.Volumes
 	case asksFiles(g):
 		return feature.Variables
 	case asksIdentity(g):

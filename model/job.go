@@ -249,6 +249,8 @@ type VolumeRequest struct {
 	AttachmentMode string
 	MountOptions   *CSIMountOptions
 	PerAlloc       bool
+	// Create makes the volume on first use, if none of its name exists.
+	Create bool `msg:",omitempty" json:",omitempty"`
 }
 
 // CSIMountOptions are options of a CSI volume's mount.

@@ -24,7 +24,7 @@ var supported = map[string]string{
 	"ParameterizedJobConfig": "Payload MetaRequired MetaOptional",
 	"DispatchPayloadConfig":  "File",
 	"TaskGroup": `Name Count Constraints Affinities Spreads Tasks RestartPolicy ReschedulePolicy EphemeralDisk Update Migrate Stateful Networks Meta Services
-		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang DisruptionBudget Scaling Consul`,
+		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang DisruptionBudget Scaling Volumes Consul`,
 	"ScalingPolicy":      "ID Namespace Type Target Policy Min Max Enabled CreateIndex ModifyIndex",
 	"DisconnectStrategy": "LostAfter StopOnClientAfter Replace Reconcile",
 	"Dependency":         "Name Job Namespace Group Condition",
@@ -39,11 +39,14 @@ var supported = map[string]string{
 	"StatefulConfig":     "Ordered Partition",
 	"RestartPolicy":      "Interval Attempts Delay Mode RenderTemplates",
 	"ReschedulePolicy":   "Attempts Interval Delay DelayFunction MaxDelay Unlimited",
-	"EphemeralDisk":      "SizeMB",
+	"EphemeralDisk":      "SizeMB Sticky Migrate",
+	"VolumeRequest":      "Name Type Source ReadOnly Sticky AccessMode AttachmentMode MountOptions PerAlloc Create",
+	"CSIMountOptions":    "FSType MountFlags",
+	"VolumeMount":        "Volume Destination ReadOnly PropagationMode",
 	"NetworkResource":    "ReservedPorts DynamicPorts MBits Hostname DNS",
 	"DNSConfig":          "Servers Searches Options",
 	"Port":               "Label Value To HostNetwork IgnoreCollision",
-	"Task": `Name Driver User Lifecycle Config Constraints Affinities Env Services Resources RestartPolicy DispatchPayload Meta KillTimeout LogConfig
+	"Task": `Name Driver User VolumeMounts Lifecycle Config Constraints Affinities Env Services Resources RestartPolicy DispatchPayload Meta KillTimeout LogConfig
 		Leader ShutdownDelay KillSignal Identity Identities Artifacts Templates Vault Consul`,
 	"Template":         "SourcePath DestPath EmbeddedTmpl ChangeMode ChangeScript ChangeSignal Once Splay Perms Uid Gid LeftDelim RightDelim Envvars VaultGrace Wait ErrMissingKey",
 	"ChangeScript":     "Command Args Timeout FailOnError RunOnFirstRender",
@@ -81,19 +84,19 @@ const (
 )
 
 var refusals = []refusal{
-	{field: "Job.AllAtOnce EphemeralDisk.Sticky EphemeralDisk.Migrate NUMAResource.Devices", hint: usePlain},
+	{field: "Job.AllAtOnce NUMAResource.Devices", hint: usePlain},
 	{field: "Job.Multiregion", hint: "register the job in each region"},
 	{field: "Job.ConsulNamespace Task.Kind Service.Kind", hint: useCatalogue},
 	{field: "Job.VaultNamespace Task.Secrets", hint: useSecrets},
 
 	{field: "MigrateStrategy.HealthCheck", accepted: notManual, hint: "max_parallel and min_healthy_time work: delete it"},
 
-	{field: "TaskGroup.Volumes", hint: "the group's own directory, alloc/, works within ephemeral_disk"},
+	{field: "VolumeMount.SELinuxLabel", hint: "label the directory once with chcon, and delete it"},
 
 	{field: "NetworkResource.Mode", accepted: knownNetwork, hint: `write mode = "bridge", "host" or "none"`},
 	{field: "NetworkResource.Device NetworkResource.CIDR NetworkResource.IP NetworkResource.CNI", hint: useNetwork},
 
-	{field: "Task.VolumeMounts Task.CSIPluginConfig Task.Schedule WorkloadIdentity.ServiceName WorkloadIdentity.ExtraClaims", hint: usePlain},
+	{field: "Task.CSIPluginConfig Task.Schedule WorkloadIdentity.ServiceName WorkloadIdentity.ExtraClaims", hint: usePlain},
 	{field: "Task.ScalingPolicies", hint: "a scaling block of the group scales its count; a task has the cpu and memory that its resources say"},
 	{field: "Task.Actions", hint: "steppe exec runs a command in a running task"},
 

@@ -125,6 +125,7 @@ const (
 	TypeDriver  PluginType = 2
 	TypeDevice  PluginType = 3
 	TypeNetwork PluginType = 100
+	TypeStorage PluginType = 101
 )
 
 // Info names a plugin. Version is a semantic version.
@@ -332,6 +333,11 @@ type Mount struct {
 	PropagationMode    string
 	SELinuxLabel       string
 	RequestName        string // of the volume, when the mount is one
+	// Seed gives an empty volume the files and the owner that the image has at its place.
+	Seed bool
+	// Named, in place of TaskPath, is the name by which the task's config mounts the volume.
+	// Only drivers with Capabilities.Images get such mounts.
+	Named string
 }
 
 // DeviceNode is a device file made visible in the task.

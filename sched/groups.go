@@ -57,6 +57,7 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 	out.Metrics = s.Metrics()
 	yield, failures, kept := p.yield(a, s.Checker), 0, 0
 	missing := 0 // names that found no room
+	failed := 0  // the index of the first failure
 	for i := range g.Places {
 		want := &g.Places[i]
 		if want.Lacking > missing {
@@ -70,6 +71,12 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 		}
 		if want.Frees {
 			s.Free(want.Previous)
+		}
+		if s.For(want.Index) && yield != nil {
+			yield.Forget()
+		}
+		if want.Prefer == "" && want.Previous != nil && (a.Group.KeepsDisk() || a.HasVolumes()) {
+			want.Prefer, want.Avoid = want.Previous.NodeID, nil // its data is there, even after a failure
 		}
 		choice, victims := p.next(s, want), []place.Victim(nil)
 		if choice == nil && yield != nil && !want.First && !want.Better {
@@ -86,11 +93,16 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 			}
 		case want.Lacking > 0 || want.Better: // it runs on, and who lacks room is told of
 		default:
-			failures++
+			if failures++; failures == 1 {
+				failed = want.Index
+			}
 			if want.Stop == nil {
 				missing++
 			}
 		}
+	}
+	if failures > 0 && s.For(failed) {
+		a = &ask{Ask: a.ForIndex(failed)}
 	}
 	p.unplaced(g.Group.Name, a, s.Checker, failures, explain.Remedies)
 	p.keep(g.Group.Name, kept)

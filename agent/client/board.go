@@ -46,6 +46,7 @@ func newBoard(c *Config, id, secret string, f *fingerprint.Facts, reportsFrom ui
 	}
 	attrs := maps.Clone(f.Attributes)
 	attrs["nomad.advertise.address"] = c.HTTPAddr
+	attrs[model.AttrVolumesDir] = c.VolumesDir
 	attrs[model.AttrLevel] = strconv.Itoa(int(feature.Newest))
 	n := &model.Node{
 		ID: id, SecretID: secret, Datacenter: c.Datacenter, Name: name, HTTPAddr: c.HTTPAddr, TLSEnabled: c.TLS,

@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/report"
 	"github.com/steppe-project/steppe/agent/client/session"
 	"github.com/steppe-project/steppe/agent/client/stats"
+	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
@@ -67,6 +68,7 @@ type Client struct {
 	networks   *network.Provider
 	nets       *network.Hold  // what allocations have of them
 	place      *network.Place // of the networks
+	volumes    *volume.Hold
 	catalog    *catalog.Catalog
 	watcher    *watch.Watcher
 	allocs     *alloc.Set
@@ -96,6 +98,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 		return nil, model.Errorf(model.CodeInvalid, "client configuration: %w", err)
 	}
 	cfg.ImageDir = cmp.Or(cfg.ImageDir, filepath.Join(cfg.StateDir, "images"))
+	cfg.VolumesDir = filepath.Clean(cmp.Or(cfg.VolumesDir, filepath.Join(cfg.StateDir, "volumes")))
 	c := &Client{
 		cfg: cfg, log: cfg.Logger, reports: report.New(), tasks: stats.NewTasks(),
 		streams: make(chan struct{}, maxStreams), visits: make(chan struct{}, maxVisits), started: make(chan struct{}),
@@ -174,7 +177,7 @@ func (c *Client) assemble(ctx context.Context) error {
 		Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet),
 		DB: c.store, Drivers: c.drivers, Reports: c.reports, Node: c.board.current, Region: cfg.Region, Base: cfg.AllocDir, Artifacts: cfg.Artifacts,
 		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout, ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()),
-		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Hold: hold.Set{c.nets}, Sweep: driverset.Sweep, Place: driverset.Place, Logger: c.log,
+		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Hold: hold.Set{c.volumes, c.nets}, FetchDisk: c.fetchDisk, Sweep: driverset.Sweep, Place: driverset.Place, Logger: c.log,
 		Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) { c.session.Withdrawn(ctx, allocID, ids) },
 	})
 	if err := c.allocs.Restore(c.store.Contents()); err != nil {
@@ -216,6 +219,7 @@ func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology
 	if c.networks, err = local.Network(c.place.Dir, c.cfg.Bridge.config(c.place)); err != nil {
 		return err
 	}
+	c.volumes = &volume.Hold{Provider: local.Storage(c.cfg.VolumesDir), Static: c.cfg.HostVolumes}
 	c.networks.Changed(c.describe)
 	c.drivers = driverset.New(driverset.Config{
 		Sources: found.Sources, Aliases: found.Aliases, Absent: found.Absent, Changed: c.describe, Event: func(e *plugins.TaskEvent) { c.allocs.Note(e) }, Logger: c.log,

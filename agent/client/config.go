@@ -31,6 +31,8 @@ type Config struct {
 	StateDir, AllocDir, PluginDir string
 	// ImageDir is where images are kept; default StateDir/images.
 	ImageDir string
+	// VolumesDir is where volumes are made; default StateDir/volumes.
+	VolumesDir string
 	// Dev: when the client ends, everything it runs ends and is removed.
 	Dev bool
 

@@ -39,6 +39,8 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ClientImagePull, c.pullImage)
 	rpc.Handle(srv, msg.ClientImagePrune, c.pruneImages)
 	rpc.HandleStream(srv, msg.ClientImageLoad, c.loadImages)
+	rpc.Handle(srv, msg.ClientVolume, c.applyVolume)
+	rpc.HandleStream(srv, msg.ClientDisk, c.sendDisk)
 }
 
 // files opens an allocation's directory.

@@ -100,7 +100,13 @@ func (c *Client) loadImages(ctx context.Context, st *rpc.Stream[msg.ImagesRespon
 	if err != nil {
 		return err
 	}
-	list, err := k.LoadImage(ctx, &parts{recv: st.Recv})
+	list, err := k.LoadImage(ctx, &parts{recv: func() ([]byte, error) {
+		part, err := st.Recv()
+		if err != nil {
+			return nil, err
+		}
+		return part.Data, nil
+	}})
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "%w", err)
 	}
@@ -109,21 +115,21 @@ func (c *Client) loadImages(ctx context.Context, st *rpc.Stream[msg.ImagesRespon
 
 // parts reads an archive that comes in pieces.
 type parts struct {
-	recv func() (*msg.ImageLoadPart, error)
+	recv func() ([]byte, error)
 	rest []byte
 }
 
 // Read implements io.Reader.
 func (p *parts) Read(into []byte) (int, error) {
 	for len(p.rest) == 0 {
-		m, err := p.recv()
+		data, err := p.recv()
 		if errors.Is(err, io.EOF) {
 			return 0, io.EOF
 		}
 		if err != nil {
 			return 0, err
 		}
-		p.rest = m.Data
+		p.rest = data
 	}
 	n := copy(into, p.rest)
 	p.rest = p.rest[n:]

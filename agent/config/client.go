@@ -72,6 +72,9 @@ func (k *checker) client() {
 			k.bad("client.dns_forwarders", "%v", err)
 		}
 	}
+	if dir := cl.HostVolumesDir; dir != "" && !filepath.IsAbs(dir) {
+		k.bad("client.host_volumes_dir", "%q is not an absolute path", dir)
+	}
 	for _, v := range cl.HostVolumes {
 		if !filepath.IsAbs(v.Path) {
 			k.bad("client.host_volume["+v.Name+"].path", "%q is not an absolute path", v.Path)

@@ -235,6 +235,8 @@ type Client struct {
 	// StateDir and AllocDir default to data_dir/client and data_dir/alloc.
 	StateDir string `hcl:"state_dir,optional"`
 	AllocDir string `hcl:"alloc_dir,optional"`
+	// HostVolumesDir is where volumes are made. It defaults to data_dir/host_volumes.
+	HostVolumesDir string `hcl:"host_volumes_dir,optional"`
 	// Servers are addresses of any agents of the region, host[:port]. Joined by gossip.
 	Servers    []string    `hcl:"servers,optional"`
 	ServerJoin *ServerJoin `hcl:"server_join,block"`

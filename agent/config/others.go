@@ -41,7 +41,7 @@ var others = []other{
 	{block: "client", names: "network_speed", why: "bandwidth is not shared out"},
 	{block: "client", names: "cni_path cni_config_dir", why: "the bridge is built in, and no CNI plugin is run"},
 	{block: "client", names: "template", why: "servers push changes, a job's wait block counts as written, and templates never run plugins or touch files outside their task"},
-	{block: "client", names: "host_volumes_dir host_volume_plugin_dir gc_volumes_on_node_gc", why: noVolumes},
+	{block: "client", names: "host_volume_plugin_dir gc_volumes_on_node_gc", why: noVolumes},
 	{block: "client", names: "nomad_service_discovery", why: "the service catalogue is always on"},
 	{block: "client", names: "users alloc_mounts_dir common_plugin_dir", why: "this version has nothing that uses it"},
 	{block: "client", names: "cpu_disable_dmidecode fingerprint client_min_port client_max_port", why: untuned},
@@ -69,7 +69,7 @@ var others = []other{
 // Reasons that several rows share.
 const (
 	noReplication = "nothing is replicated between regions: each has its own tokens and policies"
-	noVolumes     = "this version has no volumes"
+	noVolumes     = "volumes are plain directories, and stay until they are deleted"
 	untuned       = "Steppe has no such setting"
 	noPush        = "metrics are not pushed; scrape /v1/metrics?format=prometheus"
 	allMetrics    = "/v1/metrics serves the same metrics whatever is set"

@@ -8,7 +8,7 @@ import (
 // bringsWork are the commands that are refused while the disk is short of room:
 // what users want in addition. What follows and ends the work there is goes on.
 var bringsWork = map[fsm.Kind]bool{
-	fsm.KindPutVariable: true,
+	fsm.KindPutVariable: true, fsm.KindPutVolume: true,
 	fsm.KindRegisterJob: true, fsm.KindScaleJob: true, fsm.KindUpsertNodePool: true, fsm.KindUpsertNamespace: true, fsm.KindUpsertQuota: true,
 }
 
@@ -16,7 +16,7 @@ var bringsWork = map[fsm.Kind]bool{
 var removes = map[fsm.Kind]bool{
 	fsm.KindDeleteACL: true, fsm.KindEnableACL: true, // an operator needs a token to make room
 	fsm.KindDeregisterJob: true, fsm.KindDeregisterNodes: true, fsm.KindDeleteEvals: true, fsm.KindCollect: true, fsm.KindDeleteRegistration: true,
-	fsm.KindWithdrawJoinToken: true, fsm.KindRevokeAgent: true, fsm.KindDeleteVariable: true,
+	fsm.KindWithdrawJoinToken: true, fsm.KindRevokeAgent: true, fsm.KindDeleteVariable: true, fsm.KindDeleteVolume: true,
 	fsm.KindDeleteNodePool: true, fsm.KindDeleteNamespace: true, fsm.KindDeleteQuota: true, fsm.KindDeleteSigningKey: true, fsm.KindAutopilotConfig: true,
 }
 

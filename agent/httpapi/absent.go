@@ -57,7 +57,7 @@ func every(path, doc string, h Handler) Route {
 // absentRoutes are those that clients ask for in passing.
 func (s *Server) absentRoutes() []Route {
 	var all []Route
-	for _, part := range [][]Route{s.neverRoutes(), s.volumeRoutes(), s.laterRoutes()} {
+	for _, part := range [][]Route{s.neverRoutes(), s.csiRoutes(), s.laterRoutes()} {
 		for _, r := range here(part...) {
 			all = append(all, r.needs(rpc.Public)) // the answers are constants
 		}
@@ -85,8 +85,8 @@ func (s *Server) neverRoutes() []Route {
 	}
 }
 
-// volumeRoutes answer that there are no volumes.
-func (s *Server) volumeRoutes() []Route {
+// csiRoutes answer that there are no CSI volumes.
+func (s *Server) csiRoutes() []Route {
 	empty := (*request).emptyList
 	page := func(list string) Handler {
 		return func(q *request) (any, error) {
@@ -94,17 +94,16 @@ func (s *Server) volumeRoutes() []Route {
 			return map[string]any{list: []any{}, "NextToken": ""}, nil
 		}
 	}
-	noVolumes := later("volumes are")
+	noVolumes := later("CSI volumes are")
 	return []Route{
-		get("/v1/volumes", "No volumes yet.", empty).with(http.MethodPut, noVolumes),
-		get("/v1/volumes/external", "No volumes yet.", page("Volumes")),
+		get("/v1/volumes/external", "No CSI volumes yet.", page("Volumes")),
 		get("/v1/volumes/snapshot", "No snapshots yet.", page("Snapshots")).with(http.MethodPut, noVolumes).with(http.MethodDelete, noVolumes),
-		get("/v1/volumes/claims", "No claims yet.", empty),
-		every("/v1/volumes/claim/{id}", "No claims yet.", missing("volume claim")),
-		get("/v1/volume/{kind}/{id}", "No volumes yet.", missing("volume")).with(http.MethodPut, noVolumes).with(http.MethodDelete, missing("volume")),
-		put("/v1/volume/{kind}/{id}/{action}", "No volumes yet.", noVolumes).with(http.MethodDelete, missing("volume")),
-		get("/v1/plugins", "No storage plugins yet.", empty),
-		get("/v1/plugin/csi/{id}", "No storage plugins yet.", missing("plugin")),
+		get("/v1/volumes/claims", "Empty: a volume lists its allocations.", empty),
+		every("/v1/volumes/claim/{id}", "Empty: a volume lists its allocations.", missing("volume claim")),
+		get("/v1/volume/csi/{id}", "No CSI volumes yet.", missing("volume")).with(http.MethodPut, noVolumes).with(http.MethodDelete, missing("volume")),
+		put("/v1/volume/csi/{id}/{action}", "No CSI volumes yet.", noVolumes).with(http.MethodDelete, missing("volume")),
+		get("/v1/plugins", "No CSI plugins yet.", empty),
+		get("/v1/plugin/csi/{id}", "No CSI plugins yet.", missing("plugin")),
 	}
 }
 

@@ -218,7 +218,7 @@ func withDefaults(c control.GCConfig) control.GCConfig {
 // register adds all handlers.
 func (s *Server) register() {
 	srv, d := s.deps.RPC, s.deps
-	admit.New(admit.Config{Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen}).Register(srv)
+	admit.New(admit.Config{Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node}).Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 	}).Register(srv)

@@ -65,6 +65,7 @@ func (r *run) Flags(fs *flag.FlagSet) {
 	fs.Var(&r.join, "join", "An `address` to join, as -retry-join.")
 	fs.String("plugin-dir", "", "The `directory` of plugins. Default: plugins in the data directory.")
 	fs.String("state-dir", "", "The `directory` of the client's state. Default: client in the data directory.")
+	fs.String("host-volumes-dir", "", "The `directory` of volumes. Default: host_volumes in the data directory.")
 	fs.String("alloc-dir", "", "The `directory` of allocations. Default: alloc in the data directory.")
 	fs.String("network-interface", "", "The `interface` whose address tasks get.")
 	registerOthers(fs)
@@ -192,7 +193,8 @@ func (r *run) apply(cfg *config.Config) error {
 	texts := map[string]*string{
 		"data-dir": &cfg.DataDir, "bind": &cfg.BindAddr, "region": &cfg.Region, "dc": &cfg.Datacenter, "node": &cfg.Name,
 		"log-level": &cfg.LogLevel, "encrypt": &cfg.Encrypt, "node-pool": &cfg.Client.NodePool, "node-class": &cfg.Client.NodeClass,
-		"plugin-dir": &cfg.PluginDir, "state-dir": &cfg.Client.StateDir, "alloc-dir": &cfg.Client.AllocDir, "network-interface": &cfg.Client.NetworkInterface,
+		"host-volumes-dir": &cfg.Client.HostVolumesDir,
+		"plugin-dir":       &cfg.PluginDir, "state-dir": &cfg.Client.StateDir, "alloc-dir": &cfg.Client.AllocDir, "network-interface": &cfg.Client.NetworkInterface,
 	}
 	r.fs.Visit(func(f *flag.Flag) { // what was given counts, be it to switch something off
 		switch f.Name {

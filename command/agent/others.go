@@ -20,7 +20,7 @@ var otherFlags = []struct {
 	{texts: "acl-replication-token authoritative-region", why: "nothing is replicated between regions: each has its own tokens and policies"},
 	{texts: "client-intro-token", why: "a client presents its token with steppe join"},
 	{texts: "network-speed", why: "bandwidth is not shared out"},
-	{texts: "raft-protocol license-path alloc-mounts-dir host-volumes-dir host-volume-plugin-dir eventlog-level", switches: "eventlog", why: "this version has nothing that uses it"},
+	{texts: "raft-protocol license-path alloc-mounts-dir host-volume-plugin-dir eventlog-level", switches: "eventlog", why: "this version has nothing that uses it"},
 	{texts: "preferred-address-family", why: "-network-interface chooses the address", refuse: true},
 	{switches: "dev-connect dev-consul dev-vault", why: "Steppe does without Consul and Vault; use -dev", refuse: true},
 	{switches: "consul-auto-advertise consul-client-auto-join consul-server-auto-join", texts: "consul-address", why: "Steppe does without Consul; use -retry-join", refuse: true},

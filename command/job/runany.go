@@ -42,7 +42,7 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 	fs.Var(&c.ports, "p", "Publish a `port`: HOST:CONTAINER, or the container's alone for any free one of the machine. May be given many times.")
 	fs.Var(&c.env, "e", "A `variable` KEY=value, or KEY for the value it has here. May be given many times.")
 	fs.Var(&c.envFiles, "env-file", "A `file` of KEY=value lines.")
-	fs.Var(&c.volumes, "v", "A `volume` NAME:/path/inside, which lives as long as the instance, or /path/of/the/machine:/path/inside where the agent allows it.")
+	fs.Var(&c.volumes, "v", "A `volume` NAME:/path/inside, which is made on first use and outlives the job, or /path/of/the/machine:/path/inside where the agent allows it.")
 	fs.StringVar(&c.name, "name", "", "The job's `name`.")
 	fs.StringVar(&c.memory, "m", "", "The `memory` that it may use, such as 512m.")
 	fs.IntVar(&c.cpu, "cpu", 0, "Its share of a busy processor in `MHz`.")

@@ -87,6 +87,7 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 		rows = append(rows, []string{name, base.YesNo(d.Detected), base.YesNo(d.Healthy), base.Dash(d.HealthDescription)})
 	}
 	o.Table([]string{"Driver", "Detected", "Healthy", "Message"}, rows)
+	hostVolumes(o, n)
 	if !s.short {
 		if err := s.work(ctx, o, n); err != nil {
 			return err
@@ -172,4 +173,18 @@ func (s *status) work(ctx context.Context, o *base.IO, n *model.Node) error {
 	}
 	o.Table([]string{"ID", "Job ID", "Task Group", "Version", "Desired", "Status", "Created", "Modified"}, rows)
 	return nil
+}
+
+// hostVolumes lists those of the agent's configuration.
+func hostVolumes(o *base.IO, n *model.Node) {
+	var rows [][]string
+	for _, name := range base.Keys(n.HostVolumes) {
+		if v := n.HostVolumes[name]; v != nil {
+			rows = append(rows, []string{name, base.YesNo(v.ReadOnly), v.Path})
+		}
+	}
+	if len(rows) > 0 {
+		o.Title("Host Volumes")
+		o.Table([]string{"Name", "Read Only", "Path"}, rows)
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 )
 
 // Lines are the lines that tell why a placement failed and what would help.
@@ -84,6 +85,10 @@ func reasons(m *model.AllocationMetric) []string {
 		out = append(out, fmt.Sprintf("Class %q: excluded %s.", c, nodes(m.ClassFiltered[c])))
 	}
 	for _, c := range base.Keys(m.ConstraintFiltered) {
+		if claims.IsRefusal(c) {
+			out = append(out, fmt.Sprintf("%s: excluded %s.", base.Clean(c), nodes(m.ConstraintFiltered[c])))
+			continue
+		}
 		out = append(out, fmt.Sprintf("Constraint %s: excluded %s.", quoted(c), nodes(m.ConstraintFiltered[c])))
 	}
 	for _, c := range base.Keys(m.ClassExhausted) {

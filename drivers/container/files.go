@@ -121,11 +121,15 @@ func (p *planner) mount() error {
 	if secrets == tasks.NestedSecrets {
 		p.spec.Image.Secrets = filepath.Join(own, secrets)
 	}
-	volumes, _, err := oci.VolumeMounts(p.c.Mounts)
+	placed := slices.DeleteFunc(slices.Clone(p.c.Mounts), func(m *plugins.Mount) bool { return m.Named != "" })
+	volumes, _, err := oci.VolumeMounts(placed)
 	if err != nil {
 		return err
 	}
-	for n, m := range p.c.Mounts {
+	for n, m := range placed {
+		if m.Seed {
+			p.spec.Image.Volumes[m.TaskPath] = m.HostPath
+		}
 		if m.PropagationMode == "bidirectional" {
 			volumes[n].Source = p.source(entry.Source{Path: m.HostPath, Shared: true})
 			cfg.RootPropagation = unix.MS_SHARED | unix.MS_REC
@@ -171,7 +175,30 @@ func (p *planner) ownVolume(path string) *configs.Mount {
 	return oci.Bind(dir, path, false)
 }
 
+// named mounts the host volume that the agent gives for a name; nil without one.
+func (p *planner) named(m mount) *configs.Mount {
+	i := slices.IndexFunc(p.c.Mounts, func(v *plugins.Mount) bool { return v.Named != "" && v.Named == m.source })
+	if i < 0 || m.kind != kindVolume && !m.make {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(p.conf.dataDir, "volumes", m.source)); err == nil && m.kind == kindVolume && p.conf.volumes {
+		return nil // the data is where this driver kept it before there were host volumes
+	}
+	v := p.c.Mounts[i]
+	if v.Seed {
+		p.spec.Image.Volumes[m.target] = v.HostPath
+	}
+	out := oci.Bind(v.HostPath, m.target, m.readOnly || v.ReadOnly)
+	if m.noExec {
+		out.Flags |= unix.MS_NOEXEC
+	}
+	return out
+}
+
 func (p *planner) volume(m mount) (*configs.Mount, error) {
+	if out := p.named(m); out != nil {
+		return out, nil
+	}
 	switch m.kind {
 	case kindOwn:
 		return p.ownVolume(m.target), nil

@@ -18,6 +18,14 @@ func fillVolume(root int, path, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
+	lock, err := os.Open(filepath.Dir(dir)) // tasks that share the volume start together
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
+		return os.NewSyscallError("flock", err)
+	}
 	if have, err := os.ReadDir(dir); err != nil || len(have) > 0 {
 		return err
 	}

@@ -118,6 +118,8 @@ type allocRecord struct {
 	ReportOrder           uint64 // left out when 0 with all after it, see short
 	UnknownSince          int64
 	Services              []*model.AllocService
+	Volumes               []*model.VolumeClaim
+	DiskFrom              []*model.DiskSource
 }
 
 // short is a record as it is written. Fields that came later are left out where they
@@ -130,7 +132,7 @@ func (s short) MarshalMsg(b []byte) ([]byte, error) {
 	at := len(b)
 	o, err := s.allocRecord.MarshalMsg(b)
 	out := uint16(0)
-	for _, zero := range [...]bool{len(s.Services) == 0, s.UnknownSince == 0, s.ReportOrder == 0} {
+	for _, zero := range [...]bool{len(s.DiskFrom) == 0, len(s.Volumes) == 0, len(s.Services) == 0, s.UnknownSince == 0, s.ReportOrder == 0} {
 		if !zero {
 			break
 		}

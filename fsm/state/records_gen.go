@@ -586,8 +586,8 @@ func (z *Submission) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *allocRecord) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// array header, size 39
-	o = append(o, 0xdc, 0x0, 0x27)
+	// array header, size 41
+	o = append(o, 0xdc, 0x0, 0x29)
 	o = msgp.AppendString(o, z.ID)
 	o = msgp.AppendString(o, z.Namespace)
 	o = msgp.AppendString(o, z.EvalID)
@@ -681,6 +681,30 @@ func (z *allocRecord) MarshalMsg(b []byte) (o []byte, err error) {
 			o, err = z.Services[za0004].MarshalMsg(o)
 			if err != nil {
 				err = msgp.WrapError(err, "Services", za0004)
+				return
+			}
+		}
+	}
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Volumes)))
+	for za0005 := range z.Volumes {
+		if z.Volumes[za0005] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Volumes[za0005].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Volumes", za0005)
+				return
+			}
+		}
+	}
+	o = msgp.AppendArrayHeader(o, uint32(len(z.DiskFrom)))
+	for za0006 := range z.DiskFrom {
+		if z.DiskFrom[za0006] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.DiskFrom[za0006].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "DiskFrom", za0006)
 				return
 			}
 		}
@@ -1125,6 +1149,70 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 		if zb0001--; zb0001 == 0 {
 			break
 		}
+		var zb0005 uint32
+		zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+		if err != nil {
+			err = msgp.WrapError(err, "Volumes")
+			return
+		}
+		if cap(z.Volumes) >= int(zb0005) {
+			z.Volumes = (z.Volumes)[:zb0005]
+		} else {
+			z.Volumes = make([]*model.VolumeClaim, zb0005)
+		}
+		for za0005 := range z.Volumes {
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Volumes[za0005] = nil
+			} else {
+				if z.Volumes[za0005] == nil {
+					z.Volumes[za0005] = new(model.VolumeClaim)
+				}
+				bts, err = z.Volumes[za0005].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Volumes", za0005)
+					return
+				}
+			}
+		}
+		if zb0001--; zb0001 == 0 {
+			break
+		}
+		var zb0006 uint32
+		zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+		if err != nil {
+			err = msgp.WrapError(err, "DiskFrom")
+			return
+		}
+		if cap(z.DiskFrom) >= int(zb0006) {
+			z.DiskFrom = (z.DiskFrom)[:zb0006]
+		} else {
+			z.DiskFrom = make([]*model.DiskSource, zb0006)
+		}
+		for za0006 := range z.DiskFrom {
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.DiskFrom[za0006] = nil
+			} else {
+				if z.DiskFrom[za0006] == nil {
+					z.DiskFrom[za0006] = new(model.DiskSource)
+				}
+				bts, err = z.DiskFrom[za0006].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "DiskFrom", za0006)
+					return
+				}
+			}
+		}
+		if zb0001--; zb0001 == 0 {
+			break
+		}
 		for ; zb0001 > 0; zb0001-- {
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1184,6 +1272,22 @@ func (z *allocRecord) Msgsize() (s int) {
 			s += msgp.NilSize
 		} else {
 			s += z.Services[za0004].Msgsize()
+		}
+	}
+	s += msgp.ArrayHeaderSize
+	for za0005 := range z.Volumes {
+		if z.Volumes[za0005] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Volumes[za0005].Msgsize()
+		}
+	}
+	s += msgp.ArrayHeaderSize
+	for za0006 := range z.DiskFrom {
+		if z.DiskFrom[za0006] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.DiskFrom[za0006].Msgsize()
 		}
 	}
 	return

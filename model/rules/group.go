@@ -29,6 +29,7 @@ func (c *checker) groups() {
 		c.alone(p, g)
 		c.mainTask(p, g)
 		c.devices(p, g)
+		c.volumes(p, g)
 		c.memoryNodes(p, g)
 	}
 }

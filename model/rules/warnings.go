@@ -29,6 +29,7 @@ func Cautions(j *model.Job) []model.Problem {
 		c.noEffect(p, g)
 		c.endlessRestarts(p, g)
 		c.stalls(p, g)
+		c.weakVolumes(p, g)
 	}
 	c.noMesh()
 	c.templates()

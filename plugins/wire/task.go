@@ -170,14 +170,14 @@ func toMount(m *plugins.Mount) *driver.Mount {
 	}
 	return &driver.Mount{
 		TaskPath: m.TaskPath, HostPath: m.HostPath, Readonly: m.ReadOnly,
-		PropagationMode: m.PropagationMode, SelinuxLabel: m.SELinuxLabel, RequestName: m.RequestName,
+		PropagationMode: m.PropagationMode, SelinuxLabel: m.SELinuxLabel, RequestName: m.RequestName, Seed: m.Seed, Named: m.Named,
 	}
 }
 
 func fromMount(p *driver.Mount) *plugins.Mount {
 	return &plugins.Mount{
 		TaskPath: p.GetTaskPath(), HostPath: p.GetHostPath(), ReadOnly: p.GetReadonly(),
-		PropagationMode: p.GetPropagationMode(), SELinuxLabel: p.GetSelinuxLabel(), RequestName: p.GetRequestName(),
+		PropagationMode: p.GetPropagationMode(), SELinuxLabel: p.GetSelinuxLabel(), RequestName: p.GetRequestName(), Seed: p.GetSeed(), Named: p.GetNamed(),
 	}
 }
 

@@ -322,6 +322,9 @@ func (d *decision) board() *place.Board {
 				grant = g.Resources
 			}
 			b.Book(p.NodeID, g.TaskGroup, grant)
+			if tg := d.job.Group(g.TaskGroup); len(tg.VolumeRequests()) > 0 {
+				b.Checker(place.NewAsk(d.job, tg)).Claim(p.NodeID, p.Index)
+			}
 		}
 	}
 	return b

@@ -21,6 +21,15 @@ const maxKinds = 4
 // nodes looks for how many nodes more are needed: like those that there are, else made
 // for the group.
 func (s *search) nodes() {
+	if s.ask.HasVolumes() {
+		tied := s.board().VolumeRemedies(s.ask)
+		for _, text := range tied {
+			s.list = append(s.list, found{explain.CostMade, &insight.Remedy{Text: text}})
+		}
+		if len(tied) > 0 {
+			return // a new node would not have the volume
+		}
+	}
 	if s.system() {
 		if s.state.Fleet().Len() > 0 && len(s.list) > 0 {
 			return // other nodes do not help those that are exhausted

@@ -81,6 +81,10 @@ func Remedies(b *place.Board, a *place.Ask) []string {
 	s.network()
 	s.where()
 	out := s.ordered()
+	if tied := b.VolumeRemedies(a); len(tied) > 0 { // a new client would not have the volume
+		out = append(out, tied...)
+		return out[:min(len(out), MaxRemedies)]
+	}
 	if len(out) < MaxRemedies {
 		out = append(out, s.client())
 	}

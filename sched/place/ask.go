@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/sched/place/device"
 	"github.com/steppe-project/steppe/sched/place/numa"
 	"github.com/steppe-project/steppe/sched/place/rank"
@@ -41,6 +42,7 @@ type Ask struct {
 	spreadBy  []operand // attribute of each
 	spreadIDs bool      // a spread does
 	mean      rank.Mean // of what it prefers
+	volumes   claims.Instance
 }
 
 // PortAsk is one port of the group or of a task; Value 0 asks for any.
@@ -89,6 +91,8 @@ func NewAsk(job *model.Job, group *model.TaskGroup) *Ask {
 	}
 	a.apart = numa.Asks(group)
 	a.addDevices()
+	a.volumes = claims.Of(job, group)
+	a.volumes.Index, a.escaped = anyIndex, a.escaped || a.HasVolumes()
 	if a.prefers {
 		a.mean++
 	}

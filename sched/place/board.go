@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/sched/place/rank"
 )
 
@@ -32,6 +33,9 @@ type Board struct {
 	groups map[string]map[int32]int32 // of each group by row
 	watch  []*Checker                 // whose counts follow the board
 	moved  []int32                    // the rows that were booked on for the job, in order
+
+	claims    *claims.Ledger
+	claimants map[string]bool // names of the instances that have volumes
 }
 
 // NewBoard makes a board on a fork, which it then owns.
@@ -45,6 +49,7 @@ func NewBoard(fork *Fleet, set Settings) *Board {
 // Fork is a board that begins as b is, and has its own checkers and selectors.
 func (b *Board) Fork() *Board {
 	f := &Board{fleet: b.fleet.Fork(), set: b.set, rng: b.rng, job: maps.Clone(b.job), groups: make(map[string]map[int32]int32, len(b.groups))}
+	f.claims, f.claimants = b.claims.Clone(), maps.Clone(b.claimants)
 	for name, rows := range b.groups {
 		f.groups[name] = maps.Clone(rows)
 	}
@@ -75,6 +80,9 @@ func (b *Board) Add(a *model.Allocation) {
 	if row, ok := b.fleet.row(a.NodeID); ok {
 		b.bump(row, a.TaskGroup, 1)
 	}
+	if len(a.Volumes) > 0 {
+		b.addClaimant(a.Name)
+	}
 }
 
 // Free takes back what an instance holds, for one that will be stopped.
@@ -96,6 +104,9 @@ func (b *Board) swing(a *model.Allocation, sign int32) {
 	}
 	if row, ok := b.fleet.row(a.NodeID); ok {
 		b.bump(row, a.TaskGroup, sign)
+	}
+	if len(a.Volumes) > 0 && b.ledger() != nil {
+		b.claims.Free(a.ID, sign < 0)
 	}
 	b.fleet.book(a.NodeID, b.fleet.demand(a.AllocatedResources), int64(sign))
 }
@@ -132,6 +143,7 @@ func (b *Board) take(row int32, a *Ask) *Choice {
 		b.fleet.bookRow(row, &d, 1)
 	}
 	b.bump(row, a.Group.Name, 1)
+	b.claim(a, c.info[i].node)
 	return choice
 }
 

@@ -83,7 +83,7 @@ func (b *Board) Checker(a *Ask) *Checker {
 // checker makes one for the board as it is now.
 func (b *Board) checker(a *Ask) *Checker {
 	k := &Checker{
-		board: b, ask: a, need: a.need(), picky: a.escaped || a.LimitsPeers(),
+		board: b, ask: b.indexed(a), need: a.need(), picky: a.escaped || a.LimitsPeers(),
 		reasons: make([]reason, 1), numbers: make(map[string]int32), values: make([]map[string]int, len(a.distinct)),
 	}
 	for i, d := range a.distinct {
@@ -160,6 +160,9 @@ func (k *Checker) look(c *chunk, i int, row int32) verdict {
 	if k.picky {
 		if reason := k.single(row, c.info[i].node); reason != "" {
 			return k.because(kindFiltered, reason)
+		}
+		if lack := k.board.lacksVolume(k.ask, c.info[i].node); lack != "" {
+			return k.because(kindFiltered, lack)
 		}
 	}
 	if lack := c.fit(i, &k.need); lack != "" {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/sched/place/class"
 	"github.com/steppe-project/steppe/sched/place/device"
 	"github.com/steppe-project/steppe/sched/place/held"
@@ -34,6 +35,8 @@ type Fleet struct {
 
 	memo  *model.AllocatedResources // the grant that demand was computed of
 	asked Demand
+
+	volumes claims.State
 }
 
 // owner is an identity; it must have a size, or all would be equal.

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 )
 
 // What keeps an ask off a node, as Outcome.Kind says it.
@@ -13,6 +14,7 @@ const (
 	NotReady        = "not ready" // down, draining, ineligible
 	LacksDriver     = "driver"
 	LacksNetwork    = "network"
+	LacksVolume     = "volume"
 	Constrained     = "constraint"
 	Distinct        = "distinct" // distinct_hosts, distinct_property
 	Exhausted       = "resource"
@@ -61,6 +63,8 @@ func (k *Checker) kindOf(n *model.Node, is kind, reason string) string {
 		return OutOfPool
 	case is == kindOutside:
 		return OutOfDatacenter
+	case claims.IsRefusal(reason):
+		return LacksVolume
 	case reason == ReasonDrivers:
 		return LacksDriver
 	case reason == ReasonDistinctHosts, strings.HasPrefix(reason, model.OperatorDistinctProperty+": "):

@@ -44,7 +44,7 @@ func (b *Board) Unready(a *Ask) (nodes int, example *model.Node, why string) {
 	for row := range int32(b.fleet.rows()) {
 		c, i := b.fleet.at(row)
 		if c.info[i] == nil || c.unready[i] == "" || k.class(c, i).verdict.kind != kindFits ||
-			k.single(row, c.info[i].node) != "" || c.fit(i, &k.need) != "" {
+			k.single(row, c.info[i].node) != "" || c.fit(i, &k.need) != "" || b.lacksVolume(k.ask, c.info[i].node) != "" {
 			continue
 		}
 		nodes++

@@ -56,6 +56,9 @@ func (s *Selector) Yield(y *Yield) (*Choice, []Victim) {
 	return choice, victims
 }
 
+// Forget has all nodes looked at again, for an instance that fits other ones.
+func (y *Yield) Forget() { y.rows = nil }
+
 // On places an instance on a given node when others give way there.
 func (y *Yield) On(nodeID string) (*Choice, []Victim) {
 	row, ok := y.k.board.fleet.row(nodeID)

@@ -106,7 +106,7 @@ func (s *Search) Job(job *model.Job) []Move {
 
 // movable tells whether instances of a group may be anywhere, one by one.
 func movable(g *model.TaskGroup) bool {
-	return g.Count > 0 && g.Stateful == nil && g.Gang == nil && len(g.Volumes) == 0
+	return g.Count > 0 && g.Stateful == nil && g.Gang == nil && len(g.VolumeRequests()) == 0 && !g.KeepsDisk()
 }
 
 // busy tells whether somebody is about to decide on a job, or it waits for room.

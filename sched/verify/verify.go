@@ -349,6 +349,9 @@ func (c *check) place(board *place.Board, k *place.Checker, g *model.PlanGroup, 
 	if lack := k.Holds(p.NodeID, grant, need); lack != "" {
 		return "not enough " + lack
 	}
+	if why := k.Claim(p.NodeID, p.Index); why != "" {
+		return why
+	}
 	board.Book(p.NodeID, g.TaskGroup, grant)
 	return ""
 }

@@ -2,6 +2,7 @@ package alloc
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"time"
 
@@ -75,6 +76,8 @@ type Deps struct {
 	Watcher *watch.Watcher
 	// RegistryLogin asks the servers for the login for a task's image; nil: there are none.
 	RegistryLogin func(context.Context, *msg.RegistryLoginRequest) (*msg.RegistryLogin, error)
+	// FetchDisk hands read the disk of allocation from, which is on another node.
+	FetchDisk func(ctx context.Context, allocID, from string, read func(io.Reader) error) error
 	// Sweep ends what is left of a task that no driver knows, by its labels.
 	Sweep func(allocID, task string) error
 	// Place makes the control groups that drivers of others expect.

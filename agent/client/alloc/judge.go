@@ -59,6 +59,9 @@ func Unassigned(have *msg.AssignedAlloc) *msg.AssignedAlloc {
 // MustWait tells whether a may start only when b, which has not ended on this
 // node, has: it replaces b, or was given what b holds.
 func MustWait(a, b *model.Allocation) bool {
+	if b.Terminal() && (inherits(a, b.ID) || writesAfter(a, b)) {
+		return true
+	}
 	return b.ID == a.PreviousAllocation || slices.Contains(a.PreemptedAllocations, b.ID) || b.Terminal() && overlap(a.AllocatedResources, b.AllocatedResources)
 }
 

@@ -319,6 +319,8 @@ type Ended struct {
 	ID  string
 	At  time.Time
 	Dir string
+	// Awaited: a replacement may still want its disk. It goes only when asked for by id.
+	Awaited bool
 }
 
 // Count is how many allocations this node keeps, and which of them have ended
@@ -326,6 +328,7 @@ type Ended struct {
 func (s *Set) Count() (all int, ended []Ended) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	heirs := s.heirs()
 	for id, r := range s.runners {
 		select {
 		case <-r.ended:
@@ -333,7 +336,7 @@ func (s *Set) Count() (all int, ended []Ended) {
 			continue
 		}
 		if s.known[id] {
-			ended = append(ended, Ended{ID: id, At: r.EndedAt(), Dir: r.dir.Path()})
+			ended = append(ended, Ended{ID: id, At: r.EndedAt(), Dir: r.dir.Path(), Awaited: r.awaited(heirs[id])})
 		}
 	}
 	slices.SortFunc(ended, func(a, b Ended) int { return a.At.Compare(b.At) })

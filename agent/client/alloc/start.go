@@ -106,6 +106,9 @@ func (p *startPlan) ready(ctx context.Context) (*driverset.Driver, *plugins.Task
 	if err := p.await(ctx); err != nil {
 		return nil, nil, err
 	}
+	if err := p.inheritDisk(ctx); err != nil {
+		return nil, nil, err
+	}
 	if err := p.awaitTokens(ctx); err != nil {
 		return nil, nil, err
 	}

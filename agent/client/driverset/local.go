@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
+	"github.com/steppe-project/steppe/plugins/proxy"
 )
 
 // Names of drivers that are off unless asked for.
@@ -130,6 +131,18 @@ func (l *Local) Network(dir string, config map[string]any) (*network.Provider, e
 		return nil, err
 	}
 	return network.NewProvider(p, l.Logger), nil
+}
+
+// Storage returns a function that runs the built-in storage plugin for the time of one use.
+func (l *Local) Storage(dir string) func(context.Context, func(plugins.Storage) error) error {
+	options := host.Options{Name: "storage/host", Path: host.Self, Args: []string{storageArg, dir}, Log: l.Logger, SocketDir: l.SocketDir}
+	return func(ctx context.Context, use func(plugins.Storage) error) error {
+		p, err := host.Launch(ctx, options)
+		if err != nil {
+			return err
+		}
+		return errors.Join(use(proxy.NewStorage(p.Conn())), p.Stop(ctx))
+	}
 }
 
 // source makes a supervised plugin of a configuration.

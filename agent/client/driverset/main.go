@@ -6,15 +6,17 @@ import (
 	"github.com/steppe-project/steppe/drivers/mock"
 	"github.com/steppe-project/steppe/drivers/network/bridge"
 	"github.com/steppe-project/steppe/drivers/rawexec"
+	hostdirs "github.com/steppe-project/steppe/drivers/storage/host"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/serve"
 )
 
-// mainArg is the first argument of a process that is a built-in driver, networkArg that
-// of one that is the built-in network plugin.
+// mainArg is the first argument of a process that is a built-in driver, the others
+// those of the built-in network and storage plugins.
 const (
 	mainArg    = "__driver"
 	networkArg = "__network"
+	storageArg = "__storage"
 )
 
 // builtin makes each driver that is part of the program, by its name in job files.
@@ -36,6 +38,10 @@ var builtin = map[string]func() plugins.Driver{
 func Main(args []string) (handled bool) {
 	if len(args) == 3 && args[1] == networkArg {
 		bridge.Serve(args[2])
+		return true
+	}
+	if len(args) == 3 && args[1] == storageArg {
+		serve.Storage(hostdirs.New(args[2]))
 		return true
 	}
 	if len(args) != 3 || args[1] != mainArg || builtin[args[2]] == nil {

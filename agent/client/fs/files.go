@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/steppe-project/steppe/agent/client/allocdir"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
@@ -60,10 +62,20 @@ func open(root *os.Root, name string) (*os.File, string, error) {
 			}
 		}
 	}
+	if err == nil && inMount(root, f) {
+		err = model.Errorf(model.CodeDenied, "%s is in a volume or another mount: read it with steppe exec", name)
+	}
 	if err != nil {
 		return nil, "", errors.Join(err, f.Close())
 	}
 	return f, rel, nil
+}
+
+// inMount tells whether a file is on another mount than the root: os.Root does not stop at mounts.
+func inMount(root *os.Root, f *os.File) bool {
+	var top, file unix.Statx_t
+	return unix.Statx(unix.AT_FDCWD, root.Name(), 0, unix.STATX_MNT_ID, &top) == nil &&
+		unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_MNT_ID, &file) == nil && top.Mnt_id != file.Mnt_id
 }
 
 // asModel words an error of the file system.

@@ -80,6 +80,9 @@ func (c *Collector) apply(ctx context.Context, now time.Time) error {
 	defer c.mu.Unlock()
 	all, ended := c.set.Count()
 	for _, e := range ended {
+		if e.Awaited {
+			continue
+		}
 		why, err := c.reason(all, e, now)
 		if err != nil {
 			return err
@@ -126,7 +129,7 @@ func (c *Collector) Collect(ctx context.Context, id string) error {
 	found := false
 	var errs []error
 	for _, e := range ended {
-		if id == "" || e.ID == id {
+		if id == "" && !e.Awaited || e.ID == id {
 			found = true
 			errs = append(errs, c.set.Remove(ctx, e.ID))
 		}

@@ -1,5 +1,5 @@
 // Package hold is the seam between an allocation and what it holds on its node from
-// before its first task until after its last: a network, later volumes.
+// before its first task until after its last: a network, volumes.
 //
 // Contract: a runner calls Take before the first task of an allocation starts, and
 // again whenever the agent has restarted or services need other ports;

@@ -23,10 +23,11 @@ func holdings(_ context.Context, b *Build) error {
 	if g.Network != nil && !slices.Contains(b.Caps.NetModes, g.Network.Mode) {
 		return fmt.Errorf("the driver %s cannot run a task in the network that the job asks for", b.Task.Driver)
 	}
-	if len(g.Mounts) > 0 && b.Caps.NoMounts {
-		return fmt.Errorf("the driver %s cannot mount volumes", b.Task.Driver)
-	}
 	b.Config.NetworkIsolation, b.Config.DNS = g.Network, g.DNS
-	b.Config.Mounts = append(b.Config.Mounts, g.Mounts...)
+	for _, m := range g.Mounts {
+		if err := b.mount(*m); err != nil {
+			return err
+		}
+	}
 	return nil
 }

@@ -34,6 +34,8 @@ type Config struct {
 	Seen func(nodeID string)
 	// NewID makes the ids of evaluations; nil means random ones.
 	NewID func() string
+	// Node reaches a node, for its volumes.
+	Node func(id string) rpc.Caller
 }
 
 // Desk holds the write handlers.
@@ -84,6 +86,9 @@ func (d *Desk) Register(srv *rpc.Server) {
 	handle(d, srv, msg.NodeDrain, d.nodeDrain)
 	handle(d, srv, msg.NodePurge, d.nodePurge)
 	handle(d, srv, msg.NodeEvaluate, d.nodeEvaluate)
+	handle(d, srv, msg.VolumeCreate, d.volumeCreate)
+	handle(d, srv, msg.VolumeRegister, d.volumeRegister)
+	handle(d, srv, msg.VolumeDelete, d.volumeDelete)
 }
 
 // handle registers h so that it sees a state with everything that was acknowledged

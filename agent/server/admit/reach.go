@@ -18,7 +18,10 @@ func checkReach(ctx context.Context, job *model.Job) error {
 		return nil
 	}
 	for _, g := range job.TaskGroups {
-		for _, v := range g.Volumes {
+		for _, v := range g.VolumeRequests() {
+			if err := rpc.Can(acl.Namespace, acl.HostVolumeCreate).Check(who, job.Namespace); v.Create && err != nil {
+				return err
+			}
 			if err := checkMount(who, v); err != nil {
 				return err
 			}

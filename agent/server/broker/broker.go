@@ -96,7 +96,7 @@ func (b *Broker) Name() string { return "broker" }
 
 // Reads implements loop.Component.
 func (b *Broker) Reads() []state.Table {
-	return []state.Table{state.TableEvals, state.TableNodes, state.TableAllocs, state.TableJobs, state.TableConfig}
+	return []state.Table{state.TableEvals, state.TableNodes, state.TableAllocs, state.TableJobs, state.TableConfig, state.TableVolumes}
 }
 
 // Reset implements loop.Component.
@@ -104,7 +104,7 @@ func (b *Broker) Reset(snap *state.Snapshot) {
 	b.clear()
 	config := snap.SchedulerConfig()
 	b.observeConfig(config)
-	b.blocked.allAt, b.level = config.ModifyIndex, snap.FeatureLevel()
+	b.blocked.allAt, b.level = max(config.ModifyIndex, snap.TableIndex(state.TableVolumes)), snap.FeatureLevel()
 	for n := range snap.Nodes(state.Range{}) {
 		b.blocked.observeNode(n.ID, n, n.ModifyIndex)
 	}
@@ -151,6 +151,8 @@ func (b *Broker) Observe(changes []state.Change) {
 				// much as the newest one: it may have to give way from now on.
 				b.blocked.observeAll(c.Index)
 			}
+		case state.TableVolumes:
+			b.blocked.observeAll(c.Index)
 		case state.TableConfig:
 			switch after := c.After.(type) {
 			case *model.SchedulerConfiguration:

@@ -163,7 +163,11 @@ func (v *View) At(ctx context.Context, index uint64) (*Basis, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.advance()
-	return &Basis{Snapshot: v.snap, fleet: v.fleet.Fork(), leaving: v.leaving}, nil
+	fork := v.fleet.Fork()
+	if v.snap.FeatureLevel() >= feature.Volumes {
+		fork.SetVolumes(v.snap)
+	}
+	return &Basis{Snapshot: v.snap, fleet: fork, leaving: v.leaving}, nil
 }
 
 // advance brings snapshot and fleet to the newest entry.

@@ -60,6 +60,7 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.NodeGet, q.nodeGet)
 	rpc.Handle(srv, msg.NodeAllocs, q.nodeAllocs)
 	rpc.Handle(srv, msg.NodePools, q.nodePools)
+	rpc.Handle(srv, msg.VolumeList, q.volumes)
 	rpc.Handle(srv, msg.Namespaces, q.namespaces)
 	rpc.Handle(srv, msg.ACLRead, q.aclRead)
 	rpc.Handle(srv, msg.Quotas, q.quotas)

@@ -39,6 +39,8 @@ func home(row any) string {
 		return r.Namespace
 	case *model.Allocation:
 		return r.Namespace
+	case *model.HostVolume:
+		return r.Namespace
 	case *model.Evaluation:
 		return r.Namespace
 	case *model.Deployment:

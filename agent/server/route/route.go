@@ -74,6 +74,7 @@ func (t *Routes) Register(srv *rpc.Server) {
 		return r.Start.AllocID, ""
 	}))
 	t.registerImages(srv)
+	t.registerVolumes(srv)
 	rpc.Handle(srv, msg.HasNode, func(_ context.Context, r *msg.HasNodeRequest) (*msg.BoolResponse, error) {
 		_, here := t.cfg.Tunnels.Get(r.NodeID)
 		return &msg.BoolResponse{Value: here}, nil

@@ -32,6 +32,7 @@ const (
 	PluginType_DEVICE  PluginType = 3
 	// Steppe's own.
 	PluginType_NETWORK PluginType = 100
+	PluginType_STORAGE PluginType = 101
 )
 
 // Enum value maps for PluginType.
@@ -41,12 +42,14 @@ var (
 		2:   "DRIVER",
 		3:   "DEVICE",
 		100: "NETWORK",
+		101: "STORAGE",
 	}
 	PluginType_value = map[string]int32{
 		"UNKNOWN": 0,
 		"DRIVER":  2,
 		"DEVICE":  3,
 		"NETWORK": 100,
+		"STORAGE": 101,
 	}
 )
 
@@ -783,7 +786,7 @@ const file_plugins_wire_base_base_proto_rawDesc = "" +
 	"base_speed\x18\x06 \x01(\x04R\tbaseSpeed\x12\x1b\n" +
 	"\tmax_speed\x18\a \x01(\x04R\bmaxSpeed\x12\x1f\n" +
 	"\vguess_speed\x18\b \x01(\x04R\n" +
-	"guessSpeed*>\n" +
+	"guessSpeed*K\n" +
 	"\n" +
 	"PluginType\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\n" +
@@ -791,7 +794,8 @@ const file_plugins_wire_base_base_proto_rawDesc = "" +
 	"\x06DRIVER\x10\x02\x12\n" +
 	"\n" +
 	"\x06DEVICE\x10\x03\x12\v\n" +
-	"\aNETWORK\x10d*,\n" +
+	"\aNETWORK\x10d\x12\v\n" +
+	"\aSTORAGE\x10e*,\n" +
 	"\tCoreGrade\x12\x0f\n" +
 	"\vPerformance\x10\x00\x12\x0e\n" +
 	"\n" +

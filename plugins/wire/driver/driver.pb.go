@@ -3359,8 +3359,11 @@ type Mount struct {
 	PropagationMode string                 `protobuf:"bytes,4,opt,name=propagation_mode,json=propagationMode,proto3" json:"propagation_mode,omitempty"`
 	SelinuxLabel    string                 `protobuf:"bytes,5,opt,name=selinux_label,json=selinuxLabel,proto3" json:"selinux_label,omitempty"`
 	RequestName     string                 `protobuf:"bytes,6,opt,name=request_name,json=requestName,proto3" json:"request_name,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Steppe's own.
+	Seed          bool   `protobuf:"varint,100,opt,name=seed,proto3" json:"seed,omitempty"`
+	Named         string `protobuf:"bytes,101,opt,name=named,proto3" json:"named,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Mount) Reset() {
@@ -3431,6 +3434,20 @@ func (x *Mount) GetSelinuxLabel() string {
 func (x *Mount) GetRequestName() string {
 	if x != nil {
 		return x.RequestName
+	}
+	return ""
+}
+
+func (x *Mount) GetSeed() bool {
+	if x != nil {
+		return x.Seed
+	}
+	return false
+}
+
+func (x *Mount) GetNamed() string {
+	if x != nil {
+		return x.Named
 	}
 	return ""
 }
@@ -4491,14 +4508,16 @@ const file_plugins_wire_driver_driver_proto_rawDesc = "" +
 	"\vcpuset_cpus\x18\x06 \x01(\tR\n" +
 	"cpusetCpus\x12\"\n" +
 	"\fPercentTicks\x18\b \x01(\x01R\fPercentTicks\x12#\n" +
-	"\rcpuset_cgroup\x18\t \x01(\tR\fcpusetCgroupJ\x04\b\a\x10\bR\vcpuset_mems\"\xd0\x01\n" +
+	"\rcpuset_cgroup\x18\t \x01(\tR\fcpusetCgroupJ\x04\b\a\x10\bR\vcpuset_mems\"\xfa\x01\n" +
 	"\x05Mount\x12\x1b\n" +
 	"\ttask_path\x18\x01 \x01(\tR\btaskPath\x12\x1b\n" +
 	"\thost_path\x18\x02 \x01(\tR\bhostPath\x12\x1a\n" +
 	"\breadonly\x18\x03 \x01(\bR\breadonly\x12)\n" +
 	"\x10propagation_mode\x18\x04 \x01(\tR\x0fpropagationMode\x12#\n" +
 	"\rselinux_label\x18\x05 \x01(\tR\fselinuxLabel\x12!\n" +
-	"\frequest_name\x18\x06 \x01(\tR\vrequestName\"q\n" +
+	"\frequest_name\x18\x06 \x01(\tR\vrequestName\x12\x12\n" +
+	"\x04seed\x18d \x01(\bR\x04seed\x12\x14\n" +
+	"\x05named\x18e \x01(\tR\x05named\"q\n" +
 	"\x06Device\x12\x1b\n" +
 	"\ttask_path\x18\x01 \x01(\tR\btaskPath\x12\x1b\n" +
 	"\thost_path\x18\x02 \x01(\tR\bhostPath\x12-\n" +

@@ -1,0 +1,116 @@
+package alloc
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/agent/client/volume"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// diskWait is how long an ended allocation's sticky disk waits for a replacement that this
+// node does not know: one that is delayed, or on another node.
+const diskWait = 24 * time.Hour
+
+// inheritDisk takes over a predecessor's sticky disk, before the allocation's directory is built.
+func (p *startPlan) inheritDisk(ctx context.Context) error {
+	r, sources := p.r, p.assigned.alloc.DiskFrom
+	if len(sources) == 0 {
+		return nil
+	}
+	r.buildMu.Lock()
+	defer r.buildMu.Unlock()
+	if r.built || volume.HasDisk(r.dir.Path()) {
+		return nil
+	}
+	var words string
+	for _, from := range sources {
+		of := fmt.Sprintf("the disk of allocation %.8s on node %s", from.AllocID, from.NodeName)
+		err := p.takeDisk(ctx, from)
+		if err == nil {
+			words = "Took over " + of
+			break
+		}
+		if model.CodeOf(err) != model.CodeNotFound {
+			return plugins.Recoverable(fmt.Errorf("take over %s: %w", of, err))
+		}
+		words = fmt.Sprintf("Starting with an empty disk instead of %s: %v", of, err)
+	}
+	r.post(event{task: p.index, note: task.SetupEvent(time.Now(), words)})
+	return r.dir.Build()
+}
+
+var errNoDisk = model.Errorf(model.CodeNotFound, "its directory was removed")
+
+// takeDisk fails with CodeNotFound when the disk cannot be had.
+func (p *startPlan) takeDisk(ctx context.Context, from *model.DiskSource) error {
+	r, g := p.r, p.assigned.group
+	if from.NodeID == p.assigned.alloc.NodeID {
+		old, err := allocdir.New(r.deps.Base, from.AllocID)
+		if err == nil {
+			err = volume.MoveDisk(old.Path(), r.dir.Path(), g)
+		}
+		if err == nil && !volume.HasDisk(r.dir.Path()) {
+			return errNoDisk
+		}
+		return err
+	}
+	if !g.EphemeralDisk.Migrate {
+		return model.Errorf(model.CodeNotFound, "ephemeral_disk has no migrate = true")
+	}
+	r.post(event{task: p.index, note: task.SetupEvent(time.Now(), "Waiting for the disk from node "+from.NodeName)})
+	for ctx.Err() == nil {
+		err := r.deps.FetchDisk(ctx, r.id, from.AllocID, func(in io.Reader) error { return volume.ReadDisk(in, r.dir.Path(), g) })
+		if model.CodeOf(err) != model.CodeUnavailable {
+			return err
+		}
+		pause(ctx, retryPause) // until that node answers, or is down
+	}
+	return ctx.Err()
+}
+
+// WriteDisk waits for the allocation's end, and writes its disk for another node.
+func (r *Runner) WriteDisk(ctx context.Context, w io.Writer) error {
+	select {
+	case <-r.ended:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if !volume.HasDisk(r.dir.Path()) {
+		return errNoDisk
+	}
+	return volume.WriteDisk(w, r.dir.Path(), groupOf(r.Assigned()))
+}
+
+func inherits(a *model.Allocation, from string) bool {
+	return slices.ContainsFunc(a.DiskFrom, func(s *model.DiskSource) bool { return s.AllocID == from })
+}
+
+// heirs tells which allocations a live one inherits from. The caller holds mu.
+func (s *Set) heirs() map[string]bool {
+	out := map[string]bool{}
+	for _, r := range s.runners {
+		for _, from := range r.Assigned().Alloc.DiskFrom {
+			out[from.AllocID] = out[from.AllocID] || r.EndedAt().IsZero()
+		}
+	}
+	return out
+}
+
+// awaited tells whether a replacement may still want an ended allocation's disk.
+func (r *Runner) awaited(hasHeir bool) bool {
+	return (hasHeir || groupOf(r.Assigned()).KeepsDisk() && time.Since(r.EndedAt()) < diskWait) && volume.HasDisk(r.dir.Path())
+}
+
+// writesAfter tells whether a may write to a volume only after the end of b, which is stopping.
+func writesAfter(a, b *model.Allocation) bool {
+	return slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool {
+		return slices.ContainsFunc(b.Volumes, c.Excludes) || a.JobID == b.JobID && slices.ContainsFunc(b.Volumes, c.BothWrite)
+	})
+}

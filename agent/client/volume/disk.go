@@ -1,0 +1,221 @@
+package volume
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/model"
+)
+
+const sharedData = allocdir.Shared + "/data"
+
+// diskParts are the directories of an allocation that its replacement gets. sharedData is
+// the last, so that HasDisk turns only when all have moved.
+func diskParts(g *model.TaskGroup) (parts []string) {
+	for _, t := range g.Tasks {
+		parts = append(parts, filepath.Join(t.Name, allocdir.Local))
+	}
+	return append(parts, sharedData)
+}
+
+// hasPart refuses links, which a task or another node may have put in a part's place.
+func hasPart(dir, part string) bool {
+	return !slices.ContainsFunc([]string{filepath.Dir(part), part}, func(name string) bool {
+		info, err := os.Lstat(filepath.Join(dir, name))
+		return err != nil || !info.IsDir()
+	})
+}
+
+// HasDisk tells whether an allocation's directory has its disk, or a rest of it.
+func HasDisk(dir string) bool { return hasPart(dir, sharedData) }
+
+// MoveDisk moves the parts that to lacks. It may be repeated after a crash.
+func MoveDisk(from, to string, g *model.TaskGroup) error {
+	for _, part := range diskParts(g) {
+		if !hasPart(from, part) || hasPart(to, part) {
+			continue
+		}
+		if err := os.MkdirAll(filepath.Join(to, filepath.Dir(part)), 0o700); err != nil {
+			return err
+		}
+		if err := os.Rename(filepath.Join(from, part), filepath.Join(to, part)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// WriteDisk writes a disk as a tar archive, followed by the archive's SHA-256.
+// Sockets, pipes and devices hold no data and are left out.
+func WriteDisk(w io.Writer, dir string, g *model.TaskGroup) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	sum := sha256.New()
+	p := packer{root: root, out: tar.NewWriter(io.MultiWriter(w, sum)), names: map[uint64]string{}}
+	for _, part := range diskParts(g) {
+		if !hasPart(dir, part) {
+			continue
+		}
+		if err := p.add(part); err != nil {
+			return err
+		}
+	}
+	if err := p.out.Close(); err != nil {
+		return err
+	}
+	_, err = w.Write(sum.Sum(nil))
+	return err
+}
+
+type packer struct {
+	root  *os.Root
+	out   *tar.Writer
+	names map[uint64]string // of files with hard links, by inode
+}
+
+// add writes a file, or a directory with all below it.
+func (p *packer) add(name string) error {
+	info, err := p.root.Lstat(name)
+	if err != nil {
+		return err
+	}
+	st := info.Sys().(*syscall.Stat_t)
+	h := &tar.Header{Name: name, Mode: int64(st.Mode & 0o7777), Uid: int(st.Uid), Gid: int(st.Gid), ModTime: info.ModTime(), Format: tar.FormatPAX}
+	switch {
+	case info.IsDir():
+		h.Typeflag = tar.TypeDir
+	case info.Mode()&fs.ModeSymlink != 0:
+		h.Typeflag = tar.TypeSymlink
+		if h.Linkname, err = p.root.Readlink(name); err != nil {
+			return err
+		}
+	case !info.Mode().IsRegular():
+		return nil
+	case p.names[st.Ino] != "":
+		h.Typeflag, h.Linkname = tar.TypeLink, p.names[st.Ino]
+	default:
+		if h.Typeflag, h.Size = tar.TypeReg, info.Size(); st.Nlink > 1 {
+			p.names[st.Ino] = name
+		}
+	}
+	if err := p.out.WriteHeader(h); err != nil || h.Linkname != "" {
+		return err
+	}
+	f, err := p.root.Open(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if !info.IsDir() {
+		_, err = io.Copy(p.out, f)
+		return err
+	}
+	children, err := f.Readdirnames(-1)
+	for i := 0; err == nil && i < len(children); i++ {
+		err = p.add(name + "/" + children[i])
+	}
+	return err
+}
+
+// ReadDisk unpacks what WriteDisk wrote into an allocation's directory. The parts take
+// their places only when all is verified and on the disk.
+func ReadDisk(r io.Reader, dir string, g *model.TaskGroup) error {
+	stage := filepath.Join(dir, allocdir.Shared, ".incoming")
+	if err := errors.Join(os.RemoveAll(stage), os.MkdirAll(stage, 0o700)); err != nil {
+		return err
+	}
+	defer os.RemoveAll(stage)
+	root, err := os.OpenRoot(stage)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	sum := sha256.New()
+	if err := unpack(root, tar.NewReader(io.TeeReader(r, sum))); err != nil {
+		return err
+	}
+	want, err := io.ReadAll(io.LimitReader(r, sha256.Size+1))
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(want, sum.Sum(nil)) {
+		return errors.New("the copy does not match its checksum")
+	}
+	f, err := root.Open(".")
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(unix.Syncfs(int(f.Fd())), f.Close()); err != nil {
+		return err
+	}
+	return MoveDisk(stage, dir, g)
+}
+
+func unpack(root *os.Root, in *tar.Reader) error {
+	var dirs []*tar.Header // their modes and times are set last
+	for {
+		h, err := in.Next()
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		if h.Typeflag == tar.TypeDir {
+			dirs, err = append(dirs, h), root.MkdirAll(h.Name, 0o700)
+		} else if err = create(root, h, in); err == nil {
+			err = setAttributes(root, h)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, h := range slices.Backward(dirs) {
+		if err := setAttributes(root, h); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func create(root *os.Root, h *tar.Header, content io.Reader) error {
+	switch h.Typeflag {
+	case tar.TypeSymlink:
+		return root.Symlink(h.Linkname, h.Name)
+	case tar.TypeLink:
+		return root.Link(h.Linkname, h.Name)
+	case tar.TypeReg:
+		f, err := root.OpenFile(h.Name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(f, content)
+		return errors.Join(err, f.Close())
+	}
+	return fmt.Errorf("%s is no file, directory or link", h.Name)
+}
+
+func setAttributes(root *os.Root, h *tar.Header) error {
+	if err := root.Lchown(h.Name, h.Uid, h.Gid); err != nil && os.Geteuid() == 0 {
+		return err
+	}
+	if h.Typeflag == tar.TypeSymlink {
+		return nil
+	}
+	return errors.Join(root.Chmod(h.Name, h.FileInfo().Mode()), root.Chtimes(h.Name, h.ModTime, h.ModTime))
+}

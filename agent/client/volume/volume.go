@@ -1,0 +1,135 @@
+// Package volume gives allocations the data that outlives them: volumes, and the disks of
+// their predecessors.
+//
+// Invariants:
+//
+//   - The agent mounts nothing. Drivers mount a volume in the task's own mount namespace,
+//     so removing an allocation's directory cannot reach a volume's data.
+//   - Only Delete removes data, and only of volumes that the provider made.
+//   - The provider's process runs only during a call.
+//
+// Example:
+//
+//	holds := hold.Set{networks, &volume.Hold{Provider: launch}}
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/steppe-project/steppe/agent/client/hold"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// Hold turns an allocation's claims into mounts.
+type Hold struct {
+	// Provider runs use with the storage plugin.
+	Provider func(ctx context.Context, use func(plugins.Storage) error) error
+	// Static are the volumes of the agent's configuration.
+	Static map[string]*model.HostVolumeInfo
+
+	creating sync.Mutex
+}
+
+// Create makes a volume's directory, and returns its path.
+func (h *Hold) Create(ctx context.Context, id string, parameters map[string]string) (path string, err error) {
+	h.creating.Lock()
+	defer h.creating.Unlock()
+	err = h.Provider(ctx, func(s plugins.Storage) error {
+		path, err = s.CreateVolume(ctx, id, parameters)
+		return err
+	})
+	return path, err
+}
+
+// Delete removes a volume that Create made.
+func (h *Hold) Delete(ctx context.Context, id string) error {
+	return h.Provider(ctx, func(s plugins.Storage) error { return s.DeleteVolume(ctx, id) })
+}
+
+// Take implements hold.Hold.
+func (h *Hold) Take(ctx context.Context, a hold.Alloc) (*hold.Given, error) {
+	if len(a.Alloc.Volumes) == 0 {
+		return nil, nil
+	}
+	given := &hold.Given{Tasks: map[string]*hold.Task{}}
+	for _, t := range a.Group.Tasks {
+		given.Tasks[t.Name] = &hold.Task{}
+	}
+	for _, claim := range a.Alloc.Volumes {
+		c := *claim
+		err := h.find(ctx, &c)
+		for _, t := range a.Group.Tasks {
+			list := mounts(t, &c)
+			given.Tasks[t.Name].Mounts = append(given.Tasks[t.Name].Mounts, list...)
+			if err == nil && len(list) > 0 && t.Driver == "raw_exec" && t.User != "" {
+				err = letPass(&c)
+			}
+		}
+		if err != nil {
+			return nil, plugins.Recoverable(fmt.Errorf("volume %q of allocation %s on node %s: %w", c.Name, a.Alloc.Name, a.Alloc.NodeName, err))
+		}
+	}
+	for _, t := range given.Tasks { // outer mounts come first
+		slices.SortStableFunc(t.Mounts, func(a, b *plugins.Mount) int { return strings.Compare(a.TaskPath, b.TaskPath) })
+	}
+	return given, nil
+}
+
+// find makes sure of a claim's directory. The agent's configuration has the last word on a static one.
+func (h *Hold) find(ctx context.Context, c *model.VolumeClaim) error {
+	if c.ID == "" {
+		static := h.Static[c.Name]
+		if static == nil {
+			return errors.New("the agent's configuration has no such host_volume any more")
+		}
+		c.HostPath, c.ReadOnly = static.Path, c.ReadOnly || static.ReadOnly
+	}
+	_, err := os.Stat(c.HostPath)
+	if c.Make && errors.Is(err, fs.ErrNotExist) {
+		if _, err = h.Create(ctx, c.ID, nil); err == nil {
+			_, err = os.Stat(c.HostPath)
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s does not exist: mount its disk, or restore the directory", c.HostPath)
+	}
+	return err
+}
+
+// letPass opens the way to a volume of the provider, for a user who reaches it by its path.
+func letPass(c *model.VolumeClaim) error {
+	if home := filepath.Dir(c.HostPath); filepath.Base(home) == c.ID {
+		return os.Chmod(home, 0o711)
+	}
+	return nil
+}
+
+func mounts(t *model.Task, c *model.VolumeClaim) (out []*plugins.Mount) {
+	if c.Request == "" && slices.ContainsFunc(t.NamedVolumes(), func(r *model.VolumeRequest) bool { return r.Source == c.Name }) {
+		return []*plugins.Mount{{Named: c.Name, HostPath: c.HostPath, ReadOnly: c.ReadOnly, Seed: c.Seed}}
+	}
+	for _, m := range t.VolumeMounts {
+		if m.Volume == c.Request {
+			out = append(out, &plugins.Mount{
+				RequestName: c.Request, HostPath: c.HostPath, TaskPath: m.Destination,
+				ReadOnly: c.ReadOnly || m.ReadOnly, PropagationMode: m.PropagationMode, Seed: c.Seed,
+			})
+		}
+	}
+	return out
+}
+
+// Give implements hold.Hold. Mounts end with their tasks, and claims with their allocation.
+func (*Hold) Give(context.Context, string) error { return nil }
+
+// Held implements hold.Hold.
+func (*Hold) Held(context.Context) ([]string, error) { return nil, nil }

@@ -1,0 +1,95 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+// applyVolume makes, checks or removes the directory of a volume.
+func (c *Client) applyVolume(ctx context.Context, r *msg.ClientVolumeRequest) (*msg.VolumeResponse, error) {
+	v, err := r.Volume, error(nil)
+	switch {
+	case r.Delete:
+		err = c.deleteVolume(ctx, &v)
+	case v.PluginID != "":
+		v.HostPath, err = c.volumes.Create(ctx, v.ID, v.Parameters)
+	case strings.HasPrefix(v.HostPath+"/", filepath.Clean(c.cfg.AllocDir)+"/"):
+		err = errors.New("the path is in alloc_dir, where garbage collection would remove it")
+	default:
+		_, err = os.Stat(v.HostPath)
+	}
+	if err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "volume %q on node %s: %w", v.Name, v.NodeName, err)
+	}
+	return &msg.VolumeResponse{Volume: &v}, nil
+}
+
+func (c *Client) deleteVolume(ctx context.Context, v *model.HostVolume) error {
+	for _, r := range c.allocs.All() { // the servers take a lost allocation for ended
+		a := r.Assigned().Alloc
+		if r.EndedAt().IsZero() && slices.ContainsFunc(a.Volumes, func(claim *model.VolumeClaim) bool { return claim.HostPath == v.HostPath }) {
+			return errors.New("allocation " + a.Name + " still uses it")
+		}
+	}
+	if !strings.HasPrefix(v.HostPath, c.cfg.VolumesDir+"/") {
+		return errors.New(v.HostPath + " is not in the present host_volumes_dir")
+	}
+	return c.volumes.Delete(ctx, v.ID)
+}
+
+// diskPartBytes is the usual size of a message of a disk.
+const diskPartBytes = 256 << 10
+
+type partWriter func(*msg.DiskPart) error
+
+// Write implements io.Writer. It copies, because a stream within one process shares memory.
+func (send partWriter) Write(p []byte) (int, error) {
+	return len(p), send(&msg.DiskPart{Data: slices.Clone(p)})
+}
+
+func (c *Client) sendDisk(ctx context.Context, st *rpc.Stream[msg.DiskPart, model.DiskSource]) error {
+	from, err := st.Recv()
+	if err != nil {
+		return err
+	}
+	r, err := c.allocs.Get(from.AllocID)
+	if err != nil {
+		return model.Errorf(model.CodeNotFound, "that node has removed the allocation")
+	}
+	w := bufio.NewWriterSize(partWriter(st.Send), diskPartBytes)
+	if err := r.WriteDisk(ctx, w); err != nil {
+		return err
+	}
+	return w.Flush()
+}
+
+// fetchDisk implements alloc.Deps.FetchDisk.
+func (c *Client) fetchDisk(ctx context.Context, allocID, from string, read func(io.Reader) error) error {
+	server, node := c.server(), c.board.current()
+	if server == nil {
+		return model.Errorf(model.CodeUnavailable, "no server is known")
+	}
+	st, err := msg.DiskFetch.Open(ctx, server)
+	if err != nil {
+		return model.Errorf(model.CodeUnavailable, "%v", err)
+	}
+	defer st.Close()
+	_ = st.Send(&msg.DiskRequest{NodeProof: msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}, AllocID: allocID, From: from}) // Recv tells of a failure
+	return read(&parts{recv: func() ([]byte, error) {
+		part, err := st.Recv()
+		if err != nil {
+			return nil, err
+		}
+		return part.Data, nil
+	}})
+}

@@ -1,0 +1,75 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+//go:generate go tool msgp -file volume.go -tests=false -io=false
+
+// The methods of users.
+var (
+	VolumeList     = rpc.Method[VolumeQuery, VolumesResponse]{Name: "HostVolume.List", Forward: rpc.LeaderOrStale, Needs: list(acl.HostVolumeRead)}
+	VolumeCreate   = rpc.Method[VolumeRequest, VolumeResponse]{Name: "HostVolume.Create", Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeCreate)}
+	VolumeRegister = rpc.Method[VolumeRequest, VolumeResponse]{Name: "HostVolume.Register", Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeRegister)}
+	VolumeDelete   = rpc.Method[VolumeDeleteRequest, WriteMeta]{Name: "HostVolume.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.HostVolumeDelete)}
+)
+
+// The methods of agents.
+var (
+	// ClientVolume has a node make, check or remove a volume's directory.
+	ClientVolume = rpc.Method[ClientVolumeRequest, VolumeResponse]{Name: "ClientVolume.Apply", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	// DiskFetch gives a node the disk that one of its allocations inherits. CodeNotFound
+	// means that the disk is lost.
+	DiskFetch = rpc.StreamMethod[DiskRequest, DiskPart]{Name: "Disk.Fetch", Inside: true, Needs: rpc.NodeOnly}
+	// ClientDisk reads an allocation's disk after its end.
+	ClientDisk = rpc.StreamMethod[model.DiskSource, DiskPart]{Name: "ClientDisk.Read", Inside: true, Needs: rpc.ServerOnly}
+)
+
+// VolumeQuery selects volumes. Empty fields select all.
+type VolumeQuery struct {
+	QueryOptions
+	ID, NodeID, NodePool string
+}
+
+// VolumesResponse lists volumes. One that was asked for by id has its allocations.
+type VolumesResponse struct {
+	QueryMeta
+	Volumes []*model.HostVolume
+}
+
+// VolumeRequest creates, registers or changes a volume in the request's namespace.
+type VolumeRequest struct {
+	WriteOptions
+	Volume model.HostVolume
+}
+
+// VolumeResponse is a volume as it was written.
+type VolumeResponse struct {
+	WriteMeta
+	Volume   *model.HostVolume
+	Warnings string
+}
+
+// VolumeDeleteRequest deletes a volume. Force forgets one whose node cannot remove it.
+type VolumeDeleteRequest struct {
+	WriteOptions
+	ID    string
+	Force bool
+}
+
+// ClientVolumeRequest is about a volume of the receiving node.
+type ClientVolumeRequest struct {
+	Volume model.HostVolume
+	Delete bool
+}
+
+// DiskRequest asks for the disk of allocation From on behalf of its replacement.
+type DiskRequest struct {
+	NodeProof
+	AllocID, From string
+}
+
+// DiskPart is a piece of a disk's archive.
+type DiskPart struct{ Data []byte }

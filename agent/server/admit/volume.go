@@ -1,0 +1,157 @@
+package admit
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/sched/place"
+)
+
+func (d *Desk) volumeCreate(ctx context.Context, r *msg.VolumeRequest) (*msg.VolumeResponse, error) {
+	v := r.Volume
+	v.PluginID = cmp.Or(v.PluginID, model.VolumePlugin)
+	return d.putVolume(ctx, &r.WriteOptions, &v)
+}
+
+func (d *Desk) volumeRegister(ctx context.Context, r *msg.VolumeRequest) (*msg.VolumeResponse, error) {
+	v := r.Volume
+	v.PluginID, v.HostPath = "", path.Clean(v.HostPath)
+	return d.putVolume(ctx, &r.WriteOptions, &v)
+}
+
+// putVolume asks the node first, so that a recorded volume has its directory.
+func (d *Desk) putVolume(ctx context.Context, o *msg.WriteOptions, asked *model.HostVolume) (*msg.VolumeResponse, error) {
+	snap := d.cfg.Store.Snapshot()
+	if err := cmp.Or(fsm.Gate(feature.Volumes, snap.FeatureLevel()), claims.Validate(asked)); err != nil {
+		return nil, err
+	}
+	asked.Namespace = o.RequestNamespace()
+	id := cmp.Or(asked.ID, proposal.ID("volume", asked.Namespace, asked.Name, cmp.Or(o.RequestID, d.cfg.NewID())))
+	if v := snap.Volume(id); v != nil && v.Namespace == asked.Namespace && wasDone(snap, o.RequestID) {
+		return &msg.VolumeResponse{WriteMeta: msg.WriteMeta{Index: v.ModifyIndex}, Volume: v}, nil
+	}
+	v, err := d.volumeRecord(snap, asked)
+	if err != nil {
+		return nil, err
+	}
+	v.ID, v.Constraints, v.Parameters, v.RequestedCapabilities = id, asked.Constraints, asked.Parameters, asked.RequestedCapabilities
+	v.RequestedCapacityMinBytes, v.RequestedCapacityMaxBytes, v.CapacityBytes = asked.RequestedCapacityMinBytes, asked.RequestedCapacityMaxBytes, asked.CapacityBytes
+	made, err := msg.ClientVolume.Call(ctx, d.cfg.Node(v.NodeID), &msg.ClientVolumeRequest{Volume: v})
+	if err != nil {
+		return nil, err
+	}
+	if made.Volume != nil {
+		v.HostPath = cmp.Or(v.HostPath, made.Volume.HostPath)
+	}
+	out, err := d.propose(ctx, o.RequestID, &fsm.PutVolume{Volume: v})
+	if err != nil {
+		return nil, err
+	}
+	resp := &msg.VolumeResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Volume: cmp.Or(d.cfg.Store.Snapshot().Volume(id), &v)}
+	if max(v.RequestedCapacityMinBytes, v.RequestedCapacityMaxBytes, v.CapacityBytes) > 0 {
+		resp.Warnings = "capacity is neither reserved nor enforced: a volume may fill its node's disk"
+	}
+	_, err = d.nodeEvaluate(ctx, &msg.NodeWriteRequest{NodeID: v.NodeID}) // system jobs may run there now
+	return resp, err
+}
+
+// volumeRecord is the record that a request changes, or a new one on the chosen node.
+func (d *Desk) volumeRecord(snap *state.Snapshot, v *model.HostVolume) (none model.HostVolume, err error) {
+	if v.ID == "" {
+		n, err := d.volumeNode(snap, v)
+		if err != nil {
+			return none, err
+		}
+		return model.HostVolume{
+			Namespace: v.Namespace, Name: v.Name, PluginID: v.PluginID, HostPath: v.HostPath,
+			NodeID: n.ID, NodeName: n.Name, NodePool: n.NodePool, State: model.VolumeReady,
+		}, nil
+	}
+	switch now := snap.Volume(v.ID); {
+	case now == nil || now.Namespace != v.Namespace:
+		return none, model.Errorf(model.CodeNotFound, "volume not found: leave out the id to make a new one")
+	case now.State != model.VolumeReady:
+		return none, model.Errorf(model.CodeConflict, "volume %q is being deleted", now.Name)
+	case v.Name != now.Name || v.PluginID != now.PluginID || cmp.Or(v.NodeID, now.NodeID) != now.NodeID || cmp.Or(v.HostPath, now.HostPath) != now.HostPath:
+		return none, model.Errorf(model.CodeInvalid, "volume %q cannot change its name, plugin, node or path", now.Name)
+	default:
+		return *now, nil
+	}
+}
+
+// volumeNode is the suitable node with the fewest volumes.
+func (d *Desk) volumeNode(snap *state.Snapshot, v *model.HostVolume) (best *model.Node, err error) {
+	ns := snap.Namespace(v.Namespace)
+	if ns == nil {
+		return nil, model.Errorf(model.CodeInvalid, "volume %q is in nonexistent namespace %q", v.Name, v.Namespace)
+	}
+	count, has := map[string]int{}, map[string]bool{}
+	for o := range snap.Volumes(state.Range{}) {
+		count[o.NodeID]++
+		has[o.NodeID] = has[o.NodeID] || o.Namespace == v.Namespace && o.Name == v.Name
+	}
+	pool, why := cmp.Or(v.NodePool, model.AllNodePool), "there is no node "+v.NodeID
+	if v.NodeID == "" {
+		pool = cmp.Or(v.NodePool, ns.Pool())
+		why = fmt.Sprintf("node pool %q has no nodes", pool)
+	}
+	for n := range snap.Nodes(state.Range{Prefix: v.NodeID}) {
+		unmet := slices.IndexFunc(v.Constraints, func(c *model.Constraint) bool { return !place.Meets(c, n, d.cfg.Region) })
+		switch outside := pool != model.AllNodePool && pool != n.NodePool; {
+		case outside && v.NodeID == "", v.NodeID != "" && v.NodeID != n.ID:
+		case outside || !ns.AllowsPool(n.NodePool):
+			why = fmt.Sprintf("node %s is in node pool %q, which the volume or its namespace excludes", n.Name, n.NodePool)
+		case n.Status != model.NodeStatusReady || v.NodeID == "" && !n.Ready():
+			why = "node " + n.Name + " is not ready"
+		case n.Attributes[model.AttrVolumesDir] == "":
+			why = "node " + n.Name + " needs a newer agent"
+		case has[n.ID] || n.HostVolumes[v.Name] != nil:
+			why = "node " + n.Name + " has a volume of that name already"
+		case unmet >= 0:
+			c := v.Constraints[unmet]
+			why = fmt.Sprintf("node %s does not meet the constraint %s %s %s", n.Name, c.LTarget, c.Operand, c.RTarget)
+		case best == nil || count[n.ID] < count[best.ID]:
+			best = n
+		}
+	}
+	if best == nil {
+		return nil, model.Errorf(model.CodeInvalid, "no node can take volume %q: %s", v.Name, why)
+	}
+	return best, nil
+}
+
+func (d *Desk) volumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest) (*msg.WriteMeta, error) {
+	snap := d.cfg.Store.Snapshot()
+	v := snap.Volume(r.ID)
+	switch {
+	case wasDone(snap, r.RequestID):
+		return &msg.WriteMeta{Index: snap.Index()}, nil
+	case v == nil || v.Namespace != r.RequestNamespace():
+		return nil, model.Errorf(model.CodeNotFound, "volume not found")
+	}
+	const force = "-force forgets the volume and leaves its data there"
+	switch n := snap.Node(v.NodeID); {
+	case v.PluginID == "": // its data is not ours
+	case n != nil && n.Status == model.NodeStatusReady:
+		if _, err := d.propose(ctx, "", &fsm.DeleteVolume{ID: v.ID, Begin: true}); err != nil {
+			return nil, err
+		}
+		if _, err := msg.ClientVolume.Call(ctx, d.cfg.Node(n.ID), &msg.ClientVolumeRequest{Volume: *v, Delete: true}); err != nil && !r.Force {
+			return nil, model.Errorf(model.CodeConflict, "%v: delete it again; %s", err, force)
+		}
+	case !r.Force:
+		return nil, model.Errorf(model.CodeConflict, "volume %q is on node %s, which is down: %s", v.Name, v.NodeName, force)
+	}
+	out, err := d.propose(ctx, r.RequestID, &fsm.DeleteVolume{ID: v.ID})
+	return &msg.WriteMeta{Index: out.Index}, err
+}

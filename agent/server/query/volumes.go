@@ -1,0 +1,41 @@
+package query
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+func (q *Queries) volumes(ctx context.Context, r *msg.VolumeQuery) (*msg.VolumesResponse, error) {
+	return run(ctx, q, &r.QueryOptions, table(state.TableVolumes),
+		func(m *msg.VolumesResponse) *msg.QueryMeta { return &m.QueryMeta },
+		func(snap *state.Snapshot) (result[msg.VolumesResponse], error) {
+			span := state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: cmp.Or(r.ID, r.Prefix), From: state.Key{ID: r.NextToken}, Reverse: r.Reverse}
+			rows := func(yield func(*model.HostVolume) bool) {
+				for v := range permitted(ctx, msg.VolumeList.Needs, snap.Volumes(span)) {
+					asked := cmp.Or(r.ID, v.ID) == v.ID && cmp.Or(r.NodeID, v.NodeID) == v.NodeID && cmp.Or(r.NodePool, v.NodePool) == v.NodePool
+					if asked && !yield(volumeView(snap, *v, r.ID != "")) {
+						return
+					}
+				}
+			}
+			list, next, err := page(rows, &r.QueryOptions, nil, func(v *model.HostVolume) string { return v.ID })
+			return result[msg.VolumesResponse]{&msg.VolumesResponse{Volumes: list}, snap.TableIndex(state.TableVolumes), next}, err
+		})
+}
+
+// volumeView adds what follows from the volume's node and its allocations.
+func volumeView(snap *state.Snapshot, v model.HostVolume, claims bool) *model.HostVolume {
+	if n := snap.Node(v.NodeID); n == nil || n.Status != model.NodeStatusReady {
+		v.State = model.VolumeUnavailable
+	}
+	if claims {
+		for a := range snap.Claimants(&v) {
+			v.Allocations = append(v.Allocations, a.Stub(false, false))
+		}
+	}
+	return &v
+}

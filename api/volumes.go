@@ -1,0 +1,56 @@
+package api
+
+import (
+	"context"
+	"strconv"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Volumes are the calls on host volumes.
+type Volumes struct{ c *Client }
+
+// Volumes returns the calls on host volumes.
+func (c *Client) Volumes() Volumes { return Volumes{c} }
+
+// VolumeResult is a volume as it was written.
+type VolumeResult struct {
+	Volume   *model.HostVolume
+	Warnings string
+}
+
+// List lists volumes, without their allocations.
+func (v Volumes) List(ctx context.Context, q *Query) ([]*model.HostVolume, Meta, error) {
+	var out []*model.HostVolume
+	m, err := v.c.Get(ctx, "/v1/volumes", q, &out)
+	return out, m, err
+}
+
+// Get reads a volume with the allocations that claim it.
+func (v Volumes) Get(ctx context.Context, id string, q *Query) (*model.HostVolume, Meta, error) {
+	var out model.HostVolume
+	m, err := v.c.Get(ctx, "/v1/volume/host/"+esc(id), q, &out)
+	return &out, m, err
+}
+
+// Create makes a volume, or changes the one of its ID.
+func (v Volumes) Create(ctx context.Context, volume *model.HostVolume) (*VolumeResult, error) {
+	return v.put(ctx, "/v1/volume/host/create", volume)
+}
+
+// Register offers a path of a node as a volume.
+func (v Volumes) Register(ctx context.Context, volume *model.HostVolume) (*VolumeResult, error) {
+	return v.put(ctx, "/v1/volume/host/register", volume)
+}
+
+func (v Volumes) put(ctx context.Context, path string, volume *model.HostVolume) (*VolumeResult, error) {
+	var out VolumeResult
+	_, err := v.c.Put(ctx, path, nil, map[string]any{"Volume": volume}, &out)
+	return &out, err
+}
+
+// Delete removes a volume, and the data of a created one. force forgets one whose node is down.
+func (v Volumes) Delete(ctx context.Context, namespace, id string, force bool) error {
+	_, err := v.c.Delete(ctx, "/v1/volume/host/"+esc(id), &Query{Namespace: namespace, Params: map[string]string{"force": strconv.FormatBool(force)}}, nil)
+	return err
+}

@@ -1,0 +1,139 @@
+// Package host is the storage provider whose volumes are directories of the machine.
+//
+// A volume is DIR/ID/data. DIR/ID is closed to the machine's users, so that the volume
+// itself can be open to whichever user a task runs as.
+//
+//	serve.Storage(host.New(dir))
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// Provider implements plugins.Storage.
+type Provider struct{ dir string }
+
+// New keeps volumes in dir.
+func New(dir string) *Provider { return &Provider{dir} }
+
+// PluginInfo implements plugins.Base.
+func (*Provider) PluginInfo(context.Context) (*plugins.Info, error) {
+	return &plugins.Info{Name: "host", Type: plugins.TypeStorage, Version: "0.1.0", APIVersions: []string{plugins.StorageVersion}}, nil
+}
+
+// ConfigSchema implements plugins.Base.
+func (*Provider) ConfigSchema(context.Context) (*plugins.Spec, error) { return nil, nil }
+
+// SetConfig implements plugins.Base.
+func (*Provider) SetConfig(context.Context, *plugins.Config) error { return nil }
+
+func (p *Provider) home(id string) (string, error) {
+	if id == "" || strings.ContainsAny(id, "/.") {
+		return "", fmt.Errorf("%q is not the id of a volume", id)
+	}
+	return filepath.Join(p.dir, id), nil
+}
+
+// settings are the parameters; -1 changes nothing.
+type settings struct{ mode, uid, gid int }
+
+func parse(parameters map[string]string) (settings, error) {
+	s := settings{-1, -1, -1}
+	for key, text := range parameters {
+		into, base, bits, form := &s.uid, 10, 31, "a number"
+		switch key {
+		case "uid":
+		case "gid":
+			into = &s.gid
+		case "mode":
+			into, base, bits, form = &s.mode, 8, 12, `octal, such as "0750"`
+		default:
+			return s, fmt.Errorf("unknown parameter %q: there are mode, uid and gid", key)
+		}
+		n, err := strconv.ParseUint(text, base, bits)
+		if err != nil {
+			return s, fmt.Errorf("parameter %s must be %s, not %q", key, form, text)
+		}
+		*into = int(n)
+	}
+	return s, nil
+}
+
+func (s settings) apply(path string) error {
+	if err := os.Chown(path, s.uid, s.gid); err != nil || s.mode < 0 {
+		return err
+	}
+	return os.NewSyscallError("chmod", unix.Chmod(path, uint32(s.mode)))
+}
+
+// CreateVolume implements plugins.Storage. A new directory appears with its owner and mode.
+func (p *Provider) CreateVolume(_ context.Context, id string, parameters map[string]string) (string, error) {
+	home, err := p.home(id)
+	if err != nil {
+		return "", err
+	}
+	s, err := parse(parameters)
+	if err != nil {
+		return "", err
+	}
+	data, draft := filepath.Join(home, "data"), filepath.Join(home, "new")
+	if _, err := os.Stat(data); err == nil {
+		return data, s.apply(data)
+	}
+	if s.mode < 0 {
+		s.mode = 0o777
+	}
+	if err := os.MkdirAll(p.dir, 0o711); err != nil {
+		return "", err
+	}
+	if err := os.MkdirAll(draft, 0o700); err != nil {
+		return "", err
+	}
+	if err := s.apply(draft); err != nil {
+		return "", err
+	}
+	return data, errors.Join(os.Rename(draft, data), syncDir(home), syncDir(p.dir), syncDir(filepath.Dir(p.dir)))
+}
+
+func syncDir(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// DeleteVolume implements plugins.Storage. It never enters another file system.
+func (p *Provider) DeleteVolume(_ context.Context, id string) error {
+	home, err := p.home(id)
+	if err != nil {
+		return err
+	}
+	real, err := filepath.EvalSymlinks(home)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(real))
+	if err != nil {
+		return err
+	}
+	if len(mounts) > 0 {
+		return fmt.Errorf("%s is a mount point: unmount it first", mounts[0].Mountpoint)
+	}
+	return os.RemoveAll(home)
+}

@@ -1,0 +1,59 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// TableVolumes holds the host volumes.
+const TableVolumes Table = "volumes"
+
+const volumesByName = 1
+
+var volumeSchema = declare(schema[model.HostVolume]{
+	name: TableVolumes, section: 50,
+	key: func(v *model.HostVolume) string { return v.ID },
+	indexes: []index[model.HostVolume]{
+		{order: func(a, b *model.HostVolume) int { return strings.Compare(a.ID, b.ID) }},
+		{order: func(a, b *model.HostVolume) int {
+			return cmp.Or(comparePair(a.Namespace, a.Name, b.Namespace, b.Name), strings.Compare(a.ID, b.ID))
+		}},
+	},
+})
+
+// Volume returns a volume, or nil.
+func (s *Snapshot) Volume(id string) *model.HostVolume {
+	return volumeSchema.tree(s, byKey).Get(func(v *model.HostVolume) int { return strings.Compare(v.ID, id) })
+}
+
+// Volumes yields volumes by id.
+func (s *Snapshot) Volumes(r Range) iter.Seq[*model.HostVolume] {
+	var from func(*model.HostVolume) int
+	if r.From.ID != "" {
+		from = func(v *model.HostVolume) int { return strings.Compare(v.ID, r.From.ID) }
+	}
+	in := func(v *model.HostVolume) int { return comparePrefix(v.ID, r.Prefix) }
+	return filter(volumeSchema.tree(s, byKey).Scan(in, from, r.Reverse), func(v *model.HostVolume) bool { return r.all() || v.Namespace == r.Namespace })
+}
+
+// VolumesNamed lists the volumes of a name: at most one on each node.
+func (s *Snapshot) VolumesNamed(namespace, name string) []*model.HostVolume {
+	in := func(v *model.HostVolume) int { return comparePair(v.Namespace, v.Name, namespace, name) }
+	return slices.Collect(volumeSchema.tree(s, volumesByName).Scan(in, nil, false))
+}
+
+// NodesOffering lists the nodes that have a static volume of this name. It reads all nodes.
+func (s *Snapshot) NodesOffering(name string) []*model.Node {
+	return slices.Collect(filter(s.Nodes(Range{}), func(n *model.Node) bool { return n.HostVolumes[name] != nil }))
+}
+
+// Claimants yields the allocations that use a volume and have not ended on their node.
+func (s *Snapshot) Claimants(v *model.HostVolume) iter.Seq[*model.Allocation] {
+	return filter(s.AllocsByNode(v.NodeID), func(a *model.Allocation) bool {
+		return !a.ClientTerminal() && a.Namespace == v.Namespace && slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.Name == v.Name })
+	})
+}

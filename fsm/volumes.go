@@ -1,0 +1,141 @@
+package fsm
+
+import (
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// The kinds of volumes.
+const (
+	KindPutVolume    Kind = 140
+	KindDeleteVolume Kind = 141
+)
+
+// PutVolume records a volume, or changes one. Fails with invalid for a missing namespace, and
+// with conflict for a name that the node has, or a stale ModifyIndex. No value.
+type PutVolume struct{ Volume model.HostVolume }
+
+// Kind is KindPutVolume.
+func (*PutVolume) Kind() Kind { return KindPutVolume }
+
+func (c *PutVolume) apply(x *tx) (result, error) {
+	v := c.Volume
+	if v.ID == "" || x.Txn.Namespace(v.Namespace) == nil {
+		return nil, model.Errorf(model.CodeInvalid, "volume %q needs an id and a namespace that exists", v.Name)
+	}
+	if now := x.Volume(v.ID); now == nil && v.ModifyIndex != 0 || now != nil && now.ModifyIndex != v.ModifyIndex {
+		return nil, model.Errorf(model.CodeConflict, "volume %q changed meanwhile; try again", v.Name)
+	}
+	for _, other := range x.VolumesNamed(v.Namespace, v.Name) {
+		if other.NodeID == v.NodeID && other.ID != v.ID {
+			return nil, model.Errorf(model.CodeConflict, "node %s has a volume %q already", v.NodeName, v.Name)
+		}
+	}
+	x.putVolume(v)
+	return nil, nil
+}
+
+func (x *tx) putVolume(v model.HostVolume) {
+	if v.ModifyIndex, v.ModifyTime = x.index, x.time; v.CreateIndex == 0 {
+		v.CreateIndex, v.CreateTime = x.index, x.time
+	}
+	x.Put(&v)
+}
+
+// DeleteVolume forgets a volume, if it exists. With Begin it only closes the volume to new
+// claims, so that its node can remove the data. Fails with conflict while it is claimed. No value.
+type DeleteVolume struct {
+	ID    string
+	Begin bool
+}
+
+// Kind is KindDeleteVolume.
+func (*DeleteVolume) Kind() Kind { return KindDeleteVolume }
+
+func (c *DeleteVolume) apply(x *tx) (result, error) {
+	v := x.Volume(c.ID)
+	if v == nil {
+		return nil, nil
+	}
+	for a := range x.Claimants(v) {
+		return nil, model.Errorf(model.CodeConflict, "volume %q is in use by allocation %s %.8s on node %s: stop job %q first", v.Name, a.Name, a.ID, a.NodeName, a.JobID)
+	}
+	if closed := *v; c.Begin {
+		closed.State = model.VolumeUnavailable
+		x.putVolume(closed)
+	} else {
+		x.Delete(v)
+	}
+	return nil, nil
+}
+
+// claimant is the instance of a placement that asks for volumes, else nil.
+func (p *planApply) claimant(g *model.PlanGroup, pl *model.Placement) *claims.Instance {
+	job := p.plan.JobVersionFor(p.job, g, pl, p.Alloc)
+	group := job.Group(g.TaskGroup)
+	requests := group.VolumeRequests()
+	if len(requests) == 0 || p.FeatureLevel() < feature.Volumes {
+		return nil
+	}
+	if p.volumes == nil {
+		p.volumes = claims.New(p.tx)
+		for _, s := range p.plan.Stops {
+			if s != nil && !s.KeepDesired {
+				p.volumes.Free(s.ID, true)
+			}
+		}
+	}
+	return &claims.Instance{Job: job, Group: group, Index: pl.Index, Requests: requests}
+}
+
+// volumeFault repeats the verifier's check, which does not see the claims of plans on their way.
+func (p *planApply) volumeFault(g *model.PlanGroup, pl *model.Placement, n *model.Node) string {
+	if in := p.claimant(g, pl); in != nil {
+		return p.volumes.Refusal(in, n)
+	}
+	return ""
+}
+
+// claim gives a placement its volumes, and records those that it makes or keeps.
+func (p *planApply) claim(g *model.PlanGroup, pl *model.Placement, n *model.Node) []*model.VolumeClaim {
+	in := p.claimant(g, pl)
+	if in == nil {
+		return nil
+	}
+	held, records := p.volumes.Book(in, n, pl.ID)
+	for _, v := range records {
+		p.putVolume(*v)
+	}
+	return held
+}
+
+// maxDiskSources bounds Allocation.DiskFrom.
+const maxDiskSources = 16
+
+// diskSources are the allocations that may have a new one's sticky disk, newest first.
+// A predecessor that never started may not have taken the disk over.
+func (p *planApply) diskSources(a *model.Allocation) []*model.DiskSource {
+	g := a.Job.Group(a.TaskGroup)
+	if !g.KeepsDisk() {
+		return nil
+	}
+	prev := p.Alloc(a.PreviousAllocation)
+	if prev == nil && g.Stateful != nil {
+		for o := range p.AllocsByJob(a.Namespace, a.JobID) {
+			if o.Name == a.Name && o.Terminal() && (prev == nil || o.CreateIndex > prev.CreateIndex) {
+				prev = o
+			}
+		}
+	}
+	if prev == nil {
+		return nil
+	}
+	out := []*model.DiskSource{{AllocID: prev.ID, NodeID: prev.NodeID, NodeName: prev.NodeName}}
+	for _, t := range prev.TaskStates {
+		if t != nil && !t.StartedAt.IsZero() {
+			return out
+		}
+	}
+	return append(out, prev.DiskFrom[max(0, len(prev.DiskFrom)-maxDiskSources+1):]...)
+}

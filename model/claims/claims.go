@@ -1,0 +1,308 @@
+// Package claims decides which volumes an instance gets on a node. The scheduler, the
+// verifier and apply ask the same Ledger.
+//
+// Invariants:
+//
+//   - A claim is part of its allocation, and counts until that is Terminal. The node
+//     starts the next writer after the last one has ended.
+//   - A volume is made on first use only while none of its name is known. Records outlive
+//     jobs and nodes, so that no instance starts empty elsewhere.
+//
+// Example:
+//
+//	ledger, in := claims.New(snapshot), claims.Of(job, group)
+//	if ledger.Refusal(&in, node) == "" {
+//		held, records := ledger.Book(&in, node, allocID)
+//	}
+package claims
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"iter"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// State is what a ledger reads.
+type State interface {
+	VolumesNamed(namespace, name string) []*model.HostVolume
+	// NodesOffering lists the nodes that have a static volume of this name.
+	NodesOffering(name string) []*model.Node
+	Node(id string) *model.Node
+	AllocsByNode(id string) iter.Seq[*model.Allocation]
+}
+
+// Instance is one instance of a group, with the volumes that it asks for.
+type Instance struct {
+	Job      *model.Job
+	Group    *model.TaskGroup
+	Index    int
+	Requests []*model.VolumeRequest
+}
+
+// Of is the first instance of a group.
+func Of(job *model.Job, g *model.TaskGroup) Instance {
+	return Instance{Job: job, Group: g, Requests: g.VolumeRequests()}
+}
+
+// name is the same for all launches of a job, so that they keep one volume.
+func (in *Instance) name() string {
+	return model.AllocName(cmp.Or(in.Job.ParentID, in.Job.ID), in.Group.Name, in.Index)
+}
+
+// keeps tells whether the instance comes back to the volume that it had first.
+func (in *Instance) keeps(r *model.VolumeRequest) bool {
+	return !in.Job.OnEveryNode() && (r.Sticky || r.Create && r.PerAlloc || in.Group.Stateful != nil && !r.ReadOnly)
+}
+
+// Varies tells whether the next instance of the group may fit other nodes than this one.
+func (in *Instance) Varies() bool {
+	return slices.ContainsFunc(in.Requests, func(r *model.VolumeRequest) bool { return r.PerAlloc || r.Create || in.keeps(r) })
+}
+
+// Ledger is the state with what one decision on one job has booked and freed.
+type Ledger struct {
+	state  State
+	known  map[string]*namesakes
+	freed  map[string]bool
+	booked map[string][]*model.Allocation // by node
+}
+
+// namesakes are the volumes of one name. Static ones without a record have no ID.
+type namesakes struct {
+	byNode map[string]*model.HostVolume
+	kept   map[string]string // instance → node
+	first  string            // a node to name in a refusal
+}
+
+func (s *namesakes) put(v *model.HostVolume) {
+	s.byNode[v.NodeID], s.first = v, cmp.Or(s.first, v.NodeID)
+	for _, name := range v.KeptBy {
+		s.kept[name] = v.NodeID
+	}
+}
+
+// New makes a ledger without bookings.
+func New(s State) *Ledger {
+	return &Ledger{state: s, known: map[string]*namesakes{}, freed: map[string]bool{}, booked: map[string][]*model.Allocation{}}
+}
+
+// Clone is a ledger that books on its own. That of nil is nil.
+func (l *Ledger) Clone() *Ledger {
+	if l == nil {
+		return nil
+	}
+	c := &Ledger{state: l.state, known: map[string]*namesakes{}, freed: maps.Clone(l.freed), booked: maps.Clone(l.booked)}
+	for name, s := range l.known {
+		c.known[name] = &namesakes{maps.Clone(s.byNode), maps.Clone(s.kept), s.first}
+	}
+	return c
+}
+
+// Free says whether the decision stops an allocation.
+func (l *Ledger) Free(allocID string, freed bool) { l.freed[allocID] = freed }
+
+func (l *Ledger) named(namespace, name string) *namesakes {
+	s := l.known[name]
+	if s != nil {
+		return s
+	}
+	s = &namesakes{byNode: map[string]*model.HostVolume{}, kept: map[string]string{}}
+	for _, n := range l.state.NodesOffering(name) {
+		v := record(namespace, name, n)
+		v.Static, v.HostPath = true, n.HostVolumes[name].Path
+		s.put(v)
+	}
+	for _, v := range l.state.VolumesNamed(namespace, name) {
+		s.put(v)
+	}
+	l.known[name] = s
+	return s
+}
+
+func record(namespace, name string, n *model.Node) *model.HostVolume {
+	return &model.HostVolume{Namespace: namespace, Name: name, NodeID: n.ID, NodeName: n.Name, NodePool: n.NodePool, State: model.VolumeReady}
+}
+
+const needs = " needs volume "
+
+// IsRefusal tells whether a reason came from Refusal.
+func IsRefusal(reason string) bool { return strings.Contains(reason, "]"+needs) }
+
+// Refusal tells why an instance cannot have its volumes on a node; "" when it can.
+func (l *Ledger) Refusal(in *Instance, n *model.Node) string {
+	for _, r := range in.Requests {
+		if why := l.obstacle(in, r, n); why != "" {
+			return in.name() + needs + r.SourceFor(in.Index) + ", which " + why
+		}
+	}
+	return ""
+}
+
+// predates tells that a node's agent treats a container's named volume as a directory of the task.
+func predates(n *model.Node, r *model.VolumeRequest) bool {
+	return r.Name == "" && n.Attributes[model.AttrVolumesDir] == ""
+}
+
+func (l *Ledger) obstacle(in *Instance, r *model.VolumeRequest, n *model.Node) string {
+	all := l.named(in.Job.Namespace, r.SourceFor(in.Index))
+	v := all.byNode[n.ID]
+	if own := all.own(in, r); own != nil && own != v {
+		return "it keeps on " + l.where(own)
+	}
+	switch {
+	case v != nil:
+		return l.unusable(in, r, v, n)
+	case r.Create && (len(all.byNode) == 0 || in.Job.OnEveryNode()):
+		return ""
+	case len(all.byNode) == 0:
+		return "does not exist"
+	case len(all.byNode) > 1:
+		return "is on other nodes, such as " + l.where(all.byNode[all.first])
+	}
+	return "is on " + l.where(all.byNode[all.first])
+}
+
+// own is the volume that an instance is tied to, or nil.
+func (s *namesakes) own(in *Instance, r *model.VolumeRequest) *model.HostVolume {
+	if !in.keeps(r) {
+		return nil
+	}
+	return s.byNode[s.kept[in.name()]]
+}
+
+// where names a volume's node, and why that takes no work.
+func (l *Ledger) where(v *model.HostVolume) string {
+	switch n := l.state.Node(v.NodeID); {
+	case n == nil:
+		return "node " + v.NodeName + " (gone)"
+	case n.Status != model.NodeStatusReady:
+		return "node " + n.Name + " (" + n.Status + ")"
+	case !n.Ready():
+		return "node " + n.Name + " (draining or ineligible)"
+	default:
+		return "node " + n.Name
+	}
+}
+
+// unusable tells why an instance cannot have a volume on the volume's own node.
+func (l *Ledger) unusable(in *Instance, r *model.VolumeRequest, v *model.HostVolume, n *model.Node) string {
+	c, static := claim(r, v, n), n.HostVolumes[v.Name]
+	switch {
+	case predates(n, r) && v.ID != "":
+		return "needs a newer agent on node " + n.Name
+	case v.State != model.VolumeReady:
+		return "is being deleted on node " + n.Name
+	case v.Static && static == nil:
+		return "is no longer in the configuration of node " + n.Name
+	case r.AccessMode != "" && !allows(v, r.AccessMode):
+		return "has no capability " + r.AccessMode + " on node " + n.Name
+	case c.ReadOnly:
+		return ""
+	case v.Static && static.ReadOnly, !allows(v, model.AccessWriter, model.AccessSingleWriter, model.AccessMultiWriter):
+		return "is read-only on node " + n.Name
+	}
+	if a := l.rival(in, c, n.ID); a != nil {
+		return "is taken by " + strings.TrimSpace(fmt.Sprintf("allocation %s %.8s", a.Name, a.ID)) + " on node " + n.Name
+	}
+	if c.Exclusive && in.keeps(r) && !slices.Contains(v.KeptBy, in.name()) {
+		group := in.name()[:strings.LastIndexByte(in.name(), '[')+1]
+		if i := slices.IndexFunc(v.KeptBy, func(other string) bool { return strings.HasPrefix(other, group) }); i >= 0 {
+			return "is kept for " + v.KeptBy[i] + " on node " + n.Name
+		}
+	}
+	return ""
+}
+
+// rival is an allocation whose claim excludes c, or nil.
+func (l *Ledger) rival(in *Instance, c *model.VolumeClaim, nodeID string) *model.Allocation {
+	for _, a := range slices.AppendSeq(slices.Clone(l.booked[nodeID]), l.state.AllocsByNode(nodeID)) {
+		// A system job has one instance on a node, and that node stays its target.
+		itself := in.Job.OnEveryNode() && a.Namespace == in.Job.Namespace && a.JobID == in.Job.ID && a.TaskGroup == in.Group.Name
+		if !itself && !a.Terminal() && slices.ContainsFunc(a.Volumes, c.Excludes) && !l.freed[a.ID] {
+			return a
+		}
+	}
+	return nil
+}
+
+// allows tells whether a volume has one of the access modes. One without capabilities has all.
+func allows(v *model.HostVolume, modes ...string) bool {
+	return len(v.RequestedCapabilities) == 0 ||
+		slices.ContainsFunc(v.RequestedCapabilities, func(c *model.HostVolumeCapability) bool { return slices.Contains(modes, c.AccessMode) })
+}
+
+func claim(r *model.VolumeRequest, v *model.HostVolume, n *model.Node) *model.VolumeClaim {
+	c := &model.VolumeClaim{
+		Request: r.Name, Name: v.Name, ID: v.ID, HostPath: v.HostPath, Make: v.OnFirstUse, Seed: r.Create && v.PluginID != "",
+		ReadOnly:  r.ReadOnly || r.AccessMode == model.AccessReader,
+		Exclusive: r.AccessMode == model.AccessSingleWriter || !allows(v, model.AccessWriter, model.AccessMultiWriter),
+	}
+	if static := n.HostVolumes[v.Name]; v.Static && static != nil {
+		c.ID, c.HostPath = "", path.Clean(static.Path)
+	}
+	return c
+}
+
+// Book gives an instance its volumes on a node that has no Refusal. It returns the claims,
+// and the records that are new or changed. The ids of new ones follow from seed.
+func (l *Ledger) Book(in *Instance, n *model.Node, seed string) (held []*model.VolumeClaim, records []*model.HostVolume) {
+	for _, r := range in.Requests {
+		if predates(n, r) {
+			continue
+		}
+		name := r.SourceFor(in.Index)
+		all := l.named(in.Job.Namespace, name)
+		v := *cmp.Or(all.byNode[n.ID], record(in.Job.Namespace, name, n))
+		ties := in.keeps(r) && all.own(in, r) == nil
+		if ties {
+			v.KeptBy = append(slices.Clip(v.KeptBy), in.name())
+		}
+		if ties || r.Create && v.ID == "" {
+			sum := sha256.Sum256([]byte(seed + "/" + name))
+			v.ID = cmp.Or(v.ID, fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16]))
+			if v.HostPath == "" {
+				v.PluginID, v.OnFirstUse, v.HostPath = model.VolumePlugin, true, path.Join(n.Attributes[model.AttrVolumesDir], v.ID, "data")
+			}
+			all.put(&v)
+			records = append(records, &v)
+		}
+		held = append(held, claim(r, &v, n))
+	}
+	l.booked[n.ID] = append(slices.Clip(l.booked[n.ID]), &model.Allocation{
+		Name: in.name(), Namespace: in.Job.Namespace, JobID: in.Job.ID, TaskGroup: in.Group.Name, Volumes: held,
+	})
+	return held, records
+}
+
+// Remedies say what to do about the volumes of an instance that found no node. They are
+// empty when a new node would do as well.
+func (l *Ledger) Remedies(in *Instance) (out []string) {
+	for _, r := range in.Requests {
+		name := r.SourceFor(in.Index)
+		all := l.named(in.Job.Namespace, name)
+		v := cmp.Or(all.own(in, r), all.byNode[all.first])
+		if r.Create && (v == nil || in.Job.OnEveryNode()) {
+			continue
+		}
+		if v == nil {
+			out = append(out, fmt.Sprintf("make the volume (steppe volume create '%s'), or write create = true in its block", name))
+			continue
+		}
+		what := "it can run only where the volume is"
+		switch n := l.state.Node(v.NodeID); {
+		case (n == nil || n.Status == model.NodeStatusDown) && v.ID != "":
+			what = fmt.Sprintf("bring the node back, or give the data up with steppe volume delete -force %.8s", v.ID)
+		case n != nil && l.rival(in, claim(r, v, n), n.ID) != nil:
+			what = "stop its present writer, mount it read-only, or give each instance its own with per_alloc"
+		}
+		out = append(out, in.name()+needs+name+" on "+l.where(v)+": "+what)
+	}
+	return out
+}

@@ -1,0 +1,88 @@
+package rules
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// volumes checks a group's volume blocks and their mounts.
+func (c *checker) volumes(p model.Path, g *model.TaskGroup) {
+	for _, v := range g.VolumeRequests() {
+		if g.Volumes[v.Name] != nil {
+			c.volume(p.Label("volume", v.Name), g, v)
+		}
+	}
+	for _, t := range g.Tasks {
+		seen := map[string]bool{}
+		for i, m := range t.VolumeMounts {
+			if m == nil {
+				continue
+			}
+			at, to := p.Label("task", t.Name).Index("volume_mount", i), path.Clean("/"+m.Destination)
+			if g.Volumes[m.Volume] == nil {
+				c.add(at.Attr("volume"), fmt.Sprintf("group %q has no volume %q", g.Name, m.Volume), "name the label of one of its volume blocks")
+			}
+			switch {
+			case to == "/" || strings.HasPrefix(path.Clean(m.Destination)+"/", "../"):
+				c.add(at.Attr("destination"), "must be a directory inside the task", `such as "/data"`)
+			case seen[to]:
+				c.add(at.Attr("destination"), "two volumes are mounted at "+to, "")
+			}
+			seen[to] = true
+			c.oneOf(at.Attr("propagation_mode"), cmp.Or(m.PropagationMode, "private"), "private", "host-to-task", "bidirectional")
+		}
+	}
+}
+
+func (c *checker) volume(p model.Path, g *model.TaskGroup, v *model.VolumeRequest) {
+	if v.Type == "csi" {
+		c.add(p.Attr("type"), `type = "csi" is not supported by this version`,
+			`write type = "host" and create = true; for a share, mount it on the nodes and offer it as a host_volume`)
+		return
+	}
+	c.oneOf(p.Attr("type"), cmp.Or(v.Type, "host"), "host")
+	c.oneOf(p.Attr("access_mode"), cmp.Or(v.AccessMode, model.AccessWriter), model.AccessModes...)
+	c.oneOf(p.Attr("attachment_mode"), cmp.Or(v.AttachmentMode, model.AttachFileSystem), model.AttachFileSystem)
+	switch {
+	case v.Name == "":
+		c.add(p, "a volume needs a label", "")
+	case v.Source == "":
+		c.add(p, "a volume needs a source", `source = "NAME"; with create = true it is made on first use`)
+	case v.Create && !model.IsVolumeName(v.SourceFor(0)):
+		c.add(p.Attr("source"), fmt.Sprintf("%q is not a name for a volume", v.Source), model.VolumeNameRule)
+	}
+	if v.MountOptions != nil {
+		c.add(p.Attr("mount_options"), "a host volume has no mount options", "delete the block")
+	}
+	if v.PerAlloc && c.job.OnEveryNode() {
+		c.add(p.Attr("per_alloc"), "a "+c.job.Type+" job has one volume on each node", "delete it")
+	}
+	single := v.AccessMode == model.AccessSingleWriter && !v.ReadOnly
+	if g.Update != nil && g.Update.Canary > 0 && (v.PerAlloc || single && (v.Create || v.Sticky)) {
+		c.add(p, "a canary would use the volume of the instance that it runs beside", "canary = 0")
+	}
+}
+
+// weakVolumes tells of volumes that protect data less than they seem to.
+func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
+	several := g.Count > 1 || g.Update != nil && g.Update.Canary > 0
+	for _, v := range g.VolumeRequests() {
+		if several && v.Create && !v.PerAlloc && !v.ReadOnly && v.AccessMode != model.AccessMultiWriter {
+			c.add(p, fmt.Sprintf("all instances of group %q share volume %q, and run on its node", g.Name, v.Source), "a volume block with per_alloc = true gives each its own")
+		}
+	}
+	for _, t := range g.Tasks {
+		for _, m := range t.VolumeMounts {
+			if m == nil || t.Driver != "raw_exec" {
+				continue
+			}
+			if v := g.Volumes[m.Volume]; v != nil && (m.ReadOnly || v.ReadOnly || v.AccessMode == model.AccessReader) {
+				c.add(p.Label("task", t.Name), fmt.Sprintf("raw_exec cannot keep task %q from writing to volume %q", t.Name, m.Volume), "exec and containers can")
+			}
+		}
+	}
+}

@@ -1,0 +1,198 @@
+package model
+
+import (
+	"cmp"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Access modes of volumes. Only AccessSingleWriter keeps other writers out.
+const (
+	AccessReader       = "single-node-reader-only"
+	AccessWriter       = "single-node-writer"
+	AccessSingleWriter = "single-node-single-writer"
+	AccessMultiWriter  = "single-node-multi-writer"
+)
+
+// AccessModes lists the access modes.
+var AccessModes = []string{AccessReader, AccessWriter, AccessSingleWriter, AccessMultiWriter}
+
+// States of a volume. An unavailable one is being deleted, or its node is down.
+const (
+	VolumeReady       = "ready"
+	VolumeUnavailable = "unavailable"
+)
+
+const (
+	// VolumePlugin is the PluginID of the volumes whose directories Steppe makes and removes.
+	VolumePlugin = "mkdir"
+	// AttachFileSystem is the only attachment mode.
+	AttachFileSystem = "file-system"
+	// AttrVolumesDir is where a node makes volumes. Agents without volumes have none.
+	AttrVolumesDir = "unique.storage.volumes_dir"
+)
+
+// HostVolume is a directory of one node that outlives allocations. Its name is unique
+// within namespace and node. Times are unix nanoseconds.
+type HostVolume struct {
+	Namespace                 string
+	ID                        string
+	Name                      string
+	PluginID                  string // "" for a registered or static path
+	NodePool                  string
+	NodeID                    string
+	NodeName                  string
+	Constraints               []*Constraint `json:",omitempty"`
+	RequestedCapacityMinBytes int64
+	RequestedCapacityMaxBytes int64
+	CapacityBytes             int64
+	RequestedCapabilities     []*HostVolumeCapability
+	Parameters                map[string]string `json:",omitempty"`
+	HostPath                  string
+	State                     string
+	// Static marks the record that ties jobs to a volume of an agent's configuration.
+	Static bool `json:",omitempty"`
+	// OnFirstUse marks a volume whose directory the first allocation makes.
+	OnFirstUse bool `json:",omitempty"`
+	// KeptBy names the sticky and stateful instances that come back to this volume.
+	KeptBy      []string `json:",omitempty"`
+	CreateIndex uint64
+	CreateTime  int64
+	ModifyIndex uint64
+	ModifyTime  int64
+	// Allocations claim the volume. Only answers have them.
+	Allocations []*AllocListStub `json:",omitempty"`
+}
+
+// HostVolumeCapability is one way in which a volume may be used.
+type HostVolumeCapability struct{ AttachmentMode, AccessMode string }
+
+// VolumeClaim is an allocation's use of a volume of its node.
+type VolumeClaim struct {
+	Request   string // the label of the volume block; "" for a named volume of a container
+	Name      string
+	ID        string // "" for a static volume
+	HostPath  string
+	ReadOnly  bool
+	Exclusive bool // no other allocation writes
+	Make      bool // the node makes the directory if it is missing
+	Seed      bool // an empty volume gets the image's files
+}
+
+// BothWrite tells whether two claims on one node write to the same volume.
+func (c *VolumeClaim) BothWrite(o *VolumeClaim) bool {
+	return !c.ReadOnly && !o.ReadOnly && c.HostPath == o.HostPath
+}
+
+// Excludes tells whether two claims on one node cannot be held together.
+func (c *VolumeClaim) Excludes(o *VolumeClaim) bool {
+	return c.BothWrite(o) && (c.Exclusive || o.Exclusive)
+}
+
+// DiskSource is an earlier allocation that may have the sticky disk of an instance.
+type DiskSource struct{ AllocID, NodeID, NodeName string }
+
+// KeepsDisk tells whether a replacement gets its predecessor's files. Migrate implies sticky.
+func (g *TaskGroup) KeepsDisk() bool {
+	return g != nil && g.EphemeralDisk != nil && (g.EphemeralDisk.Sticky || g.EphemeralDisk.Migrate)
+}
+
+// asksVolumes leaves out the named volumes of containers, which older servers accept too.
+func asksVolumes(g *TaskGroup) bool { return g != nil && len(g.Volumes) > 0 || g.KeepsDisk() }
+
+// SourceFor is the name of the volume that the instance of an index gets.
+func (r *VolumeRequest) SourceFor(index int) string {
+	if r.PerAlloc {
+		return r.Source + "[" + strconv.Itoa(index) + "]"
+	}
+	return r.Source
+}
+
+var volumeName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*(\[[0-9]+\])?$`)
+
+// VolumeNameRule says in words what IsVolumeName checks.
+const VolumeNameRule = "up to 128 letters, digits and _ . -, beginning with a letter or digit"
+
+// IsVolumeName tells whether a volume can be made under a name.
+func IsVolumeName(name string) bool { return len(name) <= 128 && volumeName.MatchString(name) }
+
+// VolumeRequests are the group's volume blocks by label, and then the named volumes of its
+// containers, which have no Name.
+func (g *TaskGroup) VolumeRequests() []*VolumeRequest {
+	if g == nil {
+		return nil
+	}
+	var out []*VolumeRequest
+	if len(g.Volumes) > 0 {
+		for _, label := range slices.Sorted(maps.Keys(g.Volumes)) {
+			if v := g.Volumes[label]; v != nil {
+				r := *v
+				r.Name = label
+				out = append(out, &r)
+			}
+		}
+	}
+	for _, t := range g.Tasks {
+		for _, r := range t.NamedVolumes() {
+			if i := slices.IndexFunc(out, func(o *VolumeRequest) bool { return o.Name == "" && o.Source == r.Source }); i >= 0 {
+				out[i].ReadOnly = out[i].ReadOnly && r.ReadOnly
+			} else {
+				out = append(out, r)
+			}
+		}
+	}
+	return out
+}
+
+// NamedVolumes are the volumes that a container's config names as Docker does.
+func (t *Task) NamedVolumes() []*VolumeRequest {
+	if t == nil || t.Driver != "docker" && t.Driver != "podman" && t.Driver != "container" {
+		return nil
+	}
+	var out []*VolumeRequest
+	for _, text := range configItems[string](t.Config["volumes"]) {
+		if parts := strings.Split(text, ":"); len(parts) > 1 && IsVolumeName(parts[0]) && !t.hasFile(parts[0]) {
+			readOnly := len(parts) > 2 && slices.Contains(strings.Split(parts[2], ","), "ro")
+			out = append(out, &VolumeRequest{Source: parts[0], ReadOnly: readOnly, Create: true})
+		}
+	}
+	for _, key := range []string{"mount", "mounts"} {
+		for _, m := range configItems[map[string]any](t.Config[key]) {
+			kind, _ := m["type"].(string)
+			if source, _ := m["source"].(string); cmp.Or(kind, "volume") == "volume" && IsVolumeName(source) {
+				out = append(out, &VolumeRequest{Source: source, ReadOnly: m["readonly"] == true, Create: true})
+			}
+		}
+	}
+	return out
+}
+
+// hasFile tells whether the task is given a file or directory of this name.
+func (t *Task) hasFile(name string) bool {
+	below := func(destination string) bool { return strings.HasPrefix(path.Clean("/"+destination)+"/", "/"+name+"/") }
+	return slices.Contains([]string{"alloc", "local", "secrets", "private", "tmp"}, name) ||
+		slices.ContainsFunc(t.Templates, func(f *Template) bool { return f != nil && below(f.DestPath) }) ||
+		slices.ContainsFunc(t.Artifacts, func(f *TaskArtifact) bool { return f != nil && below(f.RelativeDest) })
+}
+
+// configItems reads a list of a driver's config in the shapes that HCL, JSON and the log give it.
+func configItems[T any](value any) (out []T) {
+	switch v := value.(type) {
+	case T:
+		return []T{v}
+	case []T:
+		return v
+	case []any:
+		for _, item := range v {
+			out = append(out, configItems[T](item)...)
+		}
+	}
+	return out
+}
+
+// OnEveryNode tells whether the job is of type system or sysbatch.
+func (j *Job) OnEveryNode() bool { return j.Type == JobTypeSystem || j.Type == JobTypeSysbatch }

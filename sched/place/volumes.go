@@ -1,0 +1,98 @@
+package place
+
+import (
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
+)
+
+// anyIndex is the index of an ask that stands for the first instance that is missing.
+const anyIndex = -1
+
+// SetVolumes gives the fleet the state of its index. Without one, volumes keep no node out.
+func (f *Fleet) SetVolumes(s claims.State) { f.volumes = s }
+
+// HasVolumes tells whether the group asks for volumes.
+func (a *Ask) HasVolumes() bool { return len(a.volumes.Requests) > 0 }
+
+// ForIndex is the ask of one instance.
+func (a *Ask) ForIndex(index int) *Ask {
+	if !a.HasVolumes() {
+		return a
+	}
+	next := *a
+	next.volumes.Index = index
+	return &next
+}
+
+// ledger is made on first use, so that jobs without volumes pay nothing. It may be nil.
+func (b *Board) ledger() *claims.Ledger {
+	if b.claims == nil && b.fleet.volumes != nil {
+		b.claims = claims.New(b.fleet.volumes)
+	}
+	return b.claims
+}
+
+// indexed resolves anyIndex.
+func (b *Board) indexed(a *Ask) *Ask {
+	if !a.HasVolumes() || a.volumes.Index != anyIndex {
+		return a
+	}
+	for i := range a.Group.Count {
+		if !b.claimants[model.AllocName(a.Job.ID, a.Group.Name, i)] {
+			return a.ForIndex(i)
+		}
+	}
+	return a.ForIndex(0)
+}
+
+func (b *Board) addClaimant(name string) {
+	if b.claimants == nil {
+		b.claimants = map[string]bool{}
+	}
+	b.claimants[name] = true
+}
+
+func (b *Board) lacksVolume(a *Ask, n *model.Node) string {
+	if !a.HasVolumes() || b.ledger() == nil {
+		return ""
+	}
+	return b.claims.Refusal(&a.volumes, n)
+}
+
+func (b *Board) claim(a *Ask, n *model.Node) {
+	if a.HasVolumes() && b.ledger() != nil {
+		b.claims.Book(&a.volumes, n, "")
+		b.addClaimant(model.AllocName(a.Job.ID, a.Group.Name, a.volumes.Index))
+	}
+}
+
+// Claim books an instance's volumes on a node that Admits it, or tells why it cannot.
+func (k *Checker) Claim(nodeID string, index int) string {
+	if !k.ask.HasVolumes() {
+		return ""
+	}
+	a, n := k.ask.ForIndex(index), k.board.Node(nodeID)
+	why := k.board.lacksVolume(a, n)
+	if why == "" {
+		k.board.claim(a, n)
+	}
+	return why
+}
+
+// For turns the selector to the instance of an index. It tells whether the candidates were
+// collected anew, as they are where each instance's volumes may lie elsewhere.
+func (s *Selector) For(index int) bool {
+	if s.ask = s.ask.ForIndex(index); !s.ask.volumes.Varies() {
+		return false
+	}
+	s.fill()
+	return true
+}
+
+// VolumeRemedies say what to do about the volumes that tie an ask to nodes.
+func (b *Board) VolumeRemedies(a *Ask) []string {
+	if !a.HasVolumes() || b.ledger() == nil {
+		return nil
+	}
+	return b.claims.Remedies(&b.indexed(a).volumes)
+}
