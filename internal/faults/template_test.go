@@ -121,9 +121,12 @@ func TestTemplates(t *testing.T) {
 		t.Errorf("%d files of %d tasks have the password", n, len(jobs))
 	}
 	a.AwaitGone(append(jobs, "crash", "script")...)
-	if n := passwordFiles(t, a.DataDir); n != 0 {
-		t.Errorf("%d files have the password after the end", n)
-	}
+	s.Await("the secrets are gone", Patience, func() error {
+		if left, _ := filepath.Glob(a.DataDir + "/alloc/*/t/secrets/*"); len(left) > 0 {
+			return fmt.Errorf("left: %v", left)
+		}
+		return nil
+	})
 }
 
 // passwordFiles counts the files in secrets directories that have the password, and allows no others.

@@ -124,6 +124,9 @@ func (s *Set) restart(ctx context.Context, b *hook.Build, a Actor) bool {
 	}
 	brief, cancel := context.WithTimeout(ctx, patience) // others wait for the turn
 	defer cancel()
+	if s.peers {
+		sleep(brief, patience/4) // the turn may come before the news that its last holder is back
+	}
 	if len(s.wake) > 0 {
 		s.refresh(brief, b)
 	}

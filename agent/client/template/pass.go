@@ -28,9 +28,7 @@ type query struct {
 	Handle
 	value *msg.WatchValue // as the current pass sees it
 	used  bool
-	// own are the allocation's own instances. They stay while it restarts, or else a task that
-	// lists its own service would restart for ever.
-	own map[string]*model.ServiceRegistration
+	kept  map[string]*kept // instances of the group's own services
 }
 
 // pass is one rendering of all templates. It is their render.Source.
@@ -42,6 +40,7 @@ type pass struct {
 	err        error
 	pending    bool // a query has no answer yet
 	unanswered bool // the same, for the current template
+	restarts   bool // the current template restarts the task
 }
 
 type output struct {
@@ -102,6 +101,7 @@ func (p *pass) one(index int, t *model.Template, force bool) error {
 	} else if err != nil {
 		return err
 	}
+	p.restarts = t.ChangeMode == "restart"
 	in := render.Input{Source: p, Now: f.Now, Strict: t.ErrMissingKey}
 	if p.unanswered = false; f.Sum != "" && !force {
 		if r, err := f.parsed.Render(in); err == nil && len(r.Missing) == 0 && sum(r.Text) == f.Sum {
@@ -160,7 +160,7 @@ func (p *pass) ask(key msg.WatchQuery) (*query, error) {
 		p.polls = true // the end of this pass may close some
 		return nil, fmt.Errorf("a task watches at most %d values", maxQueries)
 	default:
-		q = &query{own: map[string]*model.ServiceRegistration{}, Handle: p.Watch(key, func() {
+		q = &query{kept: map[string]*kept{}, Handle: p.Watch(key, func() {
 			select {
 			case wake <- struct{}{}:
 			default:
@@ -207,21 +207,54 @@ func (p *pass) Instances(service string) (out []*model.ServiceRegistration, err 
 		return nil, err
 	}
 	for _, shared := range q.value.Instances {
-		r, id, own := *shared, shared.ID, shared.AllocID == p.b.Alloc.ID
+		r := *shared
 		if addr, err := netip.ParseAddr(r.Address); err == nil && addr.IsLoopback() && p.b.Given != nil {
 			r.Address = cmp.Or(p.b.Given.Host, r.Address) // the machine's loopback is not the task's
 		}
 		if service == "" {
-			id, own = r.ServiceName, p.offers(r.ServiceName)
+			r.ID, r.AllocID, r.Status = r.ServiceName, "", model.CheckPassing
 		}
-		if !own {
-			out = append(out, &r)
-		} else if q.own[id] == nil || r.Ready() || service == "" {
-			q.own[id] = &r
+		out = append(out, &r)
+	}
+	if p.restarts {
+		out = p.steady(q, out)
+	}
+	return out, nil
+}
+
+// linger is how long a peer that has gone still counts as it was.
+const linger = 30 * time.Second
+
+type kept struct {
+	*model.ServiceRegistration
+	until time.Time // zero while it is there
+}
+
+// steady hides the restarts of the group's own instances. Otherwise tasks that list each other
+// would restart each other for ever.
+func (p *pass) steady(q *query, all []*model.ServiceRegistration) (out []*model.ServiceRegistration) {
+	there := map[string]bool{}
+	for _, r := range all {
+		if k := q.kept[r.ID]; r.AllocID != p.b.Alloc.ID && !p.offers(r.ServiceName) {
+			out = append(out, r)
+		} else if k == nil || r.Ready() || !k.Ready() || k.over() {
+			q.kept[r.ID], there[r.ID] = &kept{ServiceRegistration: r}, true
 		}
 	}
-	return slices.AppendSeq(out, maps.Values(q.own)), nil
+	for id, k := range q.kept {
+		if k.over() {
+			delete(q.kept, id)
+			continue
+		}
+		if !there[id] && k.AllocID != p.b.Alloc.ID {
+			k.until, p.polls = cmp.Or(k.until, time.Now().Add(linger)), true
+		}
+		out, p.peers = append(out, k.ServiceRegistration), true
+	}
+	return out
 }
+
+func (k *kept) over() bool { return !k.until.IsZero() && time.Now().After(k.until) }
 
 // offers tells whether the task's group has a service of this name.
 func (p *pass) offers(name string) bool {

@@ -76,6 +76,7 @@ type Set struct {
 	handles map[msg.WatchQuery]*query
 	told    string
 	polls   bool
+	peers   bool // a template lists the group's own instances
 }
 
 // given is what other goroutines read.

@@ -185,16 +185,19 @@ func TestStartWithoutServers(t *testing.T) {
 	}, env)
 }
 
-func TestOwnServiceStays(t *testing.T) {
+func TestPeersDoNotRestartEachOther(t *testing.T) {
 	with(t, func(r *rig) {
+		r.b.Group.Services = []*model.Service{{Name: "s"}}
 		r.start(false)
-		own := &msg.WatchValue{Instances: []*model.ServiceRegistration{{ID: "x", AllocID: "id", Status: model.CheckPassing}}}
+		own := &msg.WatchValue{Instances: []*model.ServiceRegistration{{ID: "x", AllocID: "id", Status: model.CheckPassing}, {ID: "y", ServiceName: "s", Status: model.CheckPassing}}}
 		r.answer(own)
-		r.expect("restart", "x")
+		r.expect("restart", "xy")
 		r.answer(&msg.WatchValue{})
 		r.start(true)
 		r.answer(own)
-		r.expect("", "x")
+		r.expect("", "xy")
+		r.answer(&msg.WatchValue{})
+		r.expect("restart", "x")
 	}, block("local/f", "restart", `{{range service "s"}}{{.ID}}{{end}}`))
 }
 
