@@ -287,7 +287,18 @@ func (d draw) variable() fsm.Body {
 	return &fsm.PutVariable{Namespace: ns, Path: path, KeyID: key, Data: []byte(d.of("x", "y")), CAS: cas}
 }
 
+func (d draw) volume() fsm.Body {
+	id := d.of("v1", "v2")
+	if d.yes() {
+		return &fsm.DeleteVolume{ID: id, Begin: d.yes()}
+	}
+	return &fsm.PutVolume{Volume: model.HostVolume{ID: id, Namespace: d.of("default", "other"), Name: d.of("a", "b"), NodeID: d.node()}}
+}
+
 func (d draw) config() fsm.Body {
+	if d.count(7) == 7 {
+		return d.volume()
+	}
 	if d.count(7) == 7 {
 		return d.variable()
 	}
@@ -394,6 +405,9 @@ func rowsOf(s *state.Snapshot) map[row]any {
 	rows := map[row]any{}
 	for _, n := range slices.Collect(s.Namespaces(state.Range{})) {
 		rows[row{state.TableNamespaces, n.Name}] = n
+	}
+	for v := range s.Volumes(state.Range{}) {
+		rows[row{state.TableVolumes, v.ID}] = v
 	}
 	for v := range s.Variables(state.Range{}) {
 		rows[row{state.TableVariables, v.Namespace + "/" + v.Path}] = v

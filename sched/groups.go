@@ -75,7 +75,7 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 		if s.For(want.Index) && yield != nil {
 			yield.Forget()
 		}
-		if want.Prefer == "" && want.Previous != nil && (a.Group.KeepsDisk() || a.HasVolumes()) {
+		if want.Prefer == "" && want.Previous != nil && (a.Group.KeepsDisk() || slices.ContainsFunc(want.Previous.Volumes, writes)) {
 			want.Prefer, want.Avoid = want.Previous.NodeID, nil // its data is there, even after a failure
 		}
 		choice, victims := p.next(s, want), []place.Victim(nil)
@@ -107,6 +107,8 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 	p.unplaced(g.Group.Name, a, s.Checker, failures, explain.Remedies)
 	p.keep(g.Group.Name, kept)
 }
+
+func writes(c *model.VolumeClaim) bool { return !c.ReadOnly }
 
 // next is the node that an instance had, where it may still have it; else the best one.
 func (p *process) next(s *place.Selector, want *reconcile.Place) *place.Choice {

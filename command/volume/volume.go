@@ -201,14 +201,12 @@ func rows(o *base.IO, list []*model.HostVolume, verbose bool) (out [][]string) {
 }
 
 type status struct {
-	data    base.DataOptions
-	verbose bool
+	data base.DataOptions
 }
 
 func (s *status) Flags(fs *flag.FlagSet) {
 	s.data.DataFlags(fs)
 	typeFlag(fs)
-	fs.BoolVar(&s.verbose, "verbose", false, "Show full ids.")
 }
 
 func (s *status) list(ctx context.Context, o *base.IO) error {
@@ -222,7 +220,7 @@ func (s *status) list(ctx context.Context, o *base.IO) error {
 	if len(all) == 0 {
 		o.Print("No volumes")
 	} else {
-		o.Table([]string{"ID", "Name", "Node", "Kind", "State"}, rows(o, all, s.verbose))
+		o.Table([]string{"ID", "Name", "Node", "Kind", "State"}, rows(o, all, s.data.Verbose))
 	}
 	return nil
 }
@@ -245,7 +243,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		"Host Path", v.HostPath, "Size", "not limited", "Kept By", base.Dash(strings.Join(v.KeptBy, ", ")))
 	var claims [][]string
 	for _, a := range v.Allocations {
-		claims = append(claims, []string{base.ShortID(a.ID, s.verbose), a.Name, a.DesiredStatus, a.ClientStatus})
+		claims = append(claims, []string{base.ShortID(a.ID, s.data.Verbose), a.Name, a.DesiredStatus, a.ClientStatus})
 	}
 	if len(claims) > 0 {
 		o.Title("Allocations")
