@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"cmp"
-	"encoding/json"
 	"net/http"
 	"strconv"
 
@@ -82,19 +81,6 @@ func (q *request) variableRequest() (*msg.VariableRequest, error) {
 	return r, nil
 }
 
-// exactItems refuses what encoding/json would change silently.
-type exactItems map[string]string
-
-func (e *exactItems) UnmarshalJSON(raw []byte) error {
-	if !textfile.ExactJSON(raw) {
-		return bad("Items holds something that is not UTF-8 text: convert it, or store it as base64")
-	}
-	if json.Unmarshal(raw, (*map[string]string)(e)) != nil {
-		return bad("Items must be an object whose values are strings")
-	}
-	return nil
-}
-
 func (s *Server) putVariable(q *request) (any, error) {
 	noLocks := later("locks on variables are")
 	if p := q.r.URL.Query(); p.Has("lock-acquire") || p.Has("lock-renew") || p.Has("lock-release") {
@@ -102,7 +88,7 @@ func (s *Server) putVariable(q *request) (any, error) {
 	}
 	var body struct {
 		Namespace string
-		Items     exactItems
+		Items     textfile.Strings
 		Lock      *struct{}
 	}
 	r, err := q.variableRequest()

@@ -141,8 +141,11 @@ func ParseSpec(name string, src []byte, format string) (*model.Variable, error) 
 	if format == "json" || format == "" && textfile.IsJSON(src) {
 		return parseJSON(name, src)
 	}
-	if !norm.NFC.IsNormal(src) {
-		return nil, invalid("%s %s: use JSON, or KEY=@FILE", name, notComposed)
+	tokens, _ := hclsyntax.LexConfig(src, name, hcl.InitialPos) // the parser reports faults
+	for _, t := range tokens {
+		if t.Type != hclsyntax.TokenComment && !norm.NFC.IsNormal(t.Bytes) {
+			return nil, invalid("%s:%d %s: use JSON, or KEY=@FILE", name, t.Range.Start.Line, notComposed)
+		}
 	}
 	file, diags := hclsyntax.ParseConfig(src, name, hcl.InitialPos)
 	if diags.HasErrors() {
@@ -165,6 +168,7 @@ func parseJSON(name string, src []byte) (*model.Variable, error) {
 	}
 	var spec struct {
 		model.Variable
+		Items textfile.Strings
 		// Tools such as jq round these to floats.
 		CreateTime, ModifyTime json.Number
 		Lock                   *struct{}
@@ -176,11 +180,10 @@ func parseJSON(name string, src []byte) (*model.Variable, error) {
 		return nil, invalid(`%s: %w; the form is {"Path": "...", "Items": {"KEY": "TEXT"}}`, name, err)
 	case spec.Lock != nil:
 		return nil, invalid("%s: locks on variables are not supported", name)
-	case !textfile.ExactJSON(src):
-		return nil, invalid(`%s has a \u escape that is half a character`, name)
 	case spec.Items == nil:
 		spec.Items = map[string]string{}
 	}
+	spec.Variable.Items = spec.Items
 	return &spec.Variable, nil
 }
 

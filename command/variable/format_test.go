@@ -33,6 +33,8 @@ func TestSpecs(t *testing.T) {
 		`items { a = “x” }`:                         "typographic quote",
 		"items { a = \"e\u0301\" }":                 "combining",
 		`item { a = "x" }`:                          "f:1,1",
+		`{"Items": {"a": null}}`:                    "not a string",
+		"# e\u0301\nitems { a = 1 }":                "a:1",
 		`{"password": "x"}`:                         "the form is",
 		"{\"Items\":\n{\"a\": \"\xe9\"}}":           "not UTF-8",
 		"{\n\"Items\": {}} x":                       "f:2",

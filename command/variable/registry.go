@@ -22,7 +22,7 @@ var loginCommand = &base.Command{
 	Name: "registry login", Synopsis: "Store a registry's login for all nodes", Args: "[REGISTRY]", MaxArgs: 1,
 	Long: "REGISTRY is host[:port] as in the names of images; without it, Docker Hub. The login is stored encrypted, and serves the jobs of all namespaces. A job's own auth block wins. " +
 		"The registry is not asked: try the login with steppe image pull. This needs a management token.",
-	Example: "steppe registry login -u ci registry.example.com\nsteppe registry login -u ci -password-stdin registry.example.com < token.txt",
+	Example: "steppe registry login -u ci registry.example.com\nsteppe registry login -u ci -password-stdin registry.example.com",
 	New:     func() base.Runner { return &login{} },
 }
 
@@ -35,6 +35,7 @@ var logoutCommand = &base.Command{
 
 var loginsCommand = &base.Command{
 	Name: "registry list", Synopsis: "List the registry logins, without passwords",
+	Long:    "This needs a management token.",
 	Example: "steppe registry list",
 	New:     func() base.Runner { return &logins{} },
 }

@@ -53,7 +53,8 @@ func (p plain) Run(ctx context.Context, o *base.IO, args []string) error { retur
 
 var getCommand = &base.Command{
 	Name: "var get", Synopsis: "Show a variable", Args: "PATH", MinArgs: 1, MaxArgs: 1,
-	Example: "steppe var get db/main\nsteppe var get -item nginx.conf config/web > nginx.conf",
+	Long:    "The output of -out hcl and -out json can be edited and given to var put.",
+	Example: "steppe var get db/main\nsteppe var get -item nginx.conf config/web",
 	New:     func() base.Runner { return &get{} },
 }
 
@@ -91,6 +92,7 @@ func (g *get) Run(ctx context.Context, o *base.IO, args []string) error {
 
 var listCommand = &base.Command{
 	Name: "var list", Synopsis: "List variables, without their values", Args: "[PREFIX]", MaxArgs: 1,
+	Long:    "Only paths that the token may list are shown.",
 	Example: "steppe var list\nsteppe var list -namespace '*' nomad/jobs",
 	New:     func() base.Runner { return &list{} },
 }

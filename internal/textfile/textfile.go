@@ -69,12 +69,30 @@ func BadEncoding(name string, src []byte) hcl.Diagnostics {
 	return firstBadByte(name, src)
 }
 
-// ExactJSON tells whether JSON decodes without a character being replaced: it is UTF-8, and
-// has no half of a surrogate pair.
-func ExactJSON(src []byte) bool {
+// Strings is a JSON object of strings. It refuses what encoding/json would change silently:
+// null, bytes that are not UTF-8, and half a surrogate pair.
+type Strings map[string]string
+
+// UnmarshalJSON implements json.Unmarshaler. Its errors hold no value.
+func (s *Strings) UnmarshalJSON(src []byte) error {
 	const half = len(`\ud800`)
 	escapes := regexp.MustCompile(`\\(?i:\\|ud[89ab]..\\ud[c-f]..|ud[89a-f]..)`)
-	return utf8.Valid(src) && !slices.ContainsFunc(escapes.FindAll(src, -1), func(e []byte) bool { return len(e) == half })
+	if !utf8.Valid(src) || slices.ContainsFunc(escapes.FindAll(src, -1), func(e []byte) bool { return len(e) == half }) {
+		return errors.New("an item is not UTF-8 text: convert it, or store it as base64")
+	}
+	var all map[string]any
+	if json.Unmarshal(src, &all) != nil {
+		return errors.New("the items are not an object of strings")
+	}
+	*s = make(Strings, len(all))
+	for key, value := range all {
+		text, ok := value.(string)
+		if !ok {
+			return fmt.Errorf("item %q is not a string: put its value in quotes", key)
+		}
+		(*s)[key] = text
+	}
+	return nil
 }
 
 func firstBadByte(name string, src []byte) hcl.Diagnostics {
