@@ -16,7 +16,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	for _, text := range examples {
 		wide, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
 		for _, src := range []string{text, "\ufeff" + text, strings.ReplaceAll(text, "\n", "\r\n"), strings.TrimSpace(text), wide} {
-			if v, err := parseSpec("f", []byte(src), ""); err != nil || v.Path != "nomad/jobs/example" || v.Items["password"] != "change me" {
+			if v, err := ParseSpec("f", []byte(src), ""); err != nil || v.Path != "nomad/jobs/example" || v.Items["password"] != "change me" {
 				t.Errorf("%q: %v, %v", src, v, err)
 			}
 		}
@@ -40,7 +40,7 @@ func TestSpecs(t *testing.T) {
 		"{\n\"Items\": {}} x":                       "f:2",
 		`{"CreateTime":1.7e+18,"Items":{"a": "b"}}`: "a:b",
 	} {
-		if got := fmt.Sprint(parseSpec("f", []byte(src), "")); !strings.Contains(got, want) {
+		if got := fmt.Sprint(ParseSpec("f", []byte(src), "")); !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", src, got, want)
 		}
 	}
@@ -52,7 +52,7 @@ func TestHCLRoundTrip(t *testing.T) {
 	if err := writeHCL(&text, in); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := parseSpec("f", text.Bytes(), ""); err != nil || out.ModifyIndex != 7 || !maps.Equal(in.Items, out.Items) {
+	if out, err := ParseSpec("f", text.Bytes(), ""); err != nil || out.ModifyIndex != 7 || !maps.Equal(in.Items, out.Items) {
 		t.Errorf("%s\n%v, %v", &text, out, err)
 	}
 }
