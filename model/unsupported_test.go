@@ -99,8 +99,8 @@ func TestUnsupported(t *testing.T) {
 			`job.group["g"].network[0].mode: mode = "cni/x" is not`},
 		{"volume", func(j *Job) { j.TaskGroups[0].Volumes = map[string]*VolumeRequest{"b": {}, "a": {}} },
 			`job.group["g"].volume["a"]: volume is not`},
-		{"template", func(j *Job) { j.TaskGroups[0].Tasks[0].Templates = []*Template{NewTemplate()} },
-			`job.group["g"].task["t"].template[0]: template is not`},
+		{"consul", func(j *Job) { j.TaskGroups[0].Consul = &Consul{Cluster: "default", Namespace: "a"} },
+			`job.group["g"].consul.namespace: namespace = "a" is not`},
 		{"default identity", func(j *Job) { j.TaskGroups[0].Tasks[0].Identities = []*WorkloadIdentity{{}} }, ""},
 		{"identity file", func(j *Job) { j.TaskGroups[0].Tasks[0].Identities = []*WorkloadIdentity{{File: true}} }, ""},
 		{"connect", func(j *Job) {

@@ -44,7 +44,8 @@ func TestValidateFinds(t *testing.T) {
 		{task: `lifecycle { hook = "prestart" }`, exit: 1, line: 3, want: "main task"},
 		{group: check, exit: 1, line: 5, want: "needs a task"},
 		{task: check},
-		{job: "vault {}", exit: 1, line: 2, want: "vault is not supported"},
+		{job: "vault {}", line: 2, want: "vault: the values come from Steppe's variables"},
+		{group: "consul {}", task: "template {\ndestination = \"x\"\ndata = \"a\\n {{ nomadVr 1 }}\"\n}", exit: 1, line: 12, want: "line 2, column 5"},
 		{task: `scaling "cpu" { max = 5 }`, exit: 1, line: 10, want: "scaling is not supported"},
 		{task: "identity { ttl = \"1s\" }", exit: 1, line: 10, want: "must be at least 2s"},
 	} {
