@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"net"
+	"os"
 	"slices"
 	"strings"
 
@@ -29,7 +30,7 @@ var Init = &base.Command{
 
 A machine that has an agent is left alone. Only the package's unchanged configuration is replaced; its jobs stay. If the command fails, run it again.
 
-With a FILE or -short it is steppe job init, and writes an example job.`,
+With a FILE or -short, or with neither root nor an option, it is steppe job init, and writes an example job.`,
 	Example: "sudo steppe init\nsudo steppe init -advertise 10.0.0.1 -client=false",
 	New:     func() base.Runner { return &initCmd{example: job.Init.New()} },
 }
@@ -62,6 +63,9 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		return refuse("init takes the machine's address as an option: steppe init -advertise %s", args[0])
 	case example && option != "":
 		return refuse("-%s is for a new cluster, which takes no argument; steppe job init writes an example job", option)
+	case !example && option == "" && os.Geteuid() != 0: // scripts for 0.1.0 mean this
+		o.Say("Without root this is steppe job init. For a cluster: sudo steppe init, or steppe init -data-dir DIR")
+		fallthrough
 	case example:
 		return c.example.Run(ctx, o, args)
 	}
