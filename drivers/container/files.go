@@ -43,7 +43,13 @@ func (p *planner) files() error {
 	if _, set := tasks.Getenv(p.spec.Env, "HOSTNAME"); !set { // programs read it where a shell would set it
 		p.spec.Env = append(p.spec.Env, "HOSTNAME="+hostname)
 	}
-	hosts := oci.HostsFile(hostname, cmp.Or(address, "127.0.0.1"))
+	names := hostname
+	for _, entry := range p.t.extraHosts { // hostname -f takes the first name of the line
+		if full, own := strings.CutSuffix(entry, ":"+address); own && strings.HasPrefix(full, hostname+".") {
+			names = full + " " + names
+		}
+	}
+	hosts := oci.HostsFile(names, cmp.Or(address, "127.0.0.1"))
 	if n == nil { // on the machine's network the machine's names hold
 		b, err := os.ReadFile("/etc/hosts")
 		if err == nil {
@@ -316,5 +322,8 @@ func makeInside(base, path string) error {
 	if _, err := root.Lstat(path); !errors.Is(err, os.ErrNotExist) {
 		return nil // what it is worth is seen when it is mounted
 	}
-	return root.MkdirAll(path, 0o777)
+	if err := cmp.Or(makeInside(base, filepath.Dir(path)), root.MkdirAll(path, 0o777)); err != nil {
+		return err
+	}
+	return root.Chmod(path, 0o777) // the umask would close it to the image's user
 }

@@ -30,6 +30,11 @@ func (p *planner) limit(d *Driver) error {
 		r := *p.c.Resources
 		if hard := p.t.limits.memoryMB; hard > 0 {
 			r.MemoryMaxMB = hard
+		} else if hard < 0 && r.Linux != nil {
+			linux := *r.Linux
+			r.MemoryMB, r.MemoryMaxMB, r.Linux, linux.MemoryLimitBytes = 0, 0, &linux, 0
+		} else if hard < 0 {
+			r.MemoryMB, r.MemoryMaxMB = 0, 0
 		}
 		l.Resources = &r
 	}

@@ -61,11 +61,25 @@ func (v *resolver) check(s *serviceSpec, need network.Need, block *model.Service
 			return conn, nil
 		})
 	}
+	if s.Meta["steppe.warnings"] == model.CheckCritical {
+		c.probe = strict(c.probe)
+	}
 	settings := c.ServiceCheck
 	settings.CheckRestart = nil // a nested pointer would print as its address
 	sum := sha256.Sum256(fmt.Appendln(nil, s.ID, task, settings, c.CheckRestart, target))
 	c.id = v.unique(fmt.Sprintf("%x", sum[:16]))
 	return c
+}
+
+// strict makes warnings critical. Probes that were written for Kubernetes or Docker fail with exit code 1.
+func strict(probe check.Probe) check.Probe {
+	return func(ctx context.Context) check.Result {
+		r := probe(ctx)
+		if r.Status == model.CheckWarning {
+			r.Status = model.CheckCritical
+		}
+		return r
+	}
 }
 
 // target is where a network check connects. A published port is asked at its container, as the

@@ -218,7 +218,7 @@ func (c *Core) ClientStatus() (status, description string) {
 func (c *Core) members() []member {
 	out := make([]member, len(c.tasks))
 	for i, t := range c.tasks {
-		out[i] = member{name: t.task.Name, role: t.role, leader: t.task.Leader, status: t.status}
+		out[i] = member{name: t.task.Name, role: t.role, leader: t.task.Leader, inTurn: t.inTurn(), status: t.status}
 	}
 	return out
 }

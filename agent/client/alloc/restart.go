@@ -14,7 +14,7 @@ func (c *Core) restartTurn(t *coreTask) (stayUp, stayDown bool) {
 			stayUp = stayUp || other.stopRank() < t.stopRank()
 			stayDown = stayDown || other.role != t.role || t.task.Leader
 		}
-		if other.role.startRank() < t.role.startRank() {
+		if other.role.startRank() < t.role.startRank() || t.inTurn() && other.index < t.index && other.role.startRank() == 0 {
 			stayDown = stayDown || other.restarting() || s.Phase == task.Starting || other.role == rolePrestart && t.role != rolePoststop && !s.Succeeded()
 		}
 	}

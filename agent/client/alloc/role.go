@@ -36,6 +36,9 @@ func roleOf(t *model.Task) role {
 	return roleMain
 }
 
+// inTurn tells whether a task waits for earlier prestart tasks, as an init container does.
+func (t *coreTask) inTurn() bool { return t.task.Meta["steppe.ordered"] == "true" }
+
 func (r role) sidecar() bool { return r == rolePrestartSidecar || r == rolePoststartSidecar }
 
 // endsBefore tells whether a task has ended for good when one of the later role runs.

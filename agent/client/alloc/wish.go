@@ -7,6 +7,7 @@ type member struct {
 	name   string
 	role   role
 	leader bool
+	inTurn bool // it waits for the prestart tasks that are written before it
 	status task.Status
 }
 
@@ -52,6 +53,9 @@ func wishes(members []member, stop, hard bool) []wish {
 		default:
 			v.stopping(w, m, stop)
 			w.start = w.stop == causeNone && v.turn(m.role)
+			if w.start && m.inTurn {
+				w.start = view(members[:i]).prestartDone
+			}
 		}
 	}
 	return out

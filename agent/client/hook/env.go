@@ -37,6 +37,16 @@ func environment(_ context.Context, b *Build) error {
 	e := NewEnv(b)
 	b.Env = e
 	b.Config.Env = e.task
+	if b.Caps != nil && b.Caps.FSIsolation == plugins.FSImage { // images read names such as discovery.type
+		b.Config.Env = maps.Clone(e.task)
+		for _, given := range []map[string]string{b.Task.Env, b.Rendered} {
+			for name := range given {
+				if value, cleaned := e.values[name]; cleaned {
+					b.Config.Env[name] = value
+				}
+			}
+		}
+	}
 	return nil
 }
 

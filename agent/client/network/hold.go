@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -150,7 +151,8 @@ func give(given *hold.Given, a hold.Alloc, n *Net, got *plugins.NetworkStatus, d
 		t := given.Tasks[name]
 		t.Network = &plugins.NetworkIsolation{Mode: n.Mode, Path: got.Path, Hostname: hostname(a), Address: address, Labels: map[string]string{plugins.LabelGateway: got.Gateway}}
 		t.DNS, t.Ports, t.Host = dns, n.Inside, got.Gateway
-		t.Env = upstreamEnv(n.Request.Upstreams)
+		t.Env = map[string]string{"NOMAD_ALLOC_IP": address}
+		maps.Copy(t.Env, upstreamEnv(n.Request.Upstreams))
 	}
 }
 

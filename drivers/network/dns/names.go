@@ -154,7 +154,7 @@ func (l lookup) qualified(name string) *match {
 	return l.in(namespace, rest)
 }
 
-// in finds db, 0.db, db-0.db, db-0, _db._tcp and _port._tcp.db in a namespace.
+// in finds db, 0.db, db-0.db, db-0, HOST.db, _db._tcp and _port._tcp.db in a namespace.
 func (l lookup) in(namespace, name string) *match {
 	if s := l.service(namespace, name); s != nil {
 		return &match{service: s}
@@ -173,6 +173,11 @@ func (l lookup) in(namespace, name string) *match {
 		head, service := name[:i], name[i+1:]
 		if m := instance(service, strings.TrimPrefix(head, service+"-")); m != nil {
 			return m
+		}
+		if s := l.service(namespace, service); s != nil {
+			if m := (&match{service: s, tag: "host=" + head}).first(); m != nil {
+				return m
+			}
 		}
 		if proto, rest, _ := strings.Cut(service, "."); strings.HasPrefix(head, "_") && (proto == "_tcp" || proto == "_udp") {
 			if s := l.service(namespace, cmp.Or(rest, head[1:])); s != nil {

@@ -29,6 +29,16 @@ func (m *match) tagged(e plugins.Endpoint) bool {
 	return m.tag == "" || slices.ContainsFunc(e.Tags, func(tag string) bool { return strings.EqualFold(tag, m.tag) })
 }
 
+// first is the first instance that has the tag and an address of its own.
+func (m *match) first() *match {
+	for _, e := range m.service.Endpoints {
+		if e.Instance != "" && m.tagged(e) {
+			return &match{service: m.service, instance: e.Instance}
+		}
+	}
+	return nil
+}
+
 // endpoints are in random order, because most clients take the first record.
 func (m *match) endpoints() []*plugins.Endpoint {
 	var out []*plugins.Endpoint
