@@ -1,11 +1,241 @@
+// Package kubernetes converts Kubernetes manifests to job files and variables.
+//
+// Contract and invariants:
+//
+//   - A workload is a job, its pod a group with a network of its own, and a container a task.
+//   - Services, budgets and claims become part of the jobs. Selectors and names reach across
+//     all sources of one call, and no further.
+//   - A malformed object is an error. Any other field is mapped or has a note.
+//
+// Example:
+//
+//	result, err := kubernetes.Convert([]convert.Source{{Name: "app.yaml", Data: data}}, convert.Options{})
 package kubernetes
 
 import (
-	"errors"
+	"cmp"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
 )
 
+// kinds are read in this order, so that an object finds those that it refers to.
+var kinds = strings.Fields(`Namespace ConfigMap Secret PersistentVolumeClaim
+	Deployment StatefulSet DaemonSet ReplicaSet ReplicationController CronJob Job Pod Service PodDisruptionBudget`)
+
+type identity struct{ kind, namespace, name string }
+
+// converter is the state of one conversion.
+type converter struct {
+	options   convert.Options
+	result    convert.Result
+	err       error
+	told      map[convert.Note]bool
+	fields    map[reflect.Type]map[string]reflect.StructField
+	documents []*document
+	named     map[identity]*document
+	stores    map[identity]*store
+	services  map[identity]*service
+	workloads []*workload
+	jobs      map[identity]bool
+	published map[int]bool          // the nodes' ports that Services have taken
+	subPaths  map[identity][]string // of claims
+}
+
+// document is one object of the input.
+type document struct {
+	object
+	all             *converter
+	place           convert.Place
+	namespace, name string
+	stray           string // its first unknown field, which often is the cause of a fault
+}
+
+// Convert converts the objects of all sources together.
 func Convert(sources []convert.Source, o convert.Options) (*convert.Result, error) {
-	return nil, errors.New("not written")
+	c := &converter{
+		options: o, told: map[convert.Note]bool{}, fields: map[reflect.Type]map[string]reflect.StructField{}, named: map[identity]*document{},
+		stores: map[identity]*store{}, services: map[identity]*service{}, jobs: map[identity]bool{}, published: map[int]bool{}, subPaths: map[identity][]string{},
+	}
+	for _, s := range sources {
+		roots, err := convert.Documents(s)
+		if err != nil {
+			return nil, err
+		}
+		for _, root := range roots {
+			c.collect(s.Name, root, "")
+		}
+	}
+	slices.SortStableFunc(c.documents, func(a, b *document) int { return slices.Index(kinds, a.Kind) - slices.Index(kinds, b.Kind) })
+	for _, d := range c.documents {
+		if c.err == nil && !d.leftOut() {
+			d.convert()
+		}
+	}
+	for _, w := range c.workloads {
+		if c.err == nil {
+			w.write()
+		}
+	}
+	if c.err != nil {
+		return nil, c.err
+	}
+	slices.Sort(c.result.Namespaces)
+	c.result.Namespaces = slices.Compact(c.result.Namespaces)
+	return &c.result, nil
+}
+
+// collect takes an object or a list. The items of a PodList need not say their kind.
+func (c *converter) collect(file string, n *yaml.Node, kind string) {
+	n = resolve(n)
+	d := &document{all: c, name: cmp.Or(child(n, "metadata", "name").Value, strings.TrimRight(child(n, "metadata", "generateName").Value, "-."))}
+	d.node, d.Kind = n, cmp.Or(child(n, "kind").Value, kind)
+	d.place = convert.Place{File: file, Line: n.Line, Object: strings.TrimSpace(d.Kind + " " + d.name)}
+	group, _, _ := strings.Cut(child(n, "apiVersion").Value, "/")
+	switch r, others := ruleFor(unmappedKinds, d.Kind); {
+	case n.Kind == yaml.SequenceNode:
+		for _, item := range n.Content {
+			c.collect(file, item, kind)
+		}
+	case strings.HasSuffix(d.Kind, "List") && child(n, "items").Kind == yaml.SequenceNode:
+		c.collect(file, child(n, "items"), strings.TrimSuffix(d.Kind, "List"))
+	case d.Kind == "":
+		d.fail(0, "the document has no kind: write one such as kind: Deployment, or check the indentation; a chart needs helm template first")
+	case r != nil:
+		d.note(0, r.verdict, "%s", r.text)
+	case strings.Contains(group, "."):
+		d.note(d.line("kind"), refused, "unknown kind %q of %s, which needs its controller: delete this object, or write what it stands for", d.Kind, group)
+	case !slices.Contains(kinds, d.Kind):
+		d.note(d.line("kind"), refused, "unknown kind %q: %s", d.Kind, suggest(d.Kind, slices.Concat(kinds, others), "these are converted: "+strings.Join(kinds, ", ")))
+	default:
+		d.read(n, "the object", &d.object)
+		d.register()
+	}
+}
+
+var plainName = regexp.MustCompile(`^[a-zA-Z0-9][\w.-]*$`)
+
+// checkName keeps a name fit for paths, labels and templates.
+func (d *document) checkName(line int, what, name string) {
+	if name == "" {
+		d.fail(line, "%s is missing", what)
+	} else if !plainName.MatchString(name) {
+		d.fail(line, "%s is %q: use letters, digits, - and .", what, name)
+	}
+}
+
+func (d *document) register() {
+	d.namespace = cmp.Or(d.Metadata.Namespace, d.all.options.Namespace, model.DefaultNamespace)
+	if d.Kind == "Namespace" {
+		d.namespace = d.name
+	}
+	d.checkName(d.Metadata.line("name"), "metadata.name", d.name)
+	d.checkName(d.Metadata.line("namespace"), "metadata.namespace", d.namespace)
+	id := d.sibling(d.Kind, d.name)
+	if first := d.all.named[id]; first != nil && d.Kind != "Namespace" { // files often repeat their namespace
+		d.fail(0, "%s:%d has a %s of this name already: rename or delete one", first.place.File, first.place.Line, d.Kind)
+	}
+	d.all.named[id], d.all.documents = d, append(d.all.documents, d)
+}
+
+func (d *document) sibling(kind, name string) identity { return identity{kind, d.namespace, name} }
+
+// leftOut finds what kubectl get and helm template print, and an installation would not create.
+func (d *document) leftOut() bool {
+	for _, owner := range child(d.node, "metadata", "ownerReferences").Content {
+		if o := d.all.named[d.sibling(child(owner, "kind").Value, child(owner, "name").Value)]; o != nil && hasWord("Pod ReplicaSet Job", d.Kind) {
+			d.note(0, dropped, "%s makes it", o.place.Object)
+			return true
+		}
+	}
+	switch hook := d.Metadata.Annotations["helm.sh/hook"]; {
+	case hook != "" && !strings.Contains(hook, "install"):
+		d.note(0, dropped, "Helm creates it only for %s", hook)
+		return true
+	case hook != "":
+		d.note(d.Metadata.line("annotations"), differs, "helm.sh/hook: it is applied together with the other objects")
+	case d.Kind == "Service" && d.name == "kubernetes" && d.Metadata.Labels["component"] == "apiserver":
+		d.note(0, dropped, noAPI)
+		return true
+	}
+	return false
+}
+
+func (d *document) convert() {
+	if d.namespace != model.DefaultNamespace {
+		d.all.result.Namespaces = append(d.all.result.Namespaces, d.namespace)
+	}
+	if d.Metadata.Name == "" {
+		d.note(d.Metadata.line("generateName"), differs, "generateName: the name is always %q", d.name)
+	}
+	if d.Kind != "Pod" {
+		d.dropMetadata(d.Metadata, hasWord("Namespace ConfigMap Secret PersistentVolumeClaim PodDisruptionBudget", d.Kind))
+	}
+	switch d.Kind {
+	case "Namespace":
+		d.read(d.Spec, "spec", &namespaceSpec{})
+		d.note(0, mapped, "namespace %q", d.name)
+	case "ConfigMap", "Secret":
+		d.readStore()
+	case "PersistentVolumeClaim":
+		var spec claimSpec
+		d.read(d.Spec, "spec", &spec)
+		d.note(0, mapped, "volume %q, made when a job first uses it", d.name)
+		d.checkClaim(spec)
+	case "Service":
+		d.readService()
+	case "PodDisruptionBudget":
+		d.readBudget()
+	default:
+		d.readWorkload()
+	}
+}
+
+func (d *document) dropMetadata(m metadata, labelsToo bool) {
+	if len(m.Annotations) > 0 {
+		d.note(m.line("annotations"), dropped, "annotations: no controller reads them")
+	}
+	if len(m.Labels) > 0 && labelsToo {
+		d.note(m.line("labels"), dropped, "labels: only those of workloads, pods and Services are kept")
+	}
+}
+
+// matches tells whether a selector takes a pod with these labels. An absent one takes none.
+func (d *document) matches(s *selector, has labels) bool {
+	if s == nil {
+		return false
+	}
+	for key, want := range s.MatchLabels {
+		if value, set := has[key]; !set || value != want {
+			return false
+		}
+	}
+	for _, r := range s.MatchExpressions {
+		value, found := has[r.Key]
+		operator := d.oneOf(r.origin, "operator", r.Operator, "In", "NotIn", "Exists", "DoesNotExist")
+		if strings.HasSuffix(operator, "In") {
+			found = found && slices.Contains(r.Values, value)
+		}
+		if found == strings.Contains(operator, "Not") {
+			return false
+		}
+	}
+	return true
+}
+
+// selected are the workloads of the namespace whose pods a selector takes.
+func (d *document) selected(s *selector) (found []*workload, names string) {
+	var quoted []string
+	for _, w := range d.all.workloads {
+		if w.namespace == d.namespace && d.matches(s, w.meta.Labels) {
+			found, quoted = append(found, w), append(quoted, `"`+w.id+`"`)
+		}
+	}
+	return found, strings.Join(quoted, ", ")
 }

@@ -1,0 +1,327 @@
+package kubernetes
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/api/convert"
+)
+
+// value is a text of which the node fills in some parts.
+type value []part
+
+// part has one of text, node and call.
+type part struct {
+	text  string
+	node  string // a name for ${...}
+	call  string // a pipeline of a template
+	guard string // with call: a pipeline that tells whether there is a value
+}
+
+func plain(text string) value { return value{{text: text}} }
+
+// rendered tells whether it takes a template.
+func (v value) rendered() bool {
+	return slices.ContainsFunc(v, func(p part) bool { return p.call != "" })
+}
+
+// text is a value that is not rendered, as a job file has it.
+func (v value) text(escape func(string) string) string {
+	var out, run strings.Builder
+	for _, p := range v {
+		if run.WriteString(p.text); p.node != "" {
+			out.WriteString(escape(run.String()) + "${" + p.node + "}")
+			run.Reset()
+		}
+	}
+	return out.String() + escape(run.String())
+}
+
+// pipeline is the value as a template has it.
+func (v value) pipeline() string {
+	if len(v) == 1 && v.rendered() {
+		return v[0].call
+	}
+	words := []string{"print"}
+	for _, p := range v {
+		switch {
+		case p.call != "":
+			words = append(words, "("+p.call+")")
+		case p.node != "":
+			words = append(words, fmt.Sprintf("(env %q)", p.node))
+		case p.text != "":
+			words = append(words, strconv.Quote(p.text))
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+var (
+	expansion   = regexp.MustCompile(`\$\$|\$\([^)]*\)`)
+	identifier  = regexp.MustCompile(`^[a-zA-Z_]\w*$`)
+	serviceLink = regexp.MustCompile(`\b([A-Z][A-Z0-9_]*)_SERVICE_(HOST|PORT)\b`)
+	indexed     = regexp.MustCompile(`^metadata\.(labels|annotations)(?:\['(.+)'\])?$`)
+)
+
+// expand replaces $(NAME) where lookup knows the name, and $$ by $.
+func expand(text string, lookup func(name string) value) value {
+	var out value
+	done := 0
+	for _, at := range expansion.FindAllStringIndex(text, -1) {
+		v := plain("$")
+		if text[at[0]+1] == '(' {
+			v = lookup(text[at[0]+2 : at[1]-1])
+		}
+		if v != nil {
+			out, done = append(append(out, part{text: text[done:at[0]]}), v...), at[1]
+		}
+	}
+	return append(out, part{text: text[done:]})
+}
+
+// written is a variable's value in the manifest, which is all that a probe's $(NAME) sees.
+func (c container) written(name string) value {
+	for _, e := range slices.Backward(c.Env) {
+		if e.Name == name {
+			return plain(e.Value)
+		}
+	}
+	return nil
+}
+
+// maxExpansion bounds what $(NAME) adds to one text. Variables that double one another would fill the memory.
+const maxExpansion = 128 << 10
+
+// lookup finds the variables that are set so far.
+func (t *task) lookup(line int) func(string) value {
+	size := 0
+	return func(name string) value {
+		if t.env[name] == nil && t.unlisted != nil && identifier.MatchString(name) && name == strings.ToUpper(name) {
+			t.note(line, refused, "$(%s) may come from an envFrom that is not in these files: add that object, or name the key in env with valueFrom", name)
+		}
+		for _, p := range t.env[name] {
+			if size += 16 + len(p.text); size > maxExpansion || t.all.err != nil {
+				t.fail(line, "$(%s) makes the value longer than %d KiB", name, maxExpansion>>10)
+				return nil
+			}
+		}
+		return t.env[name]
+	}
+}
+
+func (t *task) arguments(key string, texts []string) (out []string) {
+	for _, text := range texts {
+		lookup := t.lookup(t.c.line(key))
+		out = append(out, expand(text, func(name string) value {
+			if v := lookup(name); !v.rendered() {
+				return v
+			}
+			if !identifier.MatchString(name) {
+				name = fmt.Sprintf("env[%q]", name)
+			}
+			return value{{node: name}}
+		}).text(convert.Setting))
+	}
+	return out
+}
+
+// wholeStore is an envFrom whose keys only the node will know.
+type wholeStore struct {
+	path, prefix string
+	optional     bool
+}
+
+func (t *task) environment() {
+	t.serviceLinks()
+	if t.spec.CompletionMode == "Indexed" {
+		t.env["JOB_COMPLETION_INDEX"] = value{{node: "NOMAD_ALLOC_INDEX"}}
+	}
+	for _, from := range t.c.EnvFrom {
+		t.envFrom(from)
+	}
+	for _, e := range t.c.Env {
+		if e.Name == "" || strings.ContainsAny(e.Name, "= \t\n\"'#{") {
+			t.fail(e.line("name"), "a variable needs a name without spaces, quotes or =; its value goes in value")
+		}
+		var v value
+		switch from := e.ValueFrom; {
+		case from == valueFrom{}:
+			v = expand(e.Value, t.lookup(e.line("value")))
+		case e.Value != "":
+			t.fail(e.line("value"), "%s has value and valueFrom: delete one", e.Name)
+		case from.SecretKeyRef != nil:
+			v = t.envItem(t.store("Secret", from.SecretKeyRef.reference), *from.SecretKeyRef)
+		case from.ConfigMapKeyRef != nil:
+			v = t.envItem(t.store("ConfigMap", from.ConfigMapKeyRef.reference), *from.ConfigMapKeyRef)
+		default:
+			v = t.downward(from.downward)
+		}
+		if v != nil {
+			t.env[e.Name] = v
+		}
+	}
+}
+
+func (t *task) envItem(s *store, ref keyRef) value {
+	if s.binary[ref.Key] || strings.Contains(s.items[ref.Key], "\x00") {
+		t.note(ref.line("key"), refused, "the key %q of %s %q is not text: mount it as a file", ref.Key, s.kind, s.name)
+		return nil
+	}
+	return t.item(s, ref.reference, ref.Key)
+}
+
+func (t *task) envFrom(from envSource) {
+	kind, ref := "ConfigMap", from.ConfigMapRef
+	if (ref == nil) == (from.SecretRef == nil) {
+		t.fail(from.line(""), "an item of envFrom needs either configMapRef or secretRef")
+		return
+	} else if ref == nil {
+		kind, ref = "Secret", from.SecretRef
+	}
+	if !storeKey.MatchString(from.Prefix + "x") {
+		t.fail(from.line("prefix"), "a prefix may have only letters, digits, -, _ and .")
+	}
+	s := t.store(kind, *ref)
+	if s.items == nil {
+		t.lacks(s, *ref, "NAME")
+		t.unlisted = append(t.unlisted, wholeStore{s.path(), from.Prefix, ref.Optional})
+	}
+	for _, key := range keys(s.items) {
+		if s.binary[key] && kind == "ConfigMap" {
+			continue // Kubernetes leaves binaryData out too
+		}
+		if v := t.envItem(s, keyRef{*ref, key}); v != nil {
+			t.env[from.Prefix+key] = v
+			t.overridable[from.Prefix+key] = len(t.unlisted)
+		}
+	}
+}
+
+// serviceLinks sets the variables of Services that the container names. Setting all would
+// restart every job for each new Service.
+func (t *task) serviceLinks() {
+	texts := slices.Concat(t.c.Command, t.c.Args)
+	for _, e := range t.c.Env {
+		texts = append(texts, e.Value)
+	}
+	for _, m := range serviceLink.FindAllStringSubmatch(strings.Join(texts, " "), -1) {
+		if s := t.all.services[t.sibling("", strings.ToLower(strings.ReplaceAll(m[1], "_", "-")))]; s != nil && len(s.Ports) > 0 {
+			t.env[m[1]+"_SERVICE_HOST"], t.env[m[1]+"_SERVICE_PORT"] = plain(s.name), plain(strconv.Itoa(s.Ports[0].Port))
+		}
+	}
+}
+
+func guarded(guard, text string) string {
+	if guard == "" {
+		return text
+	}
+	return "{{ if " + guard + " }}" + text + "{{ end }}"
+}
+
+// writeEnv writes the env block, and a template for what comes from variables. A template wins
+// over the block, and its later lines over earlier ones.
+func (t *task) writeEnv() {
+	env, lines := map[string]string{}, make([][]string, len(t.unlisted)+1)
+	for _, name := range keys(t.env) {
+		v := t.env[name]
+		if !v.rendered() && t.unlisted == nil {
+			env[name] = v.text(convert.Literal)
+			continue
+		}
+		turn := t.overridable[name]
+		if t.c.written(name) != nil {
+			turn = len(t.unlisted)
+		}
+		lines[turn] = append(lines[turn], guarded(v[0].guard, name+"={{ "+v.pipeline()+" | toJSON }}"))
+	}
+	for i, s := range t.unlisted {
+		all := fmt.Sprintf("{{ range (nomadVar %q).Tuples }}\n%s{{ .K }}={{ .V | toJSON }}\n{{ end }}", s.path, s.prefix)
+		if s.optional {
+			all = guarded(fmt.Sprintf("nomadVarExists %q", s.path), all)
+		}
+		lines[i] = append(lines[i], all)
+	}
+	if all := slices.Concat(lines...); len(all) > 0 {
+		t.template("secrets/.env").Set("env", true).Set("data", strings.Join(all, "\n")+"\n")
+	}
+	t.block.Set("env", env)
+}
+
+// template begins one that restarts nothing, as a changed ConfigMap does not.
+func (t *task) template(destination string) *convert.Block {
+	return t.block.Add("template").Set("destination", convert.Literal(destination)).Set("change_mode", "noop")
+}
+
+func (t *task) downward(from downward) value {
+	if from.ResourceFieldRef != nil {
+		return t.resourceField(from.ResourceFieldRef)
+	}
+	ref := cmp.Or(from.FieldRef, &fieldRef{})
+	switch ref.FieldPath {
+	case "metadata.name":
+		return t.podName()
+	case "metadata.namespace":
+		return plain(t.namespace)
+	case "metadata.uid":
+		return value{{node: "NOMAD_ALLOC_ID"}}
+	case "spec.nodeName":
+		return value{{node: "node.unique.name"}}
+	case "spec.serviceAccountName":
+		return plain(t.account())
+	case "status.podIP", "status.podIPs", "status.hostIP", "status.hostIPs":
+		if t.pod.HostNetwork || strings.Contains(ref.FieldPath, "host") {
+			return value{{node: "attr.unique.network.ip-address"}}
+		}
+		t.note(ref.line("fieldPath"), differs, "%s: other nodes do not reach this address; give peers a service's name", ref.FieldPath)
+		return value{{node: "NOMAD_ALLOC_IP"}}
+	}
+	m := indexed.FindStringSubmatch(ref.FieldPath)
+	if m == nil {
+		t.note(ref.line("fieldPath"), refused, "unknown fieldPath %q: write one such as metadata.name, spec.nodeName or status.podIP", ref.FieldPath)
+		return nil
+	}
+	all := map[string]labels{"labels": t.meta.Labels, "annotations": t.meta.Annotations}[m[1]]
+	switch m[2] {
+	case "apps.kubernetes.io/pod-index", "batch.kubernetes.io/job-completion-index":
+		return value{{node: "NOMAD_ALLOC_INDEX"}}
+	case "statefulset.kubernetes.io/pod-name":
+		return t.podName()
+	case "job-name", "batch.kubernetes.io/job-name":
+		return value{{node: "NOMAD_JOB_NAME"}}
+	case "":
+		var lines []string
+		for _, key := range keys(all) {
+			lines = append(lines, fmt.Sprintf("%s=%q", key, all[key]))
+		}
+		return plain(strings.Join(lines, "\n"))
+	}
+	return plain(all[m[2]])
+}
+
+func (t *task) resourceField(ref *resourceRef) value {
+	all, name := t.containers(), cmp.Or(ref.ContainerName, t.c.Name)
+	i := slices.IndexFunc(all, func(c container) bool { return c.Name == name })
+	if i < 0 {
+		t.fail(ref.line("containerName"), "the pod has no container %q", name)
+		return nil
+	}
+	t.oneOf(ref.origin, "resource", ref.Resource, "limits.cpu", "limits.memory", "limits.ephemeral-storage", "requests.cpu", "requests.memory", "requests.ephemeral-storage")
+	kind, resource, _ := strings.Cut(ref.Resource, ".")
+	divisor := cmp.Or(t.quantity(ref.line("divisor"), "divisor", ref.Divisor), 1)
+	switch request, limit := t.amounts(all[i].Resources, resource, divisor); {
+	case kind == "requests":
+		return plain(strconv.Itoa(request))
+	case limit > 0:
+		return plain(strconv.Itoa(limit))
+	case divisor == 1 && resource == "cpu": // without a limit, the node's size counts
+		return value{{node: "attr.cpu.numcores"}}
+	case divisor == 1 && resource == "memory":
+		return value{{node: "attr.memory.totalbytes"}}
+	}
+	t.note(ref.line("resource"), refused, "the container has no %s: write it in resources", ref.Resource)
+	return nil
+}

@@ -1,0 +1,160 @@
+package kubernetes
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+)
+
+const nodeName = "${node.unique.name}"
+
+// nodeLabels are the well-known labels that every node has a counterpart of.
+var nodeLabels = map[string]string{
+	"kubernetes.io/hostname": nodeName, "metadata.name": nodeName,
+	"kubernetes.io/os": "${attr.kernel.name}", "beta.kubernetes.io/os": "${attr.kernel.name}",
+	"kubernetes.io/arch": "${attr.cpu.arch}", "beta.kubernetes.io/arch": "${attr.cpu.arch}",
+	"topology.kubernetes.io/zone": "${node.datacenter}", "failure-domain.beta.kubernetes.io/zone": "${node.datacenter}",
+}
+
+func (w *workload) attribute(line int, label string) string {
+	if label == "" {
+		w.fail(line, "the key of the node's label is missing")
+	} else if nodeLabels[label] == "" {
+		w.note(line, differs, "a node's label is its meta: write client { meta = { %q = \"VALUE\" } } in its agent's file", label)
+	}
+	return cmp.Or(nodeLabels[label], "${meta."+label+"}")
+}
+
+func (w *workload) placement(job *convert.Block) {
+	if w.pod.NodeName != "" {
+		job.Add("constraint").Set("attribute", nodeName).Set("value", w.pod.NodeName)
+	}
+	for _, label := range keys(w.pod.NodeSelector) {
+		r := requirement{origin{child(w.pod.node, "nodeSelector")}, label, "In", []string{w.pod.NodeSelector[label]}}
+		w.compare(job, "constraint", r)
+	}
+	a := w.pod.Affinity.NodeAffinity
+	for _, r := range w.anyOf(a.Required.NodeSelectorTerms) {
+		w.compare(job, "constraint", r)
+	}
+	for _, p := range a.Preferred {
+		if w.Kind == "DaemonSet" {
+			w.note(p.Preference.line(""), dropped, "preference: a DaemonSet runs on every node that fits")
+			continue
+		}
+		var blocks []*convert.Block
+		for _, r := range p.Preference.requirements() {
+			blocks = append(blocks, w.compare(job, "affinity", r)...)
+		}
+		for _, b := range blocks {
+			b.Set("weight", max(1, p.Weight/len(blocks)))
+		}
+		if len(blocks) > 1 {
+			w.note(p.Preference.line(""), differs, "preference: each comparison counts by itself, with a part of the weight")
+		}
+	}
+	w.podRequirements(job)
+	w.podPreferences(job)
+}
+
+func (t nodeTerm) requirements() []requirement {
+	return slices.Concat(t.MatchExpressions, t.MatchFields)
+}
+
+// anyOf joins alternatives. Constraints can say these only as values of one attribute.
+func (w *workload) anyOf(terms []nodeTerm) []requirement {
+	if len(terms) == 0 {
+		return nil
+	}
+	all := terms[0].requirements()
+	for _, t := range terms[1:] {
+		next := t.requirements()
+		if len(all) != 1 || len(next) != 1 || all[0].Operator != "In" || next[0].Operator != "In" ||
+			cmp.Or(nodeLabels[all[0].Key], all[0].Key) != cmp.Or(nodeLabels[next[0].Key], next[0].Key) {
+			w.note(t.line(""), refused, "nodeSelectorTerms: only the first term would count: give the nodes one label, and write one term")
+			continue
+		}
+		all[0].Values = slices.Concat(all[0].Values, next[0].Values)
+	}
+	return all
+}
+
+var operators = map[string]string{"NotIn": "!=", "Exists": model.OperatorIsSet, "DoesNotExist": model.OperatorIsNotSet, "Gt": ">", "Lt": "<"}
+
+func (w *workload) compare(job *convert.Block, block string, r requirement) (added []*convert.Block) {
+	operator, values := operators[w.oneOf(r.origin, "operator", r.Operator, "In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")], r.Values
+	switch {
+	case strings.Contains(r.Operator, "Exist"):
+		values = []string{""}
+	case len(values) == 0:
+		w.fail(r.line("operator"), "the operator %s needs values", r.Operator)
+	case operator == "" && len(values) > 1:
+		operator, values = model.OperatorSetContainsAny, []string{strings.Join(values, ",")}
+	case operator == "" && values[0] == "": // a label that only marks the node
+		operator = model.OperatorIsSet
+	}
+	for _, v := range values {
+		added = append(added, job.Add(block).Set("attribute", w.attribute(r.line(r.Key), r.Key)).Set("operator", operator).Set("value", v))
+	}
+	return added
+}
+
+// reach tells whether a term is about the workload's own pods, and whether about others.
+func (w *workload) reach(t podTerm) (own, others bool) {
+	found, _ := w.selected(t.LabelSelector)
+	own = slices.Contains(found, w) && (t.Namespaces == nil || slices.Contains(t.Namespaces, w.namespace))
+	return own, !own || len(found) > 1 || len(t.Namespaces) > 1
+}
+
+func (w *workload) podRequirements(job *convert.Block) {
+	for _, t := range w.pod.Affinity.PodAffinity.Required {
+		w.note(t.line(""), refused, "podAffinity: jobs are not placed by other jobs: put the containers in one pod, or give both the same nodeSelector")
+	}
+	for _, t := range w.pod.Affinity.PodAntiAffinity.Required {
+		own, others := w.reach(t)
+		if others {
+			w.note(t.line(""), refused, "podAntiAffinity: only the instances of one job avoid one another: give the workloads different nodeSelectors")
+		}
+		if !own {
+			continue
+		}
+		w.distinct = true
+		if attribute := w.attribute(t.line("topologyKey"), t.TopologyKey); attribute != nodeName {
+			job.Add("constraint").Set("attribute", attribute).Set("operator", model.OperatorDistinctProperty)
+		} else if w.Kind != "DaemonSet" {
+			job.Add("constraint").Set("operator", model.OperatorDistinctHosts).Set("value", "true")
+		}
+	}
+}
+
+func (w *workload) podPreferences(job *convert.Block) {
+	weights := map[string]int{}
+	spread := func(t podTerm, weight int) {
+		own, others := w.reach(t)
+		if others {
+			w.note(t.line("labelSelector"), differs, "labelSelector: the instances of other jobs do not count in the choice of a node")
+		}
+		if own && w.Kind != "DaemonSet" {
+			attribute := w.attribute(t.line("topologyKey"), t.TopologyKey)
+			weights[attribute] = max(weights[attribute], weight, 1)
+		}
+	}
+	for _, p := range w.pod.Affinity.PodAffinity.Preferred {
+		w.note(p.PodAffinityTerm.line(""), dropped, "podAffinity: no node is preferred for the pods that it runs")
+	}
+	for _, p := range w.pod.Affinity.PodAntiAffinity.Preferred {
+		spread(p.PodAffinityTerm, p.Weight)
+	}
+	for _, s := range w.pod.TopologySpreadConstraints {
+		spread(podTerm{origin: s.origin, LabelSelector: s.LabelSelector, TopologyKey: s.TopologyKey}, 100)
+		if w.oneOf(s.origin, "whenUnsatisfiable", s.WhenUnsatisfiable, "DoNotSchedule", "ScheduleAnyway") == "DoNotSchedule" {
+			w.note(s.line("whenUnsatisfiable"), differs, "DoNotSchedule: instances are spread evenly, and beyond a skew of %d where room is short", s.MaxSkew)
+		}
+	}
+	for _, attribute := range keys(weights) {
+		job.Add("spread").Set("attribute", attribute).Set("weight", weights[attribute])
+	}
+}

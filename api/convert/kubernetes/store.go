@@ -1,0 +1,107 @@
+package kubernetes
+
+import (
+	"encoding/base64"
+	"fmt"
+	"maps"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// store is a ConfigMap or Secret as a variable.
+type store struct {
+	kind, name string
+	items      map[string]string // nil if the files lack the object
+	binary     map[string]bool   // these items are base64
+}
+
+func (s *store) path() string { return strings.ToLower(s.kind) + "s/" + s.name }
+
+var storeKey = regexp.MustCompile(`^\.?[\w-][\w.-]*$`)
+
+func (d *document) readStore() {
+	s := &store{d.Kind, d.name, map[string]string{}, map[string]bool{}}
+	text, encoded, field, textField := d.Data, d.BinaryData, "binaryData", "data"
+	if d.Kind == "Secret" {
+		text, encoded, field, textField = d.StringData, d.Data, "data", "stringData"
+	}
+	for _, key := range keys(encoded) {
+		data, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(encoded[key]), ""))
+		if err != nil {
+			d.fail(origin{child(d.node, field)}.line(key), "%s.%s is not base64: encode it, or write it under %s", field, key, textField)
+		}
+		s.items[key] = string(data)
+	}
+	maps.Copy(s.items, text)
+	for _, key := range keys(s.items) {
+		if !storeKey.MatchString(key) {
+			d.fail(d.line("data"), "a key may have only letters, digits, -, _ and .")
+		}
+		if !utf8.ValidString(s.items[key]) {
+			s.items[key], s.binary[key] = base64.StdEncoding.EncodeToString([]byte(s.items[key])), true
+		}
+	}
+	d.all.stores[d.sibling(d.Kind, d.name)] = s
+	v := &model.Variable{Namespace: d.namespace, Path: s.path(), Items: s.items}
+	if len(s.items) == 0 {
+		d.note(0, dropped, "it is empty, and needs no variable")
+	} else if err := v.Validate(); err != nil {
+		d.note(0, refused, "%v", err)
+	} else {
+		d.all.result.Variables = append(d.all.result.Variables, v)
+		d.note(0, mapped, "variable %q", v.Path)
+	}
+	if strings.HasPrefix(d.Type, "kubernetes.io/docker") {
+		d.note(d.line("type"), differs, "type: nodes do not pull with it; run steppe registry login REGISTRY")
+	}
+}
+
+func (d *document) store(kind string, ref reference) *store {
+	d.checkName(ref.line("name"), "the name of the "+kind, ref.Name)
+	if s := d.all.stores[d.sibling(kind, ref.Name)]; s != nil {
+		return s
+	}
+	return &store{kind: kind, name: ref.Name}
+}
+
+// putLine is the command that makes a variable.
+func (d *document) putLine(s *store, key string) string {
+	flag := ""
+	if d.namespace != model.DefaultNamespace {
+		flag = "-namespace " + d.namespace + " "
+	}
+	return fmt.Sprintf("steppe var put %s%s %s=VALUE", flag, s.path(), key)
+}
+
+func (d *document) lacks(s *store, ref reference, key string) {
+	effect := "the task waits for it"
+	if ref.Optional {
+		effect = "it is used if it exists"
+	}
+	d.note(ref.line("name"), differs, "%s %q is not in these files, and %s: %s", s.kind, s.name, effect, d.putLine(s, key))
+}
+
+// item is the value of a key; nil if the object does not have it.
+func (d *document) item(s *store, ref reference, key string) value {
+	path := s.path() + "/" + key
+	p := part{call: fmt.Sprintf("key %q", path)}
+	switch _, has := s.items[key]; {
+	case !storeKey.MatchString(key):
+		d.fail(ref.line("key"), "%q is not a key of a %s", key, s.kind)
+	case s.items == nil:
+		if d.lacks(s, ref, key); ref.Optional {
+			p = part{call: fmt.Sprintf(`keyOrDefault %q ""`, path), guard: fmt.Sprintf("keyExists %q", path)}
+		}
+	case !has:
+		if !ref.Optional {
+			d.note(ref.line("key"), refused, "%s %q has no key %q: %s", s.kind, s.name, key, suggest(key, keys(s.items), "add it, or write optional: true"))
+		}
+		return nil
+	case s.binary[key]:
+		p.call += " | base64Decode"
+	}
+	return value{p}
+}

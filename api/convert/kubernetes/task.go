@@ -1,0 +1,289 @@
+package kubernetes
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/api/convert"
+)
+
+const (
+	mebibyte = 1 << 20
+	// unstatedMemory is what the scheduler counts, in MB, for a container that asks for nothing.
+	unstatedMemory = 64
+	leastMemory    = 10
+	noMemoryLimit  = -1
+
+	onlySleep  = "a preStop hook can only sleep: delete it, and have the program shut down on its stop signal"
+	needsAgent = `the agent's plugin "docker" block needs `
+)
+
+// task is a container that is being written.
+type task struct {
+	*workload
+	c             container
+	block, config *convert.Block
+	env           map[string]value
+	unlisted      []wholeStore   // envFrom of what the files lack
+	overridable   map[string]int // for a name from envFrom, the first of unlisted that wins over it
+}
+
+// taskName avoids the folders of an allocation's directory.
+func taskName(name string) string {
+	if name == "alloc" || name == "tmp" {
+		return name + "_"
+	}
+	return name
+}
+
+func (t *task) write(index int, mounts []mount) {
+	c := t.c
+	t.block.Set("driver", "docker")
+	t.lifecycle(index)
+	t.environment()
+	t.config = t.block.Add("config").Set("image", convert.Setting(strings.TrimSpace(c.Image)))
+	t.config.Set("entrypoint", t.arguments("command", c.Command)).Set("args", t.arguments("args", c.Args)).Set("work_dir", convert.Setting(c.WorkingDir))
+	switch t.oneOf(c.origin, "imagePullPolicy", c.ImagePullPolicy, "IfNotPresent", "Always", "Never") {
+	case "Always":
+		t.config.Set("force_pull", true)
+	case "Never":
+		t.note(c.line("imagePullPolicy"), differs, "Never: a node that lacks the image pulls it; load it first: docker save %s | steppe image load -", c.Image)
+	}
+	if c.Stdin || c.Tty {
+		t.config.Set("interactive", true)
+	}
+	if c.Tty {
+		t.note(c.line("tty"), differs, "tty: the program has no terminal; steppe exec -it gives one")
+	}
+	t.names()
+	t.user()
+	t.privileges()
+	t.writeEnv()
+	t.mount(mounts)
+	t.resources()
+}
+
+var sleeps = regexp.MustCompile(`^(?:\S*sh -c )?(?:\S*/)?sleep (\d{1,6})s?;?\s*$`)
+
+func (t *task) lifecycle(index int) {
+	c := t.c
+	grace := valueOr(t.pod.TerminationGracePeriodSeconds, defaultGraceSeconds)
+	if grace > defaultGraceSeconds {
+		t.note(t.pod.line("terminationGracePeriodSeconds"), differs, "terminationGracePeriodSeconds: a node waits at most for its max_kill_timeout, by default 30s")
+	}
+	if h := c.Lifecycle.PreStop; h != nil {
+		delay := h.Sleep.Seconds
+		if m := sleeps.FindStringSubmatch(strings.Join(h.Exec.Command, " ")); m != nil {
+			delay, _ = strconv.Atoi(m[1])
+		} else if h.Exec.Command != nil {
+			t.note(c.Lifecycle.line("preStop"), refused, onlySleep)
+		}
+		t.block.Set("shutdown_delay", seconds(min(delay, grace)))
+		grace -= delay
+	}
+	t.block.Set("kill_timeout", seconds(max(1, grace))).Set("kill_signal", c.Lifecycle.StopSignal)
+	isInit := index < len(t.pod.InitContainers)
+	if isInit {
+		t.block.Add("lifecycle").Set("hook", "prestart")
+	}
+	if isInit && index > 0 {
+		t.block.Set("meta", labels{"steppe.ordered": "true"})
+	}
+	switch {
+	case isInit && c.RestartPolicy == "Always":
+		t.block.One("lifecycle").Set("sidecar", true)
+		if t.batch() {
+			t.block.Add("restart").Set("attempts", -1)
+		}
+		if c.StartupProbe != nil {
+			t.note(c.line("startupProbe"), differs, "startupProbe: later containers start as soon as the sidecar runs")
+		}
+	case isInit && cmp.Or(c.ReadinessProbe, c.LivenessProbe, c.StartupProbe) != nil:
+		t.fail(c.line(""), "an init container with probes needs restartPolicy: Always")
+	case c.RestartPolicy != "" && c.RestartPolicy != t.restart:
+		t.note(c.line("restartPolicy"), refused, "restartPolicy: the pod's counts for all containers: delete the line")
+	}
+}
+
+func (w *workload) podName() value {
+	const longest = 54 // a host name has 63 characters
+	switch {
+	case w.Kind == "Pod":
+		return plain(w.name)
+	case w.Kind == "StatefulSet" || w.spec.CompletionMode == "Indexed":
+		return value{{text: w.name + "-"}, {node: "NOMAD_ALLOC_INDEX"}}
+	}
+	return value{{text: w.name[:min(len(w.name), longest)] + "-"}, {node: "NOMAD_SHORT_ALLOC_ID"}}
+}
+
+func (w *workload) hostname() value {
+	if w.Kind == "Pod" || w.pod.Hostname != "" && w.Kind != "StatefulSet" {
+		return plain(fmt.Sprintf("%.63s", cmp.Or(w.pod.Hostname, w.name)))
+	}
+	return w.podName()
+}
+
+func (t *task) names() {
+	var hosts []string
+	if name := t.hostname().text(convert.Setting); t.pod.HostNetwork {
+		t.config.Set("network_mode", "host")
+	} else if t.config.Set("hostname", name); t.subdomain() != "" {
+		hosts = []string{fmt.Sprintf("%s.%s.%s.svc.cluster.local:${NOMAD_ALLOC_IP}", name, convert.Setting(t.subdomain()), t.namespace)}
+	}
+	for _, alias := range t.pod.HostAliases {
+		for _, name := range alias.Hostnames {
+			hosts = append(hosts, convert.Setting(name+":"+alias.IP))
+		}
+	}
+	t.config.Set("extra_hosts", hosts)
+}
+
+func (t *task) user() {
+	own, pod := t.c.SecurityContext, t.pod.SecurityContext
+	line := func(key string) int {
+		if own.node != nil && child(own.node, key).Value != "" {
+			return own.line(key)
+		}
+		return pod.line(key)
+	}
+	groups := slices.Clone(pod.SupplementalGroups)
+	user, group := cmp.Or(own.RunAsUser, pod.RunAsUser), cmp.Or(own.RunAsGroup, pod.RunAsGroup)
+	switch {
+	case user != nil && group != nil:
+		t.block.Set("user", fmt.Sprint(*user, ":", *group))
+	case user != nil:
+		t.block.Set("user", strconv.Itoa(*user))
+	case group != nil:
+		groups = append(groups, strconv.Itoa(*group))
+		t.note(line("runAsGroup"), differs, "runAsGroup: without runAsUser it is an additional group")
+	}
+	if nonRoot := valueOr(cmp.Or(own.RunAsNonRoot, pod.RunAsNonRoot), false); nonRoot && user == nil {
+		t.note(line("runAsNonRoot"), differs, "runAsNonRoot: the image's user is not checked; runAsUser makes sure")
+	} else if nonRoot && *user == 0 {
+		t.note(line("runAsUser"), refused, "runAsUser: 0 contradicts runAsNonRoot: change one")
+	}
+	if pod.FsGroup != nil {
+		groups = append(groups, strconv.Itoa(*pod.FsGroup))
+		if t.hasClaims() || t.spec.VolumeClaimTemplates != nil {
+			t.note(pod.line("fsGroup"), differs, "fsGroup: the containers join the group, and a volume's files keep their owners")
+		}
+	}
+	t.config.Set("group_add", groups)
+}
+
+// usualCapabilities are those that an agent allows by default.
+const usualCapabilities = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT"
+
+func (t *task) privileges() {
+	own, pod := t.c.SecurityContext, t.pod.SecurityContext
+	privileged := func(on bool, in origin, key, setting string, to any) {
+		if on {
+			t.config.Set(setting, to)
+			t.note(in.line(key), differs, "%s: %sallow_privileged = true", key, needsAgent)
+		}
+	}
+	privileged(own.Privileged, own.origin, "privileged", "privileged", true)
+	privileged(t.pod.HostPID, t.pod.origin, "hostPID", "pid_mode", "host")
+	privileged(t.pod.HostIPC, t.pod.origin, "hostIPC", "ipc_mode", "host")
+	if own.ReadOnlyRootFilesystem {
+		t.config.Set("readonly_rootfs", true)
+	}
+	t.config.Set("cap_add", own.Capabilities.Add).Set("cap_drop", own.Capabilities.Drop)
+	for _, name := range own.Capabilities.Add {
+		if !hasWord(usualCapabilities, strings.TrimPrefix(strings.ToUpper(name), "CAP_")) {
+			t.note(own.line("capabilities"), differs, "capabilities: %s%q in allow_caps", needsAgent, strings.ToLower(name))
+		}
+	}
+	var options []string
+	if !valueOr(own.AllowPrivilegeEscalation, true) {
+		options = append(options, "no-new-privileges")
+	}
+	special := func(p *profile) bool {
+		return p != nil && t.oneOf(p.origin, "type", p.Type, "RuntimeDefault", "Unconfined", "Localhost") != "RuntimeDefault"
+	}
+	if p := cmp.Or(own.SeccompProfile, pod.SeccompProfile); special(p) && p.Type == "Localhost" {
+		t.note(p.line("type"), refused, "seccompProfile: profiles of your own are not loaded: write RuntimeDefault")
+	} else if special(p) {
+		options = append(options, "seccomp=unconfined")
+	}
+	if p := cmp.Or(own.AppArmorProfile, pod.AppArmorProfile); special(p) {
+		options = append(options, "apparmor="+convert.Setting(cmp.Or(p.LocalhostProfile, "unconfined")))
+	}
+	sysctls := map[string]string{}
+	for _, s := range pod.Sysctls {
+		sysctls[s.Name] = convert.Setting(s.Value)
+	}
+	t.config.Set("security_opt", options).Set("sysctl", sysctls)
+}
+
+var (
+	quantityForm = regexp.MustCompile(`^(\+?[\d.]+(?:[eE][+-]?\d+)?)([a-zA-Z]*)$`)
+	suffixes     = map[string]float64{
+		"n": 1e-9, "u": 1e-6, "m": 1e-3, "": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50,
+	}
+)
+
+// quantity reads a text such as 250m or 1.5Gi; "" is 0.
+func (d *document) quantity(line int, key, text string) float64 {
+	if m := quantityForm.FindStringSubmatch(cmp.Or(text, "0")); m != nil && suffixes[m[2]] > 0 {
+		if n, err := strconv.ParseFloat(m[1], 64); err == nil && n*suffixes[m[2]] <= 1<<50 {
+			return n * suffixes[m[2]]
+		}
+	}
+	d.fail(line, "%s is %q: write a quantity such as 250m, 2, 512Mi or 1G", key, text)
+	return 0
+}
+
+// units rounds up, but not for the error of a decimal fraction.
+func units(amount, unit float64) int { return int(math.Ceil(amount / unit * (1 - 1e-15))) }
+
+func (r resources) lineOf(part, name string) int {
+	if r.node == nil {
+		return 0
+	}
+	return origin{child(r.node, part)}.line(name)
+}
+
+// amounts are a resource's request, which is the limit by default, and its limit.
+func (d *document) amounts(r resources, name string, unit float64) (request, limit int) {
+	limit = units(d.quantity(r.lineOf("limits", name), name, r.Limits[name]), unit)
+	request = units(d.quantity(r.lineOf("requests", name), name, cmp.Or(r.Requests[name], r.Limits[name])), unit)
+	if limit > 0 && request > limit {
+		d.fail(r.lineOf("requests", name), "the request of %s is above its limit", name)
+	}
+	return request, limit
+}
+
+func (t *task) resources() {
+	r, b := t.c.Resources, t.block.Add("resources")
+	cpu, cpuLimit := t.amounts(r, "cpu", 1e-3)
+	if cpu > 0 {
+		b.Set("cpu", cpu)
+	}
+	if cpuLimit > 0 {
+		t.note(r.lineOf("limits", "cpu"), differs, "limits.cpu: the container has its share, and may use idle processor time beyond it")
+	}
+	memory, limit := t.amounts(r, "memory", mebibyte)
+	memory = max(leastMemory, cmp.Or(memory, min(limit, unstatedMemory), unstatedMemory))
+	switch b.Set("memory", memory); {
+	case limit == 0 || limit > memory:
+		t.config.Set("memory_hard_limit", cmp.Or(limit, noMemoryLimit))
+	case limit < memory:
+		t.note(r.lineOf("limits", "memory"), differs, "limits.memory: %s is raised to the least, %dMi", r.Limits["memory"], leastMemory)
+	}
+	known := []string{"cpu", "memory", "ephemeral-storage"}
+	for _, name := range keys(literals(r.Requests, r.Limits)) {
+		if vendor, gpu := strings.CutSuffix(name, ".com/gpu"); gpu {
+			if n, _ := t.amounts(r, name, 1); n > 0 {
+				b.Add("device", vendor+"/gpu").Set("count", n)
+			}
+		} else if !slices.Contains(known, name) {
+			t.note(r.line(""), refused, "nodes have no resource %q: %s", name, suggest(name, known, "delete it, or write a device block in the job file"))
+		}
+	}
+}

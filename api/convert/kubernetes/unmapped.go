@@ -1,0 +1,133 @@
+package kubernetes
+
+import "github.com/steppe-project/steppe/api/convert"
+
+const (
+	mapped  = convert.Mapped
+	differs = convert.Differs
+	dropped = convert.Dropped
+	refused = convert.Refused
+
+	// recorded is said once for an object, because kubectl get prints many such fields.
+	recorded = "what the cluster recorded (status, uid, addresses and the like) is left out"
+	noAPI    = "there is no Kubernetes API"
+)
+
+// rule is the note for names that are not mapped. A name=value needs none: Steppe does that anyway.
+type rule struct {
+	names   string
+	verdict convert.Verdict
+	text    string
+}
+
+var probeHost = []rule{{"host=localhost host=127.0.0.1", refused, "a check asks its own instance: delete the line"}}
+
+// unmappedFields are keyed by the name of the structure that lacks them.
+var unmappedFields = map[string][]rule{
+	"object": {{"status", dropped, recorded}, {"immutable=false", dropped, "a variable can always be changed"}},
+	"metadata": {{"uid resourceVersion generation creationTimestamp deletionTimestamp deletionGracePeriodSeconds selfLink managedFields ownerReferences finalizers",
+		dropped, recorded}},
+	"namespaceSpec": {{"finalizers", dropped, recorded}},
+	"workloadSpec": {
+		{"revisionHistoryLimit=10", dropped, "the servers' job_tracked_versions says how many versions are kept"},
+		{"ttlSecondsAfterFinished", dropped, "the servers' job_gc_threshold says when finished jobs are removed"},
+		{"manualSelector=false templateGeneration podReplacementPolicy=TerminatingOrFailed", dropped, "the scheduler keeps track of a job's instances itself"},
+		{"persistentVolumeClaimRetentionPolicy", dropped, "volumes stay until steppe volume delete"},
+		{"paused=false", refused, "delete the line, and use steppe deployment pause"},
+		{"ordinals", refused, "ordinals begin at 0: delete it"},
+		{"podFailurePolicy successPolicy maxFailedIndexes managedBy", refused, "every instance is tried until it succeeds or reaches backoffLimit: delete it"},
+	},
+	"cronSpec": {{"successfulJobsHistoryLimit=3 failedJobsHistoryLimit=1", dropped, "the servers' job_gc_threshold says when finished jobs are removed"}},
+	"podSpec": {
+		{"tolerations", differs, "nodes have no taints, so the pod may run on any node of its pool; node pools set nodes aside"},
+		{"imagePullSecrets", differs, "nodes pull with the cluster's logins: steppe registry login REGISTRY"},
+		{"automountServiceAccountToken=false", dropped, noAPI},
+		{"enableServiceLinks=false", differs, "NAME_SERVICE_HOST and NAME_SERVICE_PORT are set only where the manifest names them"},
+		{"priority=0 priorityClassName preemptionPolicy=PreemptLowerPriority", differs, "the job has the default priority; a job file can set priority = 1 to 100"},
+		{"schedulerName=default-scheduler os overhead", dropped, "Steppe's scheduler places the pod on a Linux node"},
+		{"ephemeralContainers", dropped, "use steppe exec"},
+		{"resources resourceClaims", refused, "write resources for each container"},
+		{"shareProcessNamespace=false", refused, "containers do not see one another's processes: delete the line, or run both programs in one container"},
+		{"runtimeClassName hostUsers=true", refused, "there is one runtime, without user namespaces: delete the line if its isolation is enough"},
+		{"readinessGates schedulingGates", refused, "no controller opens the gate: delete it"},
+		{"setHostnameAsFQDN=false hostnameOverride", refused, "write the name as hostname"},
+	},
+	"container": {
+		{"terminationMessagePath=/dev/termination-log terminationMessagePolicy=File", dropped, "steppe logs shows a task's last output"},
+		{"resizePolicy", dropped, "a change of resources replaces the instance"},
+		{"stdinOnce=false", dropped, "nothing attaches to a task: use steppe exec"},
+		{"restartPolicyRules", refused, "restarts do not depend on the exit code: delete it"},
+		{"volumeDevices", refused, "volumes are directories: use volumeMounts"},
+	},
+	"containerPort": {{"hostIP=0.0.0.0", refused, "delete the line, or give the port a host_network in the job file"}},
+	"resources":     {{"claims", refused, "ask for devices in limits, as in nvidia.com/gpu: 1"}},
+	"lifecycle":     {{"postStart", refused, "no hook runs in a container: move the work to its command or to an init container"}},
+	"hook":          {{"httpGet tcpSocket", refused, onlySleep}},
+	"valueFrom":     {{"fileKeyRef", refused, "have the container's command read the file"}},
+	"fieldRef":      {{"apiVersion=v1", refused, "write v1"}},
+	"probe":         {{"terminationGracePeriodSeconds", differs, "the pod's period counts"}},
+	"httpGet":       probeHost,
+	"tcpSocket":     probeHost,
+	"podSecurity": {
+		{"fsGroupChangePolicy seLinuxChangePolicy", dropped, "the files of a volume are left as they are"},
+		{"supplementalGroupsPolicy=Merge seLinuxOptions", refused, "it would not be enforced: delete it"},
+		{"windowsOptions", dropped, "nodes run Linux"},
+	},
+	"containerSecurity": {
+		{"procMount=Default seLinuxOptions", refused, "it would not be enforced: delete it"},
+		{"windowsOptions", dropped, "nodes run Linux"},
+	},
+	"volumeMount": {
+		{"subPathExpr", refused, "write a fixed subPath"},
+		{"mountPropagation=None mountPropagation=HostToContainer", refused, "delete the line, or write a volume_mount with propagation_mode in the job file"},
+		{"recursiveReadOnly=Disabled recursiveReadOnly=IfPossible", refused, "write IfPossible"},
+	},
+	"volume": {
+		{"nfs cephfs glusterfs iscsi rbd fc csi flexVolume azureFile", refused, "mount the storage on the nodes, and write hostPath"},
+		{"awsElasticBlockStore azureDisk gcePersistentDisk cinder vsphereVolume portworxVolume photonPersistentDisk quobyte scaleIO storageos flocker",
+			refused, "write persistentVolumeClaim, which is a directory on a node"},
+		{"ephemeral", refused, "write emptyDir"},
+		{"gitRepo image", refused, "have an init container fill an emptyDir"},
+	},
+	"projection": {
+		{"serviceAccountToken", differs, "the file is missing, because " + noAPI + "; an identity block in a job file gives a token"},
+		{"clusterTrustBundle podCertificate", refused, "put the certificates in a Secret"},
+	},
+	"claimTemplate": {{"apiVersion=v1 kind=PersistentVolumeClaim status", dropped, recorded}},
+	"claimSpec": {
+		{"resources", differs, "the volume is a directory on one node, and its size is not limited"},
+		{"storageClassName volumeAttributesClassName", dropped, "there are no storage classes"},
+		{"volumeName selector", differs, "the volume begins empty, unless one of the claim's name exists"},
+		{"volumeMode=Filesystem", refused, "volumes are directories: write Filesystem"},
+		{"dataSource dataSourceRef", refused, "a volume begins empty: delete it, and copy the data in"},
+	},
+	"podTerm":        {{"namespaceSelector matchLabelKeys mismatchLabelKeys", differs, "the instances of this job count, of all versions"}},
+	"topologySpread": {{"minDomains=1 matchLabelKeys nodeAffinityPolicy=Honor nodeTaintsPolicy", dropped, "instances are spread over the nodes that may run them"}},
+	"serviceSpec": {
+		{"clusterIPs healthCheckNodePort", dropped, recorded},
+		{"ipFamilies=IPv4 ipFamilyPolicy=SingleStack ipFamilyPolicy=PreferDualStack", refused, "services are IPv4 only: delete it"},
+		{"sessionAffinity=None sessionAffinityConfig", refused, "each connection may reach another instance: delete it if the application allows that"},
+		{"externalTrafficPolicy=Local externalTrafficPolicy=Cluster allocateLoadBalancerNodePorts loadBalancerClass loadBalancerIP", dropped, "no load balancer is made"},
+		{"loadBalancerSourceRanges", refused, "the port would be open to all: limit it in a firewall, and delete this"},
+		{"externalIPs", refused, "write type: LoadBalancer, which opens the port at the node's address"},
+		{"externalName", refused, "there are no aliases: give the application the external name itself"},
+	},
+	"servicePort": {{"appProtocol", dropped, "connections are passed on whatever they carry"}},
+	"budgetSpec":  {{"unhealthyPodEvictionPolicy=AlwaysAllow", differs, "an unhealthy instance may always leave"}},
+}
+
+var unmappedKinds = []rule{
+	{"ServiceAccount Role ClusterRole", dropped, noAPI},
+	{"RoleBinding ClusterRoleBinding", refused, noAPI + ": delete this object if the application works without it"},
+	{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", refused, noAPI + " to extend: run the application without its operator"},
+	{"StorageClass IngressClass PriorityClass RuntimeClass PodSecurityPolicy PodTemplate ControllerRevision Event Node Lease", dropped, "it describes the Kubernetes cluster and runs nothing"},
+	{"Endpoints EndpointSlice", dropped, "a service's instances come from its selector"},
+	{"ServiceMonitor PodMonitor PrometheusRule", dropped, "Prometheus finds services with nomad_sd_configs"},
+	{"Ingress Gateway HTTPRoute GRPCRoute Route", refused, "nothing routes by host or path: delete this object, and give the Service type: LoadBalancer or run a proxy such as Traefik"},
+	{"HorizontalPodAutoscaler VerticalPodAutoscaler", refused, "nothing scales by load: delete this object, and set replicas or use steppe job scale"},
+	{"NetworkPolicy", refused, "every instance can reach every service: delete this object if that is acceptable"},
+	{"PersistentVolume", refused, "a claim gets a new directory: delete this object; for existing data, give an agent a host_volume of the claim's name"},
+	{"ResourceQuota", refused, "delete this object, and use steppe quota apply"},
+	{"LimitRange", refused, "delete this object, and write resources for each container"},
+	{"Kustomization Component", refused, "render it first: kubectl kustomize DIR | steppe apply -"},
+}

@@ -1,0 +1,277 @@
+package kubernetes
+
+import (
+	"cmp"
+	"fmt"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+)
+
+const defaultMode = 0o644
+
+// mount is a volumeMount with its volume.
+type mount struct {
+	volumeMount
+	volume volume
+	claim  string // the label of the group's volume block
+}
+
+func (d *document) checkClaim(s claimSpec) {
+	for _, mode := range s.AccessModes {
+		switch d.oneOf(s.origin, "accessModes", mode, "ReadWriteOnce", "ReadWriteOncePod", "ReadWriteMany", "ReadOnlyMany") {
+		case "ReadWriteMany", "ReadOnlyMany":
+			d.note(s.line("accessModes"), differs, "%s: all pods that use the volume run on its node", mode)
+		case "ReadWriteOncePod":
+			d.note(s.line("accessModes"), differs, "%s: other pods that name the claim can mount it too", mode)
+		}
+	}
+}
+
+// within tells whether a path is dir or lies below it. Everything is within "".
+func within(name, dir string) bool { return dir == "" || strings.HasPrefix(name+"/", dir+"/") }
+
+// relative cleans a path inside a volume; the volume itself is "".
+func (d *document) relative(line int, key, name string) string {
+	if name != "" && !filepath.IsLocal(name) {
+		d.fail(line, "%s %q must be relative, and stay inside the volume", key, name)
+	}
+	return path.Clean("/" + name)[1:]
+}
+
+// volumes writes the group's volume blocks, and returns the mounts of each container.
+func (w *workload) volumes(g *convert.Block) map[string][]mount {
+	named, own, written := map[string]volume{}, map[string]bool{}, map[string]bool{}
+	for _, v := range w.pod.Volumes {
+		w.checkName(v.line("name"), "the volume's name", v.Name)
+		if first, twice := named[v.Name]; twice {
+			w.fail(v.line("name"), "line %d has a volume %q already: rename one", first.line("name"), v.Name)
+		}
+		if named[v.Name] = v; w.uses(v.Name) == 0 {
+			w.note(v.line("name"), dropped, "no container mounts the volume %q", v.Name)
+		}
+	}
+	for _, c := range w.spec.VolumeClaimTemplates {
+		w.checkName(c.line("metadata"), "the claim's name", c.Metadata.Name)
+		w.dropMetadata(c.Metadata, true)
+		w.checkClaim(c.Spec)
+		named[c.Metadata.Name], own[c.Metadata.Name] = volume{}, true
+	}
+	mounts, disk := map[string][]mount{}, 0
+	for _, c := range w.containers() {
+		request, limit := w.amounts(c.Resources, "ephemeral-storage", mebibyte)
+		if disk += request; limit > 0 {
+			w.note(c.Resources.lineOf("limits", "ephemeral-storage"), differs, "limits.ephemeral-storage: the limit is not enforced")
+		}
+		for _, given := range c.VolumeMounts {
+			v, found := named[given.Name]
+			if !found {
+				w.fail(given.line("name"), "the pod has no volume %q: %s", given.Name, suggest(given.Name, keys(named), "add it to volumes"))
+			}
+			m := mount{volumeMount: given, volume: v}
+			m.MountPath, m.SubPath = path.Clean("/"+m.MountPath), w.relative(m.line("subPath"), "subPath", m.SubPath)
+			if m.MountPath == "/" || strings.Contains(m.MountPath+m.SubPath, ":") {
+				w.fail(m.line("mountPath"), "mountPath must be a path such as /data, without a colon")
+			}
+			if own[m.Name] || v.PersistentVolumeClaim != nil {
+				w.claim(g, &m, written)
+			}
+			mounts[c.Name] = append(mounts[c.Name], m)
+		}
+	}
+	if disk > model.DefaultDiskMB {
+		g.Add("ephemeral_disk").Set("size", disk)
+	}
+	return mounts
+}
+
+func (w *workload) uses(volume string) (n int) {
+	for _, c := range w.containers() {
+		for _, m := range c.VolumeMounts {
+			if m.Name == volume {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+var notInVolumeName = regexp.MustCompile(`[^\w.-]`)
+
+// claim gives a mount its volume block. A volume is mounted whole, so each subPath gets its own.
+func (w *workload) claim(g *convert.Block, m *mount, written map[string]bool) {
+	source, ref, suffix := m.Name+"-"+w.name, m.volume.PersistentVolumeClaim, ""
+	if ref != nil {
+		line := m.volume.line("persistentVolumeClaim")
+		source, m.ReadOnly = ref.ClaimName, m.ReadOnly || ref.ReadOnly
+		if w.checkName(line, "claimName", source); w.all.named[w.sibling("PersistentVolumeClaim", source)] == nil {
+			w.note(line, differs, "the claim %q is not in these files: a volume of that name is used, or made empty", source)
+		}
+	}
+	if m.SubPath != "" {
+		suffix = "_" + notInVolumeName.ReplaceAllString(m.SubPath, "_")
+		w.note(m.line("subPath"), differs, "subPath: it is a directory in a volume of its own, %q", source+suffix)
+	}
+	id := w.sibling("", source)
+	if others := w.all.subPaths[id]; !slices.Contains(others, m.SubPath) {
+		if slices.ContainsFunc(others, func(o string) bool { return within(o, m.SubPath) || within(m.SubPath, o) }) {
+			w.note(m.line("subPath"), refused, "subPath: this mount would not share files with another one of %q: give both the same subPath, or none", source)
+		}
+		w.all.subPaths[id] = append(others, m.SubPath)
+	}
+	if m.claim = m.Name + suffix; written[m.claim] {
+		return
+	}
+	written[m.claim] = true
+	if b := g.Add("volume", m.claim).Set("type", "host").Set("source", source+suffix).Set("create", true); ref == nil {
+		b.Set("per_alloc", true)
+	}
+}
+
+func (t *task) mount(mounts []mount) {
+	var binds []string
+	written := map[string]bool{}
+	for _, m := range mounts {
+		source := ""
+		switch v := m.volume; {
+		case m.claim != "":
+			if b := t.block.Add("volume_mount").Set("volume", m.claim).Set("destination", convert.Literal(m.MountPath)); m.ReadOnly {
+				b.Set("read_only", true)
+			}
+		case v.HostPath != nil:
+			source = t.hostPath(m)
+		case v.Projected != nil || cmp.Or(v.ConfigMap, v.Secret, v.DownwardAPI) != nil:
+			source = t.project(m, written)
+			// A mount inside needs its mount point made.
+			m.ReadOnly = !slices.ContainsFunc(mounts, func(o mount) bool { return strings.HasPrefix(o.MountPath, m.MountPath+"/") })
+		default:
+			source = t.emptyDir(m)
+		}
+		if source == "" {
+			continue
+		}
+		if source = path.Join(source, m.SubPath) + ":" + m.MountPath; m.ReadOnly {
+			source += ":ro"
+		}
+		binds = append(binds, convert.Setting(source))
+	}
+	t.config.Set("volumes", binds)
+}
+
+// hostPath returns the source for config's volumes, or "" if the mount needs none.
+func (t *task) hostPath(m mount) string {
+	h, line := m.volume.HostPath, m.volume.line("hostPath")
+	if !path.IsAbs(h.Path) {
+		t.fail(line, "hostPath needs an absolute path")
+	}
+	if hasWord("docker.sock containerd.sock crio.sock", path.Base(h.Path)) {
+		t.note(line, refused, "hostPath: Steppe has no container runtime's socket: delete the volume if the application works without it")
+		return ""
+	}
+	t.note(line, differs, "hostPath: %svolumes { enabled = true }", needsAgent)
+	switch t.oneOf(origin{child(m.volume.node, "hostPath")}, "type", h.Type, "DirectoryOrCreate", "Directory", "FileOrCreate", "File", "Socket", "CharDevice", "BlockDevice") {
+	case "DirectoryOrCreate":
+		return h.Path
+	case "FileOrCreate":
+		t.note(line, differs, "FileOrCreate: the file must exist on the node")
+	}
+	t.config.Add("mount").Set("type", "bind").Set("source", convert.Setting(path.Join(h.Path, m.SubPath))).
+		Set("target", convert.Setting(m.MountPath)).Set("readonly", m.ReadOnly)
+	return ""
+}
+
+// emptyDir returns the source for config's volumes, or "" if the mount needs none.
+func (t *task) emptyDir(m mount) string {
+	e, line := m.volume.EmptyDir, m.volume.line("emptyDir")
+	size := units(t.quantity(line, "sizeLimit", e.SizeLimit), 1)
+	switch {
+	case e.Medium == "Memory" && t.uses(m.Name) == 1:
+		b := t.config.Add("mount").Set("type", "tmpfs").Set("target", convert.Setting(m.MountPath)).Set("readonly", m.ReadOnly)
+		if size > 0 {
+			b.Add("tmpfs_options").Set("size", size)
+		}
+		t.note(line, differs, "medium: the directory is empty again after a restart of the container, and no program runs from it")
+		return ""
+	case e.Medium != "":
+		t.note(line, refused, "medium: this directory would be on the node's disk: delete medium if that is acceptable")
+	case size > 0:
+		t.note(line, differs, "sizeLimit: the limit is not enforced")
+	}
+	return "../alloc/data/" + m.Name
+}
+
+type file struct {
+	content value
+	mode    int
+}
+
+// project writes a template for each file that a mount shows, and returns their directory.
+func (t *task) project(m mount, written map[string]bool) string {
+	sources, mode := []projection{m.volume.projection}, defaultMode
+	if p := m.volume.Projected; p != nil {
+		sources, mode = p.Sources, valueOr(p.DefaultMode, mode)
+	}
+	files, dir := map[string]file{}, "local/"+m.Name
+	for _, s := range sources {
+		t.files(files, "ConfigMap", s.ConfigMap, m.SubPath, mode)
+		t.files(files, "Secret", s.Secret, m.SubPath, mode)
+		t.files(files, "", s.DownwardAPI, m.SubPath, mode)
+	}
+	secret := slices.ContainsFunc(sources, func(s projection) bool { return s.Secret != nil })
+	for _, f := range files {
+		if secret || f.mode&0o004 == 0 { // only there does a closed file belong to the image's user
+			dir = "secrets/" + m.Name
+		}
+	}
+	for _, name := range keys(files) {
+		if to := dir + "/" + name; within(name, m.SubPath) && !written[to] {
+			written[to] = true
+			if b := t.template(to).Set("data", "{{ "+files[name].content.pipeline()+" }}"); files[name].mode != defaultMode {
+				b.Set("perms", fmt.Sprintf("%04o", files[name].mode&0o777))
+			}
+		}
+	}
+	return dir
+}
+
+// files adds those of one source. The kind of the downward API is "".
+func (t *task) files(into map[string]file, kind string, from *fileSource, subPath string, mode int) {
+	if from == nil {
+		return
+	}
+	items, ref := from.Items, from.reference
+	content := func(i fileItem) value { return t.downward(i.downward) }
+	if ref.Name = cmp.Or(from.SecretName, ref.Name); kind != "" {
+		s := t.store(kind, ref)
+		content = func(i fileItem) value { return t.item(s, ref, i.Key) }
+		switch {
+		case s.items == nil && ref.Optional:
+			t.note(ref.line(""), differs, "the optional %s %q is not in these files, so it adds no file", kind, s.name)
+			return
+		case items != nil:
+		case s.items != nil:
+			for _, key := range keys(s.items) {
+				items = append(items, fileItem{Key: key, Path: key})
+			}
+		case subPath != "":
+			items = []fileItem{{Key: subPath, Path: subPath}}
+		default:
+			t.note(ref.line(""), refused, "%s %q is not in these files, so its keys are unknown: give its file too, or add items: [{key: KEY, path: KEY}] and run %s",
+				kind, s.name, t.putLine(s, "KEY"))
+		}
+	}
+	for _, i := range items {
+		name := t.relative(from.line("items"), "path", i.Path)
+		if name == "" {
+			t.fail(from.line("items"), "each of items needs a path")
+		}
+		if v := content(i); v != nil {
+			into[name] = file{v, valueOr(cmp.Or(i.Mode, from.DefaultMode), mode)}
+		}
+	}
+}

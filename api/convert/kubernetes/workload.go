@@ -1,0 +1,347 @@
+package kubernetes
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Kubernetes' defaults.
+const (
+	defaultBackoffLimit = 6
+	defaultGraceSeconds = 30
+	defaultProgress     = 600
+)
+
+// workload is an object that runs pods.
+type workload struct {
+	*document
+	spec   workloadSpec
+	cron   cronSpec
+	meta   metadata // the pod's
+	pod    podSpec
+	budget *budgetSpec
+
+	id      string
+	count   int
+	restart string // the pod's policy
+
+	endpoints []endpoint
+	ports     []nodePort
+	distinct  bool // no two instances share a node or zone
+}
+
+func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
+
+func (d *document) readWorkload() {
+	w := &workload{document: d, id: d.name}
+	switch d.Kind {
+	case "Pod":
+		w.spec.Template.Metadata = d.Metadata
+		d.read(d.Spec, "spec", &w.spec.Template.Spec)
+	case "CronJob":
+		d.read(d.Spec, "spec", &w.cron)
+		d.dropMetadata(w.cron.JobTemplate.Metadata, true)
+		w.spec = w.cron.JobTemplate.Spec
+	default:
+		d.read(d.Spec, "spec", &w.spec)
+	}
+	w.meta, w.pod = w.spec.Template.Metadata, w.spec.Template.Spec
+	delete(w.meta.Annotations, "kubectl.kubernetes.io/last-applied-configuration")
+	w.count = valueOr(cmp.Or(w.spec.Replicas, w.spec.Completions, w.spec.Parallelism), 1)
+	policies := []string{"Always"}
+	if d.Kind == "Pod" {
+		policies = []string{"Always", "OnFailure", "Never"}
+	} else if strings.HasSuffix(d.Kind, "Job") {
+		policies = []string{"OnFailure", "Never"}
+	}
+	w.restart = d.oneOf(w.pod.origin, "restartPolicy", w.pod.RestartPolicy, policies...)
+	w.check()
+	for d.all.jobs[d.sibling("", w.id)] { // workloads of two kinds may have one name
+		w.id += "-" + strings.ToLower(d.Kind)
+	}
+	d.all.jobs[d.sibling("", w.id)], d.all.workloads = true, append(d.all.workloads, w)
+	d.note(0, mapped, "job %q", w.id)
+}
+
+func (w *workload) check() {
+	if len(w.pod.Containers) == 0 {
+		w.fail(cmp.Or(w.pod.line("containers"), w.spec.line("template")), "the pod has no containers")
+	}
+	lines := map[string]int{}
+	for _, c := range w.containers() {
+		w.checkName(c.line("name"), "the container's name", c.Name)
+		if c.Image == "" {
+			w.fail(c.line("image"), "the container %q has no image", c.Name)
+		}
+		if lines[c.Name] > 0 {
+			w.fail(c.line("name"), "line %d has a container %q already: rename one", lines[c.Name], c.Name)
+		}
+		lines[c.Name] = c.line("name")
+	}
+	var s selector
+	if w.Kind == "ReplicationController" {
+		w.read(w.spec.Selector, "selector", &s.MatchLabels)
+	} else {
+		w.read(w.spec.Selector, "selector", &s)
+	}
+	if !w.matches(&s, w.meta.Labels) {
+		w.fail(w.spec.line("selector"), "the selector does not match the labels of the template")
+	}
+	if account := w.account(); account != "default" {
+		w.note(w.pod.line("serviceAccountName"), dropped, "service account %q: %s", account, noAPI)
+	}
+	for _, key := range []string{"vault.hashicorp.com/agent-inject", "sidecar.istio.io/inject", "linkerd.io/inject", "dapr.io/enabled"} {
+		if hasWord("true enabled", w.meta.Annotations[key]) {
+			w.note(w.meta.line("annotations"), refused, "%s: nothing injects sidecars: delete the annotation, and add the container if it is needed", key)
+		}
+	}
+}
+
+func (w *workload) account() string {
+	return cmp.Or(w.pod.ServiceAccountName, w.pod.ServiceAccount, "default")
+}
+
+func (w *workload) containers() []container {
+	return slices.Concat(w.pod.InitContainers, w.pod.Containers)
+}
+
+func (w *workload) batch() bool { return w.restart != "Always" }
+
+func (w *workload) hasClaims() bool {
+	return slices.ContainsFunc(w.pod.Volumes, func(v volume) bool { return v.PersistentVolumeClaim != nil })
+}
+
+// stateful tells whether an instance must have ended before its successor starts. That also
+// holds for the only writer of a volume.
+func (w *workload) stateful() bool {
+	return w.Kind == "StatefulSet" || w.count == 1 && w.hasClaims() && !w.batch() && w.Kind != "DaemonSet"
+}
+
+func literals(all ...labels) labels {
+	out := labels{}
+	for _, m := range all {
+		maps.Copy(out, m)
+	}
+	for key, text := range out {
+		out[key] = convert.Literal(text)
+	}
+	return out
+}
+
+func (w *workload) write() {
+	job := convert.NewJob(w.id)
+	if w.namespace != model.DefaultNamespace || w.Metadata.Namespace != "" {
+		job.Set("namespace", w.namespace)
+	}
+	if w.batch() {
+		job.Set("type", model.JobTypeBatch)
+	} else if w.Kind == "DaemonSet" {
+		job.Set("type", model.JobTypeSystem)
+	}
+	job.Set("meta", literals(w.Metadata.Labels, w.meta.Annotations, w.meta.Labels))
+	if w.Kind == "CronJob" {
+		w.periodic(job.Add("periodic"))
+	}
+	w.placement(job)
+	w.ownPorts()
+	if w.splits() {
+		w.group(job.Add("group", w.id), w.count-1, nil)
+		public := job.Add("group", w.id+"-public")
+		public.Add("depends_on", w.id) // the others serve while this one is updated
+		w.group(public, 1, w.ports)
+	} else {
+		w.group(job.Add("group", w.id), w.count, w.ports)
+	}
+	w.all.result.Jobs = append(w.all.result.Jobs, &convert.Job{Namespace: w.namespace, ID: w.id, From: w.place, HCL: job.Bytes()})
+}
+
+func (w *workload) group(g *convert.Block, count int, ports []nodePort) {
+	if count != 1 {
+		g.Set("count", count)
+	}
+	if w.batch() {
+		w.completion(g)
+	} else {
+		w.rollout(g, count, slices.ContainsFunc(ports, func(p nodePort) bool { return p.static > 0 }))
+		g.Add("restart").Set("attempts", model.UnlimitedAttempts).Set("delay", 5*time.Second)
+		if w.pod.ActiveDeadlineSeconds > 0 {
+			w.note(w.pod.line("activeDeadlineSeconds"), refused, "activeDeadlineSeconds: only work that ends has a time limit: write restartPolicy: OnFailure")
+		}
+	}
+	if b := w.budget; b != nil {
+		g.Add("disruption_budget").Set("min_available", b.MinAvailable).Set("max_unavailable", b.MaxUnavailable)
+	}
+	w.network(g, ports)
+	w.writeServices(g)
+	mounts := w.volumes(g)
+	for i, c := range w.containers() {
+		t := &task{workload: w, c: c, block: g.Add("task", taskName(c.Name)), env: map[string]value{}, overridable: map[string]int{}}
+		t.write(i, mounts[c.Name])
+	}
+}
+
+// share reads a number or a percentage of count. round is 0 for down and 99 for up.
+func (d *document) share(in origin, key, text string, count, round int) int {
+	digits, percent := strings.CutSuffix(text, "%")
+	n, err := strconv.ParseUint(digits, 10, 31)
+	if err != nil {
+		d.fail(in.line(key), "%s is %q: write a number or a percentage such as 25%%", key, text)
+	}
+	if percent {
+		return (int(n)*count + round) / 100
+	}
+	return int(n)
+}
+
+func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
+	s := cmp.Or(w.spec.Strategy, w.spec.UpdateStrategy, &strategy{})
+	r, update := s.RollingUpdate, g.Add("update")
+	if w.oneOf(s.origin, "type", s.Type, "RollingUpdate", "Recreate", "OnDelete") == "OnDelete" {
+		w.note(s.line("type"), refused, "OnDelete: a changed job always replaces its instances: write RollingUpdate")
+	}
+	away := w.share(r.origin, "maxUnavailable", cmp.Or(r.MaxUnavailable, "25%"), w.count, 0)
+	surge := w.share(r.origin, "maxSurge", cmp.Or(r.MaxSurge, "25%"), w.count, 99)
+	canary := false
+	switch {
+	case w.stateful():
+		away = w.statefulness(g.Add("stateful"), s)
+	case w.Kind == "DaemonSet":
+		update.Set("stagger", time.Second)
+		if strings.HasSuffix(r.MaxUnavailable, "%") {
+			w.note(r.line("maxUnavailable"), differs, "maxUnavailable: one node is updated at a time; write a number for more")
+		}
+	case s.Type == "Recreate":
+		away = count
+		w.note(s.line("type"), differs, "Recreate: all instances are replaced at once, and a new one may start while an old one shuts down")
+	default:
+		canary = away == 0 && surge > 0 && count > 0 && w.Kind == "Deployment" && !staticPort && !w.distinct && !w.hasClaims()
+	}
+	update.Set("max_parallel", max(1, away)).Set("min_healthy_time", seconds(max(1, w.spec.MinReadySeconds)))
+	if canary {
+		update.Set("canary", min(surge, count)).Set("auto_promote", true)
+		if r.node != nil && surge < count {
+			w.note(r.line("maxUnavailable"), differs, "rollingUpdate: after %d extra, the other instances are replaced one at a time; maxSurge: 100%% keeps all available", surge)
+		}
+	} else if r.MaxSurge != "" && surge > 0 || r.MaxUnavailable != "" && away == 0 && w.Kind == "Deployment" {
+		w.note(r.line("maxSurge"), differs, "rollingUpdate: instances are replaced %d at a time, without extra ones", max(1, away))
+	}
+	patience := w.spec.MinReadySeconds
+	for _, c := range w.containers() {
+		patience = max(patience, w.spec.MinReadySeconds+c.StartupProbe.allowance())
+	}
+	if w.spec.ProgressDeadlineSeconds > 0 || patience >= defaultProgress/2 {
+		deadline := seconds(max(cmp.Or(w.spec.ProgressDeadlineSeconds, defaultProgress), patience+2))
+		update.Set("healthy_deadline", deadline).Set("progress_deadline", deadline)
+	}
+}
+
+// statefulness fills the stateful block, and returns how many instances are updated at a time.
+func (w *workload) statefulness(b *convert.Block, s *strategy) int {
+	r := s.RollingUpdate
+	w.note(0, differs, "the group is stateful: an instance stops when its node has not reached the servers for 30s, so that it never runs twice")
+	if r.Partition > 0 {
+		b.Set("partition", r.Partition)
+	}
+	away := w.share(r.origin, "maxUnavailable", cmp.Or(r.MaxUnavailable, "1"), w.count, 99)
+	if w.oneOf(w.spec.origin, "podManagementPolicy", w.spec.PodManagementPolicy, "OrderedReady", "Parallel") == "Parallel" {
+		b.Set("ordered", false)
+	} else if away > 1 {
+		w.note(r.line("maxUnavailable"), differs, "maxUnavailable: ordered instances are updated one at a time")
+		return 1
+	}
+	return away
+}
+
+// completion says how often and how long work that ends is tried.
+func (w *workload) completion(g *convert.Block) {
+	const backoff = 10 * time.Second
+	s := w.spec
+	w.oneOf(s.origin, "completionMode", s.CompletionMode, "NonIndexed", "Indexed")
+	if parallel := valueOr(s.Parallelism, 1); s.Suspend || parallel == 0 {
+		g.Set("count", 0)
+	} else if parallel < w.count {
+		w.note(s.line("completions"), refused, "completions: all %d would run at once: write parallelism: %[1]d if they may", w.count)
+	}
+	if limit := cmp.Or(min(s.ActiveDeadlineSeconds, w.pod.ActiveDeadlineSeconds), s.ActiveDeadlineSeconds, w.pod.ActiveDeadlineSeconds); limit > 0 {
+		g.Set("max_run_duration", seconds(limit))
+	}
+	if s.ActiveDeadlineSeconds > 0 {
+		w.note(s.line("activeDeadlineSeconds"), differs, "activeDeadlineSeconds: the time counts for each instance, from its start")
+	}
+	if w.count > 1 && s.BackoffLimit != nil {
+		w.note(s.line("backoffLimit"), differs, "backoffLimit: the failures count for each instance")
+	}
+	restart, reschedule := g.Add("restart").Set("attempts", 0), g.Add("reschedule").Set("attempts", 0)
+	retry, attempts := restart, min(valueOr(cmp.Or(s.BackoffLimitPerIndex, s.BackoffLimit), defaultBackoffLimit), int(24*time.Hour/backoff))
+	switch {
+	case w.Kind == "Pod" && w.restart == "Never":
+		return
+	case w.Kind == "Pod":
+		attempts = model.UnlimitedAttempts
+	case w.restart == "Never": // each try is a new pod
+		retry = reschedule
+	}
+	retry.Set("attempts", attempts).Set("delay", backoff)
+}
+
+func (w *workload) periodic(b *convert.Block) {
+	s := w.cron
+	schedule, zone := strings.TrimSpace(s.Schedule), s.TimeZone
+	if rest, ok := strings.CutPrefix(strings.TrimPrefix(schedule, "CRON_"), "TZ="); ok {
+		zone, schedule, _ = strings.Cut(rest, " ")
+	}
+	if len(strings.Fields(schedule)) != 5 && !strings.HasPrefix(schedule, "@") {
+		w.fail(s.line("schedule"), `schedule needs five fields, as in "0 3 * * *"`)
+	}
+	b.Set("crons", []string{strings.NewReplacer("@midnight", "@daily", "@annually", "@yearly", "?", "*").Replace(schedule)}).Set("time_zone", zone)
+	if w.oneOf(s.origin, "concurrencyPolicy", s.ConcurrencyPolicy, "Allow", "Forbid", "Replace") != "Allow" {
+		b.Set("prohibit_overlap", true)
+	}
+	if s.ConcurrencyPolicy == "Replace" {
+		w.note(s.line("concurrencyPolicy"), refused, "Replace: no run is stopped for the next: write Forbid, with activeDeadlineSeconds for the job")
+	}
+	if s.Suspend {
+		b.Set("enabled", false)
+	}
+	if s.StartingDeadlineSeconds != nil {
+		b.Set("catch_up", "skip")
+		w.note(s.line("startingDeadlineSeconds"), differs, "startingDeadlineSeconds: a run is skipped when it is more than a minute late")
+	}
+}
+
+func (d *document) readBudget() {
+	var b budgetSpec
+	d.read(d.Spec, "spec", &b)
+	if (b.MinAvailable == "") == (b.MaxUnavailable == "") {
+		d.fail(b.line(""), "write either minAvailable or maxUnavailable")
+	}
+	found, names := d.selected(b.Selector)
+	if len(found) == 0 {
+		d.note(b.line("selector"), refused, selectsNothing)
+	} else if len(found) > 1 {
+		d.note(b.line("selector"), differs, "selector: the budget counts for each of the jobs %s by itself", names)
+	}
+	for _, w := range found {
+		spare := w.count - d.share(b.origin, "minAvailable", cmp.Or(b.MinAvailable, "0"), w.count, 99)
+		spare = min(spare, d.share(b.origin, "maxUnavailable", cmp.Or(b.MaxUnavailable, "100%"), w.count, 99))
+		switch {
+		case w.batch() || w.Kind == "DaemonSet":
+			d.note(0, dropped, "the job %q is not a service, and so has no budget", w.id)
+		case w.budget != nil:
+			d.note(b.line("selector"), refused, "the job %q has a budget already: delete one", w.id)
+		case spare <= 0:
+			w.budget = &budgetSpec{MaxUnavailable: "1"}
+			d.note(0, differs, "one instance of job %q may leave at a time: a budget that keeps all %d would hold up updates too", w.id, w.count)
+		default:
+			w.budget = &b
+			d.note(0, mapped, "disruption_budget of job %q", w.id)
+		}
+	}
+}
