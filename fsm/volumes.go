@@ -59,7 +59,11 @@ func (c *DeleteVolume) apply(x *tx) (result, error) {
 		return nil, nil
 	}
 	for a := range x.Claimants(v) {
-		return nil, model.Errorf(model.CodeConflict, "volume %q is in use by allocation %s %.8s on node %s: stop job %q first", v.Name, a.Name, a.ID, a.NodeName, a.JobID)
+		advice := "stop job " + a.JobID + " first"
+		if j := x.Job(a.Namespace, a.JobID); j == nil || j.Stop || a.ServerTerminal() {
+			advice = "wait until it has ended, or counts as lost"
+		}
+		return nil, model.Errorf(model.CodeConflict, "volume %q is in use by allocation %s %.8s on node %s: %s", v.Name, a.Name, a.ID, a.NodeName, advice)
 	}
 	if closed := *v; c.Begin {
 		closed.State = model.VolumeUnavailable

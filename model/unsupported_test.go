@@ -97,8 +97,6 @@ func TestUnsupported(t *testing.T) {
 		{"host network", func(j *Job) { j.TaskGroups[0].Networks = []*NetworkResource{{Mode: "host"}} }, ""},
 		{"bridge", func(j *Job) { j.TaskGroups[0].Networks = []*NetworkResource{{Mode: "cni/x"}} },
 			`job.group["g"].network[0].mode: mode = "cni/x" is not`},
-		{"volume", func(j *Job) { j.TaskGroups[0].Volumes = map[string]*VolumeRequest{"b": {}, "a": {}} },
-			`job.group["g"].volume["a"]: volume is not`},
 		{"consul", func(j *Job) { j.TaskGroups[0].Consul = &Consul{Cluster: "default", Namespace: "a"} },
 			`job.group["g"].consul.namespace: namespace = "a" is not`},
 		{"default identity", func(j *Job) { j.TaskGroups[0].Tasks[0].Identities = []*WorkloadIdentity{{}} }, ""},

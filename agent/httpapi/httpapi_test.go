@@ -147,7 +147,7 @@ func TestErrorsBecomeStatuses(t *testing.T) {
 // waits as they do, for clients that watch it.
 func TestListsOfLaterVersions(t *testing.T) {
 	h := serverOn(t, func(*rpc.Server) {})
-	for _, path := range []string{"/v1/services", "/v1/service/x", "/v1/volumes", "/v1/plugins", "/v1/vars", "/v1/job/x/services", "/v1/job/x/actions", "/v1/volumes/claims"} {
+	for _, path := range []string{"/v1/services", "/v1/service/x", "/v1/volumes?type=csi", "/v1/plugins", "/v1/vars", "/v1/job/x/services", "/v1/job/x/actions", "/v1/volumes/claims"} {
 		resp, body := do(t, "GET", h.URL+path, "")
 		if resp.StatusCode != 200 || body != "[]" || resp.Header.Get("X-Nomad-Index") != "1" || resp.Header.Get("X-Nomad-Knownleader") != "true" {
 			t.Errorf("%s: %d %q %v", path, resp.StatusCode, body, resp.Header)
@@ -165,7 +165,7 @@ func TestWhatIsNotThere(t *testing.T) {
 	for ask, want := range map[string]string{
 		"GET /v1/acl/policies": "400 ACL support disabled", "PUT /v1/acl/token": "400 ACL support disabled",
 		"GET /v1/acl/auth-methods": "400 ACL support disabled", "DELETE /v1/acl/role/x": "400 ACL support disabled",
-		"GET /v1/volume/csi/x": "404 volume not found", "PUT /v1/volume/host/create": "501 volumes are not supported by this version",
+		"GET /v1/volume/csi/x": "404 volume not found", "PUT /v1/volume/csi/x/create": "501 CSI volumes are not supported by this version",
 		"GET /v1/volumes/external": `200 {"NextToken":"","Volumes":[]}`, "DELETE /v1/volumes/claim/x": "404 volume claim not found",
 		"GET /v1/plugin/csi/x": "404 plugin not found", "GET /v1/var/a/b": "404 variable not found",
 		"PUT /v1/var/a/b?lock-acquire":    "501 locks on variables are not supported by this version",

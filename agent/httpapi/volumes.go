@@ -19,14 +19,16 @@ func (s *Server) volumeRoutes() []Route {
 }
 
 func (s *Server) listVolumes(q *request) (any, error) {
-	if kind := cmp.Or(q.param("type"), "host"); kind == "csi" {
+	kind := cmp.Or(q.param("type"), "host")
+	if kind == "csi" {
 		return q.emptyList()
-	} else if kind != "host" {
-		return nil, bad("type must be host or csi, not %q", kind)
 	}
 	out, err := msg.VolumeList.Call(q.r.Context(), q.servers(), &msg.VolumeQuery{QueryOptions: q.query, NodeID: q.param("node_id"), NodePool: q.param("node_pool")})
 	if err != nil {
 		return nil, err
+	}
+	if kind != "host" {
+		return nil, bad("type must be host or csi, not %q", kind)
 	}
 	q.meta(out.QueryMeta)
 	return orEmpty(out.Volumes), nil

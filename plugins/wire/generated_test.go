@@ -15,7 +15,7 @@ func TestGenerated(t *testing.T) {
 		t.Skip("runs the generators")
 	}
 	protos, err := filepath.Glob("*/*.proto")
-	if err != nil || len(protos) != 7 {
+	if err != nil || len(protos) != 8 {
 		t.Fatalf("%d .proto files, %v", len(protos), err)
 	}
 	out := t.TempDir()

@@ -2,6 +2,7 @@ package gc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -89,4 +90,16 @@ func TestRun(t *testing.T) {
 			t.Error(err, s.ended)
 		}
 	})
+}
+
+func TestAnAwaitedDiskGoesOnlyByID(t *testing.T) {
+	s := fill(3)
+	s.ended[0].Awaited = true
+	c, id := New(Config{MaxAllocs: 1}, s, slog.New(slog.DiscardHandler)), s.ended[0].ID
+	if err := errors.Join(c.apply(t.Context(), time.Now()), c.Collect(t.Context(), "")); err != nil || len(s.ended) != 1 || s.ended[0].ID != id {
+		t.Fatalf("left %v: %v", s.ended, err)
+	}
+	if err := c.Collect(t.Context(), id); err != nil || len(s.ended) != 0 {
+		t.Errorf("left %v: %v", s.ended, err)
+	}
 }
