@@ -216,3 +216,17 @@ func TestClientStatus(t *testing.T) {
 		}
 	}
 }
+
+func TestOrderedPrestartTasksTakeTurns(t *testing.T) {
+	members := []member{{role: rolePrestart}, {role: rolePrestartSidecar, inTurn: true}, {role: rolePrestart, inTurn: true}, {role: roleMain}}
+	for turn := range members {
+		for i, w := range wishes(members, false, false) {
+			if w.start != (i <= turn) {
+				t.Errorf("in the turn of task %d, task %d may start: %v", turn, i, w.start)
+			}
+		}
+		if members[turn].status = (task.Status{Phase: task.Dead, Started: true}); members[turn].role.sidecar() {
+			members[turn].status.Phase = task.Running
+		}
+	}
+}

@@ -63,6 +63,7 @@ func (v value) pipeline() string {
 var (
 	expansion   = regexp.MustCompile(`\$\$|\$\([^)]*\)`)
 	identifier  = regexp.MustCompile(`^[a-zA-Z_]\w*$`)
+	notInName   = regexp.MustCompile(`\W`)
 	serviceLink = regexp.MustCompile(`\b([A-Z][A-Z0-9_]*)_SERVICE_(HOST|PORT)\b`)
 	indexed     = regexp.MustCompile(`^metadata\.(labels|annotations)(?:\['(.+)'\])?$`)
 )
@@ -120,7 +121,7 @@ func (t *task) arguments(key string, texts []string) (out []string) {
 			if v := lookup(name); !v.rendered() {
 				return v
 			}
-			if !identifier.MatchString(name) {
+			if name = notInName.ReplaceAllString(name, "_"); !identifier.MatchString(name) { // as the node spells it
 				name = fmt.Sprintf("env[%q]", name)
 			}
 			return value{{node: name}}

@@ -54,6 +54,7 @@ type document struct {
 	all             *converter
 	place           convert.Place
 	namespace, name string
+	onePod          bool   // a claim admits one pod
 	stray           string // its first unknown field, which often is the cause of a fault
 }
 

@@ -192,17 +192,23 @@ func (w *workload) announceAll(s *service) {
 			}
 		}
 	}
-	if !has() {
-		w.announce(endpoint{service: s})
-		w.note(w.pod.Containers[0].line(""), differs, "service %q has no port; if the container listens, add ports: [{containerPort: 8080}] with its number", s.name)
+	if has() {
+		return
 	}
+	w.note(w.pod.Containers[0].line(""), differs, "no port is known; if others connect to %q, add ports: [{containerPort: NUMBER}]", s.name)
+	if s.headless() || w.probed() {
+		w.announce(endpoint{service: s})
+	}
+}
+
+func (w *workload) probed() bool {
+	return slices.ContainsFunc(w.containers(), func(c container) bool { return cmp.Or(c.ReadinessProbe, c.LivenessProbe, c.StartupProbe) != nil })
 }
 
 // ownPorts adds host ports, and the services that the files lack.
 func (w *workload) ownPorts() {
-	probed, listens := false, false
+	listens, before := false, len(w.endpoints)
 	for _, c := range w.containers() {
-		probed = probed || cmp.Or(c.ReadinessProbe, c.LivenessProbe, c.StartupProbe) != nil
 		for _, p := range c.Ports {
 			w.checkPort(p.origin, "containerPort", p.ContainerPort, p.Protocol)
 			if listens = true; w.pod.HostNetwork {
@@ -219,7 +225,7 @@ func (w *workload) ownPorts() {
 	case free(w.spec.ServiceName):
 		s.name, s.ClusterIP = w.spec.ServiceName, "None"
 	case len(w.endpoints) == 0 && (listens || !w.batch() && w.Kind != "Pod"):
-	case probed && !slices.ContainsFunc(w.endpoints, func(e endpoint) bool { return !e.PublishNotReadyAddresses }): // checks need a service
+	case w.probed() && !slices.ContainsFunc(w.endpoints, func(e endpoint) bool { return !e.PublishNotReadyAddresses }): // checks need a service
 	default:
 		return
 	}
@@ -227,8 +233,9 @@ func (w *workload) ownPorts() {
 		s.name += "-pods"
 	}
 	w.all.services[w.sibling("", s.name)] = s
-	w.note(0, mapped, "service %q is added for its pods", s.name)
-	w.announceAll(s)
+	if w.announceAll(s); len(w.endpoints) > before {
+		w.note(0, mapped, "service %q is added for its pods", s.name)
+	}
 }
 
 // splits tells whether one instance gets a group of its own for the fixed ports of Services.
@@ -294,7 +301,7 @@ func (w *workload) writeServices(g *convert.Block) {
 			b.Set("headless", true)
 		}
 		if e.name == w.subdomain() {
-			b.Set("tags", []string{"host=" + w.hostname().text(convert.Literal)})
+			b.Set("tags", []string{"host-" + w.hostname().text(convert.Literal)})
 		}
 		if e.InternalTrafficPolicy == "Local" || e.TrafficDistribution != "" {
 			b.Set("prefer_local", true)

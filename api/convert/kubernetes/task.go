@@ -98,7 +98,7 @@ func (t *task) lifecycle(index int) {
 	case isInit && c.RestartPolicy == "Always":
 		t.block.One("lifecycle").Set("sidecar", true)
 		if t.batch() {
-			t.block.Add("restart").Set("attempts", -1)
+			always(t.block.Add("restart"))
 		}
 		if c.StartupProbe != nil {
 			t.note(c.line("startupProbe"), differs, "startupProbe: later containers start as soon as the sidecar runs")

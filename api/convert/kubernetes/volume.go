@@ -28,7 +28,7 @@ func (d *document) checkClaim(s claimSpec) {
 		case "ReadWriteMany", "ReadOnlyMany":
 			d.note(s.line("accessModes"), differs, "%s: all pods that use the volume run on its node", mode)
 		case "ReadWriteOncePod":
-			d.note(s.line("accessModes"), differs, "%s: other pods that name the claim can mount it too", mode)
+			d.onePod = true
 		}
 	}
 }
@@ -78,6 +78,10 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 			if m.MountPath == "/" || strings.Contains(m.MountPath+m.SubPath, ":") {
 				w.fail(m.line("mountPath"), "mountPath must be a path such as /data, without a colon")
 			}
+			if m.MountPath == "/var/run/secrets/kubernetes.io/serviceaccount" { // the cluster adds it to every pod
+				w.note(m.line("mountPath"), dropped, "the service account's files: %s", noAPI)
+				continue
+			}
 			if own[m.Name] || v.PersistentVolumeClaim != nil {
 				w.claim(g, &m, written)
 			}
@@ -115,7 +119,7 @@ func (w *workload) claim(g *convert.Block, m *mount, written map[string]bool) {
 	}
 	if m.SubPath != "" {
 		suffix = "_" + notInVolumeName.ReplaceAllString(m.SubPath, "_")
-		w.note(m.line("subPath"), differs, "subPath: it is a directory in a volume of its own, %q", source+suffix)
+		w.note(m.line("subPath"), differs, "subPath: it is a volume of its own, %q", source+suffix)
 	}
 	id := w.sibling("", source)
 	if others := w.all.subPaths[id]; !slices.Contains(others, m.SubPath) {
@@ -130,7 +134,22 @@ func (w *workload) claim(g *convert.Block, m *mount, written map[string]bool) {
 	written[m.claim] = true
 	if b := g.Add("volume", m.claim).Set("type", "host").Set("source", source+suffix).Set("create", true); ref == nil {
 		b.Set("per_alloc", true)
+	} else if w.onlyWriter(source) {
+		b.Set("access_mode", model.AccessSingleWriter)
 	}
+}
+
+// onlyWriter tells whether one pod has a claim to itself. Its successor then waits for its end.
+func (w *workload) onlyWriter(claim string) bool {
+	if d := w.all.named[w.sibling("PersistentVolumeClaim", claim)]; d != nil && d.onePod {
+		return true
+	}
+	claims := func(v volume) bool {
+		return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == claim
+	}
+	return w.count == 1 && !w.batch() && !slices.ContainsFunc(w.all.workloads, func(o *workload) bool {
+		return o != w && o.namespace == w.namespace && slices.ContainsFunc(o.pod.Volumes, claims)
+	})
 }
 
 func (t *task) mount(mounts []mount) {

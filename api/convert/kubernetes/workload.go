@@ -118,11 +118,7 @@ func (w *workload) hasClaims() bool {
 	return slices.ContainsFunc(w.pod.Volumes, func(v volume) bool { return v.PersistentVolumeClaim != nil })
 }
 
-// stateful tells whether an instance must have ended before its successor starts. That also
-// holds for the only writer of a volume.
-func (w *workload) stateful() bool {
-	return w.Kind == "StatefulSet" || w.count == 1 && w.hasClaims() && !w.batch() && w.Kind != "DaemonSet"
-}
+func (w *workload) stateful() bool { return w.Kind == "StatefulSet" }
 
 func literals(all ...labels) labels {
 	out := labels{}
@@ -170,7 +166,7 @@ func (w *workload) group(g *convert.Block, count int, ports []nodePort) {
 		w.completion(g)
 	} else {
 		w.rollout(g, count, slices.ContainsFunc(ports, func(p nodePort) bool { return p.static > 0 }))
-		g.Add("restart").Set("attempts", model.UnlimitedAttempts).Set("delay", 5*time.Second)
+		always(g.Add("restart"))
 		if w.pod.ActiveDeadlineSeconds > 0 {
 			w.note(w.pod.line("activeDeadlineSeconds"), refused, "activeDeadlineSeconds: only work that ends has a time limit: write restartPolicy: OnFailure")
 		}
@@ -185,6 +181,10 @@ func (w *workload) group(g *convert.Block, count int, ports []nodePort) {
 		t := &task{workload: w, c: c, block: g.Add("task", taskName(c.Name)), env: map[string]value{}, overridable: map[string]int{}}
 		t.write(i, mounts[c.Name])
 	}
+}
+
+func always(restart *convert.Block) {
+	restart.Set("attempts", model.UnlimitedAttempts).Set("delay", 5*time.Second).Set("mode", model.RestartModeDelay)
 }
 
 // share reads a number or a percentage of count. round is 0 for down and 99 for up.
@@ -219,7 +219,7 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 		}
 	case s.Type == "Recreate":
 		away = count
-		w.note(s.line("type"), differs, "Recreate: all instances are replaced at once, and a new one may start while an old one shuts down")
+		w.note(s.line("type"), differs, "Recreate: a new instance may start while an old one shuts down, unless that is a volume's only writer")
 	default:
 		canary = away == 0 && surge > 0 && count > 0 && w.Kind == "Deployment" && !staticPort && !w.distinct && !w.hasClaims()
 	}
@@ -245,7 +245,7 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 // statefulness fills the stateful block, and returns how many instances are updated at a time.
 func (w *workload) statefulness(b *convert.Block, s *strategy) int {
 	r := s.RollingUpdate
-	w.note(0, differs, "the group is stateful: an instance stops when its node has not reached the servers for 30s, so that it never runs twice")
+	w.note(0, differs, "an instance stops when its node has not reached the servers for 30s, so that it never runs twice")
 	if r.Partition > 0 {
 		b.Set("partition", r.Partition)
 	}
@@ -284,7 +284,8 @@ func (w *workload) completion(g *convert.Block) {
 	case w.Kind == "Pod" && w.restart == "Never":
 		return
 	case w.Kind == "Pod":
-		attempts = model.UnlimitedAttempts
+		always(restart)
+		return
 	case w.restart == "Never": // each try is a new pod
 		retry = reschedule
 	}

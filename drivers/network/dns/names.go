@@ -175,7 +175,7 @@ func (l lookup) in(namespace, name string) *match {
 			return m
 		}
 		if s := l.service(namespace, service); s != nil {
-			if m := (&match{service: s, tag: "host=" + head}).first(); m != nil {
+			if m := (&match{service: s, tag: "host-" + head}).first(); m != nil {
 				return m
 			}
 		}
