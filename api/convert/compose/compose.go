@@ -1,11 +1,187 @@
+// Package compose converts a Compose project to job files and variables.
+//
+// Contract and invariants:
+//
+//   - A service becomes a job of its name, with one group and one task.
+//   - compose-go merges, interpolates and validates. Only local files are read.
+//   - A field that fields.go does not list is refused, so a newer library drops nothing silently.
+//   - The library warns through logrus' standard logger, which Convert takes over while it runs.
+//
+// Example:
+//
+//	result, err := compose.Convert([]convert.Source{{Name: "compose.yaml", Data: data}}, convert.Options{Env: os.Environ()})
 package compose
 
 import (
-	"errors"
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
 )
 
+const (
+	mapped  = convert.Mapped
+	differs = convert.Differs
+	dropped = convert.Dropped
+	refused = convert.Refused
+)
+
+// project is one conversion.
+type project struct {
+	*types.Project
+	options convert.Options
+	result  convert.Result
+	noted   map[convert.Note]bool
+
+	dir       string // as the user named it
+	documents []document
+	tree      map[string]any    // the merged files, in the long syntax
+	env       types.Mapping     // the shell's and .env
+	outside   map[string]bool   // texts that interpolation filled from env
+	passwords map[string]string // the interpolated values that look secret, by name
+
+	awaited map[string]bool     // services that others wait to complete
+	links   map[string][]string // further names of a service
+	called  map[string][]int    // ports at which a name is mentioned
+	built   map[string]string   // local names of built images
+	writers map[string]int      // instances that mount a volume
+	stored  map[string]bool     // paths of variables
+}
+
+// service is a service and the blocks of its job.
+type service struct {
+	types.ServiceConfig
+	p                        *project
+	job, group, task, config *convert.Block
+	kind                     string
+	mounts                   []string
+	hidden                   map[string]string // environment that goes into a variable
+}
+
+// Convert converts one project. Later sources override earlier ones.
 func Convert(sources []convert.Source, o convert.Options) (*convert.Result, error) {
-	return nil, errors.New("not written")
+	o.Namespace = cmp.Or(o.Namespace, model.DefaultNamespace)
+	p := &project{
+		options: o, noted: map[convert.Note]bool{}, outside: map[string]bool{}, passwords: map[string]string{}, awaited: map[string]bool{},
+		links: map[string][]string{}, called: map[string][]int{}, built: map[string]string{}, writers: map[string]int{}, stored: map[string]bool{},
+	}
+	if len(sources) == 0 {
+		return &p.result, nil
+	}
+	defer p.catchWarnings()()
+	if err := p.load(sources); err != nil {
+		return nil, err
+	}
+	p.review(nil, "", p.tree)
+	p.reviewNetworks()
+	var services []*service
+	for _, name := range keys(p.Services) {
+		s := &service{ServiceConfig: p.Services[name], p: p, hidden: map[string]string{}}
+		s.Deploy = cmp.Or(s.Deploy, &types.DeployConfig{})
+		s.announce()
+		services = append(services, s)
+	}
+	for _, s := range services {
+		if err := s.write(); err != nil {
+			return nil, err
+		}
+	}
+	for _, s := range services { // the ports depend on the files and settings of all
+		s.register()
+		p.result.Jobs = append(p.result.Jobs, &convert.Job{Namespace: o.Namespace, ID: s.Name, From: s.at(""), HCL: s.job.Bytes()})
+	}
+	slices.SortStableFunc(p.result.Notes, func(a, b convert.Note) int {
+		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Text, b.Text))
+	})
+	return &p.result, nil
+}
+
+// announce records what a service means for the others.
+func (s *service) announce() {
+	for name, d := range s.DependsOn {
+		if d.Condition == types.ServiceConditionCompletedSuccessfully {
+			s.p.awaited[name] = true
+		}
+	}
+	for _, link := range s.Links {
+		if name, alias, ok := strings.Cut(link, ":"); ok {
+			s.p.links[name] = append(s.p.links[name], alias)
+		}
+	}
+	for _, v := range s.Volumes {
+		s.p.writers[s.p.Volumes[v.Source].Name] += s.GetScale()
+	}
+	if s.Build != nil {
+		s.p.built[strings.TrimSuffix(cmp.Or(s.Image, s.p.Name+"-"+s.Name), ":latest")] = s.image()
+	}
+}
+
+func (s *service) write() error {
+	s.job = convert.NewJob(s.Name)
+	s.schedule()
+	ports := s.publish()
+	s.declareVolumes()
+	s.task = s.group.Add("task", s.Name).Set("driver", "docker")
+	s.config = s.task.Add("config").Set("image", s.image()).Set("ports", ports)
+	s.build()
+	s.process()
+	s.container()
+	s.privileges()
+	s.resources()
+	s.storage()
+	return s.environment()
+}
+
+func (p *project) note(at convert.Place, v convert.Verdict, format string, args ...any) {
+	if n := (convert.Note{Place: at, Verdict: v, Text: fmt.Sprintf(format, args...)}); !p.noted[n] {
+		p.noted[n], p.result.Notes = true, append(p.result.Notes, n)
+	}
+}
+
+func (s *service) path(field string) []string {
+	return append([]string{"services", s.Name}, strings.FieldsFunc(field, func(r rune) bool { return r == '.' })...)
+}
+
+func (s *service) at(field string) convert.Place { return s.p.at(s.path(field)...) }
+
+func (s *service) note(field string, v convert.Verdict, format string, args ...any) {
+	s.p.note(s.at(field), v, field+": "+format, args...)
+}
+
+// store adds a variable, once.
+func (p *project) store(path string, items map[string]string) {
+	if !p.stored[path] {
+		p.stored[path] = true
+		p.result.Variables = append(p.result.Variables, &model.Variable{Namespace: p.options.Namespace, Path: path, Items: items})
+	}
+}
+
+func keys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+
+func each(texts []string, change func(string) string) (changed []string) {
+	for _, text := range texts {
+		changed = append(changed, change(text))
+	}
+	return changed
+}
+
+func eachValue(m map[string]string, change func(string) string) map[string]string {
+	changed := map[string]string{}
+	for key, text := range m {
+		changed[key] = change(text)
+	}
+	return changed
+}
+
+// given sets an attribute unless its value is zero.
+func given[T comparable](b *convert.Block, name string, value T) {
+	if value != *new(T) {
+		b.Set(name, value)
+	}
 }

@@ -1,0 +1,195 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/steppe-project/steppe/api/convert"
+)
+
+var (
+	notInImage = regexp.MustCompile(`[^a-z0-9]{2,}`)
+	shellWord  = regexp.MustCompile(`^[\w./:=@,+-]+$`)
+	security   = regexp.MustCompile(`^(no-new-privileges([:=].*)?|seccomp[:=](unconfined|builtin)|apparmor[:=].+|label[:=]disable)$`)
+)
+
+// image puts built images below localhost, where no public registry can answer for them.
+func (s *service) image() string {
+	if s.Build == nil {
+		return cmp.Or(s.p.built[strings.TrimSuffix(s.Image, ":latest")], s.Image)
+	}
+	_, tag, _ := strings.Cut(path.Base(strings.Split(s.Image, "@")[0]), ":")
+	return "localhost/" + strings.Trim(notInImage.ReplaceAllString(strings.ToLower(s.p.Name+"-"+s.Name), "-"), "-_.") + ":" + cmp.Or(tag, "latest")
+}
+
+func shellQuote(word string) string {
+	if shellWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+func (s *service) build() {
+	b := s.Build
+	if b == nil {
+		return
+	}
+	words := []string{"docker", "build", "-t", s.image()}
+	if file := cmp.Or(b.Dockerfile, "Dockerfile"); file != "Dockerfile" {
+		if filepath.IsAbs(b.Context) && !filepath.IsAbs(file) {
+			file = filepath.Join(b.Context, file)
+		}
+		words = append(words, "-f", s.p.shown(file))
+	}
+	if b.Target != "" {
+		words = append(words, "--target", b.Target)
+	}
+	if s.Platform != "" {
+		words = append(words, "--platform", s.Platform)
+	}
+	for _, name := range keys(b.Args) {
+		if value := b.Args[name]; value != nil && !looksSecret(name, *value) && !s.p.hasPassword(*value) {
+			name += "=" + *value
+		} else if value != nil {
+			s.note("build.args", differs, "%s looks secret, and is not printed: export it before the build", name)
+		}
+		words = append(words, "--build-arg", name)
+	}
+	words = append(words, credentials.ReplaceAllString(s.p.shown(b.Context), "://"))
+	s.note("build", differs, "Steppe builds no images. Run first: %s && docker save %s | steppe image load -", strings.Join(each(words, shellQuote), " "), s.image())
+}
+
+func (s *service) process() {
+	entrypoint, command := each(s.Entrypoint, s.setting("entrypoint")), each(s.Command, s.setting("command"))
+	if s.Entrypoint != nil && strings.Join(entrypoint, "") == "" { // this removes the image's
+		if entrypoint, command = command, nil; entrypoint == nil {
+			s.note("entrypoint", refused, "it is empty: write the program in command")
+		}
+	}
+	s.config.Set("entrypoint", entrypoint).Set("args", command).Set("work_dir", convert.Setting(s.WorkingDir))
+	s.p.listen(strings.Join(slices.Concat(s.Entrypoint, s.Command), " "))
+	s.task.Set("user", s.User).Set("kill_timeout", duration(s.StopGracePeriod, 10*time.Second)).Set("meta", eachValue(s.Annotations, convert.Literal))
+	if duration(s.StopGracePeriod, 0) > 30*time.Second {
+		s.note("stop_grace_period", differs, "a node waits at most for its client.max_kill_timeout")
+	}
+	if s.StopSignal != "" {
+		s.task.Set("kill_signal", "SIG"+strings.TrimPrefix(strings.ToUpper(s.StopSignal), "SIG"))
+	}
+	if s.Init != nil {
+		s.config.Set("init", *s.Init)
+	}
+	given(s.config, "interactive", s.StdinOpen || s.Tty)
+}
+
+func (s *service) container() {
+	c, limits := s.config, map[string]string{}
+	for name, u := range s.Ulimits {
+		limits[name] = fmt.Sprintf("%d:%d", cmp.Or(u.Single, u.Soft), cmp.Or(u.Single, u.Hard))
+	}
+	c.Set("labels", eachValue(s.Labels, s.setting("labels"))).Set("sysctl", eachValue(s.Sysctls, convert.Setting)).Set("ulimit", limits)
+	c.Set("hostname", convert.Setting(s.Hostname)).Set("extra_hosts", slices.Sorted(slices.Values(s.ExtraHosts.AsList(":"))))
+	c.Set("dns_servers", []string(s.DNS)).Set("dns_search_domains", []string(s.DNSSearch)).Set("dns_options", s.DNSOpts)
+	if len(s.DNS) > 0 {
+		s.note("dns", differs, "these servers do not know the services' names: if it needs those, delete it and set the agent's dns_forwarders")
+	}
+	if strings.Contains(s.NetworkMode, ":") {
+		s.note("network_mode", refused, `only tasks of one group share a network: use the other service's name, or join the job files under network { mode = "bridge" }`)
+	} else {
+		c.Set("network_mode", s.oneOf("network_mode", s.NetworkMode, "bridge", "host", "none", "default"))
+	}
+	given(c, "readonly_rootfs", s.ReadOnly)
+	given(c, "shm_size", int64(s.ShmSize))
+	given(c, "oom_score_adj", s.OomScoreAdj)
+	given(c, "force_pull", s.PullPolicy == "always" && s.image() == s.Image)
+	if s.image() == s.Image && !slices.Contains([]string{"", "always", "missing", "if_not_present"}, s.PullPolicy) {
+		if s.PullPolicy == "never" && !strings.HasPrefix(s.Image, "localhost/") {
+			s.note("pull_policy", refused, "a node pulls an image that it lacks: call it localhost/%s, and bring it with steppe image load", path.Base(s.Image))
+		} else {
+			s.note("pull_policy", differs, "a node pulls an image when it lacks it")
+		}
+	}
+	if l := s.Logging; l != nil && l.Driver == "none" {
+		c.Add("logging").Set("type", l.Driver)
+	} else if l != nil {
+		s.oneOf("logging.driver", l.Driver, "json-file", "local", "none")
+	}
+	s.oneOf("runtime", s.Runtime, "runc", "crun", "io.containerd.runc.v2")
+}
+
+const usualCaps = "audit_write chown dac_override fowner fsetid kill mknod net_bind_service net_raw setfcap setgid setpcap setuid sys_chroot"
+
+func (s *service) privileges() {
+	const needs = `the nodes' agents need plugin "docker" { config { %s } }`
+	given(s.config, "privileged", s.Privileged)
+	if s.Privileged {
+		s.note("privileged", differs, needs, "allow_privileged = true")
+	}
+	for _, m := range [][3]string{{"pid", "pid_mode", s.Pid}, {"ipc", "ipc_mode", s.Ipc}, {"uts", "uts_mode", s.Uts}, {"cgroup", "cgroupns", s.Cgroup}} {
+		if s.oneOf(m[0], m[2], "host", "private", "shareable") == "host" {
+			s.config.Set(m[1], "host")
+			s.note(m[0], differs, needs, "allow_privileged = true")
+		}
+	}
+	s.oneOf("userns_mode", s.UserNSMode, "host")
+	for _, name := range s.CapAdd {
+		if name = strings.TrimPrefix(strings.ToLower(name), "cap_"); !slices.Contains(strings.Fields(usualCaps), name) {
+			s.note("cap_add", differs, needs, fmt.Sprintf("allow_caps = [..., %q]", name))
+		}
+	}
+	var options, devices []string
+	for _, option := range s.SecurityOpt {
+		if security.MatchString(option) {
+			options = append(options, option)
+		} else {
+			s.oneOf("security_opt", option, "no-new-privileges", "seccomp=unconfined", "apparmor=PROFILE")
+		}
+	}
+	for _, d := range s.Devices {
+		if path.IsAbs(d.Source) {
+			devices = append(devices, d.Source+":"+d.Target+":"+d.Permissions)
+		} else {
+			s.oneOf("devices", d.Source, "a path in /dev")
+		}
+	}
+	s.config.Set("cap_add", s.CapAdd).Set("cap_drop", s.CapDrop).Set("security_opt", options).Set("group_add", s.GroupAdd).Set("devices", devices)
+}
+
+const (
+	// unstatedMemory is what the scheduler counts, in MB, for a service that reserves nothing.
+	unstatedMemory = 64
+	leastMemory    = 10
+	noMemoryLimit  = -1
+	// usualCPU is a task's default, which stands for Docker's default shares.
+	usualCPU, usualShares = 100, 1024
+)
+
+func megabytes(n types.UnitBytes) int64 {
+	if n <= 0 {
+		return 0
+	}
+	return max(leastMemory, (int64(n)-1)>>20+1)
+}
+
+func (s *service) resources() {
+	limits, reserved := cmp.Or(s.Deploy.Resources.Limits, &types.Resource{}), cmp.Or(s.Deploy.Resources.Reservations, &types.Resource{})
+	limit := megabytes(cmp.Or(limits.MemoryBytes, s.MemLimit))
+	memory := cmp.Or(megabytes(cmp.Or(reserved.MemoryBytes, s.MemReservation)), unstatedMemory)
+	if limit == 0 || limit > memory {
+		s.config.Set("memory_hard_limit", cmp.Or(limit, noMemoryLimit))
+	} else {
+		memory = limit
+	}
+	b := s.task.Add("resources").Set("memory", memory)
+	given(b, "cpu", cmp.Or(int64(math.Round(float64(reserved.NanoCPUs)*1000)), (s.CPUShares*usualCPU+usualShares-1)/usualShares))
+	given(s.config, "pids_limit", cmp.Or(limits.Pids, s.PidsLimit))
+	s.config.Set("cpuset_cpus", s.CPUSet)
+}

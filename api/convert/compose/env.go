@@ -1,0 +1,187 @@
+package compose
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/textfile"
+)
+
+var (
+	secretName  = regexp.MustCompile(`(?i)pass|secret|token|credential|private|salt|(key|_pwd?|auth|dsn)(_|$)`)
+	credentials = regexp.MustCompile(`://[^/@\s]+@`)
+	secretValue = regexp.MustCompile(`(?i):\S+@|(password|pwd|secret|token)["']?\s*[=:]|PRIVATE KEY`)
+	plainName   = regexp.MustCompile(`^[A-Z_][A-Z0-9_]*$`)
+)
+
+func looksSecret(name, value string) bool {
+	return value != "" && (secretName.MatchString(name) && !strings.HasSuffix(name, "_FILE") || secretValue.MatchString(value))
+}
+
+func (p *project) hasPassword(text string) bool {
+	return slices.ContainsFunc(keys(p.passwords), func(name string) bool { return strings.Contains(text, p.passwords[name]) })
+}
+
+// readDotEnv reads the values for interpolation. The shell's go first.
+func (p *project) readDotEnv() error {
+	shell, files := types.NewMapping(p.options.Env), p.options.EnvFiles
+	if info, err := os.Stat(filepath.Join(p.dir, ".env")); len(files) == 0 && err == nil && !info.IsDir() {
+		files = []string{filepath.Join(p.dir, ".env")}
+	}
+	p.env = shell.Clone()
+	for _, name := range files {
+		data, err := readFile(name, maxCarried)
+		if err != nil {
+			return fmt.Errorf("env file %s: %w", name, err)
+		}
+		values, err := p.parseEnv(name, data, "", p.env)
+		if err != nil {
+			return err
+		}
+		maps.Copy(p.env, values)
+		maps.Copy(p.env, shell)
+	}
+	return nil
+}
+
+// parseEnv parses an env file. Its messages quote nothing, unlike the library's.
+func (p *project) parseEnv(name string, data []byte, format string, known types.Mapping) (map[string]string, error) {
+	text, values := string(textfile.Decode(data)), map[string]string{}
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		if !utf8.ValidString(line) || strings.ContainsAny(line, "\x00\r") {
+			return nil, fault(convert.Place{File: name, Line: i + 1}, "the line is not plain text: save the file as UTF-8, with Unix or Windows line ends")
+		}
+		if key, value, ok := strings.Cut(strings.TrimLeft(line, " \t"), "="); ok && !strings.HasPrefix(key, "#") {
+			values[key] = value
+		} else if value, ok := known[key]; ok {
+			values[key] = value
+		}
+	}
+	if format == "raw" {
+		return values, nil
+	}
+	missing := map[string]bool{}
+	values, err := dotenv.UnmarshalWithLookup(text+"\n", func(key string) (string, bool) {
+		value, ok := known[key]
+		missing[key] = !ok
+		return value, ok
+	})
+	if err != nil {
+		at := convert.Place{File: name, Line: 1}
+		if _, scanErr := fmt.Sscanf(err.Error(), "line %d", &at.Line); scanErr != nil {
+			return nil, fault(at, "a ${...} in the file is malformed, or required and not set: put literal values in single quotes")
+		}
+		at.Line = min(at.Line, len(lines))
+		return nil, fault(at, "the line is not NAME=value, or a quote before it is not closed")
+	}
+	for key, absent := range missing {
+		i := slices.IndexFunc(lines, func(l string) bool { return strings.Contains(l, "$"+key) || strings.Contains(l, "${"+key+"}") })
+		if _, set := values[key]; absent && !set && i >= 0 {
+			p.note(convert.Place{File: name, Line: i + 1}, differs, "a $NAME in this line is not set, and is empty: put a literal value in single quotes")
+		}
+	}
+	return values, nil
+}
+
+func (s *service) environment() error {
+	all, plain := types.Mapping{}, map[string]string{}
+	for _, file := range s.EnvFiles {
+		data, err := readFile(file.Path, maxCarried)
+		if err != nil && (bool(file.Required) || !errors.Is(err, fs.ErrNotExist)) {
+			s.note("env_file", refused, "%s: %v: create it, or write required: false", s.p.shown(file.Path), err)
+		}
+		values, err := s.p.parseEnv(s.p.shown(file.Path), data, s.oneOf("env_file", file.Format, "raw"), s.p.env.Clone().Merge(s.Environment.ToMapping()).Merge(all))
+		if err != nil {
+			return err
+		}
+		maps.Copy(all, values)
+	}
+	for name, value := range s.Environment {
+		if delete(all, name); value != nil {
+			all[name] = *value
+		}
+	}
+	for name, value := range all {
+		s.p.listen(value)
+		if stem, _, ok := strings.Cut(name, "HOST"); ok {
+			s.p.listen(value + ":" + all[stem+"PORT"])
+		}
+		written := s.Environment[name] != nil && !s.p.outside[value] && !s.p.outside[name+"="+value] && !s.inherits(name)
+		if value == "" || written && !looksSecret(name, value) {
+			plain[name] = convert.Literal(value)
+		} else {
+			s.hidden[name] = value
+		}
+	}
+	s.task.Set("env", plain)
+	return nil
+}
+
+// inherits tells whether the file names a variable and leaves its value to the shell.
+func (s *service) inherits(name string) bool {
+	path := append(s.path("environment"), name)
+	at := s.p.spots(path)[0]
+	return at.depth == len(path) && (at.value.Tag == "!!null" || at.value.Value == name)
+}
+
+// writeHidden hands the task the environment that stays out of its job file.
+func (s *service) writeHidden() {
+	if len(s.hidden) == 0 {
+		return
+	}
+	path := "nomad/jobs/" + s.Name
+	lines := each(keys(s.hidden), func(name string) string {
+		if plainName.MatchString(name) {
+			return name + "={{ ." + name + " | toJSON }}\n"
+		}
+		return name + "={{ index . " + strconv.Quote(name) + " | toJSON }}\n"
+	})
+	s.p.store(path, s.hidden)
+	s.task.Add("template").Set("destination", "secrets/env").Set("env", true).Set("data", fmt.Sprintf("{{ with nomadVar %q }}\n%s{{ end }}\n", path, strings.Join(lines, "")))
+	s.note("environment", mapped, "the variable %s holds %s", path, strings.Join(keys(s.hidden), ", "))
+}
+
+// passwordsIn names the secret values that interpolation put into a field.
+func (s *service) passwordsIn(field string) []string {
+	path := s.path(field)
+	spots := s.p.spots(path)
+	names := slices.DeleteFunc(keys(s.p.passwords), func(name string) bool {
+		return !slices.ContainsFunc(spots, func(at spot) bool { return at.depth == len(path) && mention(at.value, name) != nil })
+	})
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(len(s.p.passwords[b]), len(s.p.passwords[a])) })
+	return names
+}
+
+// conceal replaces passwords by references to the task's environment, and escapes the rest.
+func (s *service) conceal(text string, names []string, reference string, escape func(string) string) string {
+	if len(names) == 0 {
+		return escape(text)
+	}
+	name, value := "COMPOSE_"+names[0], s.p.passwords[names[0]]
+	parts := each(strings.Split(text, value), func(part string) string { return s.conceal(part, names[1:], reference, escape) })
+	if len(parts) > 1 {
+		s.hidden[name] = value
+	}
+	return strings.Join(parts, fmt.Sprintf(reference, name))
+}
+
+// setting prepares the texts of a field for the driver's config.
+func (s *service) setting(field string) func(string) string {
+	names := s.passwordsIn(field)
+	return func(text string) string { return s.conceal(text, names, "${%s}", convert.Setting) }
+}

@@ -1,0 +1,197 @@
+package compose
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/agext/levenshtein"
+	"github.com/compose-spec/compose-go/v2/schema"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/steppe-project/steppe/api/convert"
+)
+
+// document keeps the lines, which the library's model lacks.
+type document struct {
+	file string
+	root *yaml.Node
+}
+
+func resolved(n *yaml.Node) *yaml.Node {
+	if n != nil && n.Alias != nil {
+		return n.Alias
+	}
+	return n
+}
+
+// child finds a key of a mapping, or an index or a word of a list.
+func child(n *yaml.Node, name string) (key, value *yaml.Node) {
+	if n = resolved(n); n == nil {
+		return nil, nil
+	}
+	var merged []*yaml.Node
+	for i, c := range n.Content {
+		switch {
+		case n.Kind == yaml.SequenceNode && (strconv.Itoa(i) == name || c.Value == name):
+			return c, resolved(c)
+		case n.Kind != yaml.MappingNode || i%2 == 1:
+		case c.Value == name:
+			return c, resolved(n.Content[i+1])
+		case c.Value == "<<" && n.Content[i+1].Kind == yaml.SequenceNode:
+			merged = append(merged, n.Content[i+1].Content...)
+		case c.Value == "<<":
+			merged = append(merged, n.Content[i+1])
+		}
+	}
+	for _, m := range merged {
+		if key, value = child(m, name); key != nil {
+			break
+		}
+	}
+	return key, value
+}
+
+func scalars(n *yaml.Node) (all []*yaml.Node) {
+	if n = resolved(n); n == nil {
+		return nil
+	}
+	if n.Kind == yaml.ScalarNode {
+		return []*yaml.Node{n}
+	}
+	for _, c := range n.Content {
+		all = append(all, scalars(c)...)
+	}
+	return all
+}
+
+// spot is as much of a path as one document has.
+type spot struct {
+	convert.Place
+	depth int
+	value *yaml.Node
+}
+
+// spots follows a path through all documents and extended services. The best match is first.
+func (p *project) spots(path []string) (found []spot) {
+	object, paths := "", [][]string{path}
+	if len(path) > 1 {
+		object = strings.TrimSuffix(path[0], "s") + " " + path[1]
+	}
+	for i := 0; i < len(paths); i++ {
+		for _, d := range slices.Backward(p.documents) {
+			at := spot{Place: convert.Place{File: d.file, Line: d.root.Line, Object: object}, value: d.root}
+			for _, name := range paths[i] {
+				if base := baseOf(at); base != "" && !slices.ContainsFunc(paths, func(p []string) bool { return p[1] == base }) {
+					paths = append(paths, append([]string{path[0], base}, path[2:]...))
+				}
+				key, value := child(at.value, name)
+				if key == nil {
+					break
+				}
+				at.Line, at.value, at.depth = key.Line, value, at.depth+1
+			}
+			found = append(found, at)
+		}
+	}
+	slices.SortStableFunc(found, func(a, b spot) int { return b.depth - a.depth })
+	return found
+}
+
+// baseOf is the service that the service at a spot extends.
+func baseOf(at spot) string {
+	_, extends := child(at.value, "extends")
+	if at.depth != 2 || extends == nil {
+		return ""
+	}
+	if _, name := child(extends, "service"); name != nil {
+		return name.Value
+	}
+	return extends.Value
+}
+
+func (p *project) at(path ...string) convert.Place { return p.spots(path)[0].Place }
+
+// entry finds the element of a list that has a word between its colons. Merging changes indexes.
+func (s *service) entry(field, word string) (convert.Place, *yaml.Node) {
+	path := s.path(field)
+	for _, at := range s.p.spots(path) {
+		for _, element := range at.value.Content {
+			if at.depth == len(path) && slices.ContainsFunc(scalars(element), func(n *yaml.Node) bool {
+				return strings.Contains(strings.ReplaceAll(":"+n.Value+":", "/:", ":"), ":"+strings.TrimSuffix(word, "/")+":")
+			}) {
+				at.Line = element.Line
+				return at.Place, element
+			}
+		}
+	}
+	return s.at(field), nil
+}
+
+// explain gives an error of the library its line. The library has no typed errors for these.
+func (p *project) explain(err error) error {
+	find := func(pattern, text string) []string { return regexp.MustCompile(pattern).FindStringSubmatch(text) }
+	text := regexp.MustCompile(`^validating .*?: |decoding failed.*\s+`).ReplaceAllString(err.Error(), "")
+	if first, _, ok := strings.Cut(text, ".\nYou may need to escape"); ok { // the rest quotes the value
+		text = first + ": write $$ for a dollar sign"
+	}
+	var path []string
+	if m := find(`\b(services|volumes|networks|secrets|configs|include)([.\[][^\s:']+| must| additional)`, text); m != nil {
+		path = p.split(strings.Fields(m[0])[0])
+	} else if m := find(`service "([^"]+)"`, text); m != nil {
+		path = []string{"services", m[1]}
+	}
+	if m := find(`additional properties '([^']*)'`, text); m != nil {
+		var fields []string
+		for _, f := range regexp.MustCompile(`"(\w+)": *\{`).FindAllStringSubmatch(schema.Schema, -1) {
+			fields = append(fields, f[1])
+		}
+		if len(path) == 1 {
+			return fault(p.at(path[0], m[1]), "a name has only letters, digits, ., _ and -")
+		}
+		return fault(p.at(append(path, m[1])...), "unknown field %q: %s", m[1], suggest(m[1], fields, "check the indentation, or begin it with x-"))
+	}
+	if m := find(`undefined (service|volume|network|secret|config) "?([\w.-]+)`, text); m != nil {
+		known, _ := p.tree[m[1]+"s"].(map[string]any)
+		hint := "declare it under the file's " + m[1] + "s"
+		if known[m[2]] != nil {
+			hint = "turn its profile on with -profile"
+		}
+		return fault(p.at(append(path, strings.Replace(m[1]+"s", "services", "depends_on", 1), m[2])...), "there is no %s %q: %s", m[1], m[2], suggest(m[2], keys(known), hint))
+	}
+	at := p.at(path...)
+	if m := find(`: ['"]?([^\s'"]+)`, text); path == nil && m != nil { // such as "invalid containerPort: 8o"
+		for _, d := range p.documents {
+			all := scalars(d.root)
+			if i := slices.IndexFunc(all, func(n *yaml.Node) bool { return strings.Contains(n.Value, strings.TrimSuffix(m[1], ":")) }); i >= 0 {
+				at.File, at.Line = d.file, all[i].Line
+			}
+		}
+	}
+	return fault(at, "%s", strings.Join(strings.Fields(strings.TrimSuffix(text, ": invalid compose project")), " "))
+}
+
+// split parses the library's path of a field. A service's name may have dots.
+func (p *project) split(text string) []string {
+	path := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(".[]", r) })
+	for end := len(path); end > 2; end-- {
+		if head := []string{path[0], strings.Join(path[1:end], ".")}; p.spots(head)[0].depth == len(head) {
+			return append(head, path[end:]...)
+		}
+	}
+	return path
+}
+
+func suggest(word string, known []string, otherwise string) string {
+	if slices.Contains(known, word) {
+		return otherwise
+	}
+	best := 3
+	for _, k := range known {
+		if distance := levenshtein.Distance(strings.ToLower(word), k, nil); distance < best {
+			best, otherwise = distance, "did you mean "+strconv.Quote(k)+"?"
+		}
+	}
+	return otherwise
+}

@@ -1,0 +1,236 @@
+package compose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/template"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/sirupsen/logrus"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/internal/textfile"
+	"github.com/steppe-project/steppe/model"
+)
+
+func fault(at convert.Place, format string, args ...any) error {
+	return model.Errorf(model.CodeInvalid, "%s: %s", at, fmt.Sprintf(format, args...))
+}
+
+func (p *project) load(sources []convert.Source) error {
+	p.dir = filepath.Dir(sources[0].Name)
+	dir, err := filepath.Abs(p.dir)
+	if err != nil {
+		return err
+	}
+	p.Project = &types.Project{WorkingDir: dir}
+	if err := p.readDotEnv(); err != nil {
+		return err
+	}
+	details, seen := types.ConfigDetails{WorkingDir: dir, Environment: p.env}, map[string]bool{}
+	for _, source := range sources {
+		docs, err := p.inspect(source, p.dir, seen)
+		if err != nil {
+			return err
+		}
+		for _, doc := range docs { // the library fails on empty documents and some JSON
+			text, err := textfile.Decode(source.Data), error(nil)
+			if len(docs) > 1 || textfile.IsJSON(text) || separator.Match(text) {
+				text, err = yaml.Marshal(doc)
+			}
+			if err != nil {
+				return err
+			}
+			details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: source.Name, Content: text})
+		}
+	}
+	if len(p.documents) == 0 {
+		return fault(convert.Place{File: sources[0].Name, Line: 1}, "the file is empty: a Compose file has services")
+	}
+	if err := p.merge(details); err != nil {
+		return p.explain(err)
+	}
+	return nil
+}
+
+func (p *project) merge(details types.ConfigDetails) (err error) {
+	defer func() { // the library asserts some types before it validates them
+		if r := recover(); r != nil {
+			err = fmt.Errorf("a value has the wrong form (%v): check the indentation of lists and mappings", r)
+		}
+	}()
+	var options *loader.Options
+	p.tree, err = loader.LoadModelWithContext(context.Background(), details, func(o *loader.Options) {
+		name := cmp.Or(p.options.Project, p.env["COMPOSE_PROJECT_NAME"])
+		o.SetProjectName(cmp.Or(name, loader.NormalizeProjectName(filepath.Base(p.WorkingDir)), "default"), name != "")
+		if o.Profiles = p.options.Profiles; len(o.Profiles) == 0 {
+			o.Profiles = each(strings.Split(p.env["COMPOSE_PROFILES"], ","), strings.TrimSpace)
+		}
+		o.SkipResolveEnvironment, o.Interpolate.Substitute, options = true, p.substitute, o
+	})
+	if err != nil {
+		return err
+	}
+	loaded, err := loader.ModelToProject(p.tree, options, details)
+	if err == nil {
+		p.Project = loaded
+	}
+	return err
+}
+
+// substitute interpolates, and remembers what came from outside the file.
+func (p *project) substitute(text string, lookup template.Mapping) (string, error) {
+	filled := false
+	result, err := template.Substitute(text, func(name string) (string, bool) {
+		value, ok := lookup(name)
+		if filled = filled || value != ""; looksSecret(name, value) {
+			p.passwords[name] = value
+		}
+		return value, ok
+	})
+	if filled {
+		p.outside[result] = true
+	}
+	return result, err
+}
+
+var (
+	remote    = regexp.MustCompile(`^(\w+://|git@)`)
+	separator = regexp.MustCompile(`\n---`)
+)
+
+// inspect parses a file and those that it names, before the library does so without bounds.
+func (p *project) inspect(source convert.Source, dir string, seen map[string]bool) ([]*yaml.Node, error) {
+	docs, err := convert.Documents(source)
+	for _, root := range docs {
+		for _, n := range references(root) {
+			at := convert.Place{File: source.Name, Line: n.Line}
+			name, err := template.SubstituteWithOptions(n.Value, p.env.Resolve, template.WithoutLogging)
+			if remote.MatchString(name) {
+				return nil, fault(at, "remote files are not fetched: download this one, and write its path")
+			}
+			if !filepath.IsAbs(name) {
+				name = filepath.Join(dir, name)
+			}
+			if err != nil || seen[name] { // the library reports bad names and cycles
+				continue
+			}
+			seen[name] = true
+			data, err := readFile(name, convert.MaxSourceBytes)
+			if err != nil {
+				return nil, fault(at, "%s: %v: correct the path", name, err)
+			}
+			if _, err := p.inspect(convert.Source{Name: name, Data: data}, filepath.Dir(name), seen); err != nil {
+				return nil, err
+			}
+		}
+		p.documents = append(p.documents, document{source.Name, root})
+	}
+	return docs, err
+}
+
+// references are the file names of include and extends.
+func references(root *yaml.Node) (names []*yaml.Node) {
+	if _, include := child(root, "include"); include != nil {
+		for _, entry := range include.Content {
+			_, path := child(entry, "path")
+			names = append(names, scalars(cmp.Or(path, entry))...)
+		}
+	}
+	if _, services := child(root, "services"); services != nil {
+		for _, s := range services.Content {
+			_, extends := child(s, "extends")
+			_, file := child(extends, "file")
+			names = append(names, scalars(file)...)
+		}
+	}
+	return names
+}
+
+// readFile reads a regular file. Its errors leave the name to the caller.
+func readFile(name string, limit int64) (data []byte, err error) {
+	info, err := os.Stat(name)
+	switch {
+	case err != nil, name == os.DevNull:
+	case !info.Mode().IsRegular():
+		err = errors.New("it is not a regular file")
+	case info.Size() > limit:
+		err = fmt.Errorf("it is larger than %d KiB", limit>>10)
+	default:
+		data, err = os.ReadFile(name) //nolint:gosec // the user's file names it
+	}
+	if failed := new(fs.PathError); errors.As(err, &failed) {
+		err = failed.Err
+	}
+	return data, err
+}
+
+// shown is a resolved path as the user would type it.
+func (p *project) shown(path string) string {
+	if rel, err := filepath.Rel(p.WorkingDir, path); err == nil && !strings.HasPrefix(rel, "../..") {
+		return filepath.Join(p.dir, rel)
+	}
+	return path
+}
+
+var (
+	loggerInUse sync.Mutex
+	unset       = regexp.MustCompile(`^The "(\w+)" variable is not set`)
+)
+
+// warnings turns the library's log into notes.
+type warnings struct{ p *project }
+
+// Levels implements logrus.Hook.
+func (warnings) Levels() []logrus.Level { return []logrus.Level{logrus.WarnLevel} }
+
+// Fire implements logrus.Hook. The other warnings are about old spellings, which still work.
+func (w warnings) Fire(e *logrus.Entry) error {
+	m := unset.FindStringSubmatch(e.Message)
+	if m == nil {
+		return nil
+	}
+	for _, d := range w.p.documents {
+		if n := mention(d.root, m[1]); n != nil {
+			w.p.note(convert.Place{File: d.file, Line: n.Line}, differs, "${%s} is not set, and is empty: set it in .env, or write $$ for a dollar sign", m[1])
+			break
+		}
+	}
+	return nil
+}
+
+// mention finds the first use of a variable.
+func mention(n *yaml.Node, name string) *yaml.Node {
+	use, all := regexp.MustCompile(`\$\{?`+regexp.QuoteMeta(name)+`\b`), scalars(n)
+	if i := slices.IndexFunc(all, func(n *yaml.Node) bool { return use.MatchString(strings.ReplaceAll(n.Value, "$$", "")) }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+func (p *project) catchWarnings() (restore func()) {
+	loggerInUse.Lock()
+	log := logrus.StandardLogger()
+	out, level, hooks := log.Out, log.GetLevel(), log.ReplaceHooks(logrus.LevelHooks{})
+	log.SetOutput(io.Discard)
+	log.SetLevel(logrus.WarnLevel)
+	log.AddHook(warnings{p})
+	return func() {
+		log.ReplaceHooks(hooks)
+		log.SetLevel(level)
+		log.SetOutput(out)
+		loggerInUse.Unlock()
+	}
+}

@@ -1,0 +1,208 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/steppe-project/steppe/api/convert"
+)
+
+const (
+	// maxServices is what an allocation may have.
+	maxServices = 512
+	// usualProbe is Docker's interval and timeout of a health check.
+	usualProbe = 30 * time.Second
+)
+
+var (
+	hostAndPort = regexp.MustCompile(`([\w.-]+):(\d+)\b`)
+	webAddress  = regexp.MustCompile(`\b(https?)://([\w.-]+)(?:[^\w.:@-]|$)`)
+)
+
+// listen records the addresses in a text. In Compose a name leads to every port, here only to known ones.
+func (p *project) listen(text string) {
+	for _, m := range hostAndPort.FindAllStringSubmatchIndex(text, -1) {
+		if name := strings.ToLower(text[m[2]:m[3]]); !strings.HasPrefix(text[m[1]:], "@") { // else it is user:password
+			p.called[name] = append(p.called[name], portRange(text[m[4]:m[5]])...)
+		}
+	}
+	for _, m := range webAddress.FindAllStringSubmatch(text, -1) {
+		name := strings.ToLower(m[2])
+		p.called[name] = append(p.called[name], map[string]int{"http": 80, "https": 443}[m[1]])
+	}
+}
+
+// portRange parses 80, 80-82 and 80/udp; nil for anything else.
+func portRange(text string) (ports []int) {
+	text, _, _ = strings.Cut(text, "/")
+	from, to, _ := strings.Cut(text, "-")
+	first, err := strconv.ParseUint(from, 10, 16)
+	last, lastErr := strconv.ParseUint(cmp.Or(to, from), 10, 16)
+	for port := int(first); err == nil && lastErr == nil && port > 0 && port <= int(last); port++ {
+		ports = append(ports, port)
+	}
+	return ports
+}
+
+func (p *project) reviewNetworks() {
+	if len(p.Networks) > 1 {
+		p.note(p.at("networks"), differs, "networks do not isolate: every service reaches every other by its name")
+	}
+	for name, n := range p.Networks {
+		if !slices.Contains([]string{"", "bridge", "overlay"}, n.Driver) {
+			p.note(p.at("networks", name, "driver"), refused, "driver: containers are on the node's bridge: publish ports, or write network_mode: host")
+		} else if n.External {
+			p.note(p.at("networks", name, "external"), differs, "external: the services reach the cluster's jobs, and no containers of Docker")
+		}
+	}
+}
+
+func (s *service) hasStaticPort() bool {
+	return slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return portRange(p.Published) != nil })
+}
+
+// publish writes the ports of the node, and returns their labels.
+func (s *service) publish() (labels []string) {
+	if len(s.Ports) > 0 && (s.NetworkMode == "host" || s.NetworkMode == "none") {
+		s.note("ports", dropped, "nothing is published with network_mode: %s", s.NetworkMode)
+		return nil
+	}
+	seen := map[string]bool{}
+	for _, port := range s.Ports {
+		text, choice, static := strings.TrimPrefix(fmt.Sprintf("%s:%d", port.Published, port.Target), ":"), portRange(port.Published), 0
+		at, _ := s.entry("ports", text)
+		switch {
+		case !slices.Contains([]string{"", "0.0.0.0", "::"}, port.HostIP):
+			s.p.note(at, refused, `ports: it would be open at the node's address, not only at %s: write %q if that is fine, or expose: ["%d"] for the other services alone`,
+				port.HostIP, text, port.Target)
+			continue
+		case s.oneOf("ports", strings.ToLower(cmp.Or(port.Protocol, "tcp")), "tcp", "udp") == "", seen[text]: // a port is both TCP and UDP
+			continue
+		case choice == nil:
+			s.oneOf("ports", strings.TrimLeft(port.Published, "0"), "a number up to 65535")
+		case len(choice) > 1 && s.GetScale() > 1:
+			s.p.note(at, differs, "ports: each replica gets a free port outside %s: steppe ps shows it", port.Published)
+		case len(choice) > 1:
+			static = choice[0]
+			s.p.note(at, differs, "ports: the first of %s is taken", port.Published)
+		default:
+			if static = choice[0]; s.GetScale() > 1 {
+				s.p.note(at, differs, `ports: a node has one port %d, so %d replicas need as many nodes: write "%d" to give each a free port`, static, s.GetScale(), port.Target)
+			}
+		}
+		label := fmt.Sprint("p", port.Target)
+		if seen[label] {
+			label += fmt.Sprint("_", len(labels))
+		}
+		seen[text], seen[label], labels = true, true, append(labels, label)
+		given(s.group.One("network").Add("port", label).Set("to", port.Target), "static", static)
+	}
+	return labels
+}
+
+// names are the service's own, and then its aliases.
+func (s *service) names() []string {
+	names := append([]string{s.ContainerName, s.Hostname}, s.p.links[s.Name]...)
+	for _, n := range s.Networks {
+		if n != nil {
+			names = append(names, n.Aliases...)
+		}
+	}
+	names = slices.DeleteFunc(each(names, strings.ToLower), func(name string) bool { return name == "" || strings.EqualFold(name, s.Name) })
+	slices.Sort(names)
+	return append([]string{strings.ToLower(s.Name)}, slices.Compact(names)...)
+}
+
+// inside are the ports that the container is known to listen at.
+func (s *service) inside(names []string) []int {
+	ports, _ := s.p.options.Ports(s.image())
+	ports = slices.Clone(ports)
+	for _, port := range s.Ports {
+		ports = append(ports, int(port.Target))
+	}
+	for _, text := range s.Expose {
+		if ports = append(ports, portRange(text)...); portRange(text) == nil {
+			s.oneOf("expose", text, "a port", "a range")
+		}
+	}
+	for _, name := range names {
+		ports = append(ports, s.p.called[name]...)
+	}
+	slices.Sort(ports)
+	if ports = slices.Compact(ports); len(ports)*len(names) > maxServices {
+		s.note("ports", refused, "%d ports under %d names are more than %d: list fewer, or write network_mode: host", len(ports), len(names), maxServices)
+		return ports[:maxServices/len(names)]
+	}
+	return ports
+}
+
+// register writes a service block for each name and port. The first has the health check.
+func (s *service) register() {
+	var blocks []*convert.Block
+	var ports []int
+	names, what := s.names(), strings.TrimSpace(s.kind+" job "+s.Name)
+	if s.NetworkMode != "none" {
+		ports = s.inside(names)
+	}
+	for _, name := range names {
+		for _, port := range ports {
+			b := s.task.Add("service").Set("name", name).Set("port", strconv.Itoa(port)).Set("virtual_port", port)
+			given(b, "headless", s.oneOf("deploy.endpoint_mode", s.Deploy.EndpointMode, "vip", "dnsrr") == "dnsrr")
+			blocks = append(blocks, b)
+		}
+	}
+	if len(ports) > 0 {
+		what += ", reached as " + strings.Join(names, ", ") + " at port " + strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", ")
+	} else if !s.ends() && s.NetworkMode != "none" {
+		s.p.note(s.at(""), differs, `no port is known, so its name leads nowhere: if others connect to it, add expose: ["PORT"]`)
+	}
+	s.p.note(s.at(""), mapped, "%s", what)
+	if h := s.HealthCheck; probe(h) != nil {
+		if blocks == nil {
+			blocks = append(blocks, s.task.Add("service").Set("name", names[0]))
+		}
+		s.check(blocks[0].Add("check"))
+	} else if h != nil && !h.Disable && len(h.Test) == 0 {
+		s.note("healthcheck", differs, "an image's own HEALTHCHECK is not run: write its command in test")
+	}
+	s.writeHidden()
+}
+
+// probe is the command of a health check; nil if there is none.
+func probe(h *types.HealthCheckConfig) []string {
+	switch {
+	case h == nil || h.Disable || len(h.Test) < 2 || h.Test[0] == "NONE":
+		return nil
+	case h.Test[0] == "CMD-SHELL":
+		return append([]string{"/bin/sh", "-c"}, h.Test[1:]...)
+	}
+	return h.Test[1:]
+}
+
+func retries(h *types.HealthCheckConfig) int {
+	if h.Retries == nil || *h.Retries == 0 {
+		return 3
+	}
+	return int(min(*h.Retries, 1<<16))
+}
+
+func (s *service) check(b *convert.Block) {
+	h, words := s.HealthCheck, probe(s.HealthCheck)
+	if names := s.passwordsIn("healthcheck"); len(names) > 0 { // nodes fill no secret into a service
+		words = []string{"/bin/sh", "-c", strings.Join(each(words, func(w string) string { return s.conceal(w, names, `"$%s"`, shellQuote) }), " ")}
+		s.note("healthcheck.test", differs, "the image's /bin/sh fills in %s, which stays out of the job file", strings.Join(names, ", "))
+	}
+	interval, timeout := duration(h.Interval, usualProbe), duration(h.Timeout, usualProbe)
+	if min(interval, timeout) < time.Second {
+		s.note("healthcheck", differs, "interval and timeout are at least 1s")
+	}
+	b.Set("name", "healthcheck").Set("type", "script").Set("command", convert.Literal(words[0])).Set("args", each(words[1:], convert.Literal))
+	b.Set("interval", max(time.Second, interval)).Set("timeout", max(time.Second, timeout)).Set("failures_before_critical", retries(h))
+}

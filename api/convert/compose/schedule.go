@@ -1,0 +1,199 @@
+package compose
+
+import (
+	"cmp"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+)
+
+func (s *service) ends() bool       { return s.p.awaited[s.Name] || strings.HasSuffix(s.Deploy.Mode, "-job") }
+func (s *service) everywhere() bool { return strings.HasPrefix(s.Deploy.Mode, "global") }
+
+func duration(d *types.Duration, otherwise time.Duration) time.Duration {
+	if d == nil || *d == 0 {
+		return otherwise
+	}
+	return time.Duration(*d)
+}
+
+// schedule writes when, where and how often the service runs.
+func (s *service) schedule() {
+	switch {
+	case s.ends() && s.everywhere():
+		s.kind = model.JobTypeSysBatch
+	case s.ends():
+		s.kind = model.JobTypeBatch
+	case s.everywhere():
+		s.kind = model.JobTypeSystem
+	}
+	s.oneOf("deploy.mode", s.Deploy.Mode, "replicated", "global", "replicated-job", "global-job")
+	if s.p.options.Namespace != model.DefaultNamespace {
+		s.job.Set("namespace", s.p.options.Namespace)
+	}
+	s.job.Set("type", s.kind).Set("meta", eachValue(s.Deploy.Labels, convert.Literal))
+	s.dependencies()
+	if s.group = s.job.Add("group", s.Name); s.GetScale() != 1 {
+		s.group.Set("count", s.GetScale())
+	}
+	s.placement()
+	s.restart()
+	if !s.ends() {
+		s.update()
+	} else if s.Deploy.UpdateConfig != nil {
+		s.note("deploy.update_config", dropped, "a batch job has no rolling update")
+	}
+}
+
+// oneOf returns a value that is allowed, and refuses any other.
+func (s *service) oneOf(field, value string, allowed ...string) string {
+	for _, a := range allowed {
+		if value == a || value == "" {
+			return value
+		}
+	}
+	s.note(field, refused, "%q is not supported: write %s, or delete it", value, strings.Join(allowed, " or "))
+	return ""
+}
+
+func (s *service) dependencies() {
+	for _, name := range keys(s.DependsOn) {
+		other, enabled := s.p.Services[name]
+		d, condition := s.DependsOn[name], "started"
+		switch {
+		case !enabled:
+			s.note("depends_on."+name, dropped, "it is optional, and its profile is off")
+			continue
+		case d.Condition == types.ServiceConditionCompletedSuccessfully:
+			condition = "completed"
+		case d.Condition != types.ServiceConditionHealthy:
+		case s.p.awaited[name] || other.Deploy != nil && strings.HasSuffix(other.Deploy.Mode, "-job"):
+			s.note("depends_on."+name, refused, "it runs to its end, and is never healthy: write condition: service_completed_successfully")
+		default:
+			if condition = "healthy"; probe(other.HealthCheck) == nil {
+				s.note("depends_on."+name, refused, "an image's own HEALTHCHECK is not run: give %s a healthcheck with a test", name)
+			}
+		}
+		if !d.Required {
+			s.note("depends_on."+name+".required", differs, "the service waits for it, even if it fails")
+		}
+		s.job.Add("depends_on", name).Set("job", name).Set("condition", condition)
+	}
+}
+
+func (s *service) restart() {
+	field, delay, attempts := "restart", 2*time.Second, model.UnlimitedAttempts
+	policy := s.Restart
+	if n, err := strconv.ParseUint(strings.TrimPrefix(policy, "on-failure:"), 10, 16); err == nil {
+		policy, attempts = "on-failure", cmp.Or(int(n), attempts)
+	}
+	if r := s.Deploy.RestartPolicy; r != nil {
+		field, policy, delay = "deploy.restart_policy", cmp.Or(r.Condition, "any"), duration(r.Delay, delay)
+		if r.MaxAttempts != nil {
+			attempts = cmp.Or(int(min(*r.MaxAttempts, 1<<16)), attempts)
+		}
+	}
+	switch s.oneOf(field, policy, "always", "unless-stopped", "on-failure", "no", "any", "none") {
+	case "", "no", "none":
+		attempts = 0
+	case "on-failure":
+		if !s.ends() {
+			s.note(field, differs, "it also restarts after exit code 0; if it is meant to end, write deploy.mode: replicated-job")
+		}
+	default:
+		if s.ends() {
+			s.note(field, differs, "a batch job restarts only after a failure")
+		}
+	}
+	b := s.group.Add("restart").Set("attempts", attempts)
+	if attempts != 0 {
+		b.Set("delay", delay)
+	}
+	if attempts > 0 {
+		b.Set("interval", max(24*time.Hour, time.Duration(attempts)*delay))
+	}
+	if attempts >= 0 && !s.everywhere() {
+		s.group.Add("reschedule").Set("attempts", 0).Set("unlimited", false)
+	}
+}
+
+// usualDeadline is the default healthy_deadline.
+const usualDeadline = 5 * time.Minute
+
+func (s *service) update() {
+	const field = "deploy.update_config."
+	u, parallel := cmp.Or(s.Deploy.UpdateConfig, &types.UpdateConfig{}), 1
+	wait := max(time.Second, time.Duration(u.Monitor), time.Duration(u.Delay))
+	b := s.group.Add("update").Set("min_healthy_time", wait)
+	if u.Parallelism != nil {
+		parallel = cmp.Or(int(min(*u.Parallelism, 1<<16)), s.GetScale(), 1)
+		b.Set("max_parallel", parallel)
+	}
+	if h := s.HealthCheck; probe(h) != nil {
+		wait += duration(h.StartPeriod, 0) + time.Duration(retries(h))*duration(h.Interval, usualProbe)
+	}
+	if wait > usualDeadline/2 { // the deadline includes the pull
+		b.Set("healthy_deadline", wait+usualDeadline).Set("progress_deadline", wait+2*usualDeadline)
+	}
+	given(b, "auto_revert", u.FailureAction == "rollback")
+	if s.oneOf(field+"failure_action", u.FailureAction, "pause", "rollback", "continue") == "continue" {
+		s.note(field+"failure_action", differs, "a failure holds the update")
+	}
+	if u.Order == "start-first" && (s.everywhere() || s.hasStaticPort()) {
+		s.note(field+"order", differs, "the old instance stops first, because a node has room for one")
+	} else if u.Order == "start-first" {
+		b.Set("canary", s.GetScale()).Set("auto_promote", true)
+		if parallel < s.GetScale() {
+			s.note(field+"order", differs, "all new instances start before the old ones stop")
+		}
+	}
+}
+
+var (
+	comparison = regexp.MustCompile(`^\s*(\S+?)\s*(==|!=)\s*(.+?)\s*$`)
+	archNames  = strings.NewReplacer("x86_64", "amd64", "aarch64", "arm64")
+)
+
+// attribute translates a property of a Swarm node; "" if nodes have none like it.
+func attribute(name string) string {
+	if kind, label, ok := strings.Cut(name, ".labels."); ok && (kind == "node" || kind == "engine") {
+		return "${meta." + label + "}"
+	}
+	return map[string]string{
+		"node.id": "${node.unique.id}", "node.hostname": "${attr.unique.hostname}", "node.platform.os": "${attr.kernel.name}", "node.platform.arch": "${attr.cpu.arch}",
+	}[name]
+}
+
+func (s *service) placement() {
+	const field, unknown = "deploy.placement.", "nodes cannot be chosen by %q: write node.labels.NAME, which is a node's meta"
+	for _, text := range s.Deploy.Placement.Constraints {
+		m := comparison.FindStringSubmatch(text)
+		if m == nil || attribute(m[1]) == "" {
+			s.note(field+"constraints", refused, unknown, text)
+			continue
+		}
+		if m[1] == "node.platform.arch" {
+			m[3] = archNames.Replace(m[3])
+		}
+		s.group.Add("constraint").Set("attribute", attribute(m[1])).Set("operator", strings.Replace(m[2], "==", "", 1)).Set("value", m[3])
+	}
+	for _, preference := range s.Deploy.Placement.Preferences {
+		if a := attribute(preference.Spread); a == "" {
+			s.note(field+"preferences", refused, unknown, preference.Spread)
+		} else if !s.everywhere() {
+			s.group.Add("spread").Set("attribute", a)
+		}
+	}
+	if n := s.Deploy.Placement.MaxReplicas; n > 0 && !s.everywhere() {
+		s.group.Add("constraint").Set("attribute", "${node.unique.id}").Set("operator", "distinct_property").Set("value", strconv.FormatUint(n, 10))
+	}
+	if parts := strings.Split(s.Platform, "/"); s.oneOf("platform", parts[0], "linux") != "" && len(parts) > 1 {
+		s.group.Add("constraint").Set("attribute", "${attr.cpu.arch}").Set("value", archNames.Replace(parts[1]))
+	}
+}
