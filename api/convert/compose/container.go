@@ -96,7 +96,7 @@ func (s *service) container() {
 		limits[name] = fmt.Sprintf("%d:%d", cmp.Or(u.Single, u.Soft), cmp.Or(u.Single, u.Hard))
 	}
 	c.Set("labels", eachValue(s.Labels, s.setting("labels"))).Set("sysctl", eachValue(s.Sysctls, convert.Setting)).Set("ulimit", limits)
-	c.Set("hostname", convert.Setting(s.Hostname)).Set("extra_hosts", slices.Sorted(slices.Values(s.ExtraHosts.AsList(":"))))
+	c.Set("hostname", convert.Setting(s.hostname())).Set("extra_hosts", slices.Sorted(slices.Values(s.ExtraHosts.AsList(":"))))
 	c.Set("dns_servers", []string(s.DNS)).Set("dns_search_domains", []string(s.DNSSearch)).Set("dns_options", s.DNSOpts)
 	if len(s.DNS) > 0 {
 		s.note("dns", differs, "these servers do not know the services' names: if it needs those, delete it and set the agent's dns_forwarders")

@@ -142,6 +142,9 @@ func (p *project) explain(err error) error {
 	} else if m := find(`service "([^"]+)"`, text); m != nil {
 		path = []string{"services", m[1]}
 	}
+	if last := len(path) - 1; last > 0 && strings.HasSuffix(text, " false schema") {
+		path, text = path[:last], "additional properties '"+path[last]+"'"
+	}
 	if m := find(`additional properties '([^']*)'`, text); m != nil {
 		var fields []string
 		for _, f := range regexp.MustCompile(`"(\w+)": *\{`).FindAllStringSubmatch(schema.Schema, -1) {

@@ -136,6 +136,9 @@ func (p *project) inspect(source convert.Source, dir string, seen map[string]boo
 				return nil, err
 			}
 		}
+		if key, _ := child(root, "version"); key != nil {
+			p.note(convert.Place{File: source.Name, Line: key.Line}, dropped, "version: it is obsolete")
+		}
 		p.documents = append(p.documents, document{source.Name, root})
 	}
 	return docs, err

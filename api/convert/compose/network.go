@@ -22,6 +22,7 @@ const (
 )
 
 var (
+	dnsLabel    = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
 	hostAndPort = regexp.MustCompile(`([\w.-]+):(\d+)\b`)
 	webAddress  = regexp.MustCompile(`\b(https?)://([\w.-]+)(?:[^\w.:@-]|$)`)
 )
@@ -120,6 +121,14 @@ func (s *service) names() []string {
 	return append([]string{strings.ToLower(s.Name)}, slices.Compact(names)...)
 }
 
+// hostname lets a single container listen at its own name, which it cannot at a virtual address.
+func (s *service) hostname() string {
+	if s.Hostname == "" && s.NetworkMode == "" && s.Uts == "" && s.GetScale() == 1 && !s.everywhere() && dnsLabel.MatchString(s.Name) {
+		return s.Name
+	}
+	return s.Hostname
+}
+
 // inside are the ports that the container is known to listen at.
 func (s *service) inside(names []string) []int {
 	ports, _ := s.p.options.Ports(s.image())
@@ -143,9 +152,8 @@ func (s *service) inside(names []string) []int {
 	return ports
 }
 
-// register writes a service block for each name and port. The first has the health check.
+// register writes a service block for each name and port.
 func (s *service) register() {
-	var blocks []*convert.Block
 	var ports []int
 	names, what := s.names(), strings.TrimSpace(s.kind+" job "+s.Name)
 	if s.NetworkMode != "none" {
@@ -155,7 +163,6 @@ func (s *service) register() {
 		for _, port := range ports {
 			b := s.task.Add("service").Set("name", name).Set("port", strconv.Itoa(port)).Set("virtual_port", port)
 			given(b, "headless", s.oneOf("deploy.endpoint_mode", s.Deploy.EndpointMode, "vip", "dnsrr") == "dnsrr")
-			blocks = append(blocks, b)
 		}
 	}
 	if len(ports) > 0 {
@@ -165,10 +172,9 @@ func (s *service) register() {
 	}
 	s.p.note(s.at(""), mapped, "%s", what)
 	if h := s.HealthCheck; probe(h) != nil {
-		if blocks == nil {
-			blocks = append(blocks, s.task.Add("service").Set("name", names[0]))
-		}
-		s.check(blocks[0].Add("check"))
+		// Compose's names work whatever the health, and peers need them to become healthy.
+		b := s.task.Add("service").Set("name", names[0]+"-healthcheck").Set("meta", map[string]string{"steppe.warnings": "critical"})
+		s.check(b.Add("check"))
 	} else if h != nil && !h.Disable && len(h.Test) == 0 {
 		s.note("healthcheck", differs, "an image's own HEALTHCHECK is not run: write its command in test")
 	}

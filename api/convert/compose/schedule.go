@@ -27,7 +27,7 @@ func duration(d *types.Duration, otherwise time.Duration) time.Duration {
 func (s *service) schedule() {
 	switch {
 	case s.ends() && s.everywhere():
-		s.kind = model.JobTypeSysBatch
+		s.kind = model.JobTypeSysbatch
 	case s.ends():
 		s.kind = model.JobTypeBatch
 	case s.everywhere():

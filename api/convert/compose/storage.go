@@ -69,6 +69,8 @@ func (s *service) storage() {
 			o := cmp.Or(v.Tmpfs, &types.ServiceVolumeTmpfs{})
 			tmpfs = append(tmpfs, fmt.Sprintf("%s:%s,size=%d,mode=%o", v.Target, access(v.ReadOnly), o.Size, cmp.Or(o.Mode, 0o1777)))
 		case kind == "":
+		case !path.IsAbs(v.Target):
+			s.note("volumes", refused, "%q is no absolute path: write NAME:/PATH, with a name of two letters or more", v.Target)
 		case v.Source == "":
 			at, _ := s.entry("volumes", v.Target)
 			s.p.note(at, differs, "volumes: %s starts afresh with each container: give it a name to keep its data", v.Target)

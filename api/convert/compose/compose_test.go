@@ -1,0 +1,156 @@
+package compose
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/model"
+	jobrules "github.com/steppe-project/steppe/model/rules"
+)
+
+var update = flag.Bool("update", false, "write the golden files")
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// outcome is the error, or the report, jobs and variables. Only variables may hold the password hunter2.
+func outcome(t *testing.T, o convert.Options, files ...string) string {
+	t.Helper()
+	var sources []convert.Source
+	for _, name := range files {
+		data, err := os.ReadFile(name)
+		must(t, err)
+		sources = append(sources, convert.Source{Name: name, Data: data})
+	}
+	var out strings.Builder
+	r, err := Convert(sources, o)
+	if err != nil {
+		r = new(convert.Result)
+		fmt.Fprintln(&out, "error", err)
+	}
+	for _, n := range r.Notes {
+		fmt.Fprintf(&out, "%s %s: %s\n", n.Verdict, n.Place, n.Text)
+	}
+	for _, j := range r.Jobs {
+		f, err := jobspec.Parse(j.ID+".hcl", j.HCL, jobspec.Options{})
+		must(t, err)
+		f.Job.NodePool, f.Job.Datacenters = model.DefaultNodePool, []string{"*"}
+		if problems := jobrules.Problems(f.Job); len(problems) > 0 {
+			t.Errorf("%v\n%s", problems, j.HCL)
+		}
+		fmt.Fprintf(&out, "\n%s", j.HCL)
+	}
+	if strings.Contains(out.String(), "hunter2") {
+		t.Errorf("the password shows:\n%s", &out)
+	}
+	for _, v := range r.Variables {
+		must(t, v.Validate())
+		fmt.Fprintf(&out, "\n%s %q\n", v.Path, v.Items)
+	}
+	return out.String()
+}
+
+func TestGolden(t *testing.T) {
+	for name, dir := range map[string]string{"shop": "../../../examples/shop/compose", "wide": "testdata/wide"} {
+		got, golden := strings.ReplaceAll(outcome(t, convert.Options{}, dir+"/compose.yaml"), dir+"/", ""), "testdata/"+name+".golden"
+		if *update {
+			must(t, os.WriteFile(golden, []byte(got), 0o600))
+		}
+		want, err := os.ReadFile(golden)
+		if must(t, err); got != string(want) {
+			t.Errorf("%s differs; -update writes it:\n%s", golden, got)
+		}
+	}
+}
+
+func inProject(t *testing.T, files map[string]string) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "p")
+	must(t, os.MkdirAll(filepath.Join(dir, "data"), 0o700))
+	t.Chdir(dir)
+	for name, text := range files {
+		must(t, os.WriteFile(name, []byte(text), 0o600))
+	}
+}
+
+func contains(t *testing.T, got string, wants ...string) {
+	t.Helper()
+	for _, want := range wants {
+		if !strings.Contains(strings.Join(strings.Fields(got), " "), want) {
+			t.Errorf("no %q in:\n%s", want, got)
+		}
+	}
+}
+
+func TestFields(t *testing.T) {
+	bomb := "x-0: &a0 [x]\n"
+	for i := range 30 {
+		bomb += fmt.Sprintf("x-%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
+	}
+	inProject(t, map[string]string{
+		"data/rows": "1", "bomb.yaml": bomb, "bad.env": "A=1\nB!=hunter2\n", "dollar.env": "A=x$hunter2\n", "windows.env": "\xff\xfeA\x00=\x001\x00\r\x00\n\x00",
+	})
+	const fails, refuses, notes = "error c.yaml:4: service a.b: ", "refused c.yaml:4: service a.b: ", "differs c.yaml:4: service a.b: "
+	for _, c := range [][2]string{
+		{"enviroment: {}", fails + `unknown field "enviroment": did you mean "environment"?`},
+		{"replicas: 2", fails + `unknown field "replicas": check the indentation`},
+		{"ports: 80", fails + "services.a.b.ports must be"},
+		{"healthcheck: {retrys: 1}", `did you mean "retries"?`},
+		{"volumes: ['v:/v']", refuses},
+		{"ports: ['8o']", "error c.yaml:4"},
+		{"mem_limit: much", fails},
+		{"depends_on: [ab]", fails + `there is no service "ab": did you mean "a.b"?`},
+		{"volumes: ['vol:/v']", fails + `there is no volume "vol": declare it`},
+		{"user: ${U:?}", "required variable U"},
+		{"user: hunter2${", "write $$ for a dollar sign"},
+		{"\ninclude: ['oci://localhost/x']", "error c.yaml:5: remote files are not fetched"},
+		{"\ninclude: [bomb.yaml]", "aliases make the file too large"},
+		{"\ninclude: [c.yaml]", "cycle"},
+		{"\n---\n", "mapped c.yaml:2"},
+		{"env_file: bad.env", "error bad.env:2"},
+		{"env_file: dollar.env", "differs dollar.env:1"},
+		{"env_file: windows.env", `map["A":"1"]`},
+		{"env_file: absent", refuses + "env_file: absent: no such file"},
+		{"ports: ['127.0.0.1:80:80']", refuses + "ports: it would be open"},
+		{"ports: ['80:80']\n    scale: 2", notes + "ports: a node has one port 80"},
+		{"expose: ['1-600']", "600 ports"},
+		{"environment: {X_HOST: a.b, X_PORT: 81, Y: 'http://a.b/', Z: 'x://a.b:1234@c'}", "at port 80, 81 "},
+		{"volumes: ['./data:/d']", refuses + "volumes: data cannot travel"},
+		{"volumes: ['./data:/d:ro']", `map["rows":"1"]`},
+		{"volumes: ['/srv/x:/d']", notes + "volumes: /srv/x is a path of whichever node"},
+		{"volumes: ['/run/docker.sock:/s']", "no Docker API"},
+		{"volumes: ['vol:/v']\nvolumes: {vol: {external: true}}", `source = "vol" }`},
+		{"secrets: [s]\nsecrets: {s: {external: true}}", "steppe var put compose/secrets/s"},
+		{"secrets: [s]\nsecrets: {s: {environment: PW}}", `map["value":"hunter2"]`},
+		{"cgroup_parent: x", refuses + "cgroup_parent"},
+		{"deploy: {mode: global}", `type = "system"`},
+		{"deploy: {mode: global-job}", `type = "sysbatch"`},
+		{"entrypoint: []\n    command: a b", `entrypoint = ["a", "b"]`},
+		{"build: {context: data, args: {A: b c, TOKEN: hunter2}}",
+			"docker build -t localhost/p-a.b:2 --build-arg 'A=b c' --build-arg TOKEN data && docker save localhost/p-a.b:2 | steppe image load -"},
+		{"build: .\n  other: {image: 'app:2'}", `task "other" { driver = "docker" kill_timeout = "10s" config { image = "localhost/p-a.b:2"`},
+	} {
+		must(t, os.WriteFile("c.yaml", []byte("services:\n  a.b:\n    image: app:2\n    "+c[0]+"\n"), 0o600))
+		contains(t, outcome(t, convert.Options{Env: []string{"PW=hunter2"}}, "c.yaml"), c[1])
+	}
+}
+
+func TestOverridesAndOptions(t *testing.T) {
+	inProject(t, map[string]string{
+		"a.yaml":   "services:\n  a: {image: '$I:$T', profiles: [x], ports: ['127.0.0.1:1:1'], volumes: ['vol:/v']}\nvolumes: {vol: }\n",
+		"b.yaml":   "services:\n  a:\n    ports: !override ['2:2']\n    tty: true\n",
+		"prod.env": "I=file\nT=file\n",
+	})
+	o := convert.Options{Env: []string{"T=shell"}, EnvFiles: []string{"prod.env"}, Profiles: []string{"x"}, Project: "named", Namespace: "prod"}
+	contains(t, outcome(t, o, "a.yaml", "b.yaml"), `"file:shell"`, "at port 2 ", "b.yaml:4: service a: tty", `"named_vol"`, `namespace = "prod"`)
+}

@@ -1,0 +1,4 @@
+services:
+  base:
+    image: localhost/busybox:${TAG}
+    tty: true
