@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -208,6 +209,7 @@ func (b *bundle) convert(format convert.Format, by func([]convert.Source, conver
 // parse reads the converted jobs. One that the servers would refuse becomes a note at its origin.
 func (b *bundle) parse(o *base.IO) error {
 	parsed, problems := make([]*loaded, len(b.Jobs)), make([][]model.Problem, len(b.Jobs))
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing HCL makes mostly garbage
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))
 	for i, j := range b.Jobs {

@@ -117,7 +117,7 @@ func (f *Findings) config(p model.Path, d *host.Decoder, t *model.Task, known fu
 }
 
 // badValues asks the driver itself about each setting that is the same on every node.
-// It asks for one at a time, so that each fault has its place.
+// After a fault it asks for one at a time, so that each fault has its place.
 func badValues(d *host.Decoder, t *model.Task) (out []host.Problem) {
 	check, required := container.CheckTask, "image"
 	switch t.Driver {
@@ -128,17 +128,26 @@ func badValues(d *host.Decoder, t *model.Task) (out []host.Problem) {
 	case rawexec.Name:
 		check, required = rawexec.CheckTask, "command"
 	}
-	for name, value := range t.Config {
-		if strings.Contains(fmt.Sprint(value), "${") {
-			continue
+	ask := func(config map[string]any) error {
+		encoded, err := d.Decode(config, nil)
+		if err != nil {
+			return err
 		}
+		return check(encoded)
+	}
+	fixed := map[string]any{required: "any"}
+	for name, value := range t.Config {
+		if !strings.Contains(fmt.Sprint(value), "${") {
+			fixed[name] = value
+		}
+	}
+	if ask(fixed) == nil {
+		return nil
+	}
+	for name, value := range fixed {
 		one := map[string]any{required: "any"}
 		one[name] = value
-		encoded, err := d.Decode(one, nil)
-		if err == nil {
-			err = check(encoded)
-		}
-		if err != nil {
+		if err := ask(one); err != nil {
 			out = append(out, host.Problem{Path: name, Message: strings.ReplaceAll(err.Error(), "\n", "; ")})
 		}
 	}
