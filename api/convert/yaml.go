@@ -154,6 +154,10 @@ func (s Source) explain(err error) error {
 			return s.fault(number, "the line is indented with a tab: YAML takes spaces only")
 		case near && strings.Contains(line, "\u00a0"):
 			return s.fault(number, noBreakSpace)
+		case near && strings.HasPrefix(line, "```"):
+			return s.fault(number, "the line is a Markdown fence: delete it")
+		case near && strings.HasPrefix(line[len(indent):], "//"):
+			return s.fault(number, "YAML and JSON have no // comments: delete the line")
 		case near && strings.Contains(line, "{{"):
 			return s.fault(number, m[2]+"; if this is a chart, render it first: helm template CHART | steppe apply -")
 		}

@@ -127,7 +127,7 @@ func (d *document) checkName(line int, what, name string) {
 	if name == "" {
 		d.fail(line, "%s is missing", what)
 	} else if !plainName.MatchString(name) {
-		d.fail(line, "%s is %q: use letters, digits, - and .", what, name)
+		d.fail(line, "%s is %q: use only a-z, 0-9, dashes and dots", what, name)
 	}
 }
 

@@ -77,8 +77,8 @@ func (w *workload) check() {
 	lines := map[string]int{}
 	for _, c := range w.containers() {
 		w.checkName(c.line("name"), "the container's name", c.Name)
-		if c.Image == "" {
-			w.fail(c.line("image"), "the container %q has no image", c.Name)
+		if len(strings.Fields(c.Image)) != 1 {
+			w.fail(c.line("image"), "the container %q needs an image, such as nginx:1.27", c.Name)
 		}
 		if lines[c.Name] > 0 {
 			w.fail(c.line("name"), "line %d has a container %q already: rename one", lines[c.Name], c.Name)
