@@ -104,7 +104,11 @@ func TestFields(t *testing.T) {
 	for _, c := range [][2]string{
 		{"enviroment: {}", fails + `unknown field "enviroment": did you mean "environment"?`},
 		{"replicas: 2", fails + `unknown field "replicas": check the indentation`},
-		{"ports: 80", fails + "services.a.b.ports must be"},
+		{"ports: 80", fails + "services.a.b.ports must be a list"},
+		{"healthcheck: {interval: 5}", "needs a unit"},
+		{"environment: [{A: hunter2}]", "without the dash"},
+		{"\nvolume: {}", `did you mean "volumes"?`},
+		{"stop_signal: '15'", refuses + "stop_signal"},
 		{"healthcheck: {retrys: 1}", `did you mean "retries"?`},
 		{"volumes: ['v:/v']", refuses},
 		{"ports: ['8o']", "error c.yaml:4"},

@@ -81,7 +81,9 @@ func (s *service) process() {
 	if duration(s.StopGracePeriod, 0) > 30*time.Second {
 		s.note("stop_grace_period", differs, "a node waits at most for its client.max_kill_timeout")
 	}
-	if s.StopSignal != "" {
+	if strings.Trim(s.StopSignal, "0123456789") == "" {
+		s.oneOf("stop_signal", s.StopSignal, "a name such as SIGTERM")
+	} else {
 		s.task.Set("kill_signal", "SIG"+strings.TrimPrefix(strings.ToUpper(s.StopSignal), "SIG"))
 	}
 	if s.Init != nil {

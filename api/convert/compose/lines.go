@@ -129,6 +129,15 @@ func (s *service) entry(field, word string) (convert.Place, *yaml.Node) {
 	return s.at(field), nil
 }
 
+// hints add what to do to the library's messages.
+var hints = [][2]string{
+	{`unexpected type map.*`, `write "- NAME=value" in a list, or "NAME: value" without the dash`},
+	{`(interval|timeout|period|delay) must be a string$`, "$1 needs a unit, such as 10s"},
+	{`must be a string$`, "$0: put it in quotes"},
+	{`must be a array$`, `must be a list: begin each entry with "- "`},
+	{`must be a mapping$`, "$0: check the indentation"},
+}
+
 // explain gives an error of the library its line. The library has no typed errors for these.
 func (p *project) explain(err error) error {
 	find := func(pattern, text string) []string { return regexp.MustCompile(pattern).FindStringSubmatch(text) }
@@ -150,7 +159,9 @@ func (p *project) explain(err error) error {
 		for _, f := range regexp.MustCompile(`"(\w+)": *\{`).FindAllStringSubmatch(schema.Schema, -1) {
 			fields = append(fields, f[1])
 		}
-		if len(path) == 1 {
+		if len(path) == 0 {
+			fields = strings.Fields("services volumes networks secrets configs include name version")
+		} else if len(path) == 1 {
 			return fault(p.at(path[0], m[1]), "a name has only letters, digits, ., _ and -")
 		}
 		return fault(p.at(append(path, m[1])...), "unknown field %q: %s", m[1], suggest(m[1], fields, "check the indentation, or begin it with x-"))
@@ -171,6 +182,9 @@ func (p *project) explain(err error) error {
 				at.File, at.Line = d.file, all[i].Line
 			}
 		}
+	}
+	for _, h := range hints {
+		text = regexp.MustCompile(h[0]).ReplaceAllString(text, h[1])
 	}
 	return fault(at, "%s", strings.Join(strings.Fields(strings.TrimSuffix(text, ": invalid compose project")), " "))
 }

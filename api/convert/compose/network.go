@@ -3,6 +3,7 @@ package compose
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -53,7 +54,11 @@ func portRange(text string) (ports []int) {
 }
 
 func (p *project) reviewNetworks() {
-	if len(p.Networks) > 1 {
+	used := map[string]*types.ServiceNetworkConfig{}
+	for _, s := range p.Services {
+		maps.Copy(used, s.Networks)
+	}
+	if len(used) > 1 {
 		p.note(p.at("networks"), differs, "networks do not isolate: every service reaches every other by its name")
 	}
 	for name, n := range p.Networks {
@@ -169,11 +174,14 @@ func (s *service) register() {
 		what += ", reached as " + strings.Join(names, ", ") + " at port " + strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", ")
 	} else if !s.ends() && s.NetworkMode != "none" {
 		s.p.note(s.at(""), differs, `no port is known, so its name leads nowhere: if others connect to it, add expose: ["PORT"]`)
+		if cmp.Or(s.Restart, "no") == "no" && s.Deploy.RestartPolicy == nil {
+			s.note("restart", differs, "even exit code 0 counts as a failure: if it is meant to end, write deploy: {mode: replicated-job}")
+		}
 	}
 	s.p.note(s.at(""), mapped, "%s", what)
 	if h := s.HealthCheck; probe(h) != nil {
 		// Compose's names work whatever the health, and peers need them to become healthy.
-		b := s.task.Add("service").Set("name", names[0]+"-healthcheck").Set("meta", map[string]string{"steppe.warnings": "critical"})
+		b := s.task.Add("service").Set("name", names[0]+"-healthcheck").Set("headless", true).Set("meta", map[string]string{"steppe.warnings": "critical"})
 		s.check(b.Add("check"))
 	} else if h != nil && !h.Disable && len(h.Test) == 0 {
 		s.note("healthcheck", differs, "an image's own HEALTHCHECK is not run: write its command in test")

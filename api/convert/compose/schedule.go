@@ -115,7 +115,9 @@ func (s *service) restart() {
 	if attempts != 0 {
 		b.Set("delay", delay)
 	}
-	if attempts > 0 {
+	if attempts < 0 {
+		b.Set("mode", model.RestartModeDelay)
+	} else if attempts > 0 {
 		b.Set("interval", max(24*time.Hour, time.Duration(attempts)*delay))
 	}
 	if attempts >= 0 && !s.everywhere() {

@@ -196,8 +196,10 @@ func (s *service) bind(v types.ServiceVolumeConfig) {
 		s.p.note(at, differs, `volumes: %s is a path of whichever node runs it, whose agent needs plugin "docker" { config { volumes { enabled = true } } }; %s`, v.Source, named)
 	default:
 		v.ReadOnly = v.ReadOnly || !ofProject
-		if files, err := readConfiguration(v); err != nil {
-			s.p.note(at, refused, "volumes: %s cannot travel to the nodes: %v; %s; code belongs in the image", s.p.shown(v.Source), err, named)
+		if files, err := readConfiguration(v); errors.Is(err, fs.ErrNotExist) && path.Ext(v.Source) != "" {
+			s.p.note(at, refused, "volumes: %s does not exist: put it there, or delete this entry", s.p.shown(v.Source))
+		} else if err != nil {
+			s.p.note(at, refused, "volumes: %s cannot travel to the nodes: %v; %s; for code that the image has, delete this entry", s.p.shown(v.Source), err, named)
 		} else {
 			s.p.note(at, differs, "volumes: %s travels as a copy in the variable %s: apply again after a change; nothing is written back", s.p.shown(v.Source), s.carry(v, files))
 		}
