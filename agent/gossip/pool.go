@@ -85,7 +85,7 @@ func New(cfg Config) (*Pool, error) {
 		p.cancel()
 		return nil, errors.Join(model.Errorf(model.CodeInvalid, "gossip on %s: %w", cfg.Bind, err), mc.Transport.Shutdown())
 	}
-	self := p.Addr()
+	self := p.list.LocalNode().Address() // once: memberlist rewrites the node without a lock for readers
 	p.self.Store(&self)
 	p.stop = sync.OnceValue(func() error {
 		p.cancel()
@@ -125,7 +125,7 @@ func (p *Pool) encode(m Meta) error {
 }
 
 // Addr is this agent's gossip address as the others see it.
-func (p *Pool) Addr() string { return p.list.LocalNode().Address() }
+func (p *Pool) Addr() string { return *p.self.Load() }
 
 // Members returns all members known, by id, this agent included.
 func (p *Pool) Members() []Member { return p.table.list() }

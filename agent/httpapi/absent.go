@@ -100,8 +100,8 @@ func (s *Server) csiRoutes() []Route {
 		get("/v1/volumes/snapshot", "No snapshots yet.", page("Snapshots")).with(http.MethodPut, noVolumes).with(http.MethodDelete, noVolumes),
 		get("/v1/volumes/claims", "Empty: a volume lists its allocations.", empty),
 		every("/v1/volumes/claim/{id}", "Empty: a volume lists its allocations.", missing("volume claim")),
-		get("/v1/volume/csi/{id}", "No CSI volumes yet.", missing("volume")).with(http.MethodPut, noVolumes).with(http.MethodDelete, missing("volume")),
-		put("/v1/volume/csi/{id}/{action}", "No CSI volumes yet.", noVolumes).with(http.MethodDelete, missing("volume")),
+		get("/v1/volume/{kind}/{id}", "No CSI volumes yet.", missing("volume")).with(http.MethodPut, noVolumes).with(http.MethodDelete, missing("volume")),
+		put("/v1/volume/{kind}/{id}/{action}", "No CSI volumes yet.", noVolumes).with(http.MethodDelete, missing("volume")),
 		get("/v1/plugins", "No CSI plugins yet.", empty),
 		get("/v1/plugin/csi/{id}", "No CSI plugins yet.", missing("plugin")),
 	}

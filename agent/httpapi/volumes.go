@@ -10,8 +10,10 @@ import (
 )
 
 func (s *Server) volumeRoutes() []Route {
+	list := get("/v1/volumes", "List host volumes.", s.listVolumes).with(http.MethodPut, later("CSI volumes are"))
+	list.WriteNeeds = rpc.Public // the answer is a constant
 	return []Route{
-		get("/v1/volumes", "List host volumes.", s.listVolumes),
+		list,
 		put("/v1/volume/host/create", "Make a host volume, or change one.", putVolume(msg.VolumeCreate)),
 		put("/v1/volume/host/register", "Offer a path of a node as a host volume.", putVolume(msg.VolumeRegister)),
 		get("/v1/volume/host/{id}", "Read or delete a host volume.", s.getVolume).with(http.MethodDelete, s.deleteVolume),

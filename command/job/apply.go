@@ -111,7 +111,7 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 	return a.follow(ctx, o, set.steps)
 }
 
-var stepColors = map[verb]string{verbCreate: base.Green, verbUpdate: base.Yellow, verbRemove: base.Red}
+var stepColors = map[verb]string{verbCreate: base.Green, verbStart: base.Green, verbUpdate: base.Yellow, verbRemove: base.Red}
 
 func (a *apply) show(o *base.IO, steps []*step) {
 	for _, s := range steps {
@@ -148,9 +148,9 @@ func (a *apply) follow(ctx context.Context, o *base.IO, steps []*step) error {
 			registered(o, s.job)
 		default:
 			if first == nil && len(needs(s.job)) > 0 {
-				awaitPlacement(ctx, o, s.job)
+				awaitPlacement(ctx, s.io, s.job)
 			}
-			err := a.end(ctx, o, s.registered, s.job.ID, s.job.Namespace)
+			err := a.end(ctx, s.io, s.registered, s.job.ID, s.job.Namespace)
 			if exit := new(base.Exit); err != nil && first != nil && (!errors.As(err, &exit) || exit.Text != "") {
 				o.Say("%v", err)
 			}

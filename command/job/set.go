@@ -27,6 +27,7 @@ type verb string
 const (
 	verbCreate    verb = "create"
 	verbUpdate    verb = "update"
+	verbStart     verb = "start"
 	verbRemove    verb = "remove"
 	verbUnchanged verb = "unchanged"
 	verbKeep      verb = "keep"
@@ -38,6 +39,7 @@ type step struct {
 	what, diff string
 	do         func(context.Context) error
 
+	io         *base.IO // for the job's region
 	job        *model.Job
 	registered *api.Registered
 }
@@ -144,14 +146,15 @@ func (s *set) variable(ctx context.Context, v *model.Variable) error {
 }
 
 func (s *set) job(ctx context.Context, l *loaded) error {
-	a, job, jobs := s.options, l.job, s.o.Client.Jobs()
+	a, job, o := s.options, l.job, *s.o
 	req, err := a.keep.request()
 	if err != nil {
 		return err
 	}
 	if l.region != "" {
-		jobs = s.o.Client.WithRegion(l.region).Jobs()
+		o.Client = o.Client.WithRegion(l.region)
 	}
+	jobs := o.Client.Jobs()
 	have, _, err := jobs.Get(ctx, job.ID, &api.Query{Namespace: job.Namespace})
 	if err != nil && !notFound(err) {
 		return err
@@ -160,13 +163,17 @@ func (s *set) job(ctx context.Context, l *loaded) error {
 		job.Meta = map[string]string{}
 	}
 	st := s.add(verbCreate, "job", job.Namespace, job.ID, nil)
+	st.io = &o
 	if job.Meta[setMeta] = s.name(); err == nil {
 		if other := have.Meta[setMeta]; other != "" && other != s.name() && !have.Stop && !a.force {
 			return model.Errorf(model.CodeConflict, "the job %q belongs to the set %q, not %q: -namespace NAME runs both, steppe apply -set %[2]s updates it, and -force takes it over", job.ID, path.Base(other), a.set)
 		}
 		plan, err := jobs.PlanWith(ctx, job, req, true, nil)
-		if st.verb = verbUnchanged; err != nil || plan.Diff.Type == jobdiff.None && !have.Stop {
+		if err != nil {
 			return err
+		}
+		if plan.Diff.Type == jobdiff.None && !have.Stop {
+			return unchanged(ctx, &o, st, have)
 		}
 		st.verb, st.diff, req.JobModifyIndex = verbUpdate, diffText(s.o, plan.Diff, false), plan.JobModifyIndex
 	}
@@ -179,6 +186,24 @@ func (s *set) job(ctx context.Context, l *loaded) error {
 		return err
 	}
 	return nil
+}
+
+// unchanged starts a service again that has failed for good: its image may be there by now.
+// Batch work may not be safe to repeat.
+func unchanged(ctx context.Context, o *base.IO, st *step, job *model.Job) error {
+	standing, err := o.JobStanding(ctx, job.Namespace, job.ID)
+	switch st.verb = verbUnchanged; {
+	case err != nil || standing.Word != base.Failed:
+	case job.Type == model.JobTypeService:
+		st.verb, st.job = verbStart, job
+		st.do = func(ctx context.Context) (err error) {
+			st.registered, err = startJob(ctx, o, job)
+			return err
+		}
+	default:
+		st.what += ": it has failed, and steppe job start runs it again"
+	}
+	return err
 }
 
 // left adds the step for what the files no longer have.

@@ -15,7 +15,7 @@ say() { echo "test: ${SECONDS}s: $*"; }
 all=$(go list ./...) || exit 1
 # Packages with goroutine shells run under the race detector.
 racy='/steppe/(agent|plugins|fsm)(/|$)'
-race=$(grep -E "$racy" <<<"$all")
+race=$(grep -E "$racy" <<<"$all" | grep -vE '/agent/server(/control)?$')
 plain=$(grep -vE "$racy|/steppe/(sim|internal/(chaos|faults|e2e|deptest))$" <<<"$all")
 
 say "building the agent"
@@ -38,10 +38,12 @@ wait
 
 say "packages"
 run -count=1 ./internal/deptest
-run -p 4 $plain
+run -race ./agent/server & # it waits for elections
+run -p 4 ./agent/server/control $plain # control loops are pure steps
 # Fleets in virtual time are not built with the race detector (golang/go#78156).
 run -run '^(TestDetection|TestDetectionOfTenThousand|TestFalseFailures)$' ./agent/gossip
 say "packages under the race detector"
 GORACE=atexit_sleep_ms=0 run -p 3 -race $race
+wait
 say "done"
 [ ! -e "$tmp/failed" ]

@@ -129,7 +129,7 @@ func TestFetch(t *testing.T) {
 			if err := errors.Join(dir.Build(), dir.BuildTask("t", allocdir.Owner{}), os.Symlink("../t/private", dir.SharedPath()+"/trap")); err != nil {
 				t.Fatal(err)
 			}
-			config := Config{MaxBytes: 1 << 16, MaxUnpacked: 1 << 16, MaxFiles: 3, LocalPaths: []string{disk}, Unconfined: !hasLandlock()}
+			config := Config{MaxBytes: 1 << 16, MaxUnpacked: 1 << 16, MaxFiles: 3, LocalPaths: []string{disk}, Unconfined: !hasLandlock(), Env: []string{"GORACE"}}
 			if c.source == "WEB/stall" {
 				config.StallTimeout = 300 * time.Millisecond
 			}
