@@ -53,7 +53,7 @@ func TestUnsupportedPage(t *testing.T) {
 		"NetworkResource.Mode":        ` of another kind, such as "cni/..."`,
 		"Task.Identity":               " without a name, if it sets anything",
 		"Resources.MemoryMaxMB":       " below 0",
-		"Service.Cluster Consul.Cluster Consul.Namespace Consul.Partition":             ` other than "default"`,
+		"Service.Cluster Consul.Cluster Consul.Namespace Consul.Partition": ` other than "default"`,
 	}
 	names := map[string]string{}
 	refusedNames(reflect.TypeFor[Job](), "job", names)

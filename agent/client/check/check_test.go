@@ -67,7 +67,7 @@ func serve(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		http.Error(w, fmt.Sprintln(string(body), r.Host == "shop", strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")), 500)
 	case "/huge":
-		http.Error(w, strings.Repeat("é\x1b\n", 1<<18), 503)
+		http.Error(w, strings.Repeat("é\x1b\n", 1<<18), http.StatusServiceUnavailable)
 	case "/hang":
 		<-r.Context().Done()
 	case "/moved":
