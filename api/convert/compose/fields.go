@@ -18,7 +18,7 @@ type rule struct {
 
 var rules = []rule{
 	{mapped, `.name .volumes.*.name .volumes.*.external .networks.*.name .networks.*.external .networks.*.attachable .networks.*.driver .volumes.*.driver
-		.secrets.*.name .secrets.*.file .secrets.*.environment .secrets.*.content .secrets.*.external
+		.secrets.*.name .secrets.*.file .secrets.*.environment .secrets.*.content .secrets.*.Content .secrets.*.external
 		.configs.*.name .configs.*.file .configs.*.environment .configs.*.content .configs.*.external
 		name annotations cap_add cap_drop cgroup command configs container_name cpu_shares cpuset devices dns dns_opt dns_search entrypoint env_file
 		environment expose extends extra_hosts group_add hostname image init ipc label_file labels links logging.driver mem_limit mem_reservation

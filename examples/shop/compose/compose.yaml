@@ -18,11 +18,13 @@ services:
       - sh
       - -c
       - |
+        test -s /run/secrets/db-password && echo "the password is there"
         while true; do
           echo "redis: $$(printf 'PING\r\nQUIT\r\n' | nc -w 2 redis 6379 | head -1)"
           nc -w 2 db 5432 </dev/null && echo "db: reachable"
           sleep 5
         done
+    secrets: [db-password]
     depends_on:
       redis:
         condition: service_started
@@ -37,8 +39,7 @@ services:
     image: postgres:17
     restart: always
     environment:
-      POSTGRES_PASSWORD_FILE: /run/secrets/db-password
-    secrets: [db-password]
+      POSTGRES_PASSWORD: ${DB_PASSWORD} # from .env
     volumes:
       - data:/var/lib/postgresql/data
     healthcheck:
@@ -50,7 +51,7 @@ volumes:
 
 secrets:
   db-password:
-    file: db-password.txt
+    environment: DB_PASSWORD
 
 configs:
   page:
