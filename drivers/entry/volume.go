@@ -14,6 +14,7 @@ import (
 
 // fillVolume makes dir and copies into it what the image has at path, with owners,
 // modes and extended attributes. One that holds something stays as it is.
+// The copy is made beside dir and moved in when whole, so a later start completes an interrupted one.
 func fillVolume(root int, path, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -25,6 +26,14 @@ func fillVolume(root int, path, dir string) error {
 	defer lock.Close()
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
 		return os.NewSyscallError("flock", err)
+	}
+	beside := filepath.Join(filepath.Dir(dir), "."+filepath.Base(dir))
+	draft, whole := beside+".draft", beside+".whole"
+	if _, err := os.Lstat(whole); err == nil {
+		return moveIn(whole, dir)
+	}
+	if err := os.RemoveAll(draft); err != nil {
+		return err
 	}
 	if have, err := os.ReadDir(dir); err != nil || len(have) > 0 {
 		return err
@@ -39,6 +48,41 @@ func fillVolume(root int, path, dir string) error {
 	defer from.Close()
 	// By its descriptor, so that no link above it is followed again.
 	base := fmt.Sprintf("/proc/self/fd/%d", from.Fd())
+	if err := copyTree(base, draft); err != nil {
+		return errors.Join(err, os.RemoveAll(draft))
+	}
+	if err := os.Rename(draft, whole); err != nil {
+		return err
+	}
+	return moveIn(whole, dir)
+}
+
+// moveIn empties whole into dir, and replaces nothing there.
+func moveIn(whole, dir string) error {
+	entries, err := os.ReadDir(whole)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		to := filepath.Join(dir, e.Name())
+		if _, err := os.Lstat(to); err == nil {
+			continue
+		}
+		err := os.Rename(filepath.Join(whole, e.Name()), to)
+		if errors.Is(err, unix.EXDEV) { // a disk is mounted at dir
+			return errors.Join(copyTree(whole, dir), os.RemoveAll(whole))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := copyEntry(whole, dir); err != nil {
+		return err
+	}
+	return os.RemoveAll(whole)
+}
+
+func copyTree(base, dir string) error {
 	return filepath.WalkDir(base+"/.", func(at string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err

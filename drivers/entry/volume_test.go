@@ -1,0 +1,39 @@
+package entry
+
+import (
+	"os"
+	"testing"
+	"testing/fstest"
+)
+
+func TestAnInterruptedFillIsCompleted(t *testing.T) {
+	for name, c := range map[string]struct {
+		left map[string]string
+		want string
+	}{
+		"not begun":     {nil, "AB"},
+		"while copying": {map[string]string{"v/.data.draft/a": ""}, "AB"},
+		"while moving":  {map[string]string{"v/data/a": "A", "v/.data.whole/d/b": "B"}, "AB"},
+		"written since": {map[string]string{"v/data/a": "own", "v/.data.whole/a": "A", "v/.data.whole/d/b": "B"}, "ownB"},
+		"in use":        {map[string]string{"v/data/a": "own"}, "own"},
+	} {
+		dir, files := t.TempDir(), fstest.MapFS{"x/a": {Data: []byte("A")}, "x/d/b": {Data: []byte("B")}}
+		for path, text := range c.left {
+			files[path] = &fstest.MapFile{Data: []byte(text)}
+		}
+		if err := os.CopyFS(dir, files); err != nil {
+			t.Fatal(err)
+		}
+		root, err := os.Open(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = fillVolume(int(root.Fd()), "/x", dir+"/v/data")
+		root.Close()
+		a, _ := os.ReadFile(dir + "/v/data/a")
+		b, _ := os.ReadFile(dir + "/v/data/d/b")
+		if left, _ := os.ReadDir(dir + "/v"); err != nil || string(a)+string(b) != c.want || len(left) != 1 {
+			t.Errorf("%s: %q and %q in %v: %v", name, a, b, left, err)
+		}
+	}
+}
