@@ -219,7 +219,7 @@ func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology
 	if c.networks, err = local.Network(c.place.Dir, c.cfg.Bridge.config(c.place)); err != nil {
 		return err
 	}
-	c.volumes = &volume.Hold{Provider: local.Storage(c.cfg.VolumesDir), Static: c.cfg.HostVolumes}
+	c.volumes = &volume.Hold{Provider: local.Storage(c.cfg.VolumesDir), Static: c.cfg.HostVolumes, Seen: filepath.Join(c.cfg.StateDir, "volumes-seen")}
 	c.networks.Changed(c.describe)
 	c.drivers = driverset.New(driverset.Config{
 		Sources: found.Sources, Aliases: found.Aliases, Absent: found.Absent, Changed: c.describe, Event: func(e *plugins.TaskEvent) { c.allocs.Note(e) }, Logger: c.log,

@@ -10,7 +10,7 @@
 //
 // Example:
 //
-//	holds := hold.Set{networks, &volume.Hold{Provider: launch}}
+//	holds := hold.Set{networks, &volume.Hold{Provider: launch, Seen: dir}}
 package volume
 
 import (
@@ -35,6 +35,9 @@ type Hold struct {
 	Provider func(ctx context.Context, use func(plugins.Storage) error) error
 	// Static are the volumes of the agent's configuration.
 	Static map[string]*model.HostVolumeInfo
+	// Seen is a directory with a file for each volume that was made on first use.
+	// It tells a volume that has vanished from a new one.
+	Seen string
 
 	creating sync.Mutex
 }
@@ -52,7 +55,10 @@ func (h *Hold) Create(ctx context.Context, id string, parameters map[string]stri
 
 // Delete removes a volume that Create made.
 func (h *Hold) Delete(ctx context.Context, id string) error {
-	return h.Provider(ctx, func(s plugins.Storage) error { return s.DeleteVolume(ctx, id) })
+	if err := h.Provider(ctx, func(s plugins.Storage) error { return s.DeleteVolume(ctx, id) }); err != nil {
+		return err
+	}
+	return os.RemoveAll(filepath.Join(h.Seen, id))
 }
 
 // Take implements hold.Hold.
@@ -93,14 +99,19 @@ func (h *Hold) find(ctx context.Context, c *model.VolumeClaim) error {
 		}
 		c.HostPath, c.ReadOnly = static.Path, c.ReadOnly || static.ReadOnly
 	}
-	_, err := os.Stat(c.HostPath)
-	if c.Make && errors.Is(err, fs.ErrNotExist) {
+	mark := filepath.Join(h.Seen, c.ID)
+	_, err := os.Stat(mark)
+	first := c.Make && errors.Is(err, fs.ErrNotExist)
+	if _, err = os.Stat(c.HostPath); first && errors.Is(err, fs.ErrNotExist) {
 		if _, err = h.Create(ctx, c.ID, nil); err == nil {
 			_, err = os.Stat(c.HostPath)
 		}
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s does not exist: mount its disk, or restore the directory", c.HostPath)
+	}
+	if first && err == nil {
+		return errors.Join(os.MkdirAll(h.Seen, 0o700), os.WriteFile(mark, nil, 0o600))
 	}
 	return err
 }
