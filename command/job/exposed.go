@@ -24,7 +24,10 @@ func exposedPorts(ctx context.Context, o *base.IO, pull bool) func(string) ([]in
 	list := sync.OnceValues(func() (nodes []string, images []*api.Image) {
 		ctx, cancel := context.WithTimeout(ctx, nodesPatience)
 		defer cancel()
-		all, _, _ := o.Client.Nodes().List(ctx, nil)
+		all, _, err := o.Client.Nodes().List(ctx, nil)
+		if model.CodeOf(err) == model.CodeDenied {
+			o.Say("The images' ports cannot be read, so only those in the files count: %v", err)
+		}
 		for _, n := range all {
 			if d := n.Drivers["docker"]; n.Status == model.NodeStatusReady && d != nil && d.Healthy && len(nodes) < askedNodes {
 				if more, err := o.Client.Images().List(ctx, n.ID); err == nil {
