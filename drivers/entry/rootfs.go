@@ -66,7 +66,7 @@ func (s *Spec) enter(i *Image) error {
 		}
 	}
 	for path, dir := range i.Volumes {
-		if err := fillVolume(fd, path, dir); err != nil {
+		if err := fillVolume(fd, path, dir, func(draft string) error { return share(draft, s.UID, i.Groups) }); err != nil {
 			return fmt.Errorf("the image's volume %s: %w", path, err)
 		}
 	}

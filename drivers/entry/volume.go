@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -15,7 +16,7 @@ import (
 // fillVolume makes dir and copies into it what the image has at path, with owners,
 // modes and extended attributes. One that holds something stays as it is.
 // The copy is made beside dir and moved in when whole, so a later start completes an interrupted one.
-func fillVolume(root int, path, dir string) error {
+func fillVolume(root int, path, dir string, finish func(draft string) error) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -48,13 +49,36 @@ func fillVolume(root int, path, dir string) error {
 	defer from.Close()
 	// By its descriptor, so that no link above it is followed again.
 	base := fmt.Sprintf("/proc/self/fd/%d", from.Fd())
-	if err := copyTree(base, draft); err != nil {
+	if err := errors.Join(copyTree(base, draft), finish(draft)); err != nil {
 		return errors.Join(err, os.RemoveAll(draft))
 	}
 	if err := os.Rename(draft, whole); err != nil {
 		return err
 	}
 	return moveIn(whole, dir)
+}
+
+// share lets a group write a new volume that the image gives to another user than uid.
+// Kubernetes does so for fsGroup, which becomes the last of group_add.
+func share(dir string, uid int, groups []string) error {
+	if uid == 0 || len(groups) == 0 {
+		return nil
+	}
+	gid, notNumber := strconv.Atoi(groups[len(groups)-1])
+	var st unix.Stat_t
+	if err := unix.Lstat(dir, &st); err != nil || notNumber != nil || int(st.Uid) == uid {
+		return err
+	}
+	return filepath.Walk(dir, func(at string, info fs.FileInfo, err error) error {
+		if err != nil || !info.IsDir() && !info.Mode().IsRegular() {
+			return err
+		}
+		mode := info.Mode().Perm() | 0o060
+		if info.IsDir() {
+			mode |= info.Mode() | 0o010 | fs.ModeSetgid
+		}
+		return errors.Join(os.Chown(at, -1, gid), os.Chmod(at, mode))
+	})
 }
 
 // moveIn empties whole into dir, and replaces nothing there.

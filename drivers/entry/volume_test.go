@@ -2,9 +2,23 @@ package entry
 
 import (
 	"os"
+	"strconv"
 	"testing"
 	"testing/fstest"
 )
+
+func TestAnAddedGroupWritesAnotherUsersNewVolume(t *testing.T) {
+	for uid, want := range map[int]os.FileMode{os.Getuid(): 0o700, os.Getuid() + 1: 0o770} {
+		dir := t.TempDir() + "/v"
+		if err := os.Mkdir(dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		err := share(dir, uid, []string{strconv.Itoa(os.Getgid())})
+		if info, _ := os.Stat(dir); err != nil || info.Mode().Perm() != want {
+			t.Errorf("user %d: %v, %v", uid, info.Mode(), err)
+		}
+	}
+}
 
 func TestAnInterruptedFillIsCompleted(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -28,7 +42,7 @@ func TestAnInterruptedFillIsCompleted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = fillVolume(int(root.Fd()), "/x", dir+"/v/data")
+		err = fillVolume(int(root.Fd()), "/x", dir+"/v/data", func(string) error { return nil })
 		root.Close()
 		a, _ := os.ReadFile(dir + "/v/data/a")
 		b, _ := os.ReadFile(dir + "/v/data/d/b")
