@@ -80,6 +80,9 @@ func (c *RegisterJob) apply(x *tx) (result, error) {
 	if err := x.admit(job, now); err != nil {
 		return nil, err
 	}
+	if err := x.requireNodePorts(job); err != nil {
+		return nil, err
+	}
 	next := *job
 	x.putJob(&next, now)
 	if err := x.requireAddresses(&next, now); err != nil {

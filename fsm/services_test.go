@@ -201,3 +201,30 @@ func TestLifeOfAddresses(t *testing.T) {
 	refused("too small", &fsm.SettleAddresses{Range: "240.0.0.16/30", Renumber: true})
 	expect("a.17 a0.18 g.19 h.20", purge("c"), &fsm.SettleAddresses{Range: "240.0.0.16/28", Renumber: true})
 }
+
+func TestNodePortHasOneService(t *testing.T) {
+	m := placed(t, feature.Services)
+	for _, c := range []struct {
+		job, services string
+		stop          bool
+		want          string
+	}{
+		{"a", "web api", false, `"web" and "api" both`},
+		{"a", "old", false, "<nil>"},
+		{"a", "web", false, "<nil>"},
+		{"b", "web", false, "<nil>"},
+		{"b", "api", false, `belongs to service "web" of job "a"`},
+		{"a", "web", true, "<nil>"},
+		{"b", "api", false, "<nil>"},
+		{"a", "web", false, `belongs to service "api" of job "b"`},
+	} {
+		r := serviceJob(c.job, strings.Fields(c.services)...)
+		r.Job.Stop = c.stop
+		for _, s := range r.Job.TaskGroups[0].Services {
+			s.NodePort = 30080
+		}
+		if got := fmt.Sprint(m.apply(r)[0].Err); !strings.Contains(got, c.want) {
+			t.Errorf("%v: %s", c, got)
+		}
+	}
+}

@@ -59,6 +59,7 @@ type ServiceRoute struct {
 	Instance    string `msg:",omitempty" json:",omitempty"`
 	Headless    bool   `msg:",omitempty" json:",omitempty"`
 	PreferLocal bool   `msg:",omitempty" json:",omitempty"`
+	NodePort    int    `msg:",omitempty" json:",omitempty"`
 }
 
 // CheckState is a check's last change of status. Results that change nothing stay on the node.

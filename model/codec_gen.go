@@ -18839,8 +18839,8 @@ func (z *Secret) Msgsize() (s int) {
 func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(23)
-	var zb0001Mask uint32 /* 23 bits */
+	zb0001Len := uint32(24)
+	var zb0001Mask uint32 /* 24 bits */
 	_ = zb0001Mask
 	if z.VirtualPort == 0 {
 		zb0001Len--
@@ -18853,6 +18853,10 @@ func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.PreferLocal == false {
 		zb0001Len--
 		zb0001Mask |= 0x400000
+	}
+	if z.NodePort == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x800000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -19001,6 +19005,11 @@ func (z *Service) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "PreferLocal"
 			o = append(o, 0xab, 0x50, 0x72, 0x65, 0x66, 0x65, 0x72, 0x4c, 0x6f, 0x63, 0x61, 0x6c)
 			o = msgp.AppendBool(o, z.PreferLocal)
+		}
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
+			// string "NodePort"
+			o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x72, 0x74)
+			o = msgp.AppendInt(o, z.NodePort)
 		}
 	}
 	return
@@ -19397,6 +19406,12 @@ func (z *Service) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "PreferLocal")
 				return
 			}
+		case "NodePort":
+			z.NodePort, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodePort")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -19473,7 +19488,7 @@ func (z *Service) Msgsize() (s int) {
 	} else {
 		s += 1 + 8 + msgp.IntSize + 8 + msgp.IntSize
 	}
-	s += 9 + msgp.StringPrefixSize + len(z.Provider) + 8 + msgp.StringPrefixSize + len(z.Cluster) + 5 + msgp.StringPrefixSize + len(z.Kind) + 12 + msgp.IntSize + 9 + msgp.BoolSize + 12 + msgp.BoolSize
+	s += 9 + msgp.StringPrefixSize + len(z.Provider) + 8 + msgp.StringPrefixSize + len(z.Cluster) + 5 + msgp.StringPrefixSize + len(z.Kind) + 12 + msgp.IntSize + 9 + msgp.BoolSize + 12 + msgp.BoolSize + 9 + msgp.IntSize
 	return
 }
 
@@ -20402,8 +20417,8 @@ func (z *ServiceRegistration) Msgsize() (s int) {
 func (z *ServiceRoute) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(7)
-	var zb0001Mask uint8 /* 7 bits */
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
 	_ = zb0001Mask
 	if z.Instance == "" {
 		zb0001Len--
@@ -20416,6 +20431,10 @@ func (z *ServiceRoute) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.PreferLocal == false {
 		zb0001Len--
 		zb0001Mask |= 0x40
+	}
+	if z.NodePort == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x80
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -20448,6 +20467,11 @@ func (z *ServiceRoute) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "PreferLocal"
 			o = append(o, 0xab, 0x50, 0x72, 0x65, 0x66, 0x65, 0x72, 0x4c, 0x6f, 0x63, 0x61, 0x6c)
 			o = msgp.AppendBool(o, z.PreferLocal)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "NodePort"
+			o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x72, 0x74)
+			o = msgp.AppendInt(o, z.NodePort)
 		}
 	}
 	return
@@ -20513,6 +20537,12 @@ func (z *ServiceRoute) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "PreferLocal")
 				return
 			}
+		case "NodePort":
+			z.NodePort, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodePort")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -20527,7 +20557,7 @@ func (z *ServiceRoute) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ServiceRoute) Msgsize() (s int) {
-	s = 1 + 12 + msgp.IntSize + 6 + msgp.StringPrefixSize + len(z.Local) + 7 + msgp.StringPrefixSize + len(z.Remote) + 7 + msgp.IntSize + 9 + msgp.StringPrefixSize + len(z.Instance) + 9 + msgp.BoolSize + 12 + msgp.BoolSize
+	s = 1 + 12 + msgp.IntSize + 6 + msgp.StringPrefixSize + len(z.Local) + 7 + msgp.StringPrefixSize + len(z.Remote) + 7 + msgp.IntSize + 9 + msgp.StringPrefixSize + len(z.Instance) + 9 + msgp.BoolSize + 12 + msgp.BoolSize + 9 + msgp.IntSize
 	return
 }
 

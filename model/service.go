@@ -35,6 +35,8 @@ type Service struct {
 	Headless bool `msg:",omitempty" json:",omitempty"`
 	// PreferLocal keeps connections on their node while it has a ready instance.
 	PreferLocal bool `msg:",omitempty" json:",omitempty"`
+	// NodePort is a port of every node that balances as the virtual address does.
+	NodePort int `msg:",omitempty" json:",omitempty"`
 }
 
 // ServiceWeights weigh connections and SRV records.
@@ -106,7 +108,7 @@ func (g *TaskGroup) EachService(yield func(*Task, *Service) bool) {
 // NeedsCatalog tells whether an agent without AttrServices would run the group wrongly.
 func (g *TaskGroup) NeedsCatalog() bool {
 	for _, s := range g.EachService {
-		if len(s.Connect) > 0 || s.VirtualPort != 0 || s.Headless || s.PreferLocal {
+		if len(s.Connect) > 0 || s.VirtualPort != 0 || s.Headless || s.PreferLocal || s.NodePort != 0 {
 			return true
 		}
 	}

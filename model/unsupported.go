@@ -60,7 +60,7 @@ var supported = map[string]string{
 	"RequestedDevice":  "Name Count Constraints Affinities",
 	"LogConfig":        "MaxFiles MaxFileSizeMB Disabled",
 	"Service": `Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
-		TaggedAddresses TaskName OnUpdate Weights Provider Connect VirtualPort Headless PreferLocal`,
+		TaggedAddresses TaskName OnUpdate Weights Provider Connect VirtualPort Headless PreferLocal NodePort`,
 	"ServiceWeights": "Passing Warning",
 	"CheckRestart":   "Limit Grace IgnoreWarnings",
 	"ServiceCheck": `Name Type Command Args Path Protocol PortLabel AddressMode Advertise Interval Timeout InitialStatus

@@ -13,7 +13,7 @@ func (v *validator) services(p Path, g *TaskGroup, t *Task, services []*Service,
 	seen := map[string]bool{}
 	for i, s := range services {
 		sp := p.Index("service", i)
-		key := s.Name + "\x00" + s.PortLabel + "\x00" + s.Address
+		key := s.Name + "\x00" + s.PortLabel + "\x00" + s.Address + "\x00" + strconv.Itoa(s.VirtualPort) + "\x00" + strconv.Itoa(s.NodePort)
 		if seen[key] {
 			v.add(sp, "another name or port", "the service %q with port %q is announced twice", s.Name, s.PortLabel)
 		}
@@ -22,15 +22,26 @@ func (v *validator) services(p Path, g *TaskGroup, t *Task, services []*Service,
 	}
 }
 
+// frontPort checks a port that leads to the service's own.
+func (v *validator) frontPort(p Path, port int, s *Service) {
+	if port < 0 || port > MaxPort {
+		v.add(p, "", "a port must be 1 to %d, not %d", MaxPort, port)
+	} else if port != 0 && s.PortLabel == "" {
+		v.add(p, "port = the label of the port that it leads to", "the service has no port")
+	}
+}
+
 func (v *validator) service(p Path, g *TaskGroup, t *Task, s *Service, labels map[string]bool) {
 	if !PlainName(interpolation.ReplaceAllString(s.Name, "x"), maxPlainName, "._-") {
 		v.add(p.Attr("name"), "letters, digits, -, _ and ., at most 128", "%q is not a service name", shorten(s.Name))
 	}
 	v.oneOf(p.Attr("provider"), s.Provider, "", ServiceProviderConsul, ServiceProviderNomad, ServiceProviderSteppe)
-	if s.VirtualPort < 0 || s.VirtualPort > MaxPort {
-		v.add(p.Attr("virtual_port"), "", "a port must be 1 to %d, not %d", MaxPort, s.VirtualPort)
-	} else if s.VirtualPort != 0 && s.PortLabel == "" {
-		v.add(p.Attr("virtual_port"), "port = the label of the port that it leads to", "the service has no port")
+	v.frontPort(p.Attr("virtual_port"), s.VirtualPort, s)
+	v.frontPort(p.Attr("node_port"), s.NodePort, s)
+	for _, n := range g.Networks {
+		if s.NodePort != 0 && n != nil && slices.ContainsFunc(n.ReservedPorts, func(o Port) bool { return o.Value == s.NodePort }) {
+			v.add(p.Attr("node_port"), "delete static, or choose another number", "port %d is also a static port of the group", s.NodePort)
+		}
 	}
 	v.oneOf(p.Attr("address_mode"), s.AddressMode, "", "auto", "host", "driver", "alloc", "alloc_ipv6")
 	v.oneOf(p.Attr("on_update"), s.OnUpdate, "", "require_healthy", "ignore_warnings", "ignore")

@@ -149,6 +149,8 @@ func TestValidate(t *testing.T) {
 		{"service name", service(Service{Name: "a b"}), "is not a service name"},
 		{"service name of the node", service(Service{Name: "a-${NOMAD_ALLOC_INDEX}"}), ""},
 		{"service port", service(Service{PortLabel: "https"}), `no port with the label "https"`},
+		{"node port", service(Service{PortLabel: "http", NodePort: 70000}), "a port must be 1 to"},
+		{"node port alone", service(Service{NodePort: 30080}), "the service has no port"},
 		{"service port number", service(Service{PortLabel: "8080"}), ""},
 		{"service provider", service(Service{Provider: "x"}), "one of: consul, nomad"},
 		{"service task", service(Service{TaskName: "x"}), `there is no task "x"`},

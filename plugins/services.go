@@ -39,6 +39,9 @@ type ServiceBalancer interface {
 	SyncServices(ctx context.Context, u *ServiceUpdate) error
 }
 
+// NodePortsClosed begins the error of an update that is in force except for some node ports.
+const NodePortsClosed = "closed node ports: "
+
 // ServiceUpdate is the catalogue, or a change of it.
 type ServiceUpdate struct {
 	// Full replaces all services. Without any, nothing of them stays on the machine.
@@ -74,6 +77,8 @@ type Service struct {
 type Endpoint struct {
 	// Port is dialled at the virtual address; 0 of a service without a port.
 	Port int
+	// NodePort is dialled at the addresses of this machine; 0 for none.
+	NodePort int
 	// Target is where this machine sends the connection; invalid where there is no way.
 	Target netip.AddrPort
 	// Announced is what SRV records say; invalid where the job announces a host name.

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
@@ -70,7 +71,11 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 	)
 	if problem := n.Attributes[model.AttrServicesProblem]; problem != "" {
 		o.Title("Services")
-		o.Print("This node cannot balance connections: %s", base.Clean(problem))
+		if _, ports, ok := strings.Cut(problem, "closed node ports: "); ok {
+			o.Print("Some node ports are closed here: %s", base.Clean(ports))
+		} else {
+			o.Print("This node cannot balance connections: %s", base.Clean(problem))
+		}
 	}
 	if d := n.LastDrain; d != nil {
 		o.Title("Last Drain")

@@ -32,7 +32,7 @@ func hasServices(g *model.TaskGroup) bool {
 	return len(g.Services) > 0 || slices.ContainsFunc(g.Tasks, func(t *model.Task) bool { return len(t.Services) > 0 })
 }
 
-// Address is the virtual address with its ports, such as 240.96.0.1:80,443.
+// Address is the virtual address with its ports, such as 240.96.0.1:80,443, and the node ports.
 func Address(s *insight.Service) string {
 	if s.Address == "" {
 		return "-"
@@ -40,6 +40,15 @@ func Address(s *insight.Service) string {
 	text, separator := s.Address, ":"
 	for _, p := range s.Ports {
 		text, separator = text+separator+strconv.Itoa(p), ","
+	}
+	var ports []string
+	for _, i := range s.Instances {
+		if i.Route.NodePort != 0 && i.Out != "stopping" {
+			ports = append(ports, strconv.Itoa(i.Route.NodePort))
+		}
+	}
+	if slices.Sort(ports); ports != nil {
+		text += " and node port " + strings.Join(slices.Compact(ports), ",")
 	}
 	return text
 }

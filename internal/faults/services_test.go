@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -44,6 +45,7 @@ const webJob = `job "web" {
     service {
       name = "web"
       port = "http"
+      node_port = 8080
       check {
         type     = "http"
         path     = "/health"
@@ -278,6 +280,25 @@ func (s *shop) flush() time.Duration {
 	return s.agreed(s.nodes, 2)
 }
 
+// nodePorts waits until every node leads the hub to both instances.
+func (s *shop) nodePorts() {
+	for _, a := range s.nodes {
+		seen := map[string]bool{}
+		s.Await("the node port of "+a.Name+" balances", Patience, func() error {
+			resp, err := s.http.Get("http://" + a.Addr + ":8080")
+			if err != nil {
+				return err
+			}
+			defer resp.Body.Close()
+			id, err := io.ReadAll(resp.Body)
+			if seen[string(id)] = true; len(seen) < 2 {
+				return fmt.Errorf("only %s answers", id)
+			}
+			return err
+		})
+	}
+}
+
 // hosting is a node with an instance.
 func (s *shop) hosting() *Agent {
 	all, err := s.instances(s.nodes[0])
@@ -348,7 +369,9 @@ func TestServices(t *testing.T) {
 	})
 	s.agreed(s.nodes, 2)
 	t.Logf("a failing instance was out after %v", s.sicken())
+	s.nodePorts()
 	t.Logf("flushed rules were back after %v", s.flush())
+	s.nodePorts()
 	dice := rand.New(rand.NewPCG(1, 2))
 	for round := range *serviceKills {
 		s.kill(round, dice)

@@ -126,7 +126,7 @@ func (v *resolver) service(in string, s *model.Service) *serviceSpec {
 	out := &serviceSpec{weights: *cmp.Or(s.Weights, &model.ServiceWeights{}), AllocService: model.AllocService{
 		Name: v.expand(task, s.Name), Task: in, Address: v.expand(task, s.Address),
 		Tags: v.expandAll(task, tags), Meta: v.expandMap(task, meta), TaggedAddresses: v.expandMap(task, s.TaggedAddresses),
-		Route: model.ServiceRoute{Headless: s.Headless, PreferLocal: s.PreferLocal},
+		Route: model.ServiceRoute{Headless: s.Headless, PreferLocal: s.PreferLocal, NodePort: s.NodePort},
 	}}
 	out.ID = v.unique(strings.Join([]string{"_nomad-task", a.ID, cmp.Or(in, "group-"+a.TaskGroup), out.Name, v.expand(task, s.PortLabel)}, "-"))
 	switch {

@@ -21,6 +21,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -191,8 +192,9 @@ func (c *Catalog) tell(ctx context.Context, plugin plugins.Network, u *plugins.S
 	if !ok {
 		return errors.New("the network plugin has no virtual addresses")
 	}
-	if err := balancer.SyncServices(ctx, u); err != nil {
-		return err
+	problem := balancer.SyncServices(ctx, u)
+	if problem != nil && !strings.Contains(problem.Error(), plugins.NodePortsClosed) {
+		return problem
 	}
 	var err error
 	if !used {
@@ -203,7 +205,7 @@ func (c *Catalog) tell(ctx context.Context, plugin plugins.Network, u *plugins.S
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.cfg.Logger.Warn("cannot note whether the network plugin has services", "error", err)
 	}
-	return nil
+	return problem
 }
 
 // conclude confirms index even after an error: tasks elsewhere must not wait for this node.
@@ -218,7 +220,7 @@ func (c *Catalog) conclude(index uint64, problem string) {
 		return
 	}
 	if problem != "" {
-		c.cfg.Logger.Warn("virtual addresses and names of services do not work on this node", "error", problem)
+		c.cfg.Logger.Warn("services do not fully work on this node", "error", problem)
 	}
 	c.cfg.ProblemChanged()
 }

@@ -158,7 +158,7 @@ func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 		e := s.endpoints[id]
 		to := plugins.Endpoint{
 			Port: e.Route.VirtualPort, Local: e.NodeID == v.self, Weight: e.Route.Weight, Instance: e.Route.Instance, Tags: e.Tags,
-			Ready: e.Ready && !(v.doubtful[e.NodeID] && sure[e.Route.VirtualPort]),
+			Ready: e.Ready && !(v.doubtful[e.NodeID] && sure[e.Route.VirtualPort]), NodePort: e.Route.NodePort,
 		}
 		target := e.Route.Remote
 		if to.Local {

@@ -37,9 +37,24 @@ func Services(snap *state.Snapshot, namespace, jobID, name string) []*insight.Se
 	nodes := nodeProblems(snap)
 	for _, s := range out {
 		d.finish(s)
-		s.Problems = append(s.Problems, nodes...)
+		for _, p := range nodes {
+			if !strings.Contains(p.Reason, nodePortsClosed) || concerns(p, s) {
+				s.Problems = append(s.Problems, p)
+			}
+		}
 	}
 	return out
+}
+
+// nodePortsClosed is plugins.NodePortsClosed.
+const nodePortsClosed = "closed node ports: "
+
+// concerns tells whether a node's closed ports include the service's. A cause that names no port closes all.
+func concerns(p *insight.ServiceProblem, s *insight.Service) bool {
+	all := !strings.Contains(p.Reason, nodePortsClosed+"port ")
+	return slices.ContainsFunc(s.Instances, func(i *insight.ServiceInstance) bool {
+		return i.Route.NodePort != 0 && (all || strings.Contains(p.Reason, fmt.Sprintf("port %d ", i.Route.NodePort)))
+	})
 }
 
 type describer struct {
@@ -291,6 +306,10 @@ func nodeProblems(snap *state.Snapshot) []*insight.ServiceProblem {
 		who := nodes[0].Name
 		if len(nodes) > 1 {
 			who += fmt.Sprintf(" and %d more", len(nodes)-1)
+		}
+		if i := strings.Index(cause, nodePortsClosed); i >= 0 {
+			out = append(out, problem("free the port, or choose another node_port", "node %s has %s", who, cause[i:]))
+			continue
 		}
 		out = append(out, problem("until that is mended, dial the addresses of the instances from there", "node %s cannot balance connections: %s", who, cause))
 	}

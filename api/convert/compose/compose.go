@@ -61,6 +61,7 @@ type service struct {
 	job, group, task, config *convert.Block
 	kind                     string
 	mounts                   []string
+	nodePorts                []nodePort
 	hidden                   map[string]string // environment that goes into a variable
 }
 

@@ -126,7 +126,7 @@ func TestFields(t *testing.T) {
 		{"env_file: windows.env", `map["A":"1"]`},
 		{"env_file: absent", refuses + "env_file: absent: no such file"},
 		{"ports: ['127.0.0.1:80:80']", refuses + "ports: it would be open"},
-		{"ports: ['80:80']\n    scale: 2", notes + "ports: a node has one port 80"},
+		{"ports: ['80:80']\n    scale: 2", "ports: port 80 of every node"},
 		{"expose: ['1-600']", "600 ports"},
 		{"environment: {X_HOST: a.b, X_PORT: 81, Y: 'http://a.b/', Z: 'x://a.b:1234@c'}", "at port 80, 81 "},
 		{"volumes: ['./data:/d']", refuses + "volumes: data cannot travel"},

@@ -70,8 +70,15 @@ func (p *project) reviewNetworks() {
 	}
 }
 
+// nodePort is a port of every node that leads to the replicas' port target.
+type nodePort struct{ number, target int }
+
+func (s *service) balances(p types.ServicePortConfig) bool {
+	return s.GetScale() > 1 && p.Mode != "host"
+}
+
 func (s *service) hasStaticPort() bool {
-	return slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return portRange(p.Published) != nil })
+	return slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return portRange(p.Published) != nil && !s.balances(p) })
 }
 
 // publish writes the ports of the node, and returns their labels.
@@ -98,9 +105,13 @@ func (s *service) publish() (labels []string) {
 		case len(choice) > 1:
 			static = choice[0]
 			s.p.note(at, differs, "ports: the first of %s is taken", port.Published)
+		case s.balances(port):
+			seen[text], s.nodePorts = true, append(s.nodePorts, nodePort{choice[0], int(port.Target)})
+			s.p.note(at, mapped, "ports: port %d of every node leads to all replicas", choice[0])
+			continue
 		default:
 			if static = choice[0]; s.GetScale() > 1 {
-				s.p.note(at, differs, `ports: a node has one port %d, so %d replicas need as many nodes: write "%d" to give each a free port`, static, s.GetScale(), port.Target)
+				s.p.note(at, differs, "ports: with mode: host, %d replicas need as many nodes", s.GetScale())
 			}
 		}
 		label := fmt.Sprint("p", port.Target)
@@ -157,6 +168,24 @@ func (s *service) inside(names []string) []int {
 	return ports
 }
 
+// writeService writes the block of a name and port, once for each of its node ports.
+func (s *service) writeService(name string, port int) {
+	var numbers []int
+	for _, p := range s.nodePorts {
+		if p.target == port && strings.EqualFold(name, s.Name) {
+			numbers = append(numbers, p.number)
+		}
+	}
+	if numbers == nil {
+		numbers = []int{0}
+	}
+	for _, number := range numbers {
+		b := s.task.Add("service").Set("name", name).Set("port", strconv.Itoa(port)).Set("virtual_port", port)
+		given(b, "node_port", number)
+		given(b, "headless", s.oneOf("deploy.endpoint_mode", s.Deploy.EndpointMode, "vip", "dnsrr") == "dnsrr")
+	}
+}
+
 // register writes a service block for each name and port.
 func (s *service) register() {
 	var ports []int
@@ -166,8 +195,7 @@ func (s *service) register() {
 	}
 	for _, name := range names {
 		for _, port := range ports {
-			b := s.task.Add("service").Set("name", name).Set("port", strconv.Itoa(port)).Set("virtual_port", port)
-			given(b, "headless", s.oneOf("deploy.endpoint_mode", s.Deploy.EndpointMode, "vip", "dnsrr") == "dnsrr")
+			s.writeService(name, port)
 		}
 	}
 	if len(ports) > 0 {

@@ -151,7 +151,7 @@ func TestOutcomes(t *testing.T) {
 		{service("selector: {app: other}"), "refused f:8: Service web: selector: it matches no pod"},
 		{service("selector: {app: other}"), `name = "web-pods"`},
 		{service("selector: {app: web}, ports: [{port: 80, targetPort: http}]"), `no container has a port named "http"`},
-		{service("selector: {app: web}, type: LoadBalancer, ports: [{port: 80, targetPort: 81}]"), "static = 80 to = 81"},
+		{service("selector: {app: web}, type: LoadBalancer, ports: [{port: 80, targetPort: 81}]"), "virtual_port = 80 node_port = 80"},
 	} {
 		if got := outcome(t, c[0]); !strings.Contains(strings.Join(strings.Fields(got), " "), c[1]) {
 			t.Errorf("%s\nwant %s, got:\n%s", c[0], c[1], got)

@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"cmp"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,8 +16,9 @@ const selectsNothing = "selector: it matches no pod in these files: correct it, 
 
 type service struct {
 	serviceSpec
-	name   string
-	labels labels
+	name      string
+	labels    labels
+	nodePorts map[int][]int // by port
 }
 
 func (s *service) headless() bool { return s.ClusterIP == "None" }
@@ -27,12 +29,11 @@ type endpoint struct {
 	port, target int
 }
 
-// nodePort is a port of the node that leads to the pod; the scheduler chooses it if static is 0.
-type nodePort struct {
-	static, target int
-	from           *document // the Service, or the workload for a hostPort
-	line           int
-}
+// hostPort is a port of the pod's node that leads to the pod.
+type hostPort struct{ static, target int }
+
+// Kubernetes chooses node ports from this range.
+const firstNodePort, nodePortCount = 30000, 2768
 
 func (d *document) checkPort(in origin, key string, port int, protocol string) {
 	if port < 1 || port > model.MaxPort {
@@ -44,7 +45,7 @@ func (d *document) checkPort(in origin, key string, port int, protocol string) {
 }
 
 func (d *document) readService() {
-	s := &service{name: d.name, labels: d.Metadata.Labels}
+	s := &service{name: d.name, labels: d.Metadata.Labels, nodePorts: map[int][]int{}}
 	d.read(d.Spec, "spec", &s.serviceSpec)
 	d.all.services[d.sibling("", d.name)] = s
 	s.PublishNotReadyAddresses = s.PublishNotReadyAddresses || d.Metadata.Annotations["service.alpha.kubernetes.io/tolerate-unready-endpoints"] == "true"
@@ -109,47 +110,65 @@ func (d *document) route(s *service, p servicePort, to []*workload) {
 			d.note(p.line("port"), refused, "port %d takes TCP and UDP to one targetPort: give both the same", p.Port)
 			continue
 		}
-		if w.announce(e); s.Type != "ClusterIP" {
-			d.publish(s, p, w, e.target)
-		}
+		w.announce(e)
+	}
+	if routed && s.Type != "ClusterIP" {
+		d.publish(s, p)
 	}
 	if !routed {
 		d.note(p.line("targetPort"), refused, "targetPort: no container has a port named %q: write its number", p.TargetPort)
 	}
 }
 
-func (d *document) publish(s *service, p servicePort, w *workload, target int) {
-	statics := []int{p.NodePort}
-	if s.Type == "LoadBalancer" {
-		statics = slices.DeleteFunc([]int{p.Port, p.NodePort}, func(n int) bool { return n == 0 })
+// publish chooses the node ports for one port of a Service.
+func (d *document) publish(s *service, p servicePort) {
+	take := func(n int) {
+		d.all.published[n], s.nodePorts[p.Port] = true, append(s.nodePorts[p.Port], n)
+		d.note(p.line("nodePort"), mapped, "%s: port %d of every node leads to port %d", s.Type, n, p.Port)
 	}
-	for _, static := range statics {
-		port := nodePort{static, target, d, p.line("nodePort")}
-		switch {
-		case w.opens(port):
-			continue
-		case w.pod.HostNetwork:
-			port.static = target
-			d.note(port.line, differs, "%s: with hostNetwork, the node's port is the pod's own, %d", s.Type, target)
-		case static == 0:
-			d.note(port.line, differs, "%s: each instance gets a free port of its node for port %d, which steppe ps shows; nodePort fixes the number", s.Type, p.Port)
-		case d.all.published[static]:
-			port.static = 0
-			d.note(port.line, differs, "%s: port %d of the nodes is taken, so job %q gets a free one, which steppe ps shows", s.Type, static, w.id)
-		default:
-			d.all.published[static] = true
-			d.note(port.line, differs, "%s: port %d is open only on the node of the instance that it leads to", s.Type, static)
+	if s.Type == "LoadBalancer" && s.nodePorts[p.Port] == nil {
+		if d.all.published[p.Port] {
+			d.note(p.line("port"), differs, "LoadBalancer: another Service has port %d of the nodes", p.Port)
+		} else {
+			take(p.Port)
 		}
-		w.open(port)
+	}
+	switch {
+	case p.NodePort == 0, slices.Contains(s.nodePorts[p.Port], p.NodePort):
+	case d.all.published[p.NodePort]:
+		d.note(p.line("nodePort"), refused, "nodePort: %d is taken by another port in these files: choose another", p.NodePort)
+	default:
+		d.checkPort(p.origin, "nodePort", p.NodePort, "")
+		take(p.NodePort)
+	}
+	start := int(crc32.ChecksumIEEE(fmt.Appendf(nil, "%s/%s:%d", d.namespace, s.name, p.Port)) % nodePortCount)
+	for i := 0; s.nodePorts[p.Port] == nil; i++ {
+		if n := firstNodePort + (start+i)%nodePortCount; !d.all.published[n] {
+			take(n)
+		} else if i == nodePortCount {
+			d.note(p.line("port"), refused, "no node port is left: write type: ClusterIP")
+			return
+		}
 	}
 }
 
-func (w *workload) opens(p nodePort) bool {
-	return slices.ContainsFunc(w.ports, func(o nodePort) bool { return o.static == p.static && o.target == p.target })
+// nodePortsOf gives the node port of each block for e, or one 0. A number that the pod holds itself is left to it.
+func (w *workload) nodePortsOf(e endpoint) (ports []int) {
+	for _, n := range e.nodePorts[e.port] {
+		if w.pod.HostNetwork && n == e.target || slices.ContainsFunc(w.ports, func(p hostPort) bool { return p.static == n }) {
+			w.note(0, differs, "the pod itself holds port %d, so that is open on its own node only", n)
+		} else {
+			ports = append(ports, n)
+		}
+	}
+	if ports == nil {
+		return []int{0}
+	}
+	return ports
 }
 
-func (w *workload) open(p nodePort) {
-	if !w.opens(p) {
+func (w *workload) open(p hostPort) {
+	if !slices.Contains(w.ports, p) {
 		w.ports = append(w.ports, p)
 	}
 }
@@ -215,7 +234,7 @@ func (w *workload) ownPorts() {
 				p.HostPort = p.ContainerPort
 			}
 			if p.HostPort > 0 {
-				w.open(nodePort{p.HostPort, p.ContainerPort, w.document, p.line("hostPort")})
+				w.open(hostPort{p.HostPort, p.ContainerPort})
 			}
 		}
 	}
@@ -238,33 +257,15 @@ func (w *workload) ownPorts() {
 	}
 }
 
-// splits tells whether one instance gets a group of its own for the fixed ports of Services.
-// A node has each port once, so the replicas could not share a node otherwise.
-func (w *workload) splits() bool {
-	i := slices.IndexFunc(w.ports, func(p nodePort) bool { return p.static > 0 })
-	if i < 0 || w.count < 2 || w.distinct || w.pod.HostNetwork || slices.ContainsFunc(w.ports, func(p nodePort) bool { return p.from == w.document }) {
-		return false
-	}
-	p := w.ports[i]
-	if w.stateful() || w.batch() || w.budget != nil {
-		p.from.note(p.line, differs, "each of the %d instances of job %q takes port %d, and so needs a node of its own", w.count, w.id, p.static)
-		return false
-	}
-	p.from.note(p.line, differs, "port %d leads to one of the %d instances, in the group %q; the service's name leads to all", p.static, w.count, w.id+"-public")
-	return true
-}
-
 // network publishes only what the manifest publishes. Services name other ports by number,
 // which opens them to the cluster alone.
-func (w *workload) network(g *convert.Block, ports []nodePort) {
+func (w *workload) network(g *convert.Block) {
 	n := g.Add("network").Set("mode", "bridge")
 	if w.pod.HostNetwork {
 		n.Set("mode", "host")
 	}
-	for _, p := range ports {
-		if p.static == 0 {
-			n.Add("port", fmt.Sprint("to_", p.target)).Set("to", p.target)
-		} else if b := n.Add("port", fmt.Sprint("node_", p.static)).Set("static", p.static); !w.pod.HostNetwork {
+	for _, p := range w.ports {
+		if b := n.Add("port", fmt.Sprint("node_", p.static)).Set("static", p.static); !w.pod.HostNetwork {
 			b.Set("to", p.target)
 		}
 	}
@@ -285,32 +286,38 @@ func (w *workload) network(g *convert.Block, ports []nodePort) {
 func (w *workload) subdomain() string { return cmp.Or(w.spec.ServiceName, w.pod.Subdomain) }
 
 func (w *workload) writeServices(g *convert.Block) {
-	first, times := true, map[endpoint]int{}
+	first := true
 	for _, e := range w.endpoints {
-		b := g.Add("service").Set("name", e.name)
-		if e.target > 0 {
-			// Blocks of one name must differ in their port's text, so a repeated target gets a leading zero.
-			key := endpoint{service: e.service, target: e.target}
-			b.Set("port", strings.Repeat("0", times[key])+strconv.Itoa(e.target))
-			times[key]++
-		}
-		if e.port != e.target {
-			b.Set("virtual_port", e.port)
-		}
-		if e.headless() {
-			b.Set("headless", true)
-		}
-		if e.name == w.subdomain() {
-			b.Set("tags", []string{"host-" + w.hostname().text(convert.Literal)})
-		}
-		if e.InternalTrafficPolicy == "Local" || e.TrafficDistribution != "" {
-			b.Set("prefer_local", true)
-		}
-		if b.Set("meta", literals(e.labels)); !e.PublishNotReadyAddresses {
-			w.checks(b, e, first)
-			first = false
+		for _, nodePort := range w.nodePortsOf(e) {
+			if b := w.writeService(g, e, nodePort); !e.PublishNotReadyAddresses {
+				w.checks(b, e, first)
+				first = false
+			}
 		}
 	}
+}
+
+func (w *workload) writeService(g *convert.Block, e endpoint, nodePort int) *convert.Block {
+	b := g.Add("service").Set("name", e.name)
+	if e.target > 0 {
+		b.Set("port", strconv.Itoa(e.target))
+	}
+	if e.port != e.target {
+		b.Set("virtual_port", e.port)
+	}
+	if nodePort > 0 {
+		b.Set("node_port", nodePort)
+	}
+	if e.headless() {
+		b.Set("headless", true)
+	}
+	if e.name == w.subdomain() {
+		b.Set("tags", []string{"host-" + w.hostname().text(convert.Literal)})
+	}
+	if e.InternalTrafficPolicy == "Local" || e.TrafficDistribution != "" {
+		b.Set("prefer_local", true)
+	}
+	return b.Set("meta", literals(e.labels))
 }
 
 // allowance is how many seconds a startup probe gives its container.

@@ -33,7 +33,7 @@ type workload struct {
 	restart string // the pod's policy
 
 	endpoints []endpoint
-	ports     []nodePort
+	ports     []hostPort
 	distinct  bool // no two instances share a node or zone
 }
 
@@ -147,25 +147,18 @@ func (w *workload) write() {
 	}
 	w.placement(job)
 	w.ownPorts()
-	if w.splits() {
-		w.group(job.Add("group", w.id), w.count-1, nil)
-		public := job.Add("group", w.id+"-public")
-		public.Add("depends_on", w.id) // the others serve while this one is updated
-		w.group(public, 1, w.ports)
-	} else {
-		w.group(job.Add("group", w.id), w.count, w.ports)
-	}
+	w.group(job.Add("group", w.id), w.count)
 	w.all.result.Jobs = append(w.all.result.Jobs, &convert.Job{Namespace: w.namespace, ID: w.id, From: w.place, HCL: job.Bytes()})
 }
 
-func (w *workload) group(g *convert.Block, count int, ports []nodePort) {
+func (w *workload) group(g *convert.Block, count int) {
 	if count != 1 {
 		g.Set("count", count)
 	}
 	if w.batch() {
 		w.completion(g)
 	} else {
-		w.rollout(g, count, slices.ContainsFunc(ports, func(p nodePort) bool { return p.static > 0 }))
+		w.rollout(g, count, len(w.ports) > 0)
 		always(g.Add("restart"))
 		if w.pod.ActiveDeadlineSeconds > 0 {
 			w.note(w.pod.line("activeDeadlineSeconds"), refused, "activeDeadlineSeconds: only work that ends has a time limit: write restartPolicy: OnFailure")
@@ -174,7 +167,7 @@ func (w *workload) group(g *convert.Block, count int, ports []nodePort) {
 	if b := w.budget; b != nil {
 		g.Add("disruption_budget").Set("min_available", b.MinAvailable).Set("max_unavailable", b.MaxUnavailable)
 	}
-	w.network(g, ports)
+	w.network(g)
 	w.writeServices(g)
 	mounts := w.volumes(g)
 	for i, c := range w.containers() {

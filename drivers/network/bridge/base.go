@@ -128,7 +128,7 @@ func othersForward() bool {
 	return false
 }
 
-// inUse tells whether a network is on the bridge.
+// inUse tells whether a network is on the bridge, or a node port needs it.
 func (d *Driver) inUse() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -137,7 +137,25 @@ func (d *Driver) inUse() bool {
 			return true
 		}
 	}
-	return false
+	return d.services.forwards.Load()
+}
+
+// chooseBridge settles name and range of the bridge at its first use. base is held.
+func (d *Driver) chooseBridge() error {
+	if d.common.Bridge != "" {
+		return nil
+	}
+	c := d.settings()
+	if link, err := netlink.LinkByName(c.bridge); err == nil {
+		if err := mayUse(link, d.files.dir); err != nil {
+			return err
+		}
+	}
+	if err := overlap(c); err != nil {
+		return err
+	}
+	d.common = common{Bridge: c.bridge, Subnet: c.subnet, Boot: bootID()}
+	return d.files.write(d.files.common(), d.common)
 }
 
 // reserve gives a network an address that no other has. It goes on after the last one
@@ -145,20 +163,8 @@ func (d *Driver) inUse() bool {
 func (d *Driver) reserve(n *network) (netip.Addr, error) {
 	d.base.Lock()
 	defer d.base.Unlock()
-	if d.common.Bridge == "" {
-		c := d.settings()
-		if link, err := netlink.LinkByName(c.bridge); err == nil {
-			if err := mayUse(link, d.files.dir); err != nil {
-				return netip.Addr{}, err
-			}
-		}
-		if err := overlap(c); err != nil {
-			return netip.Addr{}, err
-		}
-		d.common = common{Bridge: c.bridge, Subnet: c.subnet, Boot: bootID()}
-		if err := d.files.write(d.files.common(), d.common); err != nil {
-			return netip.Addr{}, err
-		}
+	if err := d.chooseBridge(); err != nil {
+		return netip.Addr{}, err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

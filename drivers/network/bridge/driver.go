@@ -92,6 +92,7 @@ func New(dir string) *Driver {
 		networks: map[string]*network{}, byAddress: map[netip.Addr]*record{}, changed: make(chan struct{}),
 		services: services{
 			balancer: vip.New(dir, log), names: dns.NewNames(), unsaved: make(chan struct{}, 1), all: map[plugins.ServiceName]*plugins.Service{},
+			nodePorts: map[int]*nodePort{},
 		},
 	}
 }

@@ -100,6 +100,7 @@ func (d *Driver) rest() {
 		stop()
 	}
 	d.watching.Wait()
+	d.services.releaseNodePorts()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, n := range d.networks {

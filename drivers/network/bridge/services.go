@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/network/dns"
@@ -34,6 +35,10 @@ type services struct {
 	rules     firewall.ServicesConfig // what the balancer was last told
 	present   bool                    // the kernel may have something of the balancer
 	complaint string
+
+	nodePorts  map[int]*nodePort
+	forwards   atomic.Bool // node ports need the bridge
+	forwardErr error
 }
 
 var _ plugins.ServiceBalancer = (*Driver)(nil)
@@ -56,6 +61,9 @@ func (d *Driver) SyncServices(_ context.Context, u *plugins.ServiceUpdate) error
 		}
 	}
 	err := d.update(u)
+	if err == nil && refusal == nil {
+		err = s.closedNodePorts()
+	}
 	empty := len(s.all) == 0
 	s.mu.Unlock()
 	d.followUpstreams()
@@ -102,7 +110,8 @@ func (d *Driver) update(u *plugins.ServiceUpdate) error {
 	} else {
 		defer s.names.Update(u.Services, removed)
 	}
-	return errors.Join(err, d.balance(u.Services, removed))
+	s.wantNodePorts()
+	return errors.Join(err, d.balance(append(d.holdNodePorts(true), u.Services...), removed))
 }
 
 // serve starts or ends balancer and name server after a change of the networks.
@@ -167,7 +176,7 @@ func (d *Driver) repairServices() (repaired []string) {
 	if !s.present {
 		return nil
 	}
-	err := d.balance(nil, nil)
+	err := d.balance(d.holdNodePorts(false), nil)
 	if err == nil && s.server != nil {
 		repaired, err = s.balancer.Reconcile()
 	}

@@ -318,3 +318,48 @@ func TestHostDNS(t *testing.T) {
 		t.Errorf("Detach: %v, left\n%s", err, state(t, d.files.dir))
 	}
 }
+
+func atNodePort(n int, target string) *plugins.Service {
+	s := service(n, target)
+	s.Endpoints[0].NodePort = 30000 + n
+	return s
+}
+
+// TestNodePorts reaches each kind of target from everywhere, behind a firewall that forwards nothing.
+func TestNodePorts(t *testing.T) {
+	d := started(t, nil)
+	other := machine(t, "192.0.2.1/24", "192.0.2.2/24")
+	suite.Greet(t, other, 90, "other")
+	suite.Greet(t, threadNamespace, 90, "machine")
+	run(t, "nft", "add table strict; add chain strict through { type filter hook forward priority 0; policy drop; }")
+	defer run(t, "nft", "delete table strict")
+	offer(t, d, atNodePort(1, "192.0.2.2:90"), atNodePort(2, "192.0.2.1:90"))
+	wants(t, other, "192.0.2.1:30001", "other 192.0.2.1")
+	web := attach(t, d, "web")
+	suite.Greet(t, web.Path, 80, "web")
+	offer(t, d, atNodePort(3, web.Address+":80"))
+	wants(t, other, "192.0.2.1:30003", "web 192.0.2.2")
+
+	sibling := started(t, map[string]any{"bridge_network_name": "steppe1", "bridge_network_subnet": "172.27.0.0/24"})
+	offer(t, sibling, atNodePort(1, "192.0.2.2:90"))
+	suite.Greet(t, threadNamespace, 30004, "owner")
+	err := d.SyncServices(t.Context(), &plugins.ServiceUpdate{Services: []*plugins.Service{atNodePort(4, "192.0.2.2:90")}})
+	if !strings.HasPrefix(fmt.Sprint(err), plugins.NodePortsClosed+`port 30004 ("s4") is taken`) {
+		t.Errorf("a taken port: %v", err)
+	}
+	wants(t, other, "192.0.2.1:30004", "owner 192.0.2.2")
+	for _, from := range [][2]string{{"", "127.0.0.1"}, {"", "192.0.2.1"}, {other, "192.0.2.1"}, {web.Path, "192.0.2.1"}} {
+		for i, want := range []string{"other", "machine", "web"} {
+			for _, protocol := range []string{"tcp4", "udp4"} {
+				if got, err := asks(from[0], protocol, fmt.Sprint(from[1], ":", 30001+i)); err != nil || !strings.HasPrefix(got, want) {
+					t.Errorf("%s over %s by %q: %q, %v", want, protocol, from, got, err)
+				}
+			}
+		}
+	}
+	run(t, "nft", "list", "ruleset")
+	update(t, d, plugins.ServiceUpdate{Full: true})
+	isRefused(t, other, "192.0.2.1:30003")
+	sibling.repairServices()
+	wants(t, other, "192.0.2.1:30001", "other 192.0.2.1")
+}

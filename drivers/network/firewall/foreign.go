@@ -2,6 +2,7 @@ package firewall
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -62,7 +63,7 @@ func (f *Table) mark() []byte {
 	return userdata.AppendString(nil, userdata.TypeComment, f.table().Name)
 }
 
-// passes are the rules that let the bridge through.
+// passes are the rules that let the bridge and node ports through.
 func (f *Table) passes(c *nftables.Chain) []*nftables.Rule {
 	name := append([]byte(f.rules.Bridge), 0)
 	if hooked(c, nftables.ChainHookInput) {
@@ -73,7 +74,7 @@ func (f *Table) passes(c *nftables.Chain) []*nftables.Rule {
 		match = append(match, single(destAddr, Resolver)...)
 		return []*nftables.Rule{{Table: c.Table, Chain: c, UserData: f.mark(), Exprs: append(match, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept})}}
 	}
-	var out []*nftables.Rule
+	out := []*nftables.Rule{{Table: c.Table, Chain: c, UserData: f.mark(), Exprs: append(hasNodePortMark(), &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept})}}
 	for _, key := range []expr.MetaKey{expr.MetaKeyIIFNAME, expr.MetaKeyOIFNAME} {
 		out = append(out, &nftables.Rule{Table: c.Table, Chain: c, UserData: f.mark(), Exprs: []expr.Any{
 			&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: name},
@@ -143,7 +144,8 @@ func (f *Table) shut() error {
 	err := f.ask(func(c *nftables.Conn) error {
 		chains, err := c.ListChains()
 		for _, chain := range chains {
-			if !filters(chain) && chain.Name != dockerUser || chain.Table.Name == f.table().Name {
+			// Agents' tables have none, and the library cannot decode their "ct original".
+			if !filters(chain) && chain.Name != dockerUser || strings.HasPrefix(chain.Table.Name, tablePrefix) {
 				continue
 			}
 			found, readErr := f.marked(c, chain)

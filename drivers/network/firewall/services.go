@@ -173,15 +173,16 @@ func destination() []expr.Any {
 }
 
 func (s *Services) addPick(c *nftables.Conn, slots int) {
-	draw := func(n int) rule {
-		return rule{destination(), {
+	draw := func(key []expr.Any, n int) rule {
+		return rule{key, {
 			&expr.Numgen{Register: third, Modulus: uint32(n), Type: unix.NFT_NG_RANDOM},
 			&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: s.endpoints.Name, SetID: s.endpoints.ID},
 			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: first, RegProtoMin: second, Specified: true},
 		}}
 	}
 	// The second rule serves a packet whose slot went away between the two lookups.
-	chainsOf(c, s.table)(pickName(slots), "", nil, nil, draw(slots), draw(1))
+	chainsOf(c, s.table)(pickName(slots), "", nil, nil,
+		draw(destination(), slots), draw(destination(), 1), draw(nodeDestination(), slots), draw(nodeDestination(), 1))
 }
 
 // beforePorts runs a chain before that of published ports, which may have port 53 of all addresses.
@@ -211,9 +212,10 @@ func (s *Services) addRules(c *nftables.Conn) {
 		}
 	}
 	chain("refuse", "", nil, nil, refuse...)
+	s.addNodePorts(c, lookup)
 	s.addLocal(c)
 	chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts,
-		rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictJump, "balance")})
+		rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictJump, "balance")}, rule{verdict(expr.VerdictJump, "node-ports")})
 	chain("unbalanced", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
 		rule{opens(), verdict(expr.VerdictJump, "refuse")})
 	s.addSources(c)
@@ -240,14 +242,19 @@ func (s *Services) addSources(c *nftables.Conn) {
 	chain := chainsOf(c, s.table)
 	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
 		rule{balanced, ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, "lo"), fromTarget},
-		rule{balanced, single(sourceAddr, Resolver), {&expr.Masq{}}})
+		rule{balanced, single(sourceAddr, Resolver), {&expr.Masq{}}},
+		rule{single(destAddr, Resolver), verdict(expr.VerdictAccept, "")}, // 53 may be a node port, too
+		rule{s.viaNodePort(), ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, "lo"), fromTarget},
+		rule{s.viaNodePort(), ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, s.config.Bridge), {&expr.Masq{}}})
 	chain("arriving", nftables.ChainTypeNAT, nftables.ChainHookInput, nftables.ChainPriorityNATSource,
-		rule{balanced, protocol(unix.IPPROTO_UDP), fromTarget})
+		rule{balanced, protocol(unix.IPPROTO_UDP), fromTarget},
+		rule{single(destAddr, Resolver), verdict(expr.VerdictAccept, "")},
+		rule{s.viaNodePort(), protocol(unix.IPPROTO_UDP), fromTarget})
 }
 
 func (s *Services) addLocal(c *nftables.Conn) {
 	chainsOf(c, s.table)("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, beforePorts,
-		rule{verdict(expr.VerdictJump, "balance")}, rule{verdict(expr.VerdictJump, "refuse")})
+		rule{verdict(expr.VerdictJump, "balance")}, rule{verdict(expr.VerdictJump, "node-ports")}, rule{verdict(expr.VerdictJump, "refuse")})
 }
 
 func pairBytes(a netip.AddrPort) []byte { return append(a.Addr().AsSlice(), service(a.Port())...) }

@@ -33,15 +33,22 @@ func (s *staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	for r := range s.ranges {
 		chosen = chosen || r.Contains(key.Addr())
 	}
-	if !chosen {
+	port := firewall.NodePort(key.Port())
+	if !chosen && !s.keys[port] {
+		return false
+	}
+	b := s.balancer
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !chosen && !key.Addr().IsLoopback() && !b.machine.addrs[key.Addr()] {
 		return false
 	}
 	if f.Forward.Protocol != unix.IPPROTO_UDP {
 		return key == target // it began while the rules were gone
 	}
-	b := s.balancer
-	b.mu.Lock()
-	defer b.mu.Unlock()
+	if !chosen {
+		key = port
+	}
 	return target != netip.AddrPortFrom(firewall.Resolver, b.config.ResolverUDP) && !slices.Contains(b.slots[key], target)
 }
 
@@ -56,6 +63,9 @@ func lostTarget(was, now []netip.AddrPort) bool {
 func (b *Balancer) sweepAll() {
 	b.sweep(func(s *staleFlows) {
 		s.ranges[b.config.Range] = true
+		for key := range b.slots {
+			s.keys[key] = true
+		}
 		s.keys[netip.AddrPortFrom(firewall.Resolver, firewall.DNSPort)] = true
 		s.keys[netip.AddrPortFrom(firewall.HostResolver, firewall.DNSPort)] = true
 	})

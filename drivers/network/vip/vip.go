@@ -44,8 +44,9 @@ type Balancer struct {
 	planned map[plugins.ServiceName]firewall.Slots
 	slots   firewall.Slots
 	// owners guard an address that went to a new service before its old one was removed.
-	owners  map[netip.AddrPort]plugins.ServiceName
-	machine machine
+	owners    map[netip.AddrPort]plugins.ServiceName
+	machine   machine
+	nodePorts map[uint16]plugins.ServiceName
 
 	stale    *staleFlows // waits for the sweep
 	sweeping bool
@@ -59,6 +60,13 @@ func New(dir string, log *slog.Logger) *Balancer {
 		log: log, link: linkPrefix + id, table: firewall.NewServices("steppe-services-" + id),
 		planned: map[plugins.ServiceName]firewall.Slots{}, slots: firewall.Slots{}, owners: map[netip.AddrPort]plugins.ServiceName{},
 	}
+}
+
+// SetNodePorts names the ports that the caller holds. They count from their service's next Sync.
+func (b *Balancer) SetNodePorts(held map[uint16]plugins.ServiceName) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.nodePorts = held
 }
 
 // Sync replaces some services and removes others. After an error Reconcile tries again.
@@ -95,6 +103,9 @@ func (b *Balancer) plan(name plugins.ServiceName, slots firewall.Slots, touched 
 	}
 	delete(b.planned, name)
 	for key := range slots {
+		if key.Addr().IsUnspecified() && b.nodePorts[key.Port()] != name {
+			continue
+		}
 		b.planned[name], b.owners[key], touched[key] = slots, name, true
 	}
 }
@@ -131,7 +142,7 @@ func (b *Balancer) apply(touched map[netip.AddrPort]bool) ([]string, error) {
 		b.installed = false
 	}
 	for key, targets := range next {
-		if lostTarget(b.slots[key], targets) {
+		if lostTarget(b.slots[key], targets) || key.Addr().IsUnspecified() && len(b.slots[key]) == 0 {
 			b.sweep(func(s *staleFlows) { s.keys[key] = true })
 		}
 		if b.slots[key] = targets; len(targets) == 0 {
@@ -179,6 +190,9 @@ func slotsOf(s *plugins.Service) firewall.Slots {
 			continue
 		}
 		if key := netip.AddrPortFrom(s.Address, uint16(e.Port)); key.Addr().Is4() && e.Ready {
+			groups[key] = append(groups[key], e)
+		}
+		if key := firewall.NodePort(uint16(e.NodePort)); e.NodePort > 0 && e.Ready {
 			groups[key] = append(groups[key], e)
 		}
 		if key := netip.AddrPortFrom(s.Instances[e.Instance], uint16(e.Port)); key.Addr().Is4() {

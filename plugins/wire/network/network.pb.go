@@ -860,6 +860,7 @@ type Endpoint struct {
 	Weight        int32                  `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
 	Instance      string                 `protobuf:"bytes,7,opt,name=instance,proto3" json:"instance,omitempty"`
 	Tags          []string               `protobuf:"bytes,8,rep,name=tags,proto3" json:"tags,omitempty"`
+	NodePort      int32                  `protobuf:"varint,9,opt,name=node_port,json=nodePort,proto3" json:"node_port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -948,6 +949,13 @@ func (x *Endpoint) GetTags() []string {
 		return x.Tags
 	}
 	return nil
+}
+
+func (x *Endpoint) GetNodePort() int32 {
+	if x != nil {
+		return x.NodePort
+	}
+	return 0
 }
 
 type SyncServicesResponse struct {
@@ -1050,7 +1058,7 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\tendpoints\x18\x06 \x03(\v2#.steppe.plugins.network.v1.EndpointR\tendpoints\x1a<\n" +
 	"\x0eInstancesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc8\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe5\x01\n" +
 	"\bEndpoint\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\x05R\x04port\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12\x1c\n" +
@@ -1059,7 +1067,8 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\x05ready\x18\x05 \x01(\bR\x05ready\x12\x16\n" +
 	"\x06weight\x18\x06 \x01(\x05R\x06weight\x12\x1a\n" +
 	"\binstance\x18\a \x01(\tR\binstance\x12\x12\n" +
-	"\x04tags\x18\b \x03(\tR\x04tags\"\x16\n" +
+	"\x04tags\x18\b \x03(\tR\x04tags\x12\x1b\n" +
+	"\tnode_port\x18\t \x01(\x05R\bnodePort\"\x16\n" +
 	"\x14SyncServicesResponse2\xfd\x04\n" +
 	"\aNetwork\x12|\n" +
 	"\vFingerprint\x12-.steppe.plugins.network.v1.FingerprintRequest\x1a:.hashicorp.nomad.plugins.drivers.proto.FingerprintResponse\"\x000\x01\x12_\n" +
