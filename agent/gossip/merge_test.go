@@ -66,6 +66,8 @@ func TestTwin(t *testing.T) {
 		if _, err := p.Join(ctx, []string{server.Addr()}); err != nil {
 			t.Fatal(err)
 		}
+		// The server answers a join before it merges it.
+		waitFor(t, "the first as a member", func() bool { m, _ := server.Member("c"); return m.Addr == first.Addr() })
 	}
 	if second.Twin() != first.Addr() || first.Twin() != "" {
 		t.Errorf("the twin of the second is %q, of the first %q", second.Twin(), first.Twin())

@@ -10,7 +10,8 @@ import (
 	"runtime"
 )
 
-// WriteImage writes an image with one static program in /bin, as docker save does.
+// WriteImage writes an image with one static program in /bin, as docker save does. Each name
+// gets a digest of its own, because tests share an agent.
 func WriteImage(file, name, program string) error {
 	content, err := os.ReadFile(program)
 	if err != nil {
@@ -20,9 +21,9 @@ func WriteImage(file, name, program string) error {
 	if err != nil {
 		return err
 	}
-	const config = `{"architecture": %q, "os": "linux", "config": {"Env": ["PATH=/bin"]}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`
+	const config = `{"architecture": %q, "os": "linux", "config": {"Env": ["PATH=/bin"], "Labels": {"name": %q}}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`
 	archive, err := tarOf(map[string][]byte{
-		"config.json":   fmt.Appendf(nil, config, runtime.GOARCH, sha256.Sum256(layer)),
+		"config.json":   fmt.Appendf(nil, config, runtime.GOARCH, name, sha256.Sum256(layer)),
 		"manifest.json": fmt.Appendf(nil, `[{"Config": "config.json", "RepoTags": [%q], "Layers": ["layer.tar"]}]`, name),
 		"layer.tar":     layer,
 	})
