@@ -1,6 +1,7 @@
 package model
 
 import (
+	"crypto/subtle"
 	"time"
 )
 
@@ -60,6 +61,11 @@ type Node struct {
 // Ready tells whether new work may be placed on the node.
 func (n *Node) Ready() bool {
 	return n.Status == NodeStatusReady && n.DrainStrategy == nil && n.SchedulingEligibility == NodeEligible
+}
+
+// HasSecret tells in constant time whether a caller knows the node's secret.
+func (n *Node) HasSecret(given string) bool {
+	return subtle.ConstantTimeCompare([]byte(n.SecretID), []byte(given)) == 1
 }
 
 // NodeResources are a machine's totals. Reserved is not subtracted.

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"crypto/subtle"
 	"slices"
 	"sync"
 	"time"
@@ -167,7 +166,7 @@ func AuthorizeTunnel(store *state.Store) func(context.Context, rpc.NodeHello) er
 		if n == nil {
 			return model.Errorf(model.CodeUnavailable, "node %s is not registered here yet", hello.NodeID)
 		}
-		if subtle.ConstantTimeCompare([]byte(n.SecretID), []byte(hello.Secret)) != 1 {
+		if !n.HasSecret(hello.Secret) {
 			return model.Errorf(model.CodeDenied, "node %s: the secret is not the one it registered with", hello.NodeID)
 		}
 		return nil

@@ -23,7 +23,7 @@ func (d *Desk) nodeAway(ctx context.Context, r *msg.NodeAwayRequest) (*msg.NodeA
 		resp.Promised = r.Grace
 	}
 	switch {
-	case !sameSecret(now.SecretID, r.SecretID):
+	case !now.HasSecret(r.SecretID):
 		return nil, deniedNode(now.ID)
 	case r.Grace <= 0 || r.Grace > model.MaxRestartGrace:
 		return nil, model.Errorf(model.CodeInvalid, "node %s: restart_grace is %v; it must be above 0 and at most %v", now.ID, r.Grace, model.MaxRestartGrace)

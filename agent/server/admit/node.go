@@ -2,7 +2,6 @@ package admit
 
 import (
 	"context"
-	"crypto/subtle"
 	"slices"
 	"strconv"
 	"unicode"
@@ -37,7 +36,7 @@ func (d *Desk) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest) (*m
 	}
 	snap := d.cfg.Store.Snapshot()
 	now := snap.Node(r.Node.ID)
-	if now != nil && !sameSecret(now.SecretID, r.Node.SecretID) {
+	if now != nil && !now.HasSecret(r.Node.SecretID) {
 		return nil, deniedNode(r.Node.ID)
 	}
 	if snap.ACLSettings() != nil && !EnforcesACL(r.Node) {
@@ -116,11 +115,6 @@ func checkNode(n *model.Node) error {
 		}
 	}
 	return nil
-}
-
-// sameSecret compares in a time that tells nothing about the secret.
-func sameSecret(have, given string) bool {
-	return subtle.ConstantTimeCompare([]byte(have), []byte(given)) == 1
 }
 
 func deniedNode(id string) error {
@@ -222,7 +216,7 @@ func (d *Desk) updateAllocs(snap *state.Snapshot, r *msg.NodeUpdateAllocsRequest
 	if node == nil {
 		return nil, model.Errorf(model.CodeNotFound, "node %s is not registered", r.NodeID)
 	}
-	if !sameSecret(node.SecretID, r.SecretID) {
+	if !node.HasSecret(r.SecretID) {
 		return nil, deniedNode(r.NodeID)
 	}
 	cmd := &fsm.UpdateAllocs{NodeID: r.NodeID, Updates: make([]*model.AllocUpdate, 0, len(r.Updates))}

@@ -18,7 +18,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
-	"crypto/subtle"
 	"strings"
 	"time"
 
@@ -51,7 +50,7 @@ type Signer struct {
 func (s *Signer) Sign(_ context.Context, r *msg.IdentityRequest) (*msg.IdentityResponse, error) {
 	snap := s.Store.Snapshot()
 	node, a := snap.Node(r.NodeID), snap.Alloc(r.AllocID)
-	if node == nil || subtle.ConstantTimeCompare([]byte(node.SecretID), []byte(r.SecretID)) != 1 || a == nil || a.NodeID != node.ID || a.ClientTerminal() {
+	if node == nil || !node.HasSecret(r.SecretID) || a == nil || a.NodeID != node.ID || a.ClientTerminal() {
 		return nil, model.Errorf(model.CodeDenied, "allocation %s does not run on the node that asks", r.AllocID)
 	}
 	w := exposed(a, r.Task, r.Name)
@@ -83,12 +82,14 @@ func subject(names ...string) string {
 }
 
 func exposed(a *model.Allocation, task, name string) *model.WorkloadIdentity {
-	for _, g := range a.Job.TaskGroups {
-		for _, t := range g.Tasks {
-			for _, w := range t.ExposedIdentities() {
-				if g.Name == a.TaskGroup && t.Name == task && w.Name == name {
-					return w
-				}
+	g := a.Job.Group(a.TaskGroup)
+	if g == nil {
+		return nil
+	}
+	for _, t := range g.Tasks {
+		for _, w := range t.ExposedIdentities() {
+			if t.Name == task && w.Name == name {
+				return w
 			}
 		}
 	}

@@ -2,7 +2,6 @@ package route
 
 import (
 	"context"
-	"crypto/subtle"
 	"errors"
 	"io"
 	"slices"
@@ -28,7 +27,7 @@ func (t *Routes) diskSource(r *msg.DiskRequest) (*model.DiskSource, error) {
 		return nil, model.Errorf(model.CodeUnavailable, "this server does not know allocation %.8s yet", r.AllocID)
 	}
 	i := slices.IndexFunc(a.DiskFrom, func(s *model.DiskSource) bool { return s.AllocID == r.From })
-	if i < 0 || a.NodeID != node.ID || a.ClientTerminal() || subtle.ConstantTimeCompare([]byte(node.SecretID), []byte(r.SecretID)) != 1 {
+	if i < 0 || a.NodeID != node.ID || a.ClientTerminal() || !node.HasSecret(r.SecretID) {
 		return nil, model.Errorf(model.CodeDenied, "Permission denied: this node does not run the replacement of allocation %.8s", r.From)
 	}
 	switch old := snap.Node(a.DiskFrom[i].NodeID); {

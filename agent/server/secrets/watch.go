@@ -3,7 +3,6 @@ package secrets
 import (
 	"cmp"
 	"context"
-	"crypto/subtle"
 	"fmt"
 	"maps"
 	"reflect"
@@ -46,7 +45,7 @@ func (d *Desk) catchUp(ctx context.Context) error {
 }
 
 func checkNode(snap *state.Snapshot, p msg.NodeProof) error {
-	if n := snap.Node(p.NodeID); n == nil || subtle.ConstantTimeCompare([]byte(n.SecretID), []byte(p.SecretID)) != 1 {
+	if n := snap.Node(p.NodeID); n == nil || !n.HasSecret(p.SecretID) {
 		return model.Errorf(model.CodeDenied, "Permission denied: node %s is not registered with this secret", p.NodeID)
 	}
 	return nil
