@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,7 +28,7 @@ func (s *Server) clientRoutes() []Route {
 		put("/v1/client/allocation/{alloc}/restart", "Restart the tasks of an allocation in place.", s.allocRestart),
 		put("/v1/client/allocation/{alloc}/signal", "Signal the tasks of an allocation.", s.allocSignal),
 		get("/v1/client/allocation/{alloc}/checks", "Read an allocation's health checks.", s.allocChecks),
-		get("/v1/allocation/{alloc}/checks", "Read an allocation's health checks.", s.allocChecks),
+		get("/v1/allocation/{id}/checks", "Read an allocation's health checks.", s.allocChecks),
 		get("/v1/client/allocation/{alloc}/gc", "Remove an ended allocation's directory.", writes(s.allocGC)),
 		stream("/v1/client/allocation/{alloc}/exec", "Run a command beside a task, by websocket.", s.allocExec),
 		stream("/v1/client/allocation/{alloc}/forward", "Connect to a port of an allocation, by websocket.", s.allocForward),
@@ -50,7 +51,7 @@ func (q *request) callerFor(alloc string) rpc.Caller {
 }
 
 func (q *request) allocID() (string, error) {
-	id := q.r.PathValue("alloc")
+	id := cmp.Or(q.r.PathValue("alloc"), q.r.PathValue("id"))
 	if id == "" || len(id) > 64 {
 		return "", bad("must provide a valid alloc id")
 	}

@@ -3,11 +3,13 @@ package httpapi
 import (
 	"net/http"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
 )
 
 func (s *Server) serviceRoutes() []Route {
+	none := missing("service registration")
 	return []Route{
 		get("/v1/services", "List the services that have a ready instance, by namespace.", s.listServices),
 		get("/v1/services/status", "Describe services: address, names, all instances with their checks, and why endpoints are missing; `name` and `job` select.", s.serviceStatus),
@@ -15,7 +17,9 @@ func (s *Server) serviceRoutes() []Route {
 		get("/v1/service/{name}", "List a service's ready instances; `choose` picks some, the same ones for the same key.", func(q *request) (any, error) {
 			return s.registrations(q, &msg.ServiceQuery{Name: q.r.PathValue("name"), Choose: q.param("choose")})
 		}),
-		{Path: "/v1/service/{name}/{id}", Doc: "Take an instance out of the catalogue.", Methods: map[string]Handler{http.MethodDelete: s.deleteRegistration}},
+		// GET and PUT answer a constant, as in 0.1.0. The servers judge a DELETE.
+		get("/v1/service/{name}/{id}", "DELETE takes an instance out of the catalogue.", none).
+			with(http.MethodPut, none).with(http.MethodDelete, s.deleteRegistration).needs(rpc.Public),
 		get("/v1/job/{id}/services", "List a job's ready service instances.", func(q *request) (any, error) {
 			return s.registrations(q, &msg.ServiceQuery{JobID: q.r.PathValue("id")})
 		}),
