@@ -32,10 +32,10 @@ spec:
     - &step
       name: first
       image: busybox
-      command: [sh, -c, sleep 1; echo first >> /work/order]
-      volumeMounts: [{name: work, mountPath: /work}]
-    - {<<: *step, name: side, restartPolicy: Always, command: [httpd, -f, -p, "8000", -h, /work]}
-    - {<<: *step, name: second, command: [sh, -c, echo second >> /work/order]}
+      command: [sh, -c, sleep 1; echo first >> /steps/order]
+      volumeMounts: [{name: work, mountPath: /steps}]
+    - {<<: *step, name: side, restartPolicy: Always, command: [httpd, -f, -p, "8000", -h, /steps]}
+    - {<<: *step, name: second, command: [sh, -c, echo second >> /steps/order]}
   containers:
     - name: main
       image: busybox
@@ -69,7 +69,7 @@ spec:
         exec: {command: [test, "!", -e, /cache/dead]}
         periodSeconds: 1
       volumeMounts:
-        - {name: work, mountPath: /work, readOnly: true}
+        - {name: work, mountPath: /steps, readOnly: true}
         - {name: cache, mountPath: /cache}
         - {name: settings, mountPath: /bin/run, subPath: run.sh}
         - {name: mixed, mountPath: /mixed}

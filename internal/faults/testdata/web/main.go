@@ -12,9 +12,11 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/signal"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -80,7 +82,34 @@ func main() {
 		wg.Wait()
 		json.NewEncoder(w).Encode(answers)
 	})
-	log.Fatal(http.ListenAndServe(address, nil))
+	serve(address)
+}
+
+// serve ends as nginx does: it refuses new connections at its signal, and answers those that it has.
+func serve(address string) {
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		log.Fatal(err)
+	}
+	go func() {
+		<-stop
+		time.Sleep(time.Millisecond) // a starved process accepts its backlog first
+		listener.Close()
+	}()
+	var open sync.WaitGroup
+	server := http.Server{ConnState: func(_ net.Conn, state http.ConnState) {
+		switch state {
+		case http.StateNew:
+			open.Add(1)
+		case http.StateClosed:
+			open.Done()
+		}
+	}}
+	server.SetKeepAlivesEnabled(false)
+	server.Serve(listener)
+	open.Wait()
 }
 
 // ask looks the name up, and makes a new connection.
