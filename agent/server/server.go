@@ -227,7 +227,7 @@ func (s *Server) register() {
 	route.New(route.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.secrets.Login}).Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
-		Reach: s.reach, Caller: srv.Caller(),
+		Reach: s.reach, Caller: srv.Caller(), Leaving: s.autopilot.Leaving,
 	}).Register(srv)
 	(&enroll.Desk{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Reach: s.reach}).Register(srv)
 	s.features.Register(srv)

@@ -314,12 +314,25 @@ func TestEmptiedServer(t *testing.T) {
 func TestLeaveTwo(t *testing.T) {
 	t.Parallel()
 	c := New(t, 3, 0)
+	ids := map[*faults.Agent]string{}
+	for _, a := range c.Servers {
+		id, err := c.serverID(a)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ids[a] = id
+	}
 	for i, a := range []*faults.Agent{c.Servers[2], c.Servers[1]} {
 		c.writes(i)
 		if out, err := a.CLI("server", "leave", "-yes"); err != nil {
 			t.Fatalf("leave: %v: %s", err, out)
 		}
 		c.Site.Await(a.Name+" has left", faults.Patience, func() error { return c.healthy(2 - i) })
+		for _, s := range c.Servers {
+			if _, after, _ := strings.Cut(s.Log(1<<20), "RemoveServer server-id="+ids[a]); strings.Contains(after, "AddNonvoter server-id="+ids[a]) {
+				t.Errorf("%s took %s in again while it was leaving", s.Name, a.Name)
+			}
+		}
 	}
 	c.writes(7)
 	c.keeps("7")

@@ -65,6 +65,8 @@ type Autopilot struct {
 	pilot *raftautopilot.Autopilot
 	began atomic.Int64 // when Run was called, unix ns
 
+	leaving sync.Map // when servers asked to leave, by id
+
 	mu      sync.Mutex
 	stats   map[string]consensus.Stats // what the servers last said
 	refused map[string]string          // why a server is not added, as the log has it
@@ -77,6 +79,9 @@ const autopilotInterval = 2 * time.Second
 // followsWithin is how recently a server has answered this leader's heartbeats that lives for
 // sure.
 const followsWithin = 2 * time.Second
+
+// leaveTime is how long gossip may call a server alive after it asked to leave.
+const leaveTime = 10 * time.Second
 
 // statsTimeout bounds asking another server; slower is unhealthy.
 const statsTimeout = time.Second
@@ -118,6 +123,15 @@ func (a *Autopilot) Run(ctx context.Context) {
 // one failed or left.
 func (a *Autopilot) Nudge() { a.pilot.RemoveDeadServers() }
 
+// Leaving keeps a server from being taken in again while it ends. It could get a vote just
+// before its end, and leave the others without a quorum.
+func (a *Autopilot) Leaving(id string) { a.leaving.Store(id, time.Now()) }
+
+func (a *Autopilot) leaves(id string) bool {
+	at, ok := a.leaving.Load(id)
+	return ok && time.Since(at.(time.Time)) < leaveTime
+}
+
 // adopt brings the server set in line with gossip: living servers become
 // members, first without a vote; members that left are removed.
 func (a *Autopilot) adopt(ctx context.Context) {
@@ -128,7 +142,7 @@ func (a *Autopilot) adopt(ctx context.Context) {
 	}
 	for _, s := range a.servers() {
 		m, member := byID[s.ID]
-		if s.Status == string(raftautopilot.NodeAlive) && !a.fit(s) {
+		if s.Status == string(raftautopilot.NodeAlive) && (a.leaves(s.ID) || !a.fit(s)) {
 			continue
 		}
 		var err error
@@ -159,8 +173,9 @@ func (a *Autopilot) servers() []KnownServer {
 	members, _ := a.host.Servers()
 	for i := range out {
 		// Any client can say in gossip that a server has left. A new leader waits for the server's own answer.
+		// Only a voter is kept so: another one that really ends must not be promoted meanwhile.
 		s := &out[i]
-		if at := slices.IndexFunc(members, func(m consensus.Server) bool { return m.ID == s.ID }); at >= 0 && s.Status == string(raftautopilot.NodeLeft) &&
+		if at := slices.IndexFunc(members, func(m consensus.Server) bool { return m.ID == s.ID && m.Voter }); at >= 0 && s.Status == string(raftautopilot.NodeLeft) &&
 			min(time.Since(a.host.Followed(s.ID)), time.Since(time.Unix(0, a.began.Load()))) < followsWithin {
 			s.Status, s.Addr = string(raftautopilot.NodeAlive), members[at].Addr
 		}

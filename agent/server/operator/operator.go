@@ -44,7 +44,9 @@ type Config struct {
 	Caller rpc.Caller
 	// Health is autopilot's; empty on a server that does not lead.
 	Health func() autopilot.Health
-	Region string
+	// Leaving, which may be nil, is told of a server that asks to be removed.
+	Leaving func(id string)
+	Region  string
 }
 
 // Desk holds the handlers.
@@ -156,6 +158,9 @@ func (d *Desk) raftRemovePeer(ctx context.Context, r *msg.RaftPeerRequest) (*msg
 	lives := func(m gossip.Member) bool { return m.ID == id && m.Meta.Server && m.Status == gossip.StatusAlive }
 	if !r.Leaving && slices.ContainsFunc(d.cfg.Members(), lives) {
 		return nil, model.Errorf(model.CodeConflict, "server %s is alive, and would be taken in again: stop its agent first, or have it leave with steppe server leave", id)
+	}
+	if r.Leaving && d.cfg.Leaving != nil {
+		d.cfg.Leaving(id)
 	}
 	if err := d.cfg.Host.RemoveServer(ctx, id); err != nil {
 		return nil, err
