@@ -128,19 +128,6 @@ func every(ctx context.Context, interval time.Duration, do func()) {
 	}
 }
 
-// SetHeartbeatHandler implements raft.Transport.
-func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.addressedTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-		if err := t.hang.aside(); ok && err != nil {
-			t.hang.hear(req)
-			rpc.Respond(nil, err)
-			return
-		}
-		handle(rpc)
-	})
-}
-
 // RequestPreVote implements raft.WithPreVote: a server that stands aside is no candidate.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if err := t.hang.aside(); err != nil {

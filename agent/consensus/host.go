@@ -146,6 +146,7 @@ func (h *Host) start(alone, fresh bool) error {
 		return model.Errorf(model.CodeInvalid, "cannot start from the data in %s: %w", h.cfg.Dir, err)
 	}
 	h.raft = r
+	h.transport.raft.Store(r)
 	h.store.logs.Use(r)
 	if err := h.store.contiguous(r.AppliedIndex()); err != nil {
 		return errors.Join(model.Errorf(model.CodeInvalid, "cannot start from the data in %s: %w", h.cfg.Dir, err), r.Shutdown().Error())

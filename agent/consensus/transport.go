@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -20,6 +21,9 @@ type transport struct {
 	streams *streamLayer // nil without a network
 	logs    *contiguousLog
 	hang    *hang
+
+	raft     atomic.Pointer[raft.Raft] // nil until it has started
+	handover sync.RWMutex              // keeps heartbeats and a handover apart
 
 	in   chan raft.RPC // what raft reads
 	own  chan raft.RPC // what the host says to it
@@ -94,6 +98,9 @@ func (t *transport) receive(rpc raft.RPC) {
 		rpc.Command, err = t.logs.Trim(req)
 	case *raft.InstallSnapshotRequest:
 		t.install(rpc, req)
+		return
+	case *raft.TimeoutNowRequest:
+		t.takeOver(rpc)
 		return
 	}
 	if err != nil {

@@ -1,0 +1,47 @@
+package consensus
+
+import (
+	"github.com/hashicorp/raft"
+)
+
+// SetHeartbeatHandler implements raft.Transport.
+//
+// Raft handles heartbeats beside its main loop, so that a slow disk delays none. That is
+// safe only for a heartbeat that changes nothing. A candidate would note the old leader,
+// never forget it, and refuse every vote. So all other heartbeats take the main loop.
+func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
+	t.addressedTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+		if err := t.hang.aside(); ok && err != nil {
+			t.hang.hear(req)
+			rpc.Respond(nil, err)
+			return
+		}
+		if !ok || !t.whileFollowing(req.Term, func() { handle(rpc) }) {
+			t.pass(rpc)
+		}
+	})
+}
+
+// whileFollowing calls do if raft follows a leader of that term, and reports whether it did.
+func (t *transport) whileFollowing(term uint64, do func()) bool {
+	r := t.raft.Load()
+	if r == nil || !t.handover.TryRLock() {
+		return false
+	}
+	defer t.handover.RUnlock()
+	if r.Leader() == "" || r.State() != raft.Follower || r.CurrentTerm() != term {
+		return false
+	}
+	do()
+	return true
+}
+
+// takeOver makes raft a candidate at a leader's request, with no heartbeat under way.
+func (t *transport) takeOver(rpc raft.RPC) {
+	t.handover.Lock()
+	defer t.handover.Unlock()
+	if resp, ok := t.ask(rpc.Command, nil); ok {
+		rpc.Respond(resp.Response, resp.Error)
+	}
+}
