@@ -165,6 +165,7 @@ func (t *traffic) accept(ctx context.Context, d door) error {
 			return err
 		}
 		all.Go(func() {
+			defer conn.Close() // after the cause is said: a caller may end this program at once
 			if err := t.carry(ctx, conn.(*net.TCPConn), d.port); err != nil && ctx.Err() == nil {
 				t.say(err.Error())
 			}
@@ -186,7 +187,6 @@ func (t *traffic) say(text string) {
 // carry connects a caller here with the port. Each direction ends by itself; what breaks
 // off on one side breaks off on the other.
 func (t *traffic) carry(ctx context.Context, here *net.TCPConn, port string) error {
-	defer here.Close()
 	there, err := t.o.Client.Allocations().Connect(ctx, t.alloc, t.task, port)
 	if err != nil {
 		_ = here.SetLinger(0) // a reset: nobody was there
