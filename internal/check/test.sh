@@ -9,7 +9,7 @@ tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 
 # make check vets.
-run() { go test -vet=off -timeout "$timeout" "$@" || touch "$tmp/failed"; }
+run() { go test -vet=off -timeout "$timeout" "$@" 2>&1 | tee -a "$tmp/log" || touch "$tmp/failed"; }
 say() { echo "test: ${SECONDS}s: $*"; }
 
 all=$(go list ./...) || exit 1
@@ -46,4 +46,9 @@ say "packages under the race detector"
 GORACE=atexit_sleep_ms=0 run -p 3 -race $race
 wait
 say "done"
-[ ! -e "$tmp/failed" ]
+[ -e "$tmp/failed" ] || exit 0
+
+# Logs of agents are long, so the causes are repeated at the end.
+say "what failed"
+grep -E -- '--- FAIL|FAIL: |^FAIL.+|^panic: |DATA RACE|^ +[a-z0-9_]+\.go:[0-9]+: ' "$tmp/log" | cut -c1-300 | head -n 25
+exit 1
