@@ -232,7 +232,7 @@ func (a *Agent) tendCertificates(ctx context.Context) error {
 			err = a.loadCertificate()
 			a.cert.refusal.Store(nil)
 			a.cert.mu.Unlock()
-		} else if a.cert.own.Load() != nil && now().Round(0).Sub(renewed).Abs() > renewEvery { // the wall clock also counts a suspend
+		} else if a.cert.own.Load() != nil && now().Round(0).Sub(renewed).Abs() > a.renewAfter() { // the wall clock also counts a suspend
 			if err = a.renew(ctx); err == nil {
 				renewed, fault = now().Round(0), ""
 			}
@@ -242,6 +242,18 @@ func (a *Agent) tendCertificates(ctx context.Context) error {
 			a.log.Warn("the agent's certificate was not renewed", "error", err)
 		}
 	}
+}
+
+// renewAfter is the time between renewals. A client that missed a stage of securing learns
+// of it by a renewal, and servers refuse it until then.
+func (a *Agent) renewAfter() time.Duration {
+	if a.srv != nil || a.cert.stage() == port.StageOwn {
+		return renewEvery
+	}
+	if _, current := a.cl.client.Servers(); current == "" {
+		return lookEvery
+	}
+	return time.Minute
 }
 
 var errNoServer = errors.New("no server is known")

@@ -17,7 +17,8 @@ type Cluster struct {
 	Servers []*faults.Agent
 	Clients []*faults.Agent
 
-	next int // number of the next server
+	next     int    // number of the next server
+	settings string // further lines of each server block
 }
 
 // New starts a cluster and waits until it is complete. The test is skipped where
@@ -53,7 +54,7 @@ func (c *Cluster) addServer(expect int) *faults.Agent {
 	for _, s := range c.Servers {
 		first += fmt.Sprintf("%q, ", s.Addr)
 	}
-	conf := "server {\n enabled = true\n"
+	conf := "server {\n enabled = true\n" + c.settings
 	if expect > 0 {
 		conf += fmt.Sprintf(" bootstrap_expect = %d\n", expect)
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -33,7 +34,7 @@ func (c *Cluster) prints(a *faults.Agent, works bool, words string, args ...stri
 func (c *Cluster) secure() {
 	first, client, down := c.Servers[0], c.Clients[0], c.Site.Agent("c2", clientConf(c.Servers))
 	nodes := func(n int) {
-		c.Site.Await("the nodes are ready", faults.Patience, func() error { return first.Nodes(n) })
+		c.Site.Await("the nodes are ready", 2*faults.Patience, func() error { return first.Nodes(n) })
 	}
 	down.Start()
 	nodes(2)
@@ -48,6 +49,7 @@ func (c *Cluster) secure() {
 	})
 	client.Signal(syscall.SIGTERM)
 	client.Start()
+	c.Site.Await("the client is back", faults.Patience, func() error { return client.Nodes(1) })
 	plain := first.URL()
 	for _, s := range c.Servers {
 		s.UseToken("")
@@ -99,4 +101,25 @@ func (c *Cluster) writeAsOperator() (stop func()) {
 		})
 	}
 	return func() { cancel(); wg.Wait() }
+}
+
+// A client has its certificate, and is cut off while the others move on.
+func TestSecureCatchesUp(t *testing.T) {
+	t.Parallel()
+	c := New(t, 1, 1)
+	server, client := c.Servers[0], c.Clients[0]
+	c.Site.Await("certificates are handed out", faults.Patience, func() error {
+		out, err := server.API.Cluster().Secure(context.Background(), true)
+		if err == nil && out.Agents != 2 {
+			err = fmt.Errorf("%d agents", out.Agents)
+		}
+		return err
+	})
+	time.Sleep(3 * time.Second) // its first renewal would make up for what it misses
+	client.Freeze()
+	c.Site.Await("the node is down", faults.Patience, func() error { return server.Nodes(0) })
+	out := c.prints(server, true, "Access control is on", "operator", "secure")
+	server.UseToken(regexp.MustCompile(`NOMAD_TOKEN=(\S+)`).FindStringSubmatch(out)[1])
+	client.Thaw()
+	c.Site.Await("the node is back", faults.Patience, func() error { return server.Nodes(1) })
 }

@@ -19,7 +19,8 @@ import (
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	old := faults.Previous(t)
-	c := &Cluster{T: t, Site: faults.NewSite(t, faults.Namespaces)}
+	// The released client announces no restart, so its lease must outlast one.
+	c := &Cluster{T: t, Site: faults.NewSite(t, faults.Namespaces), settings: " heartbeat_grace = \"15s\"\n"}
 	const servers = 3
 	for range servers {
 		c.addServer(servers)
@@ -56,6 +57,7 @@ func TestUpgrade(t *testing.T) {
 	client.Signal(syscall.SIGTERM)
 	client.Use(faults.Binary)
 	client.Start()
+	c.Site.Await("the client is back, new", faults.Patience, func() error { return client.Nodes(1) })
 	c.secure()
 	c.Servers[0].Register(c.Site.Script("last", model.JobTypeService, "raw_exec", 1, faults.Forever))
 	c.Servers[0].AwaitRunning("last", 1)
