@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"iter"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -194,43 +193,4 @@ func (x *tx) markUsed(namespace, name string) {
 			x.Put(&next)
 		}
 	}
-}
-
-// nodePorts yields the blocks with a node port, by name. Stopped jobs and launches hold none.
-func nodePorts(j *model.Job) iter.Seq2[string, *model.Service] {
-	return func(yield func(string, *model.Service) bool) {
-		for _, g := range j.TaskGroups {
-			for t, s := range g.EachService {
-				if s.NodePort == 0 || j.Stop || j.ParentID != "" {
-					continue
-				}
-				if name, _ := j.ServiceName(g, t, s); !yield(name, s) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// requireNodePorts refuses a job that asks for another service's node port.
-func (x *tx) requireNodePorts(j *model.Job) error {
-	wanted := map[int]string{}
-	for name, s := range nodePorts(j) {
-		if other := wanted[s.NodePort]; other != "" && other != name {
-			return model.Errorf(model.CodeConflict, "the services %q and %q both have node port %d: give each its own", other, name, s.NodePort)
-		}
-		wanted[s.NodePort] = name
-	}
-	if len(wanted) == 0 {
-		return nil
-	}
-	for o := range x.Jobs(state.Range{}) {
-		for other, s := range nodePorts(o) {
-			if name := wanted[s.NodePort]; name != "" && (o.Namespace != j.Namespace || o.ID != j.ID && other != name) {
-				return model.Errorf(model.CodeConflict, "service %q: node port %d belongs to service %q of job %q in namespace %q: choose another port, or stop that job",
-					name, s.NodePort, other, o.ID, o.Namespace)
-			}
-		}
-	}
-	return nil
 }

@@ -228,3 +228,36 @@ func TestNodePortHasOneService(t *testing.T) {
 		}
 	}
 }
+
+func TestNodePortIsNoStaticPort(t *testing.T) {
+	m := placed(t, feature.Services)
+	for _, c := range []struct {
+		job          string
+		node, static int
+		stop         bool
+		want         string
+	}{
+		{"a", 80, 80, false, "also a static port"},
+		{"a", 0, 80, false, "<nil>"},
+		{"a", 80, 81, false, "<nil>"},
+		{"b", 0, 80, false, `static port 80 is the node port of service "a"`},
+		{"b", 81, 82, false, `node port 81 is a static port of job "a"`},
+		{"a", 80, 81, true, "<nil>"},
+		{"b", 81, 80, false, "<nil>"},
+	} {
+		r := serviceJob(c.job, c.job)
+		g := r.Job.TaskGroups[0]
+		r.Job.Stop, g.Services[0].NodePort = c.stop, c.node
+		g.Networks = []*model.NetworkResource{{ReservedPorts: []model.Port{{Label: "p", Value: c.static}}}}
+		if got := fmt.Sprint(m.apply(r)[0].Err); !strings.Contains(got, c.want) {
+			t.Errorf("%v: %s", c, got)
+		}
+	}
+	if got := fmt.Sprint(m.snap().NodePorts(), m.restored().snap().NodePorts()); got != "map[81:true] map[81:true]" {
+		t.Errorf("node ports: %s", got)
+	}
+	back := &fsm.RevertJob{Namespace: model.DefaultNamespace, ID: "a", Version: 1}
+	if got := fmt.Sprint(m.apply(back)[0].Err); !strings.Contains(got, "is the node port") {
+		t.Errorf("revert: %s", got)
+	}
+}

@@ -53,6 +53,11 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 	if err := x.admit(to, now); err != nil {
 		return nil, err
 	}
+	started := *to
+	started.Stop = false
+	if err := x.requireNodePorts(&started); err != nil {
+		return nil, err
+	}
 	return x.jobResult(x.goBack(now, to, c.DeploymentID), c.Eval)
 }
 

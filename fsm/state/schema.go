@@ -51,6 +51,7 @@ const (
 	byKey          = 0
 	jobsByParent   = 1
 	jobsByToken    = 2
+	jobsByNodePort = 3
 	nodesByPool    = 1
 	evalsByCreate  = 1
 	evalsByJob     = 2
@@ -177,6 +178,7 @@ var jobSchema = declare(schema[model.Job]{
 			},
 			has: func(j *model.Job) bool { return j.ParentID != "" && j.DispatchIdempotencyToken != "" },
 		},
+		{order: func(a, b *model.Job) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) }, has: hasNodePort},
 	},
 })
 

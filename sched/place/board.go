@@ -36,6 +36,7 @@ type Board struct {
 
 	claims    *claims.Ledger
 	claimants map[string]bool // names of the instances that have volumes
+	nodePorts map[int]bool    // read when a group first asks for a port
 }
 
 // NewBoard makes a board on a fork, which it then owns.

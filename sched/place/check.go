@@ -83,7 +83,7 @@ func (b *Board) Checker(a *Ask) *Checker {
 // checker makes one for the board as it is now.
 func (b *Board) checker(a *Ask) *Checker {
 	k := &Checker{
-		board: b, ask: b.indexed(a), need: a.need(), picky: a.escaped || a.LimitsPeers(),
+		board: b, ask: b.indexed(a), need: b.need(a), picky: a.escaped || a.LimitsPeers(),
 		reasons: make([]reason, 1), numbers: make(map[string]int32), values: make([]map[string]int, len(a.distinct)),
 	}
 	for i, d := range a.distinct {

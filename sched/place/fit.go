@@ -32,14 +32,18 @@ type need struct {
 	apart             []numa.Ask
 	coreIDs           []uint16 // known
 	ports             []PortAsk
+	nodePorts         map[int]bool        // not to be chosen
 	granted           []model.PortMapping // known
 	devices           []device.Ask        // to be chosen
 	deviceKeys        []string            // known
 	plain             bool                // nothing but the three amounts
 }
 
-func (a *Ask) need() need {
-	return need{cpu: a.CPU, memory: a.Memory, disk: a.Disk, cores: a.Cores, apart: a.apart, ports: a.Ports, devices: a.Devices, plain: !a.own()}
+func (b *Board) need(a *Ask) need {
+	if len(a.Ports) > 0 && b.nodePorts == nil && b.fleet.services != nil {
+		b.nodePorts = b.fleet.services.NodePorts()
+	}
+	return need{cpu: a.CPU, memory: a.Memory, disk: a.Disk, cores: a.Cores, apart: a.apart, ports: a.Ports, nodePorts: b.nodePorts, devices: a.Devices, plain: !a.own()}
 }
 
 func (d *Demand) need() need {
@@ -83,7 +87,7 @@ func (c *chunk) fit(i int, n *need) string {
 		}
 	}
 	if len(n.ports) > 0 {
-		if _, lack := assignPorts(info, c.ports(i), n.ports, nil); lack != "" {
+		if _, lack := assignPorts(info, c.ports(i), n.nodePorts, n.ports, nil); lack != "" {
 			return lack
 		}
 	}
@@ -114,7 +118,7 @@ func fitGranted(info *nodeInfo, used []held.Port, granted []model.PortMapping) s
 // the first address of their host network, if all of it has them free, then
 // dynamic ones from where pick says. Without pick nothing is chosen that need not be:
 // the mappings are then meaningless. lack names what is missing, or is "".
-func assignPorts(info *nodeInfo, used []held.Port, asks []PortAsk, pick func(n int) int) (out []model.PortMapping, lack string) {
+func assignPorts(info *nodeInfo, used []held.Port, nodePorts map[int]bool, asks []PortAsk, pick func(n int) int) (out []model.PortMapping, lack string) {
 	if pick != nil {
 		out = make([]model.PortMapping, 0, len(asks))
 	}
@@ -130,7 +134,7 @@ func assignPorts(info *nodeInfo, used []held.Port, asks []PortAsk, pick func(n i
 			if pass == 0 {
 				ip, port = staticPort(info, used, taken, p)
 			} else {
-				ip, port = dynamicPort(info, used, taken, p, pick)
+				ip, port = dynamicPort(info, used, nodePorts, taken, p, pick)
 			}
 			if port == 0 {
 				return nil, lackOf(p)
@@ -172,7 +176,7 @@ func staticPort(info *nodeInfo, used []held.Port, taken []model.PortMapping, p *
 	return "", 0
 }
 
-func dynamicPort(info *nodeInfo, used []held.Port, taken []model.PortMapping, p *PortAsk, pick func(int) int) (string, int) {
+func dynamicPort(info *nodeInfo, used []held.Port, nodePorts map[int]bool, taken []model.PortMapping, p *PortAsk, pick func(int) int) (string, int) {
 	span := info.maxPort - info.minPort + 1
 	if span <= 0 {
 		return "", 0
@@ -185,7 +189,7 @@ func dynamicPort(info *nodeInfo, used []held.Port, taken []model.PortMapping, p 
 		}
 		for k := range span {
 			port := info.minPort + (start+k)%span
-			if !info.isReserved(ip, port) && isFree(used, taken, ips, port) {
+			if !nodePorts[port] && !info.isReserved(ip, port) && isFree(used, taken, ips, port) {
 				return ip, port
 			}
 		}

@@ -36,8 +36,16 @@ type Fleet struct {
 	memo  *model.AllocatedResources // the grant that demand was computed of
 	asked Demand
 
-	volumes claims.State
+	volumes  claims.State
+	services NodePorts
 }
+
+// NodePorts knows the ports that services hold on every node.
+type NodePorts interface{ NodePorts() map[int]bool }
+
+// SetNodePorts gives the fleet the state of its index. No dynamic port gets a node port's number.
+// Admission keeps static ports apart from them.
+func (f *Fleet) SetNodePorts(s NodePorts) { f.services = s }
 
 // owner is an identity; it must have a size, or all would be equal.
 type owner struct{ _ byte }

@@ -41,7 +41,7 @@ func (b *Board) grant(row int32, a *Ask) *model.AllocatedResources {
 	}
 	if len(a.Ports) > 0 {
 		// The row fits, so no port can be missing.
-		ports, _ := assignPorts(info, c.ports(i), a.Ports, b.rng.IntN)
+		ports, _ := assignPorts(info, c.ports(i), b.need(a).nodePorts, a.Ports, b.rng.IntN)
 		g.Shared.Ports = ports
 		g.Shared.Networks = networks(a.Group.Networks, "", ports)
 		for _, t := range a.Group.Tasks {

@@ -182,3 +182,22 @@ func TestMetricsNameTheBest(t *testing.T) {
 		t.Errorf("%s was chosen, %s is the best", c.NodeID, m.ScoreMetaData[0].NodeID)
 	}
 }
+
+type heldEverywhere map[int]bool
+
+func (h heldEverywhere) NodePorts() map[int]bool { return h }
+
+func TestDynamicPortsAvoidNodePorts(t *testing.T) {
+	n, f := testNode(1), NewFleet()
+	n.NodeResources.MinDynamicPort, n.NodeResources.MaxDynamicPort = 30000, 30002
+	f.UpsertNode(n)
+	f.SetNodePorts(heldEverywhere{30000: true, 30002: true})
+	job := withPorts(testJob(2), model.Port{Label: "any"})
+	s := NewBoard(f.Fork(), Settings{}).Select(NewAsk(job, job.TaskGroups[0]))
+	if got := s.Next(nil).Resources.Shared.Ports[0].Value; got != 30001 {
+		t.Errorf("got port %d", got)
+	}
+	if s.Next(nil) != nil || s.Checker.Metrics().DimensionExhausted[DimDynamicPorts] != 1 {
+		t.Error("the node should be out of dynamic ports")
+	}
+}

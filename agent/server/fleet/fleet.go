@@ -164,6 +164,7 @@ func (v *View) At(ctx context.Context, index uint64) (*Basis, error) {
 	defer v.mu.Unlock()
 	v.advance()
 	fork := v.fleet.Fork()
+	fork.SetNodePorts(v.snap)
 	if v.snap.FeatureLevel() >= feature.Volumes {
 		fork.SetVolumes(v.snap)
 	}

@@ -1,0 +1,79 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// staticPorts are the numbers that a job asks nodes for.
+func staticPorts(j *model.Job) (ports []int) {
+	add := func(networks []*model.NetworkResource) {
+		for _, n := range networks {
+			for _, p := range n.ReservedPorts {
+				ports = append(ports, p.Value)
+			}
+		}
+	}
+	for _, g := range j.TaskGroups {
+		add(g.Networks)
+		for _, t := range g.Tasks {
+			if t.Resources != nil {
+				add(t.Resources.Networks)
+			}
+		}
+	}
+	return ports
+}
+
+func sameJob(a, b *model.Job) bool { return a.Namespace == b.Namespace && a.ID == b.ID }
+
+// requireNodePorts keeps a node port to one service, and apart from static ports. Every node holds
+// a node port, so no placement could avoid it.
+func (x *tx) requireNodePorts(j *model.Job) error {
+	if j.Stop || x.FeatureLevel() < feature.Services {
+		return nil
+	}
+	wanted, static := map[int]string{}, staticPorts(j)
+	for name, port := range state.NodePortsOf(j) {
+		if other := wanted[port]; other != "" && other != name {
+			return model.Errorf(model.CodeConflict, "the services %q and %q both have node port %d: give each its own", other, name, port)
+		}
+		if wanted[port] = name; slices.Contains(static, port) {
+			return model.Errorf(model.CodeConflict, "service %q: node port %d is also a static port of the job: change one", name, port)
+		}
+	}
+	if len(wanted)+len(static) == 0 {
+		return nil
+	}
+	for o := range x.JobsWithNodePorts() {
+		for other, port := range state.NodePortsOf(o) {
+			switch name := wanted[port]; {
+			case sameJob(o, j):
+			case name != "" && (o.Namespace != j.Namespace || other != name):
+				return model.Errorf(model.CodeConflict, "service %q: node port %d belongs to service %q of job %q in namespace %q: choose another port, or stop that job",
+					name, port, other, o.ID, o.Namespace)
+			case slices.Contains(static, port):
+				return model.Errorf(model.CodeConflict, "static port %d is the node port of service %q of job %q in namespace %q: choose another port, or stop that job",
+					port, other, o.ID, o.Namespace)
+			}
+		}
+	}
+	if len(wanted) == 0 {
+		return nil
+	}
+	for o := range x.Jobs(state.Range{}) {
+		if o.Stop || o.Status == model.JobStatusDead || sameJob(o, j) {
+			continue
+		}
+		for _, port := range staticPorts(o) {
+			if name := wanted[port]; name != "" {
+				return model.Errorf(model.CodeConflict, "service %q: node port %d is a static port of job %q in namespace %q: choose another port, or stop that job",
+					name, port, o.ID, o.Namespace)
+			}
+		}
+	}
+	return nil
+}

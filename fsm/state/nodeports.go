@@ -1,0 +1,49 @@
+package state
+
+import (
+	"iter"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// NodePortsOf yields a job's node ports by service name. Stopped jobs and launches hold none.
+func NodePortsOf(j *model.Job) iter.Seq2[string, int] {
+	return func(yield func(string, int) bool) {
+		if j.Stop || j.ParentID != "" {
+			return
+		}
+		for _, g := range j.TaskGroups {
+			for t, s := range g.EachService {
+				if s.NodePort == 0 {
+					continue
+				}
+				if name, _ := j.ServiceName(g, t, s); !yield(name, s.NodePort) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func hasNodePort(j *model.Job) bool {
+	for range NodePortsOf(j) {
+		return true
+	}
+	return false
+}
+
+// JobsWithNodePorts yields the jobs that hold a node port.
+func (s *Snapshot) JobsWithNodePorts() iter.Seq[*model.Job] {
+	return jobSchema.tree(s, jobsByNodePort).Scan(nil, nil, false)
+}
+
+// NodePorts returns the node ports of all jobs.
+func (s *Snapshot) NodePorts() map[int]bool {
+	ports := map[int]bool{}
+	for j := range s.JobsWithNodePorts() {
+		for _, port := range NodePortsOf(j) {
+			ports[port] = true
+		}
+	}
+	return ports
+}
