@@ -116,7 +116,7 @@ func (f *follower) loop(ctx context.Context, wake <-chan struct{}) error {
 		case <-wake:
 			look = true
 		case <-timer.C:
-			look = rest > 0
+			look = rest > 0 || v.waits != nil
 		}
 	}
 }
@@ -246,6 +246,37 @@ func (f *follower) read(ctx context.Context) (*view, error) {
 	if f.restarts == nil {
 		f.restarts = restartCounts(v.allocs, v.eval.CreateIndex)
 	}
-	v.restarts = f.restarts
+	v.restarts, v.waits = f.restarts, f.waits(ctx, v)
 	return v, nil
+}
+
+// waits asks what the groups of a blocked job wait for now. Without an answer it returns nil.
+func (f *follower) waits(ctx context.Context, v *view) map[string][]string {
+	if _, blocked := missing(v); blocked == "" || v.job == nil || !v.job.HasDependencies() {
+		return nil
+	}
+	e, _, err := f.o.Client.Forecasts().ExplainJob(ctx, f.jobID, f.query())
+	if err != nil {
+		return nil
+	}
+	waits := map[string][]string{}
+	for _, g := range e.Groups {
+		waits[g.Name] = g.Waits
+	}
+	return waits
+}
+
+// current replaces the waits of a blocked evaluation, which a partly met dependency does not
+// update. A group whose wait is over is about to be placed.
+func (v *view) current(missing map[string]*model.AllocationMetric) map[string]*model.AllocationMetric {
+	out := map[string]*model.AllocationMetric{}
+	for group, m := range missing {
+		if now, known := v.waits[group]; !known || m == nil || len(m.Waits) == 0 {
+			out[group] = m
+		} else if len(now) > 0 || m.NodePool != "" {
+			next := *m
+			next.Waits, out[group] = now, &next
+		}
+	}
+	return out
 }

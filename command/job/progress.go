@@ -30,6 +30,8 @@ type view struct {
 	restarts map[string]uint64
 	// deployment is the one of the version that is followed; nil for none.
 	deployment *model.Deployment
+	// waits are what each group waits for now; nil where the evaluation's words count.
+	waits map[string][]string
 }
 
 // outcome is how far a job has come.
@@ -261,7 +263,7 @@ func missing(v *view) (map[string]*model.AllocationMetric, string) {
 	}
 	for _, e := range v.evals {
 		if e.Status == model.EvalBlocked && len(e.FailedTGAllocs) > 0 && len(last.FailedTGAllocs) > 0 {
-			return e.FailedTGAllocs, e.ID
+			return v.current(e.FailedTGAllocs), e.ID
 		}
 	}
 	return last.FailedTGAllocs, ""

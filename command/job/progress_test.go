@@ -343,3 +343,14 @@ func TestOldCanary(t *testing.T) {
 		t.Errorf("%d instances", len(p.instances))
 	}
 }
+
+func TestWaitsAreCurrent(t *testing.T) {
+	old := map[string]*model.AllocationMetric{"a": {Waits: []string{"0 of 3"}}, "met": {Waits: []string{"0 of 1"}}, "full": {NodePool: "default"}}
+	got, _ := missing(&view{
+		eval: &model.Evaluation{FailedTGAllocs: old}, evals: []*model.Evaluation{{Status: model.EvalBlocked, FailedTGAllocs: old}},
+		waits: map[string][]string{"a": {"2 of 3"}, "met": nil, "full": nil},
+	})
+	if len(got) != 2 || got["a"].Waits[0] != "2 of 3" || got["full"] == nil {
+		t.Errorf("%+v", got)
+	}
+}
