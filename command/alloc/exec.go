@@ -74,7 +74,7 @@ func (e *execCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	task, err := taskOf(a, e.task)
+	task, err := taskOf(a, cmp.Or(e.task, mainTask(a)))
 	if err != nil {
 		return err
 	}

@@ -139,3 +139,12 @@ func rank(a *model.AllocListStub) int {
 	}
 	return 0
 }
+
+// mainTask is the only task that has not ended, as after init containers; else "".
+func mainTask(a *model.Allocation) string {
+	left := slices.DeleteFunc(tasks(a), func(name string) bool { return a.TaskStates[name] != nil && a.TaskStates[name].Successful() })
+	if len(left) != 1 {
+		return ""
+	}
+	return left[0]
+}
