@@ -86,7 +86,8 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := a.nameSet(args[0]); err != nil {
 		return err
 	}
-	a.pull = !a.dryRun
+	set := a.openSet(ctx, o)
+	a.pull, a.into = !a.dryRun, set
 	b, err := a.read(ctx, o, a.file.options, args)
 	if err != nil {
 		return err
@@ -94,8 +95,7 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := b.check(o, a.force); err != nil {
 		return err
 	}
-	set, err := a.compare(ctx, o, b)
-	if err != nil {
+	if err := set.compare(ctx, b); err != nil {
 		return err
 	}
 	a.show(o, set.steps)
@@ -115,6 +115,9 @@ var stepColors = map[verb]string{verbCreate: base.Green, verbStart: base.Green, 
 
 func (a *apply) show(o *base.IO, steps []*step) {
 	for _, s := range steps {
+		if s.hidden {
+			continue
+		}
 		word := fmt.Sprintf("%-10s", s.verb)
 		if color, changes := stepColors[s.verb]; changes {
 			word, a.changed = o.Paint(color, word), true
@@ -126,13 +129,15 @@ func (a *apply) show(o *base.IO, steps []*step) {
 	}
 	if !a.changed {
 		o.Say("Nothing to change in the set %q.", a.set)
+	} else if a.dryRun {
+		o.Say("Nothing was changed: this is a dry run.")
 	}
 }
 
 // agreed asks before anything is removed, where somebody can answer.
 func (a *apply) agreed(ctx context.Context, o *base.IO, steps []*step) bool {
 	in, ok := o.In.(*os.File)
-	if a.yes || !ok || !term.IsTerminal(int(in.Fd())) || !slices.ContainsFunc(steps, func(s *step) bool { return s.verb == verbRemove }) {
+	if a.yes || !ok || !term.IsTerminal(int(in.Fd())) || !slices.ContainsFunc(steps, func(s *step) bool { return s.verb == verbRemove && !s.hidden }) {
 		return true
 	}
 	return confirm(ctx, o, bufio.NewReader(in), "Go on, and remove these?")

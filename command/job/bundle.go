@@ -33,6 +33,7 @@ type bundleOptions struct {
 	profiles, envFiles base.Strings
 	project            string
 	pull               bool // nodes may pull an image to tell its ports
+	into               *set // if there is one, manifests meet those that its cluster has
 }
 
 func (b *bundleOptions) forceFlag(fs *flag.FlagSet) {
@@ -137,7 +138,13 @@ func (b *bundleOptions) read(ctx context.Context, o *base.IO, files fileOptions,
 	options := convert.Options{
 		Namespace: namespaceOf(o), Exposed: exposedPorts(ctx, o, b.pull), Env: os.Environ(), EnvFiles: b.envFiles, Profiles: b.profiles, Project: b.project,
 	}
-	if err := cmp.Or(all.convert(convert.Kubernetes, kubernetes.Convert, options), all.convert(convert.Compose, compose.Convert, options), all.parse(o)); err != nil {
+	manifests := kubernetes.Convert
+	if b.into != nil {
+		manifests = func(sources []convert.Source, o convert.Options) (*convert.Result, error) {
+			return b.into.manifests(ctx, sources, o)
+		}
+	}
+	if err := cmp.Or(all.convert(convert.Kubernetes, manifests, options), all.convert(convert.Compose, compose.Convert, options), all.parse(o)); err != nil {
 		return nil, err
 	}
 	if len(all.jobs)+len(all.Variables)+len(all.Notes) == 0 {

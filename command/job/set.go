@@ -38,6 +38,9 @@ type step struct {
 	verb       verb
 	what, diff string
 	do         func(context.Context) error
+	listed     bool // it needs the set's list written first
+	record     bool // of a Kubernetes object
+	hidden     bool
 
 	io         *base.IO // for the job's region
 	job        *model.Job
@@ -51,6 +54,11 @@ type set struct {
 	steps   []*step
 	// listed and wanted are the keys of the variables: in the set's list, and in the bundle.
 	listed, wanted map[string]string
+	unlisted       error // why the list cannot be read
+
+	records  []*model.Variable            // of the Kubernetes objects in the files
+	recorded map[string]map[string]string // the items that the cluster has of them
+	reached  map[string]bool              // jobs of other files that these objects change
 }
 
 func notFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }
@@ -59,35 +67,45 @@ func (s *set) add(v verb, kind, namespace, name string, do func(context.Context)
 	if namespace != "" && namespace != namespaceOf(s.o) {
 		name += " in " + namespace
 	}
-	s.steps = append(s.steps, &step{verb: v, what: kind + " " + name, do: do})
+	s.steps = append(s.steps, &step{verb: v, what: kind + " " + name, do: do, listed: kind == "variable"})
 	return s.steps[len(s.steps)-1]
 }
 
-// compare finds the steps, and changes nothing.
-func (a *apply) compare(ctx context.Context, o *base.IO, b *bundle) (*set, error) {
-	s := &set{options: a, o: o, listed: map[string]string{}, wanted: map[string]string{}}
-	if err := s.namespaces(ctx, b); err != nil {
-		return nil, err
-	}
+func (a *apply) openSet(ctx context.Context, o *base.IO) *set {
+	s := &set{options: a, o: o, listed: map[string]string{}, wanted: map[string]string{}, reached: map[string]bool{}}
 	if list, _, err := o.Client.Variables().Get(ctx, setLists+a.set, &api.Query{Namespace: namespaceOf(o)}); err == nil {
 		s.listed = list.Items
-	} else if !notFound(err) && len(b.Variables) > 0 { // a token for jobs alone applies jobs
-		return nil, err
+	} else if !notFound(err) {
+		s.unlisted = err
+	}
+	return s
+}
+
+// compare finds the steps, and changes nothing.
+func (s *set) compare(ctx context.Context, b *bundle) error {
+	if err := s.namespaces(ctx, b); err != nil {
+		return err
+	}
+	if s.unlisted != nil && len(b.Variables) > 0 { // a token for jobs alone applies jobs
+		return s.unlisted
 	}
 	for _, v := range b.Variables {
 		if err := s.variable(ctx, v); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if err := s.leftJobs(ctx, b); err != nil { // first: they may hold ports and volumes
-		return nil, err
+		return err
 	}
 	for _, l := range b.jobs {
 		if err := s.job(ctx, l); err != nil {
-			return nil, fmt.Errorf("%s: %w", l.from, err)
+			return fmt.Errorf("%s: %w", l.from, err)
 		}
 	}
-	return s, s.leftVariables(ctx)
+	for _, v := range s.records { // after the jobs, so that a second try still sees what changes
+		s.record(v)
+	}
+	return s.leftVariables(ctx)
 }
 
 func (s *set) namespaces(ctx context.Context, b *bundle) error {
@@ -165,7 +183,9 @@ func (s *set) job(ctx context.Context, l *loaded) error {
 	st := s.add(verbCreate, "job", job.Namespace, job.ID, nil)
 	st.io = &o
 	if job.Meta[setMeta] = s.name(); err == nil {
-		if other := have.Meta[setMeta]; other != "" && other != s.name() && !have.Stop && !a.force {
+		if other := have.Meta[setMeta]; s.reached[keyOf(job.Namespace, job.ID)] && l.converted {
+			job.Meta[setMeta] = other
+		} else if other != "" && other != s.name() && !have.Stop && !a.force {
 			return model.Errorf(model.CodeConflict, "the job %q belongs to the set %q, not %q: -namespace NAME runs both, steppe apply -set %[2]s updates it, and -force takes it over", job.ID, path.Base(other), a.set)
 		}
 		plan, err := jobs.PlanWith(ctx, job, req, true, nil)
@@ -207,10 +227,13 @@ func unchanged(ctx context.Context, o *base.IO, st *step, job *model.Job) error 
 }
 
 // left adds the step for what the files no longer have.
-func (s *set) left(kind, namespace, name string, remove func(context.Context) error) {
+func (s *set) left(kind, namespace, name string, shown bool, remove func(context.Context) error) {
 	if s.options.prune {
-		s.add(verbRemove, kind, namespace, name, remove)
-	} else if s.options.whole {
+		st := s.add(verbRemove, kind, namespace, name, remove)
+		if st.hidden = !shown; kind == "PersistentVolumeClaim" {
+			st.what += ": its volume stays"
+		}
+	} else if s.options.whole && shown {
 		s.add(verbKeep, kind, namespace, name, nil).what += ": no file has it, and -prune removes it"
 	}
 }
@@ -223,7 +246,7 @@ func (s *set) leftJobs(ctx context.Context, b *bundle) error {
 	all, _, err := s.o.Client.Jobs().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"meta": "true"}})
 	for _, j := range all {
 		if j.Meta[setMeta] == s.name() && j.ParentID == "" && !wanted[keyOf(j.Namespace, j.ID)] {
-			s.left("job", j.Namespace, j.ID, func(ctx context.Context) error {
+			s.left("job", j.Namespace, j.ID, true, func(ctx context.Context) error {
 				_, err := s.o.Client.Jobs().Deregister(ctx, j.ID, true, false, &api.Query{Namespace: j.Namespace})
 				return err
 			})
@@ -237,25 +260,31 @@ func (s *set) name() string {
 	return strings.TrimPrefix(keyOf(namespaceOf(s.o), s.options.set), model.DefaultNamespace+"/")
 }
 
-// leftVariables spares those that another set lists, too.
-func (s *set) leftVariables(ctx context.Context) error {
+// unwanted are the listed variables that no file is known to have, and no other set lists.
+func (s *set) unwanted(ctx context.Context) (map[string]string, error) {
 	vars, gone := s.o.Client.Variables(), maps.Clone(s.listed)
 	if maps.DeleteFunc(gone, func(key, _ string) bool { return s.wanted[key] != "" }); len(gone) == 0 {
-		return nil
+		return nil, nil
 	}
 	lists, _, err := vars.List(ctx, &api.Query{Namespace: model.AllNamespaces, Prefix: setLists})
 	for _, list := range lists {
 		if list.Path != setLists+s.options.set || list.Namespace != namespaceOf(s.o) {
 			if list, _, err = vars.Get(ctx, list.Path, &api.Query{Namespace: list.Namespace}); err != nil {
-				return err
+				return nil, err
 			}
 			maps.DeleteFunc(gone, func(key, _ string) bool { return list.Items[key] != "" })
 		}
 	}
+	return gone, err
+}
+
+func (s *set) leftVariables(ctx context.Context) error {
+	gone, err := s.unwanted(ctx)
 	for _, key := range base.Keys(gone) {
 		namespace, path, _ := strings.Cut(key, "/")
-		s.left("variable", namespace, path, func(ctx context.Context) error {
-			if _, err := vars.Delete(ctx, path, nil, &api.Query{Namespace: namespace}); !notFound(err) {
+		kind, name, shown := recordName(path)
+		s.left(kind, namespace, name, shown, func(ctx context.Context) error {
+			if _, err := s.o.Client.Variables().Delete(ctx, path, nil, &api.Query{Namespace: namespace}); !notFound(err) {
 				return err
 			}
 			return nil
@@ -271,13 +300,15 @@ func (s *set) carryOut(ctx context.Context) error {
 	maps.Copy(both, s.wanted)
 	for _, st := range s.steps {
 		var err error
-		if strings.HasPrefix(st.what, "variable ") {
+		if st.listed {
 			err = s.list(ctx, both)
 		}
 		if err == nil && st.do != nil {
 			err = st.do(ctx)
 		}
-		if err != nil {
+		if st.record && model.CodeOf(err) == model.CodeDenied && slices.ContainsFunc(s.steps, func(o *step) bool { return o.io != nil }) {
+			warn(s.o, fmt.Sprintf("%s is not kept for later commands, so always give its files together: %v", st.what, err))
+		} else if err != nil {
 			return fmt.Errorf("%s: %w; the steps before it are done, and running the command again goes on", st.what, err)
 		}
 	}

@@ -188,7 +188,7 @@ func (t *task) envFrom(from envSource) {
 	}
 	s := t.store(kind, *ref)
 	if s.items == nil {
-		t.lacks(s, *ref, "NAME")
+		t.lacks(s, *ref, anyKey)
 		t.unlisted = append(t.unlisted, wholeStore{s.path(), from.Prefix, ref.Optional})
 	}
 	for _, key := range keys(s.items) {
@@ -289,7 +289,7 @@ func (t *task) downward(from downward) value {
 	switch m[2] {
 	case "apps.kubernetes.io/pod-index", "batch.kubernetes.io/job-completion-index":
 		return value{{node: "NOMAD_ALLOC_INDEX"}}
-	case "statefulset.kubernetes.io/pod-name":
+	case podNameLabel:
 		return t.podName()
 	case "job-name", "batch.kubernetes.io/job-name":
 		return value{{node: "NOMAD_JOB_NAME"}}

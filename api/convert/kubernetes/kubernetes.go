@@ -4,7 +4,7 @@
 //
 //   - A workload is a job, its pod a group with a network of its own, and a container a task.
 //   - Services, budgets and claims become part of the jobs. Selectors and names reach across
-//     all sources of one call, and no further.
+//     all sources of one call. With Apply they also reach the objects that a cluster has.
 //   - A malformed object is an error. Any other field is mapped or has a note.
 //
 // Example:
@@ -14,6 +14,7 @@ package kubernetes
 
 import (
 	"cmp"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -34,6 +35,9 @@ type identity struct{ kind, namespace, name string }
 // converter is the state of one conversion.
 type converter struct {
 	options   convert.Options
+	cluster   Cluster // may be nil
+	pruned    func(namespace, path string) bool
+	files     []string
 	result    convert.Result
 	err       error
 	told      map[convert.Note]bool
@@ -56,26 +60,56 @@ type document struct {
 	namespace, name string
 	onePod          bool   // a claim admits one pod
 	stray           string // its first unknown field, which often is the cause of a fault
+
+	earlier bool             // it comes from a record
+	age     int              // older records have more, and new objects 0
+	job     string           // a workload's
+	exposed map[string][]int // by image
 }
 
 // Convert converts the objects of all sources together.
 func Convert(sources []convert.Source, o convert.Options) (*convert.Result, error) {
-	c := &converter{
+	c := newConverter(o, nil)
+	if err := c.load(sources); err != nil {
+		return nil, err
+	}
+	if err := c.run(); err != nil {
+		return nil, err
+	}
+	return &c.result, nil
+}
+
+func newConverter(o convert.Options, cluster Cluster) *converter {
+	return &converter{
+		cluster: cluster, pruned: func(_, _ string) bool { return false },
 		options: o, told: map[convert.Note]bool{}, fields: map[reflect.Type]map[string]reflect.StructField{}, named: map[identity]*document{},
 		stores: map[identity]*store{}, services: map[identity]*service{}, jobs: map[identity]bool{}, published: map[int]bool{}, subPaths: map[identity][]string{},
+	}
+}
+
+func (c *converter) load(sources []convert.Source) error {
+	for _, s := range sources {
+		c.files = append(c.files, filepath.Clean(s.Name))
 	}
 	for _, s := range sources {
 		roots, err := convert.Documents(s)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, root := range roots {
 			c.collect(s.Name, root, "")
 		}
 	}
-	slices.SortStableFunc(c.documents, func(a, b *document) int { return slices.Index(kinds, a.Kind) - slices.Index(kinds, b.Kind) })
+	return c.err
+}
+
+func (c *converter) run() error {
+	slices.SortStableFunc(c.documents, func(a, b *document) int {
+		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), b.age-a.age)
+	})
+	c.documents = slices.DeleteFunc(c.documents, (*document).leftOut)
 	for _, d := range c.documents {
-		if c.err == nil && !d.leftOut() {
+		if c.err == nil {
 			d.convert()
 		}
 	}
@@ -84,18 +118,19 @@ func Convert(sources []convert.Source, o convert.Options) (*convert.Result, erro
 			w.write()
 		}
 	}
-	if c.err != nil {
-		return nil, c.err
-	}
 	slices.Sort(c.result.Namespaces)
 	c.result.Namespaces = slices.Compact(c.result.Namespaces)
-	return &c.result, nil
+	return c.err
+}
+
+func nameOf(n *yaml.Node) string {
+	return cmp.Or(child(n, "metadata", "name").Value, strings.TrimRight(child(n, "metadata", "generateName").Value, "-."))
 }
 
 // collect takes an object or a list. The items of a PodList need not say their kind.
 func (c *converter) collect(file string, n *yaml.Node, kind string) {
 	n = resolve(n)
-	d := &document{all: c, name: cmp.Or(child(n, "metadata", "name").Value, strings.TrimRight(child(n, "metadata", "generateName").Value, "-."))}
+	d := &document{all: c, name: nameOf(n)}
 	d.node, d.Kind = n, cmp.Or(child(n, "kind").Value, kind)
 	d.place = convert.Place{File: file, Line: n.Line, Object: strings.TrimSpace(d.Kind + " " + d.name)}
 	group, _, _ := strings.Cut(child(n, "apiVersion").Value, "/")
@@ -108,6 +143,7 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 		c.collect(file, child(n, "items"), strings.TrimSuffix(d.Kind, "List"))
 	case d.Kind == "":
 		d.fail(0, "the document has no kind: write one such as kind: Deployment, or check the indentation; a chart needs helm template first")
+	case r != nil && d.harmless():
 	case r != nil:
 		d.note(0, r.verdict, "%s", r.text)
 	case strings.Contains(group, "."):
@@ -132,7 +168,7 @@ func (d *document) checkName(line int, what, name string) {
 }
 
 func (d *document) register() {
-	d.namespace = cmp.Or(d.Metadata.Namespace, d.all.options.Namespace, model.DefaultNamespace)
+	d.namespace = cmp.Or(d.namespace, d.Metadata.Namespace, d.all.options.Namespace, model.DefaultNamespace)
 	if d.Kind == "Namespace" {
 		d.namespace = d.name
 	}

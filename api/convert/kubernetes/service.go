@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-const selectsNothing = "selector: it matches no pod in these files: correct it, or give the workload's file too, as in steppe apply DIR"
+const podNameLabel = "statefulset.kubernetes.io/pod-name"
 
 type service struct {
 	serviceSpec
@@ -57,22 +57,17 @@ func (d *document) readService() {
 	case len(s.Selector) == 0:
 		d.note(s.line("selector"), refused, "it has no selector: write one, or give the application the external address itself")
 		return
-	case len(found) == 0:
-		d.note(s.line("selector"), refused, selectsNothing)
+	case s.Selector[podNameLabel] != "":
+		d.note(s.line("selector"), refused, "selector: a service has all instances of a job: delete this Service, and connect to %s", s.Selector[podNameLabel])
 		return
 	case len(s.Ports) == 0 && !s.headless():
 		d.fail(s.line("ports"), "it has no ports: add ports: [{port: 80}]")
 	}
+	if d.checkService(s, found); len(found) == 0 {
+		d.selectsNothing(s.line("selector"))
+		return
+	}
 	d.note(0, mapped, "service %q of job %s", d.name, names)
-	if s.ClusterIP != "" && !s.headless() {
-		d.note(s.line("clusterIP"), differs, "clusterIP: the service gets another address; its name stays")
-	}
-	if d.oneOf(s.origin, "internalTrafficPolicy", s.InternalTrafficPolicy, "Cluster", "Local") == "Local" {
-		d.note(s.line("internalTrafficPolicy"), differs, "internalTrafficPolicy: a node without an instance uses those of others")
-	}
-	if s.TrafficDistribution != "" && s.TrafficDistribution != "PreferSameNode" {
-		d.note(s.line("trafficDistribution"), differs, "trafficDistribution: the same node is preferred, but not the same zone")
-	}
 	for _, p := range s.Ports {
 		d.route(s, p, found)
 	}
@@ -90,9 +85,33 @@ func (d *document) readService() {
 	}
 }
 
+// checkService also runs without pods, so that no faulty Service is kept for later ones.
+func (d *document) checkService(s *service, found []*workload) {
+	for _, p := range s.Ports {
+		d.checkPort(p.origin, "port", p.Port, p.Protocol)
+		d.checkPort(p.origin, "targetPort", cmp.Or(portNumber(p.TargetPort), p.Port), "")
+		d.checkPort(p.origin, "nodePort", cmp.Or(p.NodePort, p.Port), "")
+	}
+	if s.ClusterIP != "" && !s.headless() {
+		d.note(s.line("clusterIP"), differs, "clusterIP: the service gets another address; its name stays")
+	}
+	if d.oneOf(s.origin, "internalTrafficPolicy", s.InternalTrafficPolicy, "Cluster", "Local") == "Local" {
+		d.note(s.line("internalTrafficPolicy"), differs, "internalTrafficPolicy: a node without an instance uses those of others")
+	}
+	if s.TrafficDistribution != "" && s.TrafficDistribution != "PreferSameNode" {
+		d.note(s.line("trafficDistribution"), differs, "trafficDistribution: the same node is preferred, but not the same zone")
+	}
+	switch {
+	case d.oneOf(s.origin, "sessionAffinity", s.SessionAffinity, "None", "ClientIP") == "None", s.headless(), len(found) == 0:
+	case len(found) == 1 && found[0].count <= 1 && found[0].Kind != "DaemonSet":
+		d.note(s.line("sessionAffinity"), differs, "sessionAffinity: a client keeps its instance only while there is just one")
+	default:
+		d.note(s.line("sessionAffinity"), refused, "sessionAffinity: each connection may reach another instance: delete it if the application allows that")
+	}
+}
+
 // route leads one port of a Service to the workloads that have its target.
 func (d *document) route(s *service, p servicePort, to []*workload) {
-	d.checkPort(p.origin, "port", p.Port, p.Protocol)
 	if p.TargetPort == "" || p.TargetPort == "0" {
 		p.TargetPort = strconv.Itoa(p.Port)
 	}
@@ -102,7 +121,6 @@ func (d *document) route(s *service, p servicePort, to []*workload) {
 		if e.target == 0 {
 			continue
 		}
-		d.checkPort(p.origin, "targetPort", e.target, "")
 		if routed = true; s.headless() {
 			e.port = e.target
 		}
@@ -136,9 +154,8 @@ func (d *document) publish(s *service, p servicePort) {
 	switch {
 	case p.NodePort == 0, slices.Contains(s.nodePorts[p.Port], p.NodePort):
 	case d.all.published[p.NodePort]:
-		d.note(p.line("nodePort"), refused, "nodePort: %d is taken by another port in these files: choose another", p.NodePort)
+		d.note(p.line("nodePort"), refused, "nodePort: %d is taken by another Service or port: choose another", p.NodePort)
 	default:
-		d.checkPort(p.origin, "nodePort", p.NodePort, "")
 		take(p.NodePort)
 	}
 	start := int(crc32.ChecksumIEEE(fmt.Appendf(nil, "%s/%s:%d", d.namespace, s.name, p.Port)) % nodePortCount)
@@ -204,7 +221,7 @@ func (w *workload) announceAll(s *service) {
 		return
 	}
 	for _, c := range w.pod.Containers {
-		ports, guessed := w.all.options.Ports(c.Image)
+		ports, guessed := w.imagePorts(c.Image)
 		for _, port := range ports {
 			if w.announce(endpoint{s, port, port}); guessed {
 				w.note(c.line("image"), differs, "port %d is guessed from the image's name; to be sure, add ports: [{containerPort: %[1]d}]", port)

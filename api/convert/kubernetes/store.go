@@ -16,6 +16,7 @@ type store struct {
 	kind, name string
 	items      map[string]string // nil if the files lack the object
 	binary     map[string]bool   // these items are base64
+	earlier    bool              // the variable may have got more keys
 }
 
 func (s *store) path() string { return strings.ToLower(s.kind) + "s/" + s.name }
@@ -23,7 +24,7 @@ func (s *store) path() string { return strings.ToLower(s.kind) + "s/" + s.name }
 var storeKey = regexp.MustCompile(`^\.?[\w-][\w.-]*$`)
 
 func (d *document) readStore() {
-	s := &store{d.Kind, d.name, map[string]string{}, map[string]bool{}}
+	s := &store{d.Kind, d.name, map[string]string{}, map[string]bool{}, d.earlier}
 	text, encoded, field, textField := d.Data, d.BinaryData, "binaryData", "data"
 	if d.Kind == "Secret" {
 		text, encoded, field, textField = d.StringData, d.Data, "data", "stringData"
@@ -44,7 +45,9 @@ func (d *document) readStore() {
 			s.items[key], s.binary[key] = base64.StdEncoding.EncodeToString([]byte(s.items[key])), true
 		}
 	}
-	d.all.stores[d.sibling(d.Kind, d.name)] = s
+	if d.all.stores[d.sibling(d.Kind, d.name)] = s; d.earlier {
+		return
+	}
 	v := &model.Variable{Namespace: d.namespace, Path: s.path(), Items: s.items}
 	if len(s.items) == 0 {
 		d.note(0, dropped, "it is empty, and needs no variable")
@@ -76,7 +79,21 @@ func (d *document) putLine(s *store, key string) string {
 	return fmt.Sprintf("steppe var put %s%s %s=VALUE", flag, s.path(), key)
 }
 
+// anyKey stands for a key in a command's line.
+const anyKey = "NAME"
+
+// variable returns what the cluster has of a store, as steppe var put makes it; nil for nothing.
+func (d *document) variable(s *store) map[string]string {
+	if d.all.cluster == nil || d.all.pruned(d.namespace, s.path()) {
+		return nil
+	}
+	return d.all.cluster.Items(d.namespace, s.path())
+}
+
 func (d *document) lacks(s *store, ref reference, key string) {
+	if items := d.variable(s); items != nil && (key == anyKey || items[key] != "") {
+		return
+	}
 	effect := "the task waits for it"
 	if ref.Optional {
 		effect = "it is used if it exists"
@@ -95,7 +112,7 @@ func (d *document) item(s *store, ref reference, key string) value {
 		if d.lacks(s, ref, key); ref.Optional {
 			p = part{call: fmt.Sprintf(`keyOrDefault %q ""`, path), guard: fmt.Sprintf("keyExists %q", path)}
 		}
-	case !has:
+	case !has && (!s.earlier || d.variable(s)[key] == ""):
 		if !ref.Optional {
 			d.note(ref.line("key"), refused, "%s %q has no key %q: %s", s.kind, s.name, key, suggest(key, keys(s.items), "add it, or write optional: true"))
 		}

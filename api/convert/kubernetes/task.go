@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -50,7 +51,12 @@ func (t *task) write(index int, mounts []mount) {
 	t.config.Set("entrypoint", t.arguments("command", c.Command)).Set("args", t.arguments("args", c.Args)).Set("work_dir", convert.Setting(c.WorkingDir))
 	switch t.oneOf(c.origin, "imagePullPolicy", c.ImagePullPolicy, "IfNotPresent", "Always", "Never") {
 	case "Always":
-		t.config.Set("force_pull", true)
+		// Nodes ask for latest anyway, and a loaded image then runs too.
+		if _, tag, _ := strings.Cut(path.Base(c.Image), ":"); tag != "" && tag != "latest" {
+			t.config.Set("force_pull", true)
+		} else {
+			t.note(c.line("imagePullPolicy"), differs, "Always: the node's own image runs if it was loaded, or if the registry does not answer")
+		}
 	case "Never":
 		t.note(c.line("imagePullPolicy"), differs, "Never: a node that lacks the image pulls it; load it first: docker save %s | steppe image load -", c.Image)
 	}
@@ -169,7 +175,7 @@ func (t *task) user() {
 	}
 	if pod.FsGroup != nil {
 		groups = append(groups, strconv.Itoa(*pod.FsGroup))
-		if t.hasClaims() || t.spec.VolumeClaimTemplates != nil {
+		if t.c.VolumeMounts != nil {
 			t.note(pod.line("fsGroup"), differs, "fsGroup: the containers join the group, and a volume's files keep their owners")
 		}
 	}

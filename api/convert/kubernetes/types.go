@@ -324,7 +324,7 @@ type topologySpread struct {
 
 type serviceSpec struct {
 	origin
-	Type, ClusterIP, InternalTrafficPolicy, TrafficDistribution string
+	Type, ClusterIP, InternalTrafficPolicy, TrafficDistribution, SessionAffinity string
 
 	Selector                 labels
 	Ports                    []servicePort

@@ -1,6 +1,14 @@
 package kubernetes
 
-import "github.com/steppe-project/steppe/api/convert"
+import (
+	"cmp"
+	"path/filepath"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/steppe-project/steppe/api/convert"
+)
 
 const (
 	mapped  = convert.Mapped
@@ -25,7 +33,7 @@ var probeHost = []rule{{"host=localhost host=127.0.0.1", refused, "a check asks 
 // unmappedFields are keyed by the name of the structure that lacks them.
 var unmappedFields = map[string][]rule{
 	"object": {{"status", dropped, recorded}, {"immutable=false", dropped, "a variable can always be changed"}},
-	"metadata": {{"uid resourceVersion generation creationTimestamp deletionTimestamp deletionGracePeriodSeconds selfLink managedFields ownerReferences finalizers",
+	"metadata": {{"uid resourceVersion generation creationTimestamp deletionTimestamp deletionGracePeriodSeconds selfLink managedFields ownerReferences finalizers clusterName",
 		dropped, recorded}},
 	"namespaceSpec": {{"finalizers", dropped, recorded}},
 	"workloadSpec": {
@@ -106,9 +114,9 @@ var unmappedFields = map[string][]rule{
 	"serviceSpec": {
 		{"clusterIPs healthCheckNodePort", dropped, recorded},
 		{"ipFamilies=IPv4 ipFamilyPolicy=SingleStack ipFamilyPolicy=PreferDualStack", refused, "services are IPv4 only: delete it"},
-		{"sessionAffinity=None sessionAffinityConfig", refused, "each connection may reach another instance: delete it if the application allows that"},
-		{"externalTrafficPolicy=Local", differs, "every node takes connections, and an instance on another node does not see the client's address"},
-		{"externalTrafficPolicy=Cluster allocateLoadBalancerNodePorts loadBalancerClass loadBalancerIP", dropped, "no load balancer is made"},
+		{"sessionAffinityConfig", dropped, "no client is tied to an instance"},
+		{"externalTrafficPolicy=Cluster", differs, "every node takes connections, and an instance on another node does not see the client's address"},
+		{"allocateLoadBalancerNodePorts loadBalancerClass loadBalancerIP", dropped, "no load balancer is made"},
 		{"loadBalancerSourceRanges", refused, "the port would be open to all: limit it in a firewall, and delete this"},
 		{"externalIPs", refused, "write type: LoadBalancer, which opens the port on every node"},
 		{"externalName", refused, "there are no aliases: give the application the external name itself"},
@@ -131,4 +139,42 @@ var unmappedKinds = []rule{
 	{"ResourceQuota", refused, "delete this object, and use steppe quota apply"},
 	{"LimitRange", refused, "delete this object, and write resources for each container"},
 	{"Kustomization Component", refused, "render it first: kubectl kustomize DIR | steppe apply -"},
+}
+
+// harmless notes an object of a refused kind that the application runs without.
+func (d *document) harmless() bool {
+	spec := child(d.node, "spec")
+	switch dir := cmp.Or(child(spec, "hostPath", "path").Value, child(spec, "local", "path").Value); {
+	case d.Kind == "PersistentVolume" && dir != "":
+		d.note(0, differs, "its claim gets a new directory; to use the files of %s, write client { host_volume \"CLAIM\" { path = %[1]q } } in the agent's file", dir)
+	case d.Kind == "NetworkPolicy" && admitsEveryPeer(spec):
+		d.note(0, differs, "it admits every peer, and ports that it does not list are open too")
+	case d.Kind == "Kustomization" && d.listsTheSources():
+		d.note(0, dropped, "it only lists the files that are read anyway")
+	default:
+		return false
+	}
+	return true
+}
+
+// admitsEveryPeer finds the policy that charts have by default: anybody may connect, and the pod may connect to anything.
+func admitsEveryPeer(spec *yaml.Node) bool {
+	has := func(n *yaml.Node, key string) bool { return len(child(n, key).Content) > 0 }
+	some := func(key string, is func(*yaml.Node) bool) bool {
+		return slices.ContainsFunc(child(spec, key).Content, is)
+	}
+	limitsEgress := has(spec, "egress") || some("policyTypes", func(n *yaml.Node) bool { return resolve(n).Value == "Egress" })
+	return has(spec, "ingress") && !some("ingress", func(n *yaml.Node) bool { return has(n, "from") }) &&
+		(!limitsEgress || some("egress", func(n *yaml.Node) bool { return !has(n, "to") && !has(n, "ports") }))
+}
+
+// listsTheSources tells whether a kustomization names exactly the other files, and changes nothing.
+func (d *document) listsTheSources() bool {
+	listed := []string{filepath.Clean(d.place.File)}
+	for _, n := range child(d.node, "resources").Content {
+		listed = append(listed, filepath.Join(filepath.Dir(d.place.File), n.Value))
+	}
+	slices.Sort(listed)
+	return slices.Equal(listed, slices.Sorted(slices.Values(d.all.files))) &&
+		!slices.ContainsFunc(pairs(d.node), func(p pair) bool { return !hasWord("apiVersion kind metadata resources", p.key.Value) })
 }

@@ -105,6 +105,8 @@ func (w *workload) uses(volume string) (n int) {
 	return n
 }
 
+const fileEndings = ".conf .cnf .cfg .ini .json .yaml .yml .toml .xml .properties .php .html .txt .sh .pem .crt .key"
+
 var notInVolumeName = regexp.MustCompile(`[^\w.-]`)
 
 // claim gives a mount its volume block. A volume is mounted whole, so each subPath gets its own.
@@ -116,6 +118,9 @@ func (w *workload) claim(g *convert.Block, m *mount, written map[string]bool) {
 		if w.checkName(line, "claimName", source); w.all.named[w.sibling("PersistentVolumeClaim", source)] == nil {
 			w.note(line, differs, "the claim %q is not in these files: a volume of that name is used, or made empty", source)
 		}
+	}
+	if hasWord(fileEndings, path.Ext(m.SubPath)) && path.Ext(m.SubPath) == path.Ext(m.MountPath) {
+		w.note(m.line("subPath"), refused, "subPath: %s would be a directory: put the file in a ConfigMap, or mount its directory", m.MountPath)
 	}
 	if m.SubPath != "" {
 		suffix = "_" + notInVolumeName.ReplaceAllString(m.SubPath, "_")
@@ -267,6 +272,9 @@ func (t *task) files(into map[string]file, kind string, from *fileSource, subPat
 	content := func(i fileItem) value { return t.downward(i.downward) }
 	if ref.Name = cmp.Or(from.SecretName, ref.Name); kind != "" {
 		s := t.store(kind, ref)
+		if s.items == nil {
+			s.items = t.variable(s)
+		}
 		content = func(i fileItem) value { return t.item(s, ref, i.Key) }
 		switch {
 		case s.items == nil && ref.Optional:
@@ -280,8 +288,8 @@ func (t *task) files(into map[string]file, kind string, from *fileSource, subPat
 		case subPath != "":
 			items = []fileItem{{Key: subPath, Path: subPath}}
 		default:
-			t.note(ref.line(""), refused, "%s %q is not in these files, so its keys are unknown: give its file too, or add items: [{key: KEY, path: KEY}] and run %s",
-				kind, s.name, t.putLine(s, "KEY"))
+			t.note(ref.line(""), refused, "%s %q is not in these files, so its keys are unknown: first run its file, or %s; then steppe job run %s",
+				kind, s.name, t.putLine(s, "KEY"), t.place.File)
 		}
 	}
 	for _, i := range items {

@@ -19,6 +19,8 @@ const (
 	defaultProgress     = 600
 )
 
+const lastApplied = "kubectl.kubernetes.io/last-applied-configuration"
+
 // workload is an object that runs pods.
 type workload struct {
 	*document
@@ -40,7 +42,7 @@ type workload struct {
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
 func (d *document) readWorkload() {
-	w := &workload{document: d, id: d.name}
+	w := &workload{document: d, id: cmp.Or(d.job, d.name)}
 	switch d.Kind {
 	case "Pod":
 		w.spec.Template.Metadata = d.Metadata
@@ -53,7 +55,7 @@ func (d *document) readWorkload() {
 		d.read(d.Spec, "spec", &w.spec)
 	}
 	w.meta, w.pod = w.spec.Template.Metadata, w.spec.Template.Spec
-	delete(w.meta.Annotations, "kubectl.kubernetes.io/last-applied-configuration")
+	delete(w.meta.Annotations, lastApplied)
 	w.count = valueOr(cmp.Or(w.spec.Replicas, w.spec.Completions, w.spec.Parallelism), 1)
 	policies := []string{"Always"}
 	if d.Kind == "Pod" {
@@ -63,9 +65,10 @@ func (d *document) readWorkload() {
 	}
 	w.restart = d.oneOf(w.pod.origin, "restartPolicy", w.pod.RestartPolicy, policies...)
 	w.check()
-	for d.all.jobs[d.sibling("", w.id)] { // workloads of two kinds may have one name
+	for d.job == "" && d.all.jobs[d.sibling("", w.id)] { // workloads of two kinds may have one name
 		w.id += "-" + strings.ToLower(d.Kind)
 	}
+	d.job = w.id
 	d.all.jobs[d.sibling("", w.id)], d.all.workloads = true, append(d.all.workloads, w)
 	d.note(0, mapped, "job %q", w.id)
 }
@@ -318,7 +321,7 @@ func (d *document) readBudget() {
 	}
 	found, names := d.selected(b.Selector)
 	if len(found) == 0 {
-		d.note(b.line("selector"), refused, selectsNothing)
+		d.selectsNothing(b.line("selector"))
 	} else if len(found) > 1 {
 		d.note(b.line("selector"), differs, "selector: the budget counts for each of the jobs %s by itself", names)
 	}

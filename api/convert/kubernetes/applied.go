@@ -1,0 +1,225 @@
+package kubernetes
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// Records is where a namespace keeps its applied objects, each as the variable KIND/NAME.
+	Records = "steppe/kubernetes/"
+	// RecordJob is the item that names a workload's job.
+	RecordJob = "job"
+
+	recordManifest = "manifest"
+	recordPorts    = "image_ports"
+)
+
+// Cluster is what earlier commands left.
+type Cluster interface {
+	// Records returns those of a namespace, oldest first.
+	Records(namespace string) ([]*model.Variable, error)
+	// Items returns those of a variable, or nil.
+	Items(namespace, path string) map[string]string
+	// Pruned tells whether the command removes a variable unless the sources have it.
+	Pruned(namespace, path string) bool
+}
+
+// Applied is what sources become beside the objects of a cluster.
+type Applied struct {
+	convert.Result
+	// Records are those of the sources. They are written in this order, after the jobs.
+	Records []*model.Variable
+	// Before has the former job file of each job that the sources change and do not hold.
+	Before map[*convert.Job][]byte
+}
+
+// Apply converts sources together with the objects that were applied before, so that applying
+// file by file gives the same jobs as applying all files at once.
+func Apply(sources []convert.Source, o convert.Options, cluster Cluster) (*Applied, error) {
+	before, c := newConverter(o, cluster), newConverter(o, cluster)
+	if err := c.load(sources); err != nil {
+		return nil, err
+	}
+	namespaces := map[string]bool{}
+	for _, d := range c.documents {
+		namespaces[d.namespace] = true
+	}
+	var records []*model.Variable
+	for _, namespace := range keys(namespaces) {
+		more, err := cluster.Records(namespace)
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, more...)
+	}
+	c.pruned = cluster.Pruned
+	before.recall(records)
+	c.recall(records)
+	if err := cmp.Or(before.run(), c.run()); err != nil {
+		return nil, err
+	}
+	return c.since(before)
+}
+
+// since leaves out the notes and jobs of earlier objects that are as they were.
+func (c *converter) since(before *converter) (*Applied, error) {
+	out, former := &Applied{Result: c.result, Before: map[*convert.Job][]byte{}}, map[[2]string][]byte{}
+	for _, j := range before.result.Jobs {
+		former[[2]string{j.Namespace, j.From.File}] = j.HCL
+	}
+	out.Notes = slices.DeleteFunc(out.Notes, func(n convert.Note) bool { return before.told[n] })
+	out.Jobs = slices.DeleteFunc(out.Jobs, func(j *convert.Job) bool {
+		old := former[[2]string{j.Namespace, j.From.File}]
+		if old != nil && !bytes.Equal(old, j.HCL) {
+			out.Before[j] = old
+		}
+		return bytes.Equal(old, j.HCL)
+	})
+	for _, d := range c.documents {
+		if !d.earlier && d.Kind != "Namespace" {
+			v, err := d.record()
+			if err != nil {
+				return nil, err
+			}
+			out.Records = append(out.Records, v)
+		}
+	}
+	return out, nil
+}
+
+// recall adds earlier objects. An object of the sources takes the place and the job of its record,
+// because the order decides which Service has a port of the nodes.
+func (c *converter) recall(records []*model.Variable) {
+	given := map[[2]string]*document{}
+	for _, d := range c.documents {
+		given[[2]string{d.namespace, d.recordPath()}] = d
+	}
+	for i, v := range records {
+		d := given[[2]string{v.Namespace, v.Path}]
+		if d == nil && c.pruned(v.Namespace, v.Path) {
+			continue
+		} else if d == nil {
+			d = c.readRecord(v)
+		}
+		d.age, d.job = len(records)-i, v.Items[RecordJob]
+		c.jobs[d.sibling("", d.job)] = true
+	}
+}
+
+func (c *converter) readRecord(v *model.Variable) *document {
+	d := &document{all: c, earlier: true, namespace: v.Namespace, place: convert.Place{File: v.Path, Line: 1}}
+	d.stray = fmt.Sprintf("; to forget the object: steppe var purge -namespace %s %s", v.Namespace, v.Path)
+	roots, _ := convert.Documents(convert.Source{Data: []byte(v.Items[recordManifest])})
+	if len(roots) != 1 || json.Unmarshal([]byte(cmp.Or(v.Items[recordPorts], "{}")), &d.exposed) != nil {
+		d.fail(0, "the variable is not the record of an applied object")
+		return d
+	}
+	d.name, d.Kind = nameOf(roots[0]), child(roots[0], "kind").Value
+	d.place.Object = d.Kind + " " + d.name
+	d.read(roots[0], "the object", &d.object)
+	d.register()
+	return d
+}
+
+func (d *document) recordPath() string {
+	path := Records + d.Kind + "/" + d.name
+	if len(path) > model.MaxVariablePath {
+		return fmt.Sprintf("%s~%08x", path[:model.MaxVariablePath-9], crc32.ChecksumIEEE([]byte(path)))
+	}
+	return path
+}
+
+// record keeps what later conversions need. Of a ConfigMap or Secret that is the keys.
+func (d *document) record() (*model.Variable, error) {
+	meta := map[string]any{"name": d.name}
+	object := map[string]any{"kind": d.Kind, "metadata": meta}
+	if s := d.all.stores[d.sibling(d.Kind, d.name)]; s != nil {
+		blanks := map[string]string{}
+		for key := range s.items {
+			if blanks[key] = ""; s.binary[key] {
+				blanks[key] = "/w==" // not UTF-8 either
+			}
+		}
+		object[map[string]string{"Secret": "data", "ConfigMap": "binaryData"}[d.Kind]] = blanks
+	} else {
+		delete(d.Metadata.Annotations, lastApplied)
+		meta["namespace"], meta["labels"], meta["annotations"] = d.Metadata.Namespace, d.Metadata.Labels, d.Metadata.Annotations
+		object["spec"] = plainData(child(d.node, "spec"))
+	}
+	text, err := json.Marshal(object)
+	items := map[string]string{recordManifest: printable(string(text))}
+	if d.job != "" {
+		items[RecordJob] = d.job
+	}
+	if len(d.exposed) > 0 && err == nil {
+		text, err = json.Marshal(d.exposed)
+		items[recordPorts] = string(text)
+	}
+	return &model.Variable{Namespace: d.namespace, Path: d.recordPath(), Items: items}, err
+}
+
+// printable escapes the characters that JSON takes as they are and YAML does not.
+func printable(text string) string {
+	var out strings.Builder
+	for _, r := range text {
+		if r >= 0x7f && r <= 0xffff {
+			fmt.Fprintf(&out, `\u%04x`, r)
+		} else {
+			out.WriteRune(r)
+		}
+	}
+	return out.String()
+}
+
+// plainData follows aliases. Scalars stay text, which is how decode reads them.
+func plainData(n *yaml.Node) any {
+	switch n = resolve(n); {
+	case n.Kind == yaml.MappingNode:
+		m := map[string]any{}
+		for _, p := range pairs(n) {
+			m[p.key.Value] = plainData(p.value)
+		}
+		return m
+	case n.Kind == yaml.SequenceNode:
+		list := []any{}
+		for _, item := range n.Content {
+			list = append(list, plainData(item))
+		}
+		return list
+	case n.Kind == yaml.ScalarNode && n.Tag != "!!null":
+		return n.Value
+	}
+	return nil
+}
+
+// imagePorts keeps the answer for the record, so that other files' commands pull no image of this one.
+func (d *document) imagePorts(image string) (ports []int, guessed bool) {
+	if ports, known := d.exposed[image]; known {
+		return ports, false
+	}
+	if d.exposed == nil {
+		d.exposed = map[string][]int{}
+	}
+	d.exposed[image], guessed = d.all.options.Ports(image)
+	return d.exposed[image], guessed
+}
+
+// selectsNothing reports a selector without pods. Only a cluster keeps the object for later ones.
+func (d *document) selectsNothing(line int) {
+	if d.all.cluster == nil {
+		d.note(line, refused, "selector: it matches no pod in these files: correct it, or name the workload's file beside %s", d.place.File)
+	} else {
+		d.note(line, differs, "selector: it matches no pod yet, and takes effect when a manifest with such pods is run")
+	}
+}

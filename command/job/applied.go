@@ -1,0 +1,140 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/model"
+)
+
+// cluster reads the Kubernetes objects of earlier commands, for one conversion.
+type cluster struct {
+	ctx    context.Context
+	client *api.Client
+	pruned map[string]string
+	jobs   map[string]*model.JobListStub
+	items  map[string]map[string]string
+	err    error // of reading items
+}
+
+// Records leaves out the workloads whose jobs are stopped or gone.
+func (c *cluster) Records(namespace string) (records []*model.Variable, err error) {
+	list, _, err := c.client.Variables().List(c.ctx, &api.Query{Namespace: namespace, Prefix: kubernetes.Records})
+	if len(list) == 0 {
+		return nil, unlessAbsent(err)
+	}
+	jobs, _, err := c.client.Jobs().List(c.ctx, &api.Query{Namespace: namespace})
+	for _, j := range jobs {
+		c.jobs[keyOf(namespace, j.ID)] = j
+	}
+	slices.SortFunc(list, func(a, b *model.Variable) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	for _, v := range list {
+		v.Items = c.Items(namespace, v.Path)
+		id := v.Items[kubernetes.RecordJob]
+		if j := c.jobs[keyOf(namespace, id)]; v.Items != nil && (id == "" || j != nil && !j.Stop) {
+			records = append(records, v)
+		}
+	}
+	return records, cmp.Or(err, c.err)
+}
+
+// unlessAbsent takes what a token may not see as missing.
+func unlessAbsent(err error) error {
+	if notFound(err) || model.CodeOf(err) == model.CodeDenied {
+		return nil
+	}
+	return err
+}
+
+// Items reads a variable once.
+func (c *cluster) Items(namespace, path string) map[string]string {
+	key := keyOf(namespace, path)
+	if _, read := c.items[key]; !read {
+		v, _, err := c.client.Variables().Get(c.ctx, path, &api.Query{Namespace: namespace})
+		if c.items[key], c.err = nil, cmp.Or(c.err, unlessAbsent(err)); err == nil {
+			c.items[key] = v.Items
+		}
+	}
+	return c.items[key]
+}
+
+// Pruned implements kubernetes.Cluster.
+func (c *cluster) Pruned(namespace, path string) bool { return c.pruned[keyOf(namespace, path)] != "" }
+
+// manifests converts sources beside the cluster's objects.
+func (s *set) manifests(ctx context.Context, sources []convert.Source, o convert.Options) (_ *convert.Result, err error) {
+	if s.unlisted != nil {
+		r, err := kubernetes.Convert(sources, o)
+		if err = cmp.Or(err, unlessAbsent(s.unlisted)); err == nil {
+			s.o.Say("Only these files count, because the manifests of earlier commands cannot be read: %v", s.unlisted)
+		}
+		return r, err
+	}
+	c := &cluster{ctx: ctx, client: s.o.Client, jobs: map[string]*model.JobListStub{}, items: map[string]map[string]string{}}
+	if s.options.prune {
+		if c.pruned, err = s.unwanted(ctx); err != nil {
+			return nil, err
+		}
+	}
+	r, err := kubernetes.Apply(sources, o, c)
+	if err != nil {
+		return nil, err
+	}
+	r.Jobs = slices.DeleteFunc(r.Jobs, func(j *convert.Job) bool {
+		s.reached[keyOf(j.Namespace, j.ID)] = r.Before[j] != nil
+		return r.Before[j] != nil && !c.mayUpdate(r, j)
+	})
+	s.records, s.recorded = r.Records, c.items
+	return &r.Result, c.err
+}
+
+// mayUpdate tells whether a job that the files do not hold is still what its record gave. Otherwise
+// the update would undo a revert or an edit. Batch work that has ended is not repeated.
+func (c *cluster) mayUpdate(r *kubernetes.Applied, j *convert.Job) bool {
+	q := &api.Query{Namespace: j.Namespace}
+	have, _, err := c.client.Jobs().Get(c.ctx, j.ID, q)
+	if c.err = cmp.Or(c.err, err); err != nil || batch(have) && have.Status == model.JobStatusDead {
+		return false
+	}
+	text, _, err := c.client.Jobs().Submission(c.ctx, j.ID, have.Version, q)
+	if c.err = cmp.Or(c.err, unlessAbsent(err)); err == nil && text != nil && (text.Source == string(r.Before[j]) || text.Source == string(j.HCL)) {
+		return true
+	}
+	r.Note(j.From, convert.Refused, "the job %q has changed since its manifest was run: first run that manifest again, with steppe job run FILE", j.ID)
+	return false
+}
+
+// record keeps an object for later commands.
+func (s *set) record(v *model.Variable) {
+	key := keyOf(v.Namespace, v.Path)
+	s.wanted[key] = "variable"
+	kind, name, shown := recordName(v.Path)
+	st := s.add(verbUnchanged, kind, v.Namespace, name, nil)
+	if st.listed, st.record, st.hidden = true, true, !shown; maps.Equal(s.recorded[key], v.Items) {
+		return
+	}
+	if st.verb = verbUpdate; s.recorded[key] == nil {
+		st.verb = verbCreate
+	}
+	st.do = func(ctx context.Context) error {
+		_, _, err := s.o.Client.Variables().Put(ctx, v, nil, &api.Query{Namespace: v.Namespace})
+		return err
+	}
+}
+
+// recordName names a variable's step. Workloads, ConfigMaps and Secrets are shown as their jobs and variables.
+func recordName(variable string) (kind, name string, shown bool) {
+	rest, is := strings.CutPrefix(variable, kubernetes.Records)
+	if !is {
+		return "variable", variable, true
+	}
+	kind = path.Dir(rest)
+	return kind, path.Base(rest), slices.Contains([]string{"Service", "PodDisruptionBudget", "PersistentVolumeClaim"}, kind)
+}
