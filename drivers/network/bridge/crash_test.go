@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -57,8 +58,13 @@ func TestBoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, name := range []string{s.Interface, outer(netip.MustParseAddr(s.Address)), defaultBridge} {
-		if link, err := netlink.LinkByName(name); err == nil && netlink.LinkDel(link) != nil {
-			t.Fatalf("link %s stays", name)
+		link, err := netlink.LinkByName(name)
+		if err != nil {
+			continue
+		}
+		// The kernel removes a namespace's links by itself, a little later.
+		if err := netlink.LinkDel(link); err != nil && !errors.Is(err, unix.ENODEV) {
+			t.Fatalf("link %s stays: %v", name, err)
 		}
 	}
 	run(t, "nft", "flush", "ruleset")
