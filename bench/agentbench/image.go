@@ -116,12 +116,7 @@ func push(ref string, files map[string][]byte, config v1.Config) error {
 
 // containers measures the container driver beside podman with the same images.
 func (m *measurer) containers(ctx context.Context) error {
-	if ok, err := m.agent.driver(ctx, container); err != nil || !ok {
-		fmt.Println("| containers | not offered here | | |")
-		return err
-	}
-	var err error
-	if m.images, err = serveImages(); err != nil {
+	if ok, err := m.prepareContainers(ctx); !ok {
 		return err
 	}
 	took, err := m.submissions(ctx, container)
@@ -223,4 +218,16 @@ func run1(ctx context.Context, program string, args ...string) error {
 func median(took []time.Duration) float64 {
 	slices.Sort(took)
 	return float64(took[len(took)/2]) / millisecondsPerFloat
+}
+
+// prepareContainers serves the images, and reports whether containers run here.
+func (m *measurer) prepareContainers(ctx context.Context) (ok bool, err error) {
+	if ok, err = m.agent.driver(ctx, container); err != nil || !ok {
+		fmt.Println("| containers | not offered here | | |")
+		return false, err
+	}
+	if m.images == nil {
+		m.images, err = serveImages()
+	}
+	return err == nil, err
 }

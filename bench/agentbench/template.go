@@ -56,7 +56,10 @@ func (m *measurer) templates(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	if ok, err := m.prepareContainers(ctx); !ok {
+		return err
+	}
+	return m.rotation(ctx, container)
 }
 
 // rotation fails unless the readers of a variable, and no others, restart once.

@@ -66,6 +66,7 @@ var parts = []part{
 		{name: "submit → running, p50, more with a template", unit: " ms", most: 15, find: cell(`a template adds`, "ms")},
 		{name: "var put → 100 raw_exec tasks restarted once", unit: " s", most: 2, find: cell(`raw_exec, var put`, "ms"), scale: 1e-3},
 		{name: "the same for exec tasks", unit: " s", most: 2, find: cell(`exec, var put`, "ms"), scale: 1e-3},
+		{name: "the same for containers", unit: " s", most: 2, find: cell(`docker, var put`, "ms"), scale: 1e-3},
 		{name: "1,000 watched variables, server included, share of a core", unit: " %", most: 1, find: metric("Watch/idle-1000", "%core")},
 	}},
 	{name: "access", commands: []string{
