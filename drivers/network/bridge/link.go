@@ -117,7 +117,8 @@ func (h *home) newLink(addr netip.Addr, b bridge) (netlink.Link, error) {
 		if oldErr == nil {
 			oldErr = h.LinkDel(old)
 		}
-		if err = oldErr; err == nil {
+		// The kernel may have removed it meanwhile, with its namespace.
+		if err = oldErr; err == nil || errors.Is(err, unix.ENODEV) || errors.As(err, &netlink.LinkNotFoundError{}) {
 			err = netlink.LinkAdd(veth)
 		}
 	}

@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 func main() {
@@ -95,7 +97,9 @@ func serve(address string) {
 	}
 	go func() {
 		<-stop
-		time.Sleep(time.Millisecond) // a starved process accepts its backlog first
+		for hasBacklog(listener.(*net.TCPListener)) { // closing would reset them
+			time.Sleep(time.Millisecond)
+		}
 		listener.Close()
 	}()
 	var open sync.WaitGroup
@@ -110,6 +114,19 @@ func serve(address string) {
 	server.SetKeepAlivesEnabled(false)
 	server.Serve(listener)
 	open.Wait()
+}
+
+// hasBacklog reports whether connections wait to be accepted, as they do at a starved process.
+func hasBacklog(l *net.TCPListener) (waiting bool) {
+	raw, err := l.SyscallConn()
+	if err != nil {
+		log.Fatal(err)
+	}
+	raw.Control(func(fd uintptr) {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+		waiting = n > 0 || err == unix.EINTR
+	})
+	return waiting
 }
 
 // ask looks the name up, and makes a new connection.
