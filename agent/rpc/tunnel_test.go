@@ -185,3 +185,17 @@ func TestAttachedNode(t *testing.T) {
 		t.Errorf("detached: %v", err)
 	}
 }
+
+func TestCallWaitsForTunnel(t *testing.T) {
+	server, client := startAgent(t, "srv", port.Plaintext()), startAgent(t, "cl", port.Plaintext())
+	ctx, done := testCtx(t), make(chan error, 1)
+	go func() {
+		_, err := echo.Call(ctx, nodeCaller{srv: server.Server, nodeID: "n1", until: time.Now().Add(time.Hour)}, &note{Text: "x"})
+		done <- err
+	}()
+	time.Sleep(tunnelLook)
+	openTunnel(t, client.pool.At(server.addr), NodeHello{NodeID: "n1"}, client.Server)
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}

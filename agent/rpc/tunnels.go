@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -241,11 +242,19 @@ func (l *lazyConn) Open(ctx context.Context, spec Spec) (Wire, error) {
 // Node returns the way to a client agent, whichever server holds its tunnel:
 // this one, or another, found by asking. A node connected nowhere is
 // CodeUnavailable.
-func (s *Server) Node(nodeID string) Caller { return nodeCaller{s, nodeID} }
+func (s *Server) Node(nodeID string) Caller { return nodeCaller{srv: s, nodeID: nodeID} }
+
+// ReadyNode is Node for one that has a session. Its tunnel may open a moment later, so calls wait for that.
+func (s *Server) ReadyNode(nodeID string) Caller {
+	return nodeCaller{srv: s, nodeID: nodeID, until: time.Now().Add(tunnelWait)}
+}
+
+const tunnelWait, tunnelLook = 2 * time.Second, 100 * time.Millisecond
 
 type nodeCaller struct {
 	srv    *Server
 	nodeID string
+	until  time.Time // of the wait for a tunnel
 }
 
 // Invoke implements Caller.
@@ -283,6 +292,13 @@ func atNode[T any](ctx context.Context, n nodeCaller, do func(context.Context, C
 			}
 			t.remember(n.nodeID, addr)
 			return out, err
+		}
+	}
+	if time.Now().Before(n.until) {
+		select {
+		case <-time.After(tunnelLook):
+			return atNode(ctx, n, do)
+		case <-ctx.Done():
 		}
 	}
 	return zero, &notSent{cause: model.Errorf(model.CodeUnavailable, "node %s is not connected to any server", n.nodeID)}

@@ -125,7 +125,11 @@ func routeOf[Req any](ctx context.Context, t *Routes, of func(*Req) (allocID, no
 	if nodeID == "" {
 		return nil, model.Errorf(model.CodeInvalid, "the request names no allocation and no node")
 	}
-	if t.cfg.Store.Snapshot().Node(nodeID) == nil {
+	node := t.cfg.Store.Snapshot().Node(nodeID)
+	if node != nil && node.Status == model.NodeStatusReady {
+		return t.cfg.Server.ReadyNode(nodeID), nil
+	}
+	if node == nil {
 		if _, here := t.cfg.Tunnels.Get(nodeID); !here {
 			return nil, model.Errorf(model.CodeNotFound, "Unknown node %q", nodeID)
 		}
