@@ -138,6 +138,7 @@ func (g *guarded) place(namespace, id string) *model.Allocation {
 }
 
 func (g *guarded) identity(a *model.Allocation) string {
+	g.signingKey()
 	name := a.Job.TaskGroups[0].Tasks[0].ExposedIdentities()[0].Name
 	return must(msg.IdentitySign.Call(g.t.Context(), g.servers(), &msg.IdentityRequest{NodeID: ownNode, SecretID: nodeSecret, AllocID: a.ID, Task: "t", Name: name})).Token
 }

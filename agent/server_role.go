@@ -140,11 +140,12 @@ func (a *Agent) adoptState(ctx context.Context, r io.Reader) (io.WriterTo, error
 	if err := fsm.NewAt(s, understood()).Restore(r); err != nil {
 		return nil, err
 	}
-	if err := a.srv.server.Secrets().AdoptSnapshot(ctx, s.Snapshot()); err != nil {
+	adopted, err := a.srv.server.Secrets().AdoptSnapshot(ctx, s.Snapshot())
+	if err != nil {
 		return nil, err
 	}
 	kept := state.KeepAccess(s, a.srv.store.Snapshot()) // an old snapshot must not open the cluster
-	kept = fsm.KeepVariableKey(s, a.srv.store.Snapshot()) || kept
+	kept = !adopted && fsm.KeepVariableKey(s, a.srv.store.Snapshot()) || kept
 	if a.cert.own.Load() != nil {
 		fsm.KeepTrust(s, a.srv.store.Snapshot())
 		kept = true

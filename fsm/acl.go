@@ -59,12 +59,15 @@ func (c *EnableACL) apply(x *tx) (result, error) {
 	return (&PutACL{Row: acl.Row{Token: c.Token}}).apply(x)
 }
 
-// PutACL writes a row of access control. With Update it fails with not_found when the row is
+// PutACL writes a row of access control, whose secret the leader has sealed.
+// With Update it fails with not_found when the row is
 // gone, so that a change cannot bring back a deleted token. Fails with invalid when a name or
 // secret is taken, or when the row refers to what does not exist. Value: *acl.Row.
 type PutACL struct {
 	Row    acl.Row
 	Update bool
+	// CAS, if set, is the ModifyIndex that the row must have. Another one fails with conflict.
+	CAS uint64
 }
 
 // Kind is KindPutACL.
@@ -77,6 +80,9 @@ func (c *PutACL) apply(x *tx) (result, error) {
 	}
 	*next.CreateIndex, *next.ModifyIndex = x.index, x.index
 	if now := x.ACLRow(next.Noun, *next.Key).Head(); now.Value != nil {
+		if c.CAS != 0 && c.CAS != *now.ModifyIndex {
+			return nil, model.Errorf(model.CodeConflict, "the ACL %s was changed meanwhile", next.Noun)
+		}
 		*next.CreateIndex = *now.CreateIndex
 	} else if c.Update {
 		return nil, ACLNotFound(next.Noun)
@@ -102,8 +108,7 @@ func (x *tx) checkACL(r acl.Row) error {
 			return model.Errorf(model.CodeInvalid, "role with name %s already exists", other.Name)
 		}
 	case r.Token != nil:
-		r.Token.Digest = acl.Digest(r.Token.SecretID)
-		if other := x.ACLTokenOf(r.Token.SecretID); other != nil && other.AccessorID != r.Token.AccessorID {
+		if other := x.ACLTokenByDigest(r.Token.Digest); other != nil && other.AccessorID != r.Token.AccessorID {
 			return model.Errorf(model.CodeInvalid, "another token has this secret")
 		}
 	case r.Method != nil && r.Method.Default:

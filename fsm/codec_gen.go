@@ -3602,9 +3602,9 @@ func (z *PromoteDeployment) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *PutACL) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
+	// map header, size 3
 	// string "Row"
-	o = append(o, 0x82, 0xa3, 0x52, 0x6f, 0x77)
+	o = append(o, 0x83, 0xa3, 0x52, 0x6f, 0x77)
 	o, err = z.Row.MarshalMsg(o)
 	if err != nil {
 		err = msgp.WrapError(err, "Row")
@@ -3613,6 +3613,9 @@ func (z *PutACL) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Update"
 	o = append(o, 0xa6, 0x55, 0x70, 0x64, 0x61, 0x74, 0x65)
 	o = msgp.AppendBool(o, z.Update)
+	// string "CAS"
+	o = append(o, 0xa3, 0x43, 0x41, 0x53)
+	o = msgp.AppendUint64(o, z.CAS)
 	return
 }
 
@@ -3646,6 +3649,12 @@ func (z *PutACL) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Update")
 				return
 			}
+		case "CAS":
+			z.CAS, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CAS")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -3660,7 +3669,7 @@ func (z *PutACL) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *PutACL) Msgsize() (s int) {
-	s = 1 + 4 + z.Row.Msgsize() + 7 + msgp.BoolSize
+	s = 1 + 4 + z.Row.Msgsize() + 7 + msgp.BoolSize + 4 + msgp.Uint64Size
 	return
 }
 

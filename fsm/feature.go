@@ -30,7 +30,7 @@ var levels = map[Kind]feature.Level{
 
 	KindPutVariable:    feature.Variables,
 	KindDeleteVariable: feature.Variables,
-	KindUseVariableKey: feature.Variables,
+	KindUseVariableKey: feature.Access, // it seals tokens too
 
 	KindPutVolume:    feature.Volumes,
 	KindDeleteVolume: feature.Volumes,

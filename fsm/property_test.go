@@ -248,7 +248,7 @@ func (d draw) deployment(ns, job string) fsm.Body {
 
 func (d draw) access() fsm.Body {
 	key, other := d.of("a", "b"), d.of("a", "b")
-	token := &acl.Token{AccessorID: key, SecretID: other}
+	token := &acl.Token{AccessorID: key, Digest: other}
 	row := []acl.Row{
 		{Token: token}, {Policy: &acl.Policy{Name: key}}, {Role: &acl.Role{ID: key, Name: other}},
 		{Method: &acl.AuthMethod{Name: key, Default: d.yes(), Config: &acl.AuthConfig{ClaimMappings: map[string]string{"a": "1", "b": "2"}}}},

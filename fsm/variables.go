@@ -105,7 +105,7 @@ func (c *UseVariableKey) apply(x *tx) (result, error) {
 // restored, so that the operator's copy of the key stays good. It tells whether it did.
 func KeepVariableKey(scratch *state.Store, ours *state.Snapshot) bool {
 	theirs, id := scratch.Snapshot(), ours.VariableKeyID()
-	if id == "" || theirs.Count(state.TableVariables) > 0 || theirs.FeatureLevel() < feature.Variables {
+	if id == "" || theirs.Count(state.TableVariables) > 0 || theirs.FeatureLevel() < feature.Access {
 		return false
 	}
 	x := scratch.Begin(theirs.Index())

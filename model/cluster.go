@@ -76,8 +76,8 @@ type ClusterMetadata struct {
 	CreateTime int64
 }
 
-// SigningKey signs workload identities. Private is kept in the replicated
-// state and never leaves the servers.
+// SigningKey signs workload identities. The state holds Private sealed
+// with a key that only servers have.
 type SigningKey struct {
 	KeyID       string
 	Algorithm   string // EdDSA

@@ -4,7 +4,7 @@
 //
 //	every server  query events route operator session    read, stream, carry on
 //	the leader    admit ─► log ─► broker ─► worker ─► planner ─► log ─► session
-//	              liveness nodeevals periodic gc keys autopilot
+//	              liveness nodeevals periodic gc secrets autopilot
 //
 // Contract and invariants:
 //
@@ -180,11 +180,11 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})
+	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Reach: s.reachPeer, Logger: deps.Logger})
 	s.access = access.New(cfg.ACL, access.Deps{
-		Store: deps.Store, Proposer: deps.Host, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
+		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
 		Federated: func() bool { return len(deps.Federated()) > 0 },
 	})
-	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Reach: s.reachPeer, Logger: deps.Logger})
 	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
 	s.catalog = catalog.NewFeed(deps.Store)
 	s.hub = session.New(session.Config{
@@ -234,7 +234,7 @@ func (s *Server) register() {
 	s.access.Register(srv)
 	s.secrets.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
-	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Now: d.Now}).Sign)
+	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Open: s.secrets.OpenSigningKey, Now: d.Now}).Sign)
 	s.hub.Register(srv)
 	s.catalog.Register(srv, s.otherServers, d.Now)
 	s.lease.Register(srv)

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/agent/server/planner"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/worker"
 	"github.com/steppe-project/steppe/model"
 )
@@ -45,10 +46,8 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 		return nil
 	})
 	g.Go(func() error { s.autopilot.Run(ctx); return nil })
-	if err := s.pipeline(ctx, g); err != nil {
-		cancel()
-		return errors.Join(err, g.Wait())
-	}
+	g.Go(func() error { s.secrets.Lead(ctx); return nil })
+	s.pipeline(ctx, g)
 	err := g.Wait()
 	if errors.Is(err, context.Canceled) {
 		return nil
@@ -60,11 +59,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 //
 //	broker ──evals──► workers ──plans──► planner ──► log
 //	                     └──── view ───────┘
-func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) error {
-	material, err := control.GenerateKey()
-	if err != nil {
-		return err
-	}
+func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) {
 	evals := make(chan *model.Evaluation, evalsAtHand)
 	queue := broker.NewQueue(evals)
 	s.metrics.queue.Store(queue)
@@ -86,7 +81,6 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) error {
 	g.Go(func() error { return plans.Run(ctx) })
 	g.Go(func() error { return workers.Run(ctx) })
 	g.Go(func() error {
-		return runner.Run(ctx, queue, s.lease, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals(), control.NewRebalancer(s.metrics.moved.Inc), control.NewLauncher(), control.NewCollector(s.cfg.GC), control.NewHistory(s.cfg.History), control.NewAddresses(s.cfg.ServiceRange), control.NewKeys(material), control.NewDefaults(s.cfg.Initial))
+		return runner.Run(ctx, queue, s.lease, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals(), control.NewRebalancer(s.metrics.moved.Inc), control.NewLauncher(), control.NewCollector(s.cfg.GC), control.NewHistory(s.cfg.History), control.NewAddresses(s.cfg.ServiceRange), control.NewClusterID(proposal.RandomID()), control.NewDefaults(s.cfg.Initial))
 	})
-	return nil
 }

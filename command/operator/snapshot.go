@@ -15,7 +15,7 @@ import (
 // SnapshotSave is "operator snapshot save".
 var SnapshotSave = &base.Command{
 	Name: "operator snapshot save", Synopsis: "Save the cluster's state to a file", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "The archive is verified after it was written, and a file that exists is replaced only then. It holds the whole state: keep it as safe as that. Variables in it are encrypted, and their key is not in it: see var key export.",
+	Long:    "The archive is verified after it was written, and a file that exists is replaced only then. It holds the whole state: keep it as safe as that. Variables, token secrets and signing keys in it are encrypted, and their key is not in it: see var key export.",
 	Example: "steppe operator snapshot save backup.snap",
 	New:     func() base.Runner { return &snapshotSave{} },
 }
@@ -115,8 +115,8 @@ type keyOptions struct {
 }
 
 func (k *keyOptions) Flags(fs *flag.FlagSet) {
-	fs.StringVar(&k.file, "key", "", "The `file` that var key export wrote on the snapshot's cluster; - is standard input. Variables of another cluster need it.")
-	fs.BoolVar(&k.without, "without-key", false, "Do without that key. The variables cannot be read until var key import gives it.")
+	fs.StringVar(&k.file, "key", "", "The `file` that var key export wrote on the snapshot's cluster; - is standard input. Variables and OIDC client secrets of another cluster need it.")
+	fs.BoolVar(&k.without, "without-key", false, "Do without that key. Tokens work; variables and OIDC logins fail until var key import gives it.")
 }
 
 func (k *keyOptions) upload(ctx context.Context, o *base.IO, path string, send func(context.Context, io.Reader, string) error) (err error) {

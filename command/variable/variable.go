@@ -237,7 +237,7 @@ func writePrivate(path, text string) error {
 
 var exportCommand = &base.Command{
 	Name: "var key export", Synopsis: "Save the key that encrypts the variables", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "Snapshots do not contain the key, and restoring one on other servers needs it. Keep it apart from the snapshots. FILE may be - for standard output. This needs a management token.",
+	Long:    "It also encrypts token secrets, OIDC client secrets and signing keys. Snapshots do not contain the key, and restoring one on other servers needs it. Keep it apart from the snapshots. FILE may be - for standard output. This needs a management token.",
 	Example: "steppe var key export variables.key",
 	New:     func() base.Runner { return plain(exportKey) },
 }

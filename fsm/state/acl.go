@@ -65,7 +65,11 @@ func (s *Snapshot) ACLToken(accessor string) *acl.Token { return aclTokenSchema.
 
 // ACLTokenOf returns the token with this secret, or nil.
 func (s *Snapshot) ACLTokenOf(secret string) *acl.Token {
-	digest := acl.Digest(secret)
+	return s.ACLTokenByDigest(acl.Digest(secret))
+}
+
+// ACLTokenByDigest returns the token whose secret has this digest, or nil.
+func (s *Snapshot) ACLTokenByDigest(digest string) *acl.Token {
 	return aclTokenSchema.tree(s, tokensByDigest).Get(func(t *acl.Token) int { return strings.Compare(t.Digest, digest) })
 }
 

@@ -75,7 +75,7 @@ type AuthConfig struct {
 	VerboseLogging    bool
 }
 
-// Redacted stands for a client secret in answers. A write of it keeps the stored secret.
+// Redacted stands for a client secret in answers. A write of it keeps the stored, sealed secret.
 const Redacted = "redacted"
 
 // What a binding rule can give.

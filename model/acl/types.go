@@ -43,7 +43,7 @@ const (
 	TokenManagement = "management"
 )
 
-// Token is a secret that stands for policies and roles.
+// Token is a secret that stands for policies and roles. The state holds SecretID sealed.
 type Token struct {
 	AccessorID string
 	SecretID   string `json:",omitempty"`

@@ -5,6 +5,7 @@
 //
 //   - Access control starts only when every server, and every node that is not down, enforces it.
 //   - The leader makes ids, secrets and times, and parses policies, before it proposes.
+//   - Secrets are sealed before they are proposed.
 //   - Nothing is replicated between regions.
 //
 // Example:
@@ -25,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/secrets"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -49,6 +51,7 @@ type Config struct {
 type Deps struct {
 	Store    *state.Store
 	Proposer admit.Proposer
+	Secrets  *secrets.Desk
 	Servers  func() []feature.Server
 	// Federated tells whether other regions are known.
 	Federated func() bool
@@ -119,8 +122,8 @@ func (d *Desk) propose(ctx context.Context, requestID string, body fsm.Body) (*m
 	}
 	resp := &msg.ACLRowResponse{WriteMeta: msg.WriteMeta{Index: out[0].Index}}
 	if row, ok := out[0].Value.(*acl.Row); ok {
-		if resp.Row = *row; row.Token == nil {
-			resp.Row = row.Public()
+		if resp.Row = row.Public(); row.Token != nil {
+			resp.Row, _ = d.deps.Secrets.OpenRow(ctx, *row) // a token whose key is lost can still be changed
 		}
 	}
 	return resp, nil

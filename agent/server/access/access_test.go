@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/secrets"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -29,10 +31,17 @@ type rig struct {
 	now time.Time
 }
 
+// alone is the Raft host of a single server.
+type alone struct{ *memlog.Log }
+
+func (alone) Servers() ([]consensus.Server, uint64) { return []consensus.Server{{Voter: true}}, 1 }
+func (alone) Leadership() consensus.Leadership      { return consensus.Leadership{Self: true} }
+
 func newRig(t *testing.T) *rig {
 	r := &rig{T: t, log: memlog.New(), now: time.Unix(1_800_000_000, 0)}
 	r.d = New(Config{Enabled: true, Dir: t.TempDir(), Parse: config.ParsePolicy}, Deps{
 		Store: r.log.Store, Proposer: r.log, Now: func() time.Time { return r.now }, Logger: slog.New(slog.DiscardHandler),
+		Secrets:   secrets.New(secrets.Config{Store: r.log.Store, Host: alone{r.log}, Logger: slog.New(slog.DiscardHandler)}),
 		Federated: func() bool { return false },
 		Servers: func() []feature.Server {
 			return []feature.Server{{Name: "elder", Understands: feature.Counts, Member: true}}

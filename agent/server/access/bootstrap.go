@@ -65,7 +65,7 @@ func (d *Desk) start(ctx context.Context) error {
 		if secret != "" {
 			cmd.Token = d.bootstrapToken(secret)
 		}
-		if _, err := d.propose(ctx, "", cmd); err != nil {
+		if _, err := d.enable(ctx, cmd); err != nil {
 			return err
 		}
 		d.deps.Logger.Info("access control is on", "bootstrapped", secret != "")
@@ -149,7 +149,7 @@ func (d *Desk) bootstrap(ctx context.Context, r *msg.ACLSecretRequest) (*msg.ACL
 	if err := cmp.Or(err, d.ready(snap), cmd.Check(snap)); err != nil { // strangers must not fill the log
 		return nil, err
 	}
-	out, err := d.propose(ctx, "", cmd)
+	out, err := d.enable(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -158,6 +158,14 @@ func (d *Desk) bootstrap(ctx context.Context, r *msg.ACLSecretRequest) (*msg.ACL
 	}
 	d.deps.Logger.Info("access control is bootstrapped", "accessor", cmd.Token.AccessorID)
 	return out, nil
+}
+
+func (d *Desk) enable(ctx context.Context, cmd *fsm.EnableACL) (*msg.ACLRowResponse, error) {
+	row, err := d.deps.Secrets.SealRow(ctx, acl.Row{Token: cmd.Token})
+	if err != nil {
+		return nil, err
+	}
+	return d.propose(ctx, "", &fsm.EnableACL{Token: row.Token, Reset: cmd.Reset})
 }
 
 func (d *Desk) bootstrapToken(secret string) *acl.Token {

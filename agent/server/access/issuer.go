@@ -103,7 +103,11 @@ func (d *Desk) issuerOf(ctx context.Context, m *acl.AuthMethod) (*issuer, error)
 	if is != nil {
 		return is, nil
 	}
-	is, err := newIssuer(m.Config)
+	opened, err := d.deps.Secrets.OpenRow(ctx, acl.Row{Method: m})
+	if err != nil {
+		return nil, model.Errorf(model.CodeInternal, "auth method %s needs its OIDCClientSecret again, or its key: %w", m.Name, err)
+	}
+	is, err = newIssuer(opened.Method.Config)
 	if err == nil && m.Config.OIDCDiscoveryURL != "" {
 		is.provider, err = oidc.NewProvider(oidc.ClientContext(ctx, is.client), m.Config.OIDCDiscoveryURL)
 	}

@@ -185,7 +185,11 @@ func (d *Desk) grant(ctx context.Context, u user) (*msg.ACLRowResponse, error) {
 	} else if len(t.Policies)+len(t.Roles) == 0 {
 		return nil, refused("no role or policy bindings matched; an operator adds one with steppe acl binding-rule create")
 	}
-	return d.propose(ctx, "", &fsm.PutACL{Row: acl.Row{Token: t}})
+	row, err := d.deps.Secrets.SealRow(ctx, acl.Row{Token: t})
+	if err != nil {
+		return nil, err
+	}
+	return d.propose(ctx, "", &fsm.PutACL{Row: row})
 }
 
 // bind adds to t what one rule gives.

@@ -25,6 +25,7 @@ const (
 func (d *Desk) put(ctx context.Context, snap *state.Snapshot, r *msg.ACLPutRequest) (*msg.ACLRowResponse, error) {
 	var cmd fsm.PutACL
 	var err error
+	sealed := false // the row keeps its stored secret
 	switch in := r.Row; {
 	case in.Policy != nil:
 		cmd.Row.Policy = new(*in.Policy)
@@ -36,15 +37,19 @@ func (d *Desk) put(ctx context.Context, snap *state.Snapshot, r *msg.ACLPutReque
 		err = admitRole(snap, cmd.Row.Role)
 	case in.Token != nil:
 		cmd.Row.Token, cmd.Update = new(*in.Token), snap.ACLToken(in.Token.AccessorID) != nil
-		err = d.admitToken(snap, cmd.Row.Token)
+		sealed, err = cmd.Update, d.admitToken(snap, cmd.Row.Token)
 	case in.Method != nil:
 		cmd.Row.Method = new(*in.Method)
+		sealed = in.Method.Config == nil || in.Method.Config.OIDCClientSecret == acl.Redacted
 		err = d.admitMethod(snap, cmd.Row.Method)
 	case in.Binding != nil:
 		cmd.Row.Binding, cmd.Update = new(*in.Binding), in.Binding.ID != ""
 		err = d.admitBinding(snap, cmd.Row.Binding)
 	default:
 		err = invalid("nothing to write")
+	}
+	if err == nil && !sealed {
+		cmd.Row, err = d.deps.Secrets.SealRow(ctx, cmd.Row)
 	}
 	if err != nil {
 		return nil, err

@@ -107,7 +107,8 @@ func keepFixed(t, now *acl.Token) error {
 		t.ExpirationTime != nil && (now.ExpirationTime == nil || !t.ExpirationTime.Equal(*now.ExpirationTime)):
 		return invalid("cannot update a token's expiration: create another token")
 	}
-	t.SecretID, t.CreateTime, t.ExpirationTime, t.ExpirationTTL = now.SecretID, now.CreateTime, now.ExpirationTime, now.ExpirationTTL
+	t.SecretID, t.Digest = now.SecretID, now.Digest
+	t.CreateTime, t.ExpirationTime, t.ExpirationTTL = now.CreateTime, now.ExpirationTime, now.ExpirationTTL
 	return nil
 }
 
@@ -136,6 +137,10 @@ func (d *Desk) exchange(ctx context.Context, snap *state.Snapshot, r *msg.ACLSec
 	token := snap.ACLRow(acl.Tokens, once.OneTime.AccessorID)
 	if token.Token == nil || token.ExpiredAt(d.deps.Now()) {
 		return nil, denied("Permission denied: the token behind the one-time token is deleted or expired")
+	}
+	token, err := d.deps.Secrets.OpenRow(ctx, token)
+	if err != nil {
+		return nil, err
 	}
 	out, err := d.propose(ctx, "", &fsm.DeleteACL{Noun: acl.OneTimeTokens, Keys: []string{once.OneTime.Digest}})
 	if err != nil {

@@ -73,7 +73,6 @@ func (d *Desk) Register(srv *rpc.Server) {
 	handle(d, srv, msg.DeploymentPromote, d.deploymentPromote)
 	handle(d, srv, msg.AllocHealth, d.allocHealth)
 	handle(d, srv, msg.EvalDelete, d.evalDelete)
-	handle(d, srv, msg.SigningKeyRotate, d.signingKeyRotate)
 	handle(d, srv, msg.SigningKeyDelete, d.signingKeyDelete)
 	handle(d, srv, msg.ServiceDelete, d.serviceDelete)
 	handle(d, srv, msg.ServiceRenumber, d.serviceRenumber)

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
@@ -26,16 +25,6 @@ func (d *Desk) evalDelete(ctx context.Context, r *msg.EvalDeleteRequest) (*msg.W
 		}
 	}
 	out, err := d.propose(ctx, r.RequestID, &fsm.DeleteEvals{IDs: r.IDs})
-	return &msg.WriteMeta{Index: out.Index}, err
-}
-
-// signingKeyRotate makes a new key the active one. The older keys stay until they are deleted.
-func (d *Desk) signingKeyRotate(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
-	material, err := control.GenerateKey()
-	if err != nil {
-		return nil, err
-	}
-	out, err := d.propose(ctx, r.RequestID, &fsm.SigningKey{Key: material.Key(d.cfg.Now())})
 	return &msg.WriteMeta{Index: out.Index}, err
 }
 

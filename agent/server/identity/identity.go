@@ -8,7 +8,7 @@
 //
 // Example:
 //
-//	signer := &identity.Signer{Store: store, Region: "global", Now: time.Now}
+//	signer := &identity.Signer{Store: store, Region: "global", Now: time.Now, Open: open}
 //	rpc.Handle(srv, msg.IdentitySign, signer.Sign)
 //	who, err := identity.Verify(store.Snapshot(), token, time.Now())
 package identity
@@ -44,10 +44,12 @@ type Signer struct {
 	Store          *state.Store
 	Region, Issuer string
 	Now            func() time.Time
+	// Open unseals the private half of a key.
+	Open func(context.Context, *model.SigningKey) (ed25519.PrivateKey, error)
 }
 
 // Sign answers msg.IdentitySign.
-func (s *Signer) Sign(_ context.Context, r *msg.IdentityRequest) (*msg.IdentityResponse, error) {
+func (s *Signer) Sign(ctx context.Context, r *msg.IdentityRequest) (*msg.IdentityResponse, error) {
 	snap := s.Store.Snapshot()
 	node, a := snap.Node(r.NodeID), snap.Alloc(r.AllocID)
 	if node == nil || !node.HasSecret(r.SecretID) || a == nil || a.NodeID != node.ID || a.ClientTerminal() {
@@ -68,7 +70,7 @@ func (s *Signer) Sign(_ context.Context, r *msg.IdentityRequest) (*msg.IdentityR
 	if w.TTL > 0 {
 		c.Expiry = jwt.NewNumericDate(now.Add(w.TTL + time.Second - 1)) // whole seconds, rounded up
 	}
-	token, err := sign(snap, c)
+	token, err := s.sign(ctx, ActiveKey(snap), c)
 	return &msg.IdentityResponse{Token: token, TTL: w.TTL}, err
 }
 
@@ -96,19 +98,34 @@ func exposed(a *model.Allocation, task, name string) *model.WorkloadIdentity {
 	return nil
 }
 
-func sign(snap *state.Snapshot, c claims) (string, error) {
+// InClear tells whether a key's private half is unsealed, as version 0.1.0 stored it.
+// Backups have such a key, so it neither signs nor verifies.
+func InClear(k *model.SigningKey) bool { return len(k.Private) == ed25519.PrivateKeySize }
+
+// ActiveKey returns the key that signs, or nil.
+func ActiveKey(snap *state.Snapshot) *model.SigningKey {
 	for k := range snap.SigningKeys() {
-		if k.State != "active" {
-			continue
+		if k.State == "active" && !InClear(k) {
+			return k
 		}
-		key := jose.SigningKey{Algorithm: jose.EdDSA, Key: jose.JSONWebKey{Key: ed25519.PrivateKey(k.Private), KeyID: k.KeyID}}
-		signer, err := jose.NewSigner(key, new(jose.SignerOptions).WithType("JWT"))
-		if err != nil {
-			return "", err
-		}
-		return jwt.Signed(signer).Claims(c).Serialize()
 	}
-	return "", model.Errorf(model.CodeUnavailable, "the cluster has no signing key yet")
+	return nil
+}
+
+func (s *Signer) sign(ctx context.Context, k *model.SigningKey, c claims) (string, error) {
+	if k == nil {
+		return "", model.Errorf(model.CodeUnavailable, "the cluster has no signing key yet")
+	}
+	private, err := s.Open(ctx, k)
+	if err != nil {
+		return "", err
+	}
+	key := jose.SigningKey{Algorithm: jose.EdDSA, Key: jose.JSONWebKey{Key: private, KeyID: k.KeyID}}
+	signer, err := jose.NewSigner(key, new(jose.SignerOptions).WithType("JWT"))
+	if err != nil {
+		return "", err
+	}
+	return jwt.Signed(signer).Claims(c).Serialize()
 }
 
 // IsToken tells a task's token from the secret of an ACL token, by its form.
@@ -124,7 +141,7 @@ func Verify(snap *state.Snapshot, token string, now time.Time) (*acl.Principal, 
 		return refuse("is malformed")
 	}
 	var c claims
-	if key := snap.SigningKey(parsed.Headers[0].KeyID); key == nil || parsed.Claims(ed25519.PublicKey(key.Public), &c) != nil {
+	if key := snap.SigningKey(parsed.Headers[0].KeyID); key == nil || InClear(key) || parsed.Claims(ed25519.PublicKey(key.Public), &c) != nil {
 		return refuse("was not signed by a key of this region")
 	}
 	a := snap.Alloc(c.AllocID)

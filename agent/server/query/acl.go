@@ -36,11 +36,25 @@ func (q *Queries) aclRead(ctx context.Context, r *msg.ACLQuery) (*msg.ACLRowsRes
 			res.resp, res.index = &msg.ACLRowsResponse{}, snap.TableIndex(name)
 			if r.Key != "" || r.RoleName != "" || r.Self && r.Noun == acl.Tokens {
 				res.resp.Rows, err = v.one(r)
+				q.reveal(ctx, res.resp.Rows, r.AuthToken)
 			} else {
 				res.resp.Rows, res.next, err = v.list(r)
 			}
 			return res, err
 		})
+}
+
+// reveal gives tokens their secrets. If the key is lost, only the caller's own is known.
+func (q *Queries) reveal(ctx context.Context, rows []acl.Row, own string) {
+	for i, row := range rows {
+		switch {
+		case row.Token == nil:
+		case row.Token.Digest == acl.Digest(own):
+			row.Token.SecretID = own // current made a copy
+		default:
+			rows[i], _ = q.cfg.Secrets.OpenRow(ctx, row) // the leader logs a lost key
+		}
+	}
 }
 
 var anonymousToken = &acl.Token{AccessorID: acl.Anonymous, Name: "Anonymous Token", Type: acl.TokenClient, Policies: []string{acl.Anonymous}}

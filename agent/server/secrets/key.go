@@ -17,6 +17,7 @@ import (
 const (
 	keyPrefix = "steppe-variables-"
 	keyBytes  = 32
+	idBytes   = 16
 )
 
 // key is an AES-256 key. Its id is a digest of it, so a wrong or damaged key is noticed.
@@ -43,7 +44,7 @@ func parseKey(text string) (*key, error) {
 	}
 	aead, err := cipher.NewGCMWithRandomNonce(block)
 	sum := sha256.Sum256(raw)
-	return &key{id: hex.EncodeToString(sum[:16]), text: keyPrefix + digits, aead: aead}, err
+	return &key{id: hex.EncodeToString(sum[:idBytes]), text: keyPrefix + digits, aead: aead}, err
 }
 
 func boundTo(v *model.Variable) []byte { return []byte(v.Namespace + "\x00" + v.Path) }

@@ -1,9 +1,11 @@
-// Package secrets seals and opens variables, keeps their key, and serves the nodes' watches,
-// restart turns and registry logins.
+// Package secrets seals and opens variables, signing keys and the secrets of access control.
+// It keeps their key, and serves the nodes' watches, restart turns and registry logins.
 //
 // Contract and invariants:
 //
 //   - Items are sealed before they are proposed, bound to their namespace and path.
+//   - Other secrets are sealed in their own field, bound to their row. A lost key locks nobody
+//     out: tokens are found by their digest, and the leader makes a new signing key.
 //   - The key is random and lies in a file on each server. The state has only its id.
 //   - No write is proposed before a majority of the voters have the key on disk.
 //   - A server that lacks the key fetches it, and says so until it has it.
@@ -60,6 +62,9 @@ type Desk struct {
 	keys   keyFiles
 	turns  turns
 
+	imported chan struct{} // wakes Lead
+	signing  sync.Mutex    // held while the active signing key changes
+
 	mu     sync.Mutex // held while a key is chosen and spread
 	safeID string     // the key that a majority had in the Raft configuration safeAt
 	safeAt []consensus.Server
@@ -68,7 +73,7 @@ type Desk struct {
 
 // New makes a Desk.
 func New(cfg Config) *Desk {
-	return &Desk{cfg: cfg, keys: keyFiles{dir: cfg.Dir}, turns: turns{groups: map[group][]*turn{}}}
+	return &Desk{cfg: cfg, imported: make(chan struct{}, 1), keys: keyFiles{dir: cfg.Dir}, turns: turns{groups: map[group][]*turn{}}}
 }
 
 // Register adds the handlers to srv. Package query answers reads.
@@ -80,6 +85,7 @@ func (d *Desk) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.VariableKeyImport, d.importKey)
 	rpc.Handle(srv, msg.VariableKeyGive, d.takeKey)
 	rpc.Handle(srv, msg.VariableKeyAsk, d.sendKey)
+	rpc.Handle(srv, msg.SigningKeyRotate, d.rotateSigningKey)
 	rpc.Handle(srv, msg.WatchIndex, d.watchIndex)
 	rpc.Handle(srv, msg.RegistryLoginGet, d.taskLogin)
 	rpc.HandleStream(srv, msg.NodeWatch, d.watch)
@@ -137,7 +143,7 @@ func (d *Desk) put(ctx context.Context, r *msg.VariableRequest) (*msg.VariableRe
 	if err := v.Validate(); err != nil {
 		return nil, err
 	}
-	k, err := d.activeKey(ctx)
+	k, err := d.sealingKey(ctx, false)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 )
 
 const (
@@ -99,8 +100,9 @@ func (d *Desk) spread(ctx context.Context, k *key) error {
 	return nil
 }
 
-// activeKey is the key to seal with. The leader makes one if no variable needs an earlier one.
-func (d *Desk) activeKey(ctx context.Context) (*key, error) {
+// sealingKey is the key to seal with. The leader makes one if no variable needs an earlier one.
+// While the key of existing variables is missing, orSpare accepts one that the state does not name.
+func (d *Desk) sealingKey(ctx context.Context, orSpare bool) (*key, error) {
 	if _, err := d.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
@@ -112,7 +114,8 @@ func (d *Desk) activeKey(ctx context.Context) (*key, error) {
 	snap := d.cfg.Store.Snapshot()
 	id := snap.VariableKeyID()
 	k, err := d.fetch(ctx, id), error(nil)
-	if k == nil && snap.Count(state.TableVariables) > 0 {
+	missing := k == nil && snap.Count(state.TableVariables) > 0
+	if missing && !orSpare {
 		return nil, errNoKey(id)
 	}
 	if k == nil && d.unused == nil {
@@ -129,9 +132,12 @@ func (d *Desk) activeKey(ctx context.Context) (*key, error) {
 		}
 		d.safeID, d.safeAt = k.id, at
 	}
-	if k.id != id {
+	if k.id != id && !missing {
 		if _, err := d.propose(ctx, "", &fsm.UseVariableKey{ID: k.id, Replaces: id}); err != nil {
 			return nil, err
+		}
+		if id != "" {
+			d.cfg.Logger.Warn("no server gave the key of the variables, so it is replaced, and an exported copy is outdated", "key_id", id)
 		}
 		d.cfg.Logger.Info("made the key of the variables; snapshots lack it, so keep a copy: steppe var key export FILE", "key_id", k.id)
 	}
@@ -139,7 +145,7 @@ func (d *Desk) activeKey(ctx context.Context) (*key, error) {
 }
 
 func (d *Desk) exportKey(ctx context.Context, _ *msg.VariableKeyRequest) (*msg.VariableKeyResponse, error) {
-	k, err := d.activeKey(ctx)
+	k, err := d.sealingKey(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -151,10 +157,16 @@ func (d *Desk) importKey(ctx context.Context, r *msg.VariableKeyRequest) (*msg.V
 	if err != nil {
 		return nil, err
 	}
-	if id := d.cfg.Store.Snapshot().VariableKeyID(); id != k.id {
+	snap := d.cfg.Store.Snapshot()
+	if id := snap.VariableKeyID(); id != k.id && !seals(snap, k.id, acl.Tokens, acl.AuthMethods) {
 		return nil, model.Errorf(model.CodeInvalid, "this is key %q, and the cluster's is %q; a snapshot's key goes to steppe operator snapshot restore -key", k.id, id)
 	}
-	return &msg.VariableKeyResponse{ID: k.id}, d.spread(ctx, k)
+	err = d.spread(ctx, k)
+	select {
+	case d.imported <- struct{}{}:
+	default:
+	}
+	return &msg.VariableKeyResponse{ID: k.id}, err
 }
 
 type givenKey struct{}
@@ -164,38 +176,40 @@ func WithKey(ctx context.Context, text string) context.Context {
 	return context.WithValue(ctx, givenKey{}, text)
 }
 
-// CheckSnapshot refuses a state whose variables the cluster could not read. It stores nothing.
+// CheckSnapshot refuses a state whose variables or client secrets the cluster could not read. It stores nothing.
 func (d *Desk) CheckSnapshot(ctx context.Context, snap *state.Snapshot) error {
 	_, err := d.keyOf(ctx, snap)
 	return err
 }
 
 // AdoptSnapshot gives the servers the key of a state that is about to be restored.
-func (d *Desk) AdoptSnapshot(ctx context.Context, snap *state.Snapshot) error {
+func (d *Desk) AdoptSnapshot(ctx context.Context, snap *state.Snapshot) (adopted bool, err error) {
 	k, err := d.keyOf(ctx, snap)
 	if k == nil {
-		return err
+		return false, err
 	}
-	return d.spread(ctx, k)
+	return true, d.spread(ctx, k)
 }
 
 // keyOf is the key of a snapshot; nil if it needs none, or the operator does without.
+// Tokens and identities work without it.
 func (d *Desk) keyOf(ctx context.Context, snap *state.Snapshot) (*key, error) {
 	text, _ := ctx.Value(givenKey{}).(string)
 	id := snap.VariableKeyID()
-	if snap.Count(state.TableVariables) == 0 || text == "none" {
+	needed := snap.Count(state.TableVariables) > 0 || seals(snap, id, acl.AuthMethods)
+	if id == "" || text == "none" || text == "" && !needed {
 		return nil, nil
 	}
 	if text == "" {
 		if k := d.fetch(ctx, id); k != nil {
 			return k, nil
 		}
-		return nil, model.Errorf(model.CodeInvalid, "its variables need key %s, which this cluster lacks. Nothing was changed. "+
+		return nil, model.Errorf(model.CodeInvalid, "its variables or OIDC client secrets need key %s, which this cluster lacks. Nothing was changed. "+
 			"Add -key FILE with what steppe var key export wrote on the snapshot's cluster, or -without-key to leave them unreadable", id)
 	}
 	k, err := parseKey(text)
 	if err == nil && k.id != id {
-		return nil, model.Errorf(model.CodeInvalid, "its variables need key %s, and the key given is %s. Nothing was changed", id, k.id)
+		return nil, model.Errorf(model.CodeInvalid, "its secrets need key %s, and the key given is %s. Nothing was changed", id, k.id)
 	}
 	return k, err
 }

@@ -1,0 +1,104 @@
+package secrets
+
+import (
+	"context"
+	"encoding/base64"
+	"iter"
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// sealText returns "KEYID:CIPHERTEXT". The text opens only for the same owner.
+func (k *key) sealText(owner, plain string) string {
+	return k.id + ":" + base64.RawStdEncoding.EncodeToString(k.aead.Seal(nil, nil, []byte(plain), []byte(owner)))
+}
+
+// sealedWith is the id of a sealed text's key; "" for other texts.
+func sealedWith(text string) string {
+	if id, _, ok := strings.Cut(text, ":"); ok && len(id) == 2*idBytes {
+		return id
+	}
+	return ""
+}
+
+func (d *Desk) openText(ctx context.Context, owner, text string) (string, error) {
+	id := sealedWith(text)
+	k := d.fetch(ctx, id)
+	if k == nil {
+		return "", errNoKey(id)
+	}
+	data, err := base64.RawStdEncoding.DecodeString(text[len(id)+1:])
+	if err == nil {
+		data, err = k.aead.Open(nil, nil, data, []byte(owner))
+	}
+	if err != nil {
+		return "", model.Errorf(model.CodeInternal, "the secret of %s is damaged and cannot be decrypted", owner)
+	}
+	return string(data), nil
+}
+
+// secretOf copies a row and points to the copy's secret; nil if it has none.
+func secretOf(r acl.Row) (row acl.Row, owner string, secret *string) {
+	switch {
+	case r.Token != nil && r.Token.SecretID != "":
+		r.Token = new(*r.Token)
+		return r, "token " + r.Token.AccessorID, &r.Token.SecretID
+	case r.Method != nil && r.Method.Config != nil && r.Method.Config.OIDCClientSecret != "":
+		r.Method = new(*r.Method)
+		r.Method.Config = new(*r.Method.Config)
+		return r, "auth method " + r.Method.Name, &r.Method.Config.OIDCClientSecret
+	}
+	return r, "", nil
+}
+
+// SealRow returns a row as the log and the state hold it. Only the leader can seal.
+func (d *Desk) SealRow(ctx context.Context, r acl.Row) (acl.Row, error) {
+	r, owner, secret := secretOf(r)
+	if secret == nil {
+		return r, nil
+	}
+	k, err := d.sealingKey(ctx, true)
+	if err != nil {
+		return acl.Row{}, err
+	}
+	if r.Token != nil {
+		r.Token.Digest = acl.Digest(*secret)
+	}
+	*secret = k.sealText(owner, *secret)
+	return r, nil
+}
+
+// OpenRow undoes SealRow. With an error it returns the row without its secret.
+func (d *Desk) OpenRow(ctx context.Context, r acl.Row) (_ acl.Row, err error) {
+	r, owner, secret := secretOf(r)
+	if secret != nil {
+		*secret, err = d.openText(ctx, owner, *secret)
+	}
+	return r, err
+}
+
+// sealedRows yields the rows that have a secret, each after the id of its key.
+func sealedRows(snap *state.Snapshot, nouns ...acl.Noun) iter.Seq2[string, acl.Row] {
+	return func(yield func(string, acl.Row) bool) {
+		for _, noun := range nouns {
+			for row := range snap.ACLRows(noun, state.Range{}) {
+				if _, _, secret := secretOf(row); secret != nil && !yield(sealedWith(*secret), row) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// seals tells whether a row of these nouns is sealed with a key.
+func seals(snap *state.Snapshot, keyID string, nouns ...acl.Noun) bool {
+	for id := range sealedRows(snap, nouns...) {
+		if id == keyID {
+			return true
+		}
+	}
+	return false
+}
