@@ -247,7 +247,7 @@ func (a *Agent) httpPart() *part {
 			TLS: a.httpTLSConf, OwnTLS: a.ownTLS, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer,
 		}
 		if a.cl != nil {
-			conf.Local = a.cl
+			conf.Local, conf.TaskConns = a.cl, a.cl.conns
 		}
 		return httpapi.New(conf).Run(ctx, a.httpLn)
 	}}

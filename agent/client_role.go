@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -25,6 +26,7 @@ type clientRole struct {
 	handlers *rpc.Server
 	allocDir string
 	id       string
+	conns    chan net.Conn // from the tasks' sockets to the HTTP API
 }
 
 // NodeID implements httpapi.Local.
@@ -116,7 +118,8 @@ func (a *Agent) newClient() error {
 	}
 	rpc.Handle(conf.Handlers, msg.AgentKeyring, a.keyring)
 	rpc.Handle(conf.Handlers, msg.AgentTrust, a.moveTrust)
-	role := &clientRole{handlers: conf.Handlers, allocDir: conf.AllocDir, id: a.id}
+	role := &clientRole{handlers: conf.Handlers, allocDir: conf.AllocDir, id: a.id, conns: make(chan net.Conn)}
+	conf.TaskConns = role.conns
 	if role.client, err = client.New(context.Background(), conf); err != nil {
 		return err
 	}

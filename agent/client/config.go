@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"path/filepath"
 	"time"
 
@@ -46,6 +47,8 @@ type Config struct {
 	Handlers *rpc.Server
 	// Guarded is called, if set, whenever a server says that access control is on.
 	Guarded func()
+	// TaskConns takes the connections of tasks to the HTTP API; it may be nil.
+	TaskConns chan<- net.Conn
 
 	// Options are the client's free options (driver.raw_exec.enable, ...), Plugins
 	// the plugin blocks by name, ChrootEnv what the exec driver's root holds.

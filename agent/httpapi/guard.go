@@ -63,6 +63,9 @@ func (q *request) guarded(h Handler) (out any, err error) {
 	if err := q.limit(g.Throttle(ctx, rpc.CredentialOf(ctx))); err != nil {
 		return nil, err
 	}
+	if err := q.checkTask(ctx); err != nil {
+		return nil, err
+	}
 	needs, ok := q.route.NeedsOf(q.r.Method)
 	if !ok || q.foreign() && !q.route.Here { // the other region checks its own tokens
 		return h(q)

@@ -23,6 +23,7 @@ import (
 
 	"github.com/klauspost/compress/gzhttp"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/api"
@@ -74,6 +75,8 @@ type Config struct {
 	// MaxConnsPerIP bounds the open connections of one address; when it is
 	// reached the longest idle one is closed, or the new one refused. 0 = no bound.
 	MaxConnsPerIP int
+	// TaskConns are the connections to the tasks' sockets; it may be nil. They need a Guard.
+	TaskConns <-chan net.Conn
 }
 
 // Server is the HTTP side of an agent.
@@ -138,21 +141,34 @@ func (s *Server) headers(next http.Handler) http.Handler {
 // Run serves l until ctx ends. What is being written then gets ShutdownGrace: whoever is told
 // that it failed would write it again. Readers, who may wait for minutes, are ended.
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
+	defer s.sockets.Wait()
+	g, ctx := errgroup.WithContext(ctx)
+	if s.cfg.TaskConns != nil {
+		g.Go(func() error {
+			return s.listen(ctx, taskListener{s.cfg.TaskConns, make(chan struct{})}, http.HandlerFunc(s.serveTask), nil)
+		})
+	}
+	handler := s.handler
+	if own := s.cfg.OwnTLS; own != nil && s.cfg.TLS == nil {
+		l, handler = mixedListener{l, own}, own.guard(handler)
+	}
+	g.Go(func() error { return s.listen(ctx, l, handler, s.cfg.TLS) })
+	return g.Wait()
+}
+
+func (s *Server) listen(ctx context.Context, l net.Listener, handler http.Handler, conf *tls.Config) error {
 	base, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	table := newConnTable(s.cfg.MaxConnsPerIP, s.cfg.Logger)
 	srv := &http.Server{
-		Handler: table.Refuse(readUntil(ctx, s.handler)), ConnContext: table.Context, ReadHeaderTimeout: ReadHeaderTimeout, IdleTimeout: IdleTimeout,
-		MaxHeaderBytes: MaxHeaderBytes, ConnState: table.Observe, TLSConfig: s.cfg.TLS,
+		Handler: table.Refuse(readUntil(ctx, handler)), ConnContext: table.Context, ReadHeaderTimeout: ReadHeaderTimeout, IdleTimeout: IdleTimeout,
+		MaxHeaderBytes: MaxHeaderBytes, ConnState: table.Observe, TLSConfig: conf,
 		BaseContext: func(net.Listener) context.Context { return base },
 		ErrorLog:    slog.NewLogLogger(s.cfg.Logger.Handler(), slog.LevelDebug),
 	}
-	if own := s.cfg.OwnTLS; own != nil && s.cfg.TLS == nil {
-		l, srv.Handler = mixedListener{l, own}, own.guard(srv.Handler)
-	}
 	done := make(chan error, 1)
 	go func() {
-		if s.cfg.TLS != nil {
+		if conf != nil {
 			done <- srv.ServeTLS(l, "", "")
 			return
 		}
@@ -169,7 +185,6 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 			_ = srv.Close() // readers of streams that do not go are cut
 		}
 	}
-	s.sockets.Wait()
 	if err := <-done; !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/artifact"
@@ -72,6 +73,8 @@ type Deps struct {
 	Withdrawn func(ctx context.Context, allocID string, registrationIDs []string)
 	// Sign has the servers sign an identity of a task.
 	Sign func(context.Context, *msg.IdentityRequest) (*msg.IdentityResponse, error)
+	// TaskConns takes the connections to secrets/api.sock; nil: tasks get no socket.
+	TaskConns chan<- net.Conn
 	// Watcher follows variables and services, and gets turns to restart.
 	Watcher *watch.Watcher
 	// RegistryLogin asks the servers for the login for a task's image; nil: there are none.

@@ -42,6 +42,7 @@ type Runner struct {
 	// after close when what the allocation has to wait for has ended.
 	after []<-chan struct{}
 	// built is whether what all tasks share has been prepared.
+	sockets apiSockets
 	buildMu sync.Mutex
 	built   bool
 	holding holding
@@ -241,6 +242,7 @@ func (r *Runner) run(ctx context.Context) {
 	cut := time.AfterFunc(startGrace, cancel)
 	r.wg.Wait()
 	cut.Stop()
+	r.sockets.close()
 	for _, t := range r.tasks {
 		if t.templates != nil {
 			t.templates.Close()

@@ -191,6 +191,9 @@ func (p *startPlan) prepare(ctx context.Context, given *hold.Given) (*driverset.
 	if err := p.keepTokens(); err != nil {
 		return nil, nil, plugins.Recoverable(fmt.Errorf("identity: %w", err))
 	}
+	if failure := p.r.openAPI(p.task); failure != nil {
+		p.r.post(event{task: p.index, note: failure})
+	}
 	if err := p.mark(ctx); err != nil {
 		return nil, nil, plugins.Recoverable(err)
 	}

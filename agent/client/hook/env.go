@@ -197,12 +197,29 @@ func (e *Env) addPaths(b *Build) {
 		e.set("NOMAD_ALLOC_DIR", "/"+allocdir.Shared)
 		e.set("NOMAD_TASK_DIR", "/"+allocdir.Local)
 		e.set("NOMAD_SECRETS_DIR", "/"+allocdir.Secrets)
+		e.addSocket(b, "/")
 		return
 	}
 	dir := b.Dir.TaskPath(b.Task.Name)
 	e.set("NOMAD_ALLOC_DIR", b.Dir.SharedPath())
 	e.set("NOMAD_TASK_DIR", filepath.Join(dir, allocdir.Local))
 	e.set("NOMAD_SECRETS_DIR", filepath.Join(dir, allocdir.Secrets))
+	e.addSocket(b, dir)
+}
+
+// maxSocketPath is the longest path that a program can connect to.
+const maxSocketPath = 107
+
+// addSocket names secrets/api.sock. A path that is too long goes by the task's working directory.
+func (e *Env) addSocket(b *Build, dir string) {
+	if len(b.Task.ExposedIdentities()) == 0 {
+		return
+	}
+	const name = allocdir.Secrets + "/" + allocdir.APISocket
+	if len(filepath.Join(dir, name)) > maxSocketPath {
+		dir = "/proc/self/cwd"
+	}
+	e.set("NOMAD_UNIX_ADDR", "unix://"+filepath.Join(dir, name))
 }
 
 func (e *Env) addResources(b *Build) {

@@ -15,7 +15,11 @@ var (
 )
 
 // AuthResolveRequest names a secret; "" is the anonymous caller.
-type AuthResolveRequest struct{ Secret string }
+type AuthResolveRequest struct {
+	Secret string
+	// Always has the secret checked even while access control is off.
+	Always bool
+}
 
 // AuthResolveResponse has no Principal while access control is off.
 type AuthResolveResponse struct{ Principal *acl.Principal }

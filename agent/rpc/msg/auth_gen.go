@@ -10,10 +10,13 @@ import (
 // MarshalMsg implements msgp.Marshaler
 func (z AuthResolveRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 1
+	// map header, size 2
 	// string "Secret"
-	o = append(o, 0x81, 0xa6, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74)
+	o = append(o, 0x82, 0xa6, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74)
 	o = msgp.AppendString(o, z.Secret)
+	// string "Always"
+	o = append(o, 0xa6, 0x41, 0x6c, 0x77, 0x61, 0x79, 0x73)
+	o = msgp.AppendBool(o, z.Always)
 	return
 }
 
@@ -41,6 +44,12 @@ func (z *AuthResolveRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Secret")
 				return
 			}
+		case "Always":
+			z.Always, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Always")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -55,7 +64,7 @@ func (z *AuthResolveRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z AuthResolveRequest) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Secret)
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Secret) + 7 + msgp.BoolSize
 	return
 }
 

@@ -66,7 +66,9 @@ func (s *Server) Register(srv *rpc.Server, readIndex func(context.Context) (uint
 	})
 	rpc.Handle(srv, msg.AuthResolve, func(ctx context.Context, r *msg.AuthResolveRequest) (*msg.AuthResolveResponse, error) {
 		who, err := s.Resolve(ctx, r.Secret)
-		if who == everybody {
+		if who == everybody && r.Always {
+			who, err = s.check(ctx, r.Secret)
+		} else if who == everybody {
 			who = nil
 		}
 		return &msg.AuthResolveResponse{Principal: who}, err
@@ -126,11 +128,16 @@ func (s *Server) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// Resolve implements Source. A secret may be newer than this server's state.
+// Resolve implements Source.
 func (s *Server) Resolve(ctx context.Context, secret string) (*acl.Principal, error) {
 	if !s.enforces(ctx) {
 		return everybody, nil
 	}
+	return s.check(ctx, secret)
+}
+
+// check looks a secret up, which may be newer than this server's state.
+func (s *Server) check(ctx context.Context, secret string) (*acl.Principal, error) {
 	who, err := s.lookup(secret)
 	if err == nil || errors.Is(err, errExpired) {
 		return who, err

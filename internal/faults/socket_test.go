@@ -1,0 +1,70 @@
+package faults
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// TestTaskSocket asks secrets/api.sock from inside tasks whose directories have long paths.
+func TestTaskSocket(t *testing.T) {
+	t.Parallel()
+	s, a := single(t)
+	program := filepath.Join(t.TempDir(), "caller")
+	build := exec.Command("go", "build", "-ldflags=-s", "-o", program, "./testdata/caller")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil || WriteImage(program+".tar", "localhost/caller:1", program) != nil {
+		t.Fatalf("no image: %v\n%s", err, out)
+	}
+	commands := map[string]string{"raw_exec": program}
+	if os.Geteuid() == 0 {
+		commands["docker"] = "caller"
+		s.Await("the image is loaded", Patience, func() error { _, err := a.CLI("image", "load", program+".tar"); return err })
+	}
+	s.Await("the feature level", Patience, func() error { _, err := a.CLI("operator", "feature", "activate"); return err })
+	for driver, command := range commands {
+		job := s.Script(driver, model.JobTypeService, driver, 1, "")
+		task := job.TaskGroups[0].Tasks[0]
+		task.Name, task.Identity, task.Resources.MemoryMB = strings.Repeat("t", 60), &model.WorkloadIdentity{Env: true}, 64
+		if task.Config = map[string]any{"command": command}; driver == "docker" {
+			task.User, task.Config["image"], task.Config["network_mode"] = "1234", "localhost/caller:1", "none"
+		}
+		a.Register(job)
+	}
+	token := ""
+	answers := func(when string, jobs int) {
+		t.Helper()
+		want := fmt.Sprintf("200 403 401\n200 403 401\n%d 403 401\n404 404 401\n", jobs)
+		for job, command := range commands {
+			s.Await(job+" is answered "+when, Patience, func() error {
+				out, err := a.CLI("alloc", "exec", "-token="+token, "-job", job, command, "/v1/status/leader", "/v1/services", "/v1/jobs", "/ui/")
+				if !strings.Contains(out, want) {
+					return fmt.Errorf("%v: %s", err, out)
+				}
+				return nil
+			})
+		}
+	}
+	answers("without access control", 200)
+	token = must(a.API.ACL().Bootstrap(t.Context(), "", true)).SecretID
+	a.Signal(syscall.SIGKILL)
+	a.Start()
+	answers("after the agent's restart", 403)
+	for job := range commands {
+		if out, err := a.CLI("job", "stop", "-token="+token, job); err != nil {
+			t.Errorf("%v: %s", err, out)
+		}
+	}
+	s.Await("the sockets are gone", Patience, func() error {
+		if left, _ := filepath.Glob(a.DataDir + "/alloc/*/*/secrets/*"); len(left) > 0 {
+			return fmt.Errorf("left: %v", left)
+		}
+		return nil
+	})
+}
