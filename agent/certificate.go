@@ -293,3 +293,34 @@ func (a *Agent) renew(ctx context.Context) error {
 	a.useCertificate(next)
 	return cmp.Or(err, a.cert.dir.Save(next.Leaf, next.Stage))
 }
+
+var errNoCertificate = model.Errorf(model.CodeConflict, "a node's identity is its certificate of the cluster's own authority, and this node has none: "+
+	"steppe operator secure gives it one, unless the tls block names yours")
+
+// showCertificate answers msg.ClientCertificate.
+func (a *Agent) showCertificate(context.Context, *msg.NodeStatsRequest) (*msg.CertificateResponse, error) {
+	own := a.cert.own.Load()
+	if own == nil {
+		return nil, errNoCertificate
+	}
+	cert, err := x509.ParseCertificate(own.Leaf.Certificate[0])
+	if err != nil {
+		return nil, err
+	}
+	who, hosts := authority.IdentityOf(cert), cert.DNSNames
+	for _, ip := range cert.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return &msg.CertificateResponse{
+		Issuer: cert.Issuer.CommonName, Subject: cert.Subject.String(), Serial: cert.SerialNumber.Text(16),
+		NotBefore: cert.NotBefore.Unix(), NotAfter: cert.NotAfter.Unix(), NodeID: who.ID, Region: who.Region, Role: who.Role, Hosts: hosts,
+	}, nil
+}
+
+// renewNow answers msg.ClientRenew when the new certificate is in use.
+func (a *Agent) renewNow(ctx context.Context, _ *msg.NodeStatsRequest) (*msg.Empty, error) {
+	if a.cert.own.Load() == nil {
+		return nil, errNoCertificate
+	}
+	return &msg.Empty{}, a.renew(ctx)
+}

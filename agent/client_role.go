@@ -118,6 +118,8 @@ func (a *Agent) newClient() error {
 	}
 	rpc.Handle(conf.Handlers, msg.AgentKeyring, a.keyring)
 	rpc.Handle(conf.Handlers, msg.AgentTrust, a.moveTrust)
+	rpc.Handle(conf.Handlers, msg.ClientCertificate, a.showCertificate)
+	rpc.Handle(conf.Handlers, msg.ClientRenew, a.renewNow)
 	role := &clientRole{handlers: conf.Handlers, allocDir: conf.AllocDir, id: a.id, conns: make(chan net.Conn)}
 	conf.TaskConns = role.conns
 	if role.client, err = client.New(context.Background(), conf); err != nil {

@@ -185,6 +185,9 @@ func (g *guarded) routeRows(a *model.Allocation, who []persona) string {
 					needs = append(needs, n.String())
 				}
 			}
+			if len(needs) > 1 && needs[0] == rpc.Public.String() {
+				needs = needs[1:] // the route leaves the check to its method
+			}
 			if len(needs) == 0 || needs[0] == "" {
 				g.t.Errorf("%s %s has no Needs and calls no method; give it Needs, or give callRoute what it lacks: %s", method, r.Path, answer)
 			}

@@ -10,17 +10,30 @@ trap 'rm -rf "$tmp"' EXIT
 chmod 755 "$tmp" # tasks run as other users
 skip="^($(awk '/^Test/ { print $1 }' suite.txt | paste -sd '|'))\$"
 
-go build -C .. -tags=seccomp,netgo,osusergo,runc_nocriu -o "$tmp/nomad" .
+certified='^Test(Node|ACL)Identity_' # see certified.sh
+
+if [ -n "${STEPPE_BIN:-}" ]; then
+  cp "$STEPPE_BIN" "$tmp/steppe"
+else
+  go build -C .. -tags=seccomp,netgo,osusergo,runc_nocriu -o "$tmp/steppe" .
+fi
+ln "$tmp/steppe" "$tmp/nomad"
+install -D certified.sh "$tmp/certified/nomad"
 go mod download "$module"
 cd "$(go list -m -f '{{.Dir}}' "$module")"
 go test -vet=off -c -o "$tmp/suite.test" .
 
 # The namespace of process ids ends every agent that a failed test leaves behind.
 status=0
-# shellcheck disable=SC2016 # the inner shell expands these
-env -i PATH="$tmp:$PATH" HOME="$tmp" TMPDIR="$tmp" unshare --net --pid --kill-child --mount-proc \
-  bash -c 'ip link set lo up && "$@"; exit $?' - \
-  "$tmp/suite.test" -test.v -test.parallel 4 -test.timeout 20m -test.skip "$skip" "$@" > "$tmp/log" 2>&1 || status=$?
+run() { # the directory of "nomad", then arguments
+  # shellcheck disable=SC2016 # the inner shell expands these
+  env -i PATH="$1:$tmp:$PATH" HOME="$tmp" TMPDIR="$tmp" unshare --net --pid --kill-child --mount-proc \
+    bash -c 'ip link set lo up && "$@"; exit $?' - \
+    "$tmp/suite.test" -test.v -test.parallel 4 -test.timeout 20m "${@:2}" >> "$tmp/log" 2>&1 || status=$?
+}
+others=$("$tmp/suite.test" -test.list . | grep -Ev "$certified" | paste -sd '|')
+run "$tmp" -test.skip "$skip|$certified" "$@"
+run "$tmp/certified" -test.skip "^($others)\$" "$@"
 if [ "$status" != 0 ]; then
   grep -v '^=== \(RUN\|PAUSE\|CONT\)\|--- PASS' "$tmp/log"
   grep '^--- FAIL' "$tmp/log" || true

@@ -73,6 +73,9 @@ func (c *JoinAgent) apply(x *tx) (result, error) {
 	used := *t
 	used.Uses++
 	a.Role, a.TokenID, a.Revoked, a.JoinTime = t.Role, t.ID, false, x.time
+	if a.Node = t.Node; before != nil && t.Node == (join.Binding{}) {
+		a.Node = before.Node // a readmission lifts no binding
+	}
 	x.Put(&used)
 	x.Put(&a)
 	return nil, nil

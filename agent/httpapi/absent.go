@@ -113,9 +113,6 @@ func (s *Server) laterRoutes() []Route {
 	return []Route{
 		get("/v1/job/{id}/actions", "No actions yet.", empty),
 		get("/v1/client/allocation/{alloc}/snapshot", "Later.", later("moving an allocation's data is")),
-		put("/v1/acl/identity/client-introduction-token", "Clients join with join tokens.", later("clients join with steppe join and a join token; introduction tokens are")),
-		every("/v1/client/identity", "Later.", later("identities of nodes are")),
-		put("/v1/client/identity/renew", "Later.", later("identities of nodes are")),
 		get("/v1/agent/monitor/export", "Later.", later("export of logs is")),
 		get("/v1/operator/upgrade-check/{check}", "Later.", later("upgrade checks are")),
 	}

@@ -1,10 +1,14 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/join"
 )
 
 // joinRoutes are on who belongs to the cluster.
@@ -25,6 +29,9 @@ func (s *Server) joinRoutes() []Route {
 		Route{Path: "/v1/operator/join-token/{id}", Doc: "Withdraw a join token."}.with(http.MethodDelete, call(msg.JoinTokenWithdraw, nil)),
 		get("/v1/operator/certificates", "List the agents that join tokens admitted.", agents),
 		Route{Path: "/v1/operator/certificate/{id}", Doc: "Revoke a client's certificate."}.with(http.MethodDelete, call(msg.JoinRevoke, nil)),
+		put("/v1/acl/identity/client-introduction-token", "Make a client's join token that binds `NodeName` and `NodePool`.", s.introduce),
+		get("/v1/client/identity", "Read what a node's certificate says.", s.nodeCertificate),
+		put("/v1/client/identity/renew", "Have a node renew its certificate now.", s.renewCertificate),
 		put("/v1/operator/secure", "Move all agents from the shared key to an authority of the cluster's own.", s.secure),
 	}
 }
@@ -43,4 +50,42 @@ func (s *Server) secure(q *request) (any, error) {
 		return nil, err
 	}
 	return msg.Secure.Call(q.r.Context(), q.servers(), &msg.SecureRequest{WriteOptions: q.writeOptions(), Prepare: prepare})
+}
+
+// introduce answers with a join token in the field where existing clients expect a JWT.
+func (s *Server) introduce(q *request) (any, error) {
+	var body struct {
+		TTL                time.Duration
+		NodeName, NodePool string
+	}
+	if err := q.body(&body, true); err != nil {
+		return nil, err
+	}
+	o := join.Options{Role: join.Client, TTL: body.TTL, Node: join.Binding{Name: body.NodeName, Pool: cmp.Or(body.NodePool, model.DefaultNodePool)}}
+	out, err := msg.JoinTokenCreate.Call(q.r.Context(), q.servers(), &msg.JoinTokenRequest{WriteOptions: q.writeOptions(), Token: o})
+	if err != nil {
+		return nil, err
+	}
+	return map[string]string{"JWT": out.Secret}, nil
+}
+
+func (s *Server) nodeCertificate(q *request) (any, error) {
+	caller, id, err := s.callerForNode(q, q.param("node_id"))
+	if err != nil {
+		return nil, err
+	}
+	out, err := msg.ClientCertificate.Call(q.r.Context(), caller, &msg.NodeStatsRequest{QueryOptions: q.query, NodeID: id})
+	return map[string]any{"Claims": out}, err
+}
+
+func (s *Server) renewCertificate(q *request) (any, error) {
+	var body struct{ NodeID string }
+	if err := q.body(&body, true); err != nil {
+		return nil, err
+	}
+	caller, id, err := s.callerForNode(q, cmp.Or(body.NodeID, q.param("node_id")))
+	if err != nil {
+		return nil, err
+	}
+	return msg.ClientRenew.Call(q.r.Context(), caller, &msg.NodeStatsRequest{QueryOptions: q.query, NodeID: id})
 }

@@ -122,13 +122,28 @@ func (c secured) comesBackLate(t *testing.T, client *Agent) {
 		if cert.VerifyHostname("server.global.nomad") == nil || cert.VerifyHostname(c.server.Addr) == nil {
 			t.Errorf("a client's certificate names %v %v", cert.DNSNames, cert.IPAddresses)
 		}
-		return cert.SerialNumber.String()
+		return cert.SerialNumber.Text(16)
 	}
 	before, ahead := served(), time.Duration(0)
 	c.Await("the running client renews its certificate", Patience, func() error {
 		ahead += 2 * time.Hour
 		if client.SetClock(ahead); served() == before {
 			return errors.New("not yet")
+		}
+		return nil
+	})
+	id := authority.IdentityOf(leaf.Leaf).ID
+	before = served()
+	c.Await("the client renews on request", Patience, func() error {
+		_, err := c.server.API.Put(short(), "/v1/client/identity/renew", nil, map[string]string{"NodeID": id}, nil)
+		return err
+	})
+	if served() == before {
+		t.Error("the old certificate is still served")
+	}
+	c.Await("its identity is the served certificate", Patience, func() error {
+		if out, err := c.server.CLI("operator", "api", "/v1/client/identity?node_id="+id); !strings.Contains(out, served()) {
+			return fmt.Errorf("%v: %s", err, out)
 		}
 		return nil
 	})

@@ -9,9 +9,9 @@ import (
 // MarshalMsg implements msgp.Marshaler
 func (z *Agent) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 7
+	// map header, size 8
 	// string "ID"
-	o = append(o, 0x87, 0xa2, 0x49, 0x44)
+	o = append(o, 0x88, 0xa2, 0x49, 0x44)
 	o = msgp.AppendString(o, z.ID)
 	// string "Name"
 	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
@@ -25,6 +25,15 @@ func (z *Agent) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "TokenID"
 	o = append(o, 0xa7, 0x54, 0x6f, 0x6b, 0x65, 0x6e, 0x49, 0x44)
 	o = msgp.AppendString(o, z.TokenID)
+	// string "Node"
+	o = append(o, 0xa4, 0x4e, 0x6f, 0x64, 0x65)
+	// map header, size 2
+	// string "Name"
+	o = append(o, 0x82, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Node.Name)
+	// string "Pool"
+	o = append(o, 0xa4, 0x50, 0x6f, 0x6f, 0x6c)
+	o = msgp.AppendString(o, z.Node.Pool)
 	// string "Revoked"
 	o = append(o, 0xa7, 0x52, 0x65, 0x76, 0x6f, 0x6b, 0x65, 0x64)
 	o = msgp.AppendBool(o, z.Revoked)
@@ -82,6 +91,41 @@ func (z *Agent) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "TokenID")
 				return
 			}
+		case "Node":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Node")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Node")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "Name":
+					z.Node.Name, bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Node", "Name")
+						return
+					}
+				case "Pool":
+					z.Node.Pool, bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Node", "Pool")
+						return
+					}
+				default:
+					bts, err = msgp.Skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Node")
+						return
+					}
+				}
+			}
 		case "Revoked":
 			z.Revoked, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
@@ -108,7 +152,68 @@ func (z *Agent) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Agent) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Role) + 4 + msgp.StringPrefixSize + len(z.Key) + 8 + msgp.StringPrefixSize + len(z.TokenID) + 8 + msgp.BoolSize + 9 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Role) + 4 + msgp.StringPrefixSize + len(z.Key) + 8 + msgp.StringPrefixSize + len(z.TokenID) + 5 + 1 + 5 + msgp.StringPrefixSize + len(z.Node.Name) + 5 + msgp.StringPrefixSize + len(z.Node.Pool) + 8 + msgp.BoolSize + 9 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z Binding) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Name"
+	o = append(o, 0x82, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "Pool"
+	o = append(o, 0xa4, 0x50, 0x6f, 0x6f, 0x6c)
+	o = msgp.AppendString(o, z.Pool)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Binding) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Pool":
+			z.Pool, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Pool")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z Binding) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Pool)
 	return
 }
 
@@ -189,9 +294,9 @@ func (z *Created) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Options) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
+	// map header, size 5
 	// string "Role"
-	o = append(o, 0x84, 0xa4, 0x52, 0x6f, 0x6c, 0x65)
+	o = append(o, 0x85, 0xa4, 0x52, 0x6f, 0x6c, 0x65)
 	o = msgp.AppendString(o, z.Role)
 	// string "TTL"
 	o = append(o, 0xa3, 0x54, 0x54, 0x4c)
@@ -202,6 +307,15 @@ func (z *Options) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "AgentID"
 	o = append(o, 0xa7, 0x41, 0x67, 0x65, 0x6e, 0x74, 0x49, 0x44)
 	o = msgp.AppendString(o, z.AgentID)
+	// string "Node"
+	o = append(o, 0xa4, 0x4e, 0x6f, 0x64, 0x65)
+	// map header, size 2
+	// string "Name"
+	o = append(o, 0x82, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Node.Name)
+	// string "Pool"
+	o = append(o, 0xa4, 0x50, 0x6f, 0x6f, 0x6c)
+	o = msgp.AppendString(o, z.Node.Pool)
 	return
 }
 
@@ -247,6 +361,41 @@ func (z *Options) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "AgentID")
 				return
 			}
+		case "Node":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Node")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Node")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "Name":
+					z.Node.Name, bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Node", "Name")
+						return
+					}
+				case "Pool":
+					z.Node.Pool, bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Node", "Pool")
+						return
+					}
+				default:
+					bts, err = msgp.Skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Node")
+						return
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -261,7 +410,7 @@ func (z *Options) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Options) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Role) + 4 + msgp.DurationSize + 10 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.AgentID)
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Role) + 4 + msgp.DurationSize + 10 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.AgentID) + 5 + 1 + 5 + msgp.StringPrefixSize + len(z.Node.Name) + 5 + msgp.StringPrefixSize + len(z.Node.Pool)
 	return
 }
 
@@ -389,9 +538,9 @@ func (z *Secured) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Token) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 9
+	// map header, size 10
 	// string "ID"
-	o = append(o, 0x89, 0xa2, 0x49, 0x44)
+	o = append(o, 0x8a, 0xa2, 0x49, 0x44)
 	o = msgp.AppendString(o, z.ID)
 	// string "Digest"
 	o = append(o, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
@@ -402,6 +551,15 @@ func (z *Token) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "AgentID"
 	o = append(o, 0xa7, 0x41, 0x67, 0x65, 0x6e, 0x74, 0x49, 0x44)
 	o = msgp.AppendString(o, z.AgentID)
+	// string "Node"
+	o = append(o, 0xa4, 0x4e, 0x6f, 0x64, 0x65)
+	// map header, size 2
+	// string "Name"
+	o = append(o, 0x82, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Node.Name)
+	// string "Pool"
+	o = append(o, 0xa4, 0x50, 0x6f, 0x6f, 0x6c)
+	o = msgp.AppendString(o, z.Node.Pool)
 	// string "SingleUse"
 	o = append(o, 0xa9, 0x53, 0x69, 0x6e, 0x67, 0x6c, 0x65, 0x55, 0x73, 0x65)
 	o = msgp.AppendBool(o, z.SingleUse)
@@ -462,6 +620,41 @@ func (z *Token) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "AgentID")
 				return
 			}
+		case "Node":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Node")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Node")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "Name":
+					z.Node.Name, bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Node", "Name")
+						return
+					}
+				case "Pool":
+					z.Node.Pool, bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Node", "Pool")
+						return
+					}
+				default:
+					bts, err = msgp.Skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Node")
+						return
+					}
+				}
+			}
 		case "SingleUse":
 			z.SingleUse, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
@@ -506,6 +699,6 @@ func (z *Token) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Token) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.StringPrefixSize + len(z.Digest) + 5 + msgp.StringPrefixSize + len(z.Role) + 8 + msgp.StringPrefixSize + len(z.AgentID) + 10 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.IntSize + 11 + msgp.Int64Size + 11 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.StringPrefixSize + len(z.Digest) + 5 + msgp.StringPrefixSize + len(z.Role) + 8 + msgp.StringPrefixSize + len(z.AgentID) + 5 + 1 + 5 + msgp.StringPrefixSize + len(z.Node.Name) + 5 + msgp.StringPrefixSize + len(z.Node.Pool) + 10 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.IntSize + 11 + msgp.Int64Size + 11 + msgp.Int64Size
 	return
 }

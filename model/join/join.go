@@ -33,6 +33,21 @@ type Options struct {
 	SingleUse bool
 	// AgentID makes a single-use token that readmits this one agent. Its role is the default.
 	AgentID string
+	Node    Binding `json:",omitzero"`
+}
+
+// Binding is the name and the pool that a client's node must have. An empty field allows any.
+type Binding struct{ Name, Pool string }
+
+// Check tells why a node may not register.
+func (b Binding) Check(n *model.Node) error {
+	switch {
+	case b.Name != "" && b.Name != n.Name:
+		return model.Errorf(model.CodeConflict, "node %s joined with a token for the name %q: set name = %[2]q in its configuration", n.Name, b.Name)
+	case b.Pool != "" && b.Pool != n.NodePool:
+		return model.Errorf(model.CodeConflict, "node %s joined with a token for the pool %q: set node_pool = %[2]q in its client block", n.Name, b.Pool)
+	}
+	return nil
 }
 
 // Token is a join token without its secret.
@@ -41,6 +56,7 @@ type Token struct {
 	Digest     string `json:"-"`
 	Role       string
 	AgentID    string
+	Node       Binding `json:",omitzero"`
 	SingleUse  bool
 	Withdrawn  bool
 	Uses       int
@@ -80,6 +96,8 @@ func (t *Token) Admits(a, before *Agent, now int64) error {
 		why = "has expired"
 	case t.AgentID != "" && t.AgentID != a.ID:
 		why = "is for agent " + t.AgentID + " only"
+	case t.Node.Name != "" && t.Node.Name != a.Name:
+		why = "is for the name " + t.Node.Name + " only"
 	case t.SingleUse && t.Uses > 0 && (!before.Holds(a.Key) || before.TokenID != t.ID):
 		why = "was for one use and has been used"
 	default:
@@ -93,6 +111,7 @@ type Agent struct {
 	ID, Name, Role string
 	Key            string // digest of its public key
 	TokenID        string
+	Node           Binding `json:",omitzero"`
 	Revoked        bool
 	JoinTime       int64 // unix ns
 }

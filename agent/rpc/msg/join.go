@@ -16,7 +16,23 @@ var (
 	Secure            = rpc.Method[SecureRequest, join.Secured]{Name: "Operator.Secure", Needs: rpc.Management, Forward: rpc.Leader, Idempotent: true}
 	JoinAdmit         = rpc.Method[JoinAdmitRequest, JoinListResponse]{Name: "Join.Admit", Needs: rpc.ServerOnly, Forward: rpc.Leader, Idempotent: true, Inside: true}
 	AgentTrust        = rpc.Method[TrustRequest, TrustResponse]{Name: "Agent.Trust", Needs: rpc.ServerOnly, Idempotent: true, Inside: true}
+
+	ClientCertificate = rpc.Method[NodeStatsRequest, CertificateResponse]{Name: "Client.Certificate", Needs: nodeRead}
+	ClientRenew       = rpc.Method[NodeStatsRequest, Empty]{Name: "Client.RenewCertificate", Needs: nodeWrite.Audited()}
 )
+
+// CertificateResponse is what a node's certificate says. Its JSON has the names of a JWT's claims.
+type CertificateResponse struct {
+	Issuer    string   `json:"iss"`
+	Subject   string   `json:"sub"`
+	Serial    string   `json:"jti"`
+	NotBefore int64    `json:"nbf"` // unix seconds
+	NotAfter  int64    `json:"exp"`
+	NodeID    string   `json:"nomad_node_id"`
+	Region    string   `json:"region"`
+	Role      string   `json:"role"`
+	Hosts     []string `json:"hosts"`
+}
 
 // JoinTokenRequest makes a join token.
 type JoinTokenRequest struct {

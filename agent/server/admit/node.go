@@ -50,6 +50,11 @@ func (d *Desk) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest) (*m
 	if node.NodePool == "" {
 		node.NodePool = model.DefaultNodePool
 	}
+	if joined := snap.Joined(node.ID); joined != nil {
+		if err := joined.Node.Check(&node); err != nil {
+			return nil, err
+		}
+	}
 	node.Status, node.StatusDescription = model.NodeStatusReady, ""
 	if node.SchedulingEligibility == model.NodeIneligible { // its own word, not the operator's
 		node.Status, node.StatusDescription = model.NodeStatusInit, "the node leaves the cluster"

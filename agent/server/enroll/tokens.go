@@ -27,7 +27,11 @@ import (
 	"github.com/steppe-project/steppe/model/join"
 )
 
-const longestTTL = 10 * 365 * 24 * time.Hour
+const (
+	longestTTL  = 10 * 365 * 24 * time.Hour
+	longestName = 256
+	longestPool = 128
+)
 
 // Desk has the handlers.
 type Desk struct {
@@ -81,6 +85,9 @@ func (d *Desk) create(ctx context.Context, r *msg.JoinTokenRequest) (*join.Creat
 	if o.TTL < 0 || o.TTL > longestTTL {
 		return nil, model.Errorf(model.CodeInvalid, "a join token lasts for more than 0s and at most ten years, not %s", o.TTL)
 	}
+	if n := o.Node; len(n.Name) > longestName || n.Pool == model.AllNodePool || n.Pool != "" && !model.PlainName(n.Pool, longestPool, "-_") {
+		return nil, model.Errorf(model.CodeInvalid, "no node can have the name %.80q and the pool %.80q: a name has up to %d bytes, and a pool is not \"all\" and has letters, digits, - and _", n.Name, n.Pool, longestName)
+	}
 	self, err := d.ask(ctx, gossip.Member{ID: d.ID}, &msg.TrustRequest{})
 	switch {
 	case err != nil:
@@ -98,7 +105,7 @@ func (d *Desk) mint(o join.Options, ca []byte) *join.Created {
 	t, now := join.Ticket{Role: o.Role, Region: d.Region, Readmits: o.AgentID != "", Pin: sha256.Sum256(ca)}, d.Host.Now()
 	_, _ = rand.Read(t.Secret[:]) // never fails
 	return &join.Created{Secret: t.Text(), Address: d.Addr, Token: join.Token{
-		ID: proposal.RandomID(), Digest: t.Digest(), Role: o.Role, AgentID: o.AgentID, SingleUse: o.SingleUse || t.Readmits,
+		ID: proposal.RandomID(), Digest: t.Digest(), Role: o.Role, AgentID: o.AgentID, Node: o.Node, SingleUse: o.SingleUse || t.Readmits,
 		CreateTime: now.UnixNano(), ExpireTime: now.Add(cmp.Or(o.TTL, join.DefaultTTL)).UnixNano(),
 	}}
 }

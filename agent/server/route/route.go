@@ -50,8 +50,9 @@ func (t *Routes) Register(srv *rpc.Server) {
 		func(r *msg.AllocRestartRequest) (string, string) { return r.AllocID, "" }))
 	rpc.Handle(srv, msg.ClientAllocSignal, call(t, msg.ClientAllocSignal,
 		func(r *msg.AllocSignalRequest) (string, string) { return r.AllocID, "" }))
-	rpc.Handle(srv, msg.ClientStats, call(t, msg.ClientStats,
-		func(r *msg.NodeStatsRequest) (string, string) { return "", r.NodeID }))
+	rpc.Handle(srv, msg.ClientStats, call(t, msg.ClientStats, namedNode))
+	rpc.Handle(srv, msg.ClientCertificate, call(t, msg.ClientCertificate, namedNode))
+	rpc.Handle(srv, msg.ClientRenew, call(t, msg.ClientRenew, namedNode))
 	rpc.Handle(srv, msg.ClientGC, call(t, msg.ClientGC,
 		func(r *msg.ClientGCRequest) (string, string) { return r.AllocID, r.NodeID }))
 	rpc.Handle(srv, msg.ClientMeta, call(t, msg.ClientMeta,
@@ -95,6 +96,8 @@ func (t *Routes) registerImages(srv *rpc.Server) {
 		return "", r.Start.NodeID
 	}))
 }
+
+func namedNode(r *msg.NodeStatsRequest) (allocID, nodeID string) { return "", r.NodeID }
 
 func fileNode(r *msg.AllocFileRequest) (allocID, nodeID string) { return r.AllocID, "" }
 
