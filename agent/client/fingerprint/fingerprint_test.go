@@ -44,6 +44,26 @@ func TestCollect(t *testing.T) {
 	}
 }
 
+func TestLoopbackNetwork(t *testing.T) {
+	for name, want := range map[string]string{"other": "127.0.0.1", "loopback": ""} {
+		f, err := Collect(Config{AllocDir: t.TempDir(), HostNetworks: []*model.HostNetworkInfo{{Name: name, CIDR: "203.0.113.0/24"}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for _, n := range f.Resources.NodeNetworks {
+			for _, a := range n.Addresses {
+				if a.Alias == "loopback" {
+					got += a.Address
+				}
+			}
+		}
+		if got != want {
+			t.Errorf("beside a host network %s the loopback is %q, want %q", name, got, want)
+		}
+	}
+}
+
 // TestMemoryNodes: which cores are on which memory node is told as the scheduler reads it.
 func TestMemoryNodes(t *testing.T) {
 	got := memoryNodes(&plugins.Topology{Cores: []plugins.Core{{CoreID: 0}, {CoreID: 1, NodeID: 3}, {CoreID: 2}, {CoreID: 3, NodeID: 3}}})

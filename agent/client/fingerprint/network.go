@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
@@ -14,6 +15,9 @@ import (
 
 // defaultAlias is the host network that ports are on when a job names none.
 const defaultAlias = "default"
+
+// loopbackAlias is the host network that only the node's own programs reach.
+const loopbackAlias = "loopback"
 
 // assumedSpeed is for interfaces that do not tell theirs, in MBit/s.
 const assumedSpeed = 1000
@@ -52,10 +56,26 @@ func (f *Facts) network(c Config) part {
 			f.Resources.NodeNetworks = append(f.Resources.NodeNetworks, n)
 		}
 	}
+	f.addLoopback(c)
 	if !found {
 		return part{attrs: attrs, err: fmt.Errorf("network interface %q does not exist or has no address", name)}
 	}
 	return part{attrs: attrs}
+}
+
+// addLoopback offers 127.0.0.1 as a host network, unless the operator has one of that name.
+// It comes last, because programs take a node's first network for its address.
+func (f *Facts) addLoopback(c Config) {
+	if slices.ContainsFunc(c.HostNetworks, func(h *model.HostNetworkInfo) bool { return h.Name == loopbackAlias }) {
+		return
+	}
+	all := f.Resources.NodeNetworks
+	i := slices.IndexFunc(all, func(n *model.NodeNetworkResource) bool { return n.Device == loopback })
+	if i < 0 {
+		i, all = len(all), append(all, &model.NodeNetworkResource{Mode: "host", Device: loopback, Speed: assumedSpeed})
+	}
+	all[i].Addresses = append(all[i].Addresses, model.NodeNetworkAddress{Family: "ipv4", Alias: loopbackAlias, Address: "127.0.0.1", ReservedPorts: c.ReservedPorts})
+	f.Resources.NodeNetworks = all
 }
 
 // addresses of an interface that can be used by tasks, IPv4 first.

@@ -60,6 +60,18 @@ func words(nets []*Net) string {
 	return strings.Join(out, "; ")
 }
 
+// TestServiceBesideLoopback: other nodes reach a service whose port is published on the loopback.
+func TestServiceBesideLoopback(t *testing.T) {
+	a := group("bridge", "a:docker")
+	a.Group.Services = []*model.Service{{Name: "web", PortLabel: "80"}}
+	for network, want := range map[string]bool{"": false, "loopback": true} {
+		a.Group.Networks[0].DynamicPorts = []model.Port{{Label: "http", HostNetwork: network}}
+		if nets, err := Plan(a, contained); err != nil || strings.Contains(words(nets), "service.80:0>80") != want {
+			t.Errorf("host network %q: %s, %v", network, words(nets), err)
+		}
+	}
+}
+
 func TestPlan(t *testing.T) {
 	for _, c := range []struct {
 		name    string

@@ -171,8 +171,20 @@ func locate(a hold.Alloc, nets []*Net, task, port string) (*Net, hold.Port, erro
 func grantOf(a hold.Alloc, nets []*Net, task, port string) *model.PortMapping {
 	var best *model.PortMapping
 	granted, rank := ports(a.Alloc), 0
+	number, _ := strconv.Atoi(port)
+	labels := map[string]bool{port: true}
+	for _, n := range nets {
+		for _, q := range n.Request.Ports {
+			if q.To == number {
+				labels[q.Label] = true
+			}
+		}
+	}
 	for i := range granted {
 		p, r := &granted[i], 0
+		if !labels[p.Label] && p.To != number && p.Value != number {
+			continue // publisher is too slow for each port of a large range
+		}
 		n, to := publisher(nets, p)
 		switch {
 		case task != "" && !p.For(task):
@@ -181,6 +193,7 @@ func grantOf(a hold.Alloc, nets []*Net, task, port string) *model.PortMapping {
 		case p.Label == port:
 			r = 3
 		case task != "" && n != netOf(nets, task):
+		case n != nil && onLoopback(a.Group, p): // other nodes need a port of the service's own
 		case cmp.Or(to, p.To) > 0 && strconv.Itoa(cmp.Or(to, p.To)) == port:
 			r = 2
 		case strconv.Itoa(p.Value) == port:
@@ -191,6 +204,18 @@ func grantOf(a hold.Alloc, nets []*Net, task, port string) *model.PortMapping {
 		}
 	}
 	return best
+}
+
+// onLoopback tells whether the job has put a port of its group on the loopback.
+func onLoopback(g *model.TaskGroup, p *model.PortMapping) bool {
+	for _, n := range g.Networks {
+		for _, q := range slices.Concat(n.ReservedPorts, n.DynamicPorts) {
+			if q.Label == p.Label && q.HostNetwork == "loopback" {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // publisher is the network that a granted port leads to, and its PublishedPort.To.

@@ -161,6 +161,19 @@ func TestOtherMachine(t *testing.T) {
 	}
 }
 
+// TestLoopbackPort: another machine reaches it at no address, although it routes through this one.
+func TestLoopbackPort(t *testing.T) {
+	d := started(t, nil)
+	other := machine(t, "192.0.2.1/24", "192.0.2.2/24")
+	s := attach(t, d, "db", plugins.PublishedPort{Label: "db", HostIP: "127.0.0.1", HostPort: 8080, To: 80})
+	suite.Greet(t, s.Path, 80, "db")
+	wants(t, "", "127.0.0.1:8080", "db "+s.Gateway)
+	wants(t, s.Path, s.Gateway+":8080", "db "+s.Gateway)
+	isRefused(t, "", "192.0.2.1:8080")
+	isRefused(t, other, "192.0.2.1:8080")
+	isRefused(t, other, s.Gateway+":8080")
+}
+
 // quickly tries to connect where no answer is expected.
 func quickly(path, addr string) (string, error) {
 	err := suite.Within(path, func() error {

@@ -201,6 +201,8 @@ func addRules(c *nftables.Conn, t *nftables.Table, r Config) {
 	}
 	publish, forMembers := rule{toMachine(), verdict(expr.VerdictJump, publishChain)}, append(toMachine(), verdict(expr.VerdictJump, membersChain)...)
 	chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest,
+		// A neighbour with a route to the bridge's address must not reach the ports of the loopback.
+		rule{notFromBridge, single(destAddr, r.Subnet.Addr().Next()), verdict(expr.VerdictAccept, "")},
 		publish, rule{fromOneOf(memberSet(t)), forMembers}, rule{fromBridge, forMembers})
 	chain("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest, publish, rule{forMembers})
 	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
