@@ -14,6 +14,8 @@ const (
 	BridgeResolver = "169.254.53.53"
 	// ServiceDomain ends the full name of a service: web.default.svc.steppe.
 	ServiceDomain = "svc.steppe"
+	// TagAllPorts has the ports that a service does not list lead to a local endpoint's address.
+	TagAllPorts = "all-ports"
 )
 
 // ParseForwarder reads the address, with or without a port, of a server for names that are no service's.

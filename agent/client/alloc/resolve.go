@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -187,6 +188,9 @@ func (v *resolver) route(out *serviceSpec, s *model.Service, need network.Need) 
 		out.note("the allocation has no IPv6 address: its IPv4 address is announced")
 	}
 	if need.Port == "" {
+		if at.Address != "" && slices.Contains(out.Tags, plugins.TagAllPorts) {
+			out.Route.Local = net.JoinHostPort(at.Address, "0")
+		}
 		return nil
 	}
 	if need.Sidecar { // callers know the service's port, not local_service_port

@@ -109,6 +109,21 @@ func TestServiceTargets(t *testing.T) {
 	}
 }
 
+// TestAllPorts: the tag leads unlisted ports to a local endpoint, and to no other.
+func TestAllPorts(t *testing.T) {
+	d := started(t, nil)
+	web := attach(t, d, "web")
+	suite.Greet(t, web.Path, 90, "web")
+	tagged, remote, plain := service(1, web.Address+":0"), service(2, web.Address+":80"), service(3, web.Address+":80")
+	tagged.Endpoints[0].Port, tagged.Endpoints[0].Local, plain.Endpoints[0].Local = 0, true, true
+	tagged.Endpoints[0].Tags, remote.Endpoints[0].Tags = []string{plugins.TagAllPorts}, []string{plugins.TagAllPorts}
+	offer(t, d, tagged, remote, plain)
+	resolves(t, web.Path, plugins.BridgeResolver, "s1", "240.96.0.1")
+	wants(t, web.Path, "240.96.0.1:90", "web "+web.Gateway)
+	isRefused(t, web.Path, "240.96.0.2:90")
+	isRefused(t, web.Path, "240.96.0.3:90")
+}
+
 // TestServiceFlows: a UDP client that goes on sending leaves an endpoint that is out but still answers.
 func TestServiceFlows(t *testing.T) {
 	d := started(t, nil)

@@ -53,7 +53,9 @@ func (m *match) endpoints() []*plugins.Endpoint {
 
 func (m *match) addresses() (addrs []netip.Addr, ttl uint32) {
 	s := m.service
-	hasPort := len(s.Endpoints) == 0 || slices.ContainsFunc(s.Endpoints, func(e plugins.Endpoint) bool { return e.Port != 0 })
+	hasPort := len(s.Endpoints) == 0 || slices.ContainsFunc(s.Endpoints, func(e plugins.Endpoint) bool {
+		return e.Port != 0 || slices.Contains(e.Tags, plugins.TagAllPorts)
+	})
 	virtual := s.Address
 	if m.instance != "" {
 		virtual = s.Instances[m.instance]

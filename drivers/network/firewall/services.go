@@ -34,6 +34,9 @@ const DNSPort = 53
 // random, so a target with more weight has several.
 type Slots map[netip.AddrPort][]netip.AddrPort
 
+// OtherPorts is the key in Slots of the ports that have none, and its one target. A connection keeps its port.
+func OtherPorts(addr netip.Addr) netip.AddrPort { return netip.AddrPortFrom(addr, 0) }
+
 // ServicesConfig is what the rules for services depend on.
 type ServicesConfig struct {
 	Bridge string
@@ -202,6 +205,10 @@ func (s *Services) addRules(c *nftables.Conn) {
 			balance = append(balance, rule{single(destAddr, addr), protocol(proto), toPort(DNSPort), dnat(netip.AddrPortFrom(Resolver, port))})
 		}
 	}
+	balance = append(balance, rule{
+		{destination()[0], &expr.Immediate{Register: second, Data: make([]byte, 4)}}, s.hasTarget(),
+		{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: first}},
+	})
 	chain("balance", "", nil, nil, balance...)
 	var refuse []rule
 	if r := s.config.Range; r.IsValid() {

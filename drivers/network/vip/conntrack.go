@@ -29,7 +29,7 @@ func addrPort(ip net.IP, port uint16) netip.AddrPort {
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
 func (s *staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	key, target := addrPort(f.Forward.DstIP, f.Forward.DstPort), addrPort(f.Reverse.SrcIP, f.Reverse.SrcPort)
-	chosen := s.keys[key]
+	chosen := s.keys[key] || s.keys[firewall.OtherPorts(key.Addr())]
 	for r := range s.ranges {
 		chosen = chosen || r.Contains(key.Addr())
 	}
@@ -48,6 +48,8 @@ func (s *staleFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	}
 	if !chosen {
 		key = port
+	} else if b.slots[key] == nil && key.Port() == target.Port() {
+		key, target = firewall.OtherPorts(key.Addr()), firewall.OtherPorts(target.Addr())
 	}
 	return target != netip.AddrPortFrom(firewall.Resolver, b.config.ResolverUDP) && !slices.Contains(b.slots[key], target)
 }
