@@ -133,7 +133,7 @@ func TestRefusals(t *testing.T) {
 		{d, sh(""), "nobody-here", `user "nobody-here" is not in the image's`},
 		{d, sh("", "group_add", []string{"nogroup-here"}), "", "group_add"},
 		{d, bind("../../../etc"), "", "leads out of the task's directory"},
-		{d, bind("local/link"), "", "does not exist in the task's directory, or a link in it leads out"},
+		{d, bind("local/link"), "", "does not exist in the task's directory or volume, or a link in it leads out"},
 		{d, bind("local/private"), "", "holds what is not the task's"},
 		{d, bind("."), "", "holds what is not the task's"},
 		{d, bind("/var/run/docker.sock"), "", "there is no Docker API"},

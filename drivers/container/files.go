@@ -183,7 +183,7 @@ func (p *planner) ownVolume(path string) *configs.Mount {
 
 // named mounts the host volume that the agent gives for a name; nil without one.
 func (p *planner) named(m mount) *configs.Mount {
-	i := slices.IndexFunc(p.c.Mounts, func(v *plugins.Mount) bool { return v.Named != "" && v.Named == m.source })
+	i := slices.IndexFunc(p.c.Mounts, func(v *plugins.Mount) bool { return v.Named != "" && v.Named == m.source && v.RequestName == "" })
 	if i < 0 || m.kind != kindVolume && !m.make {
 		return nil
 	}
@@ -206,6 +206,8 @@ func (p *planner) volume(m mount) (*configs.Mount, error) {
 		return out, nil
 	}
 	switch m.kind {
+	case kindPart:
+		return p.part(m)
 	case kindOwn:
 		return p.ownVolume(m.target), nil
 	case kindTmpfs:

@@ -18,6 +18,7 @@ const (
 	kindVolume      // kept on this machine by its name
 	kindOwn         // of this run only, begun with what the image has there
 	kindTmpfs
+	kindPart // a path inside a volume of the group
 )
 
 // mount is one of a job's volumes, mount, mounts or tmpfs.
@@ -32,6 +33,9 @@ type mount struct {
 	propagation string // "", "shared" or "private"
 	sizeBytes   int64
 	mode        int64
+	// path, files and fromImage are those of a volume_path.
+	path, files string
+	fromImage   bool
 }
 
 func (m *mount) check() error {

@@ -46,6 +46,9 @@ func (d *Driver) TaskConfigSchema(context.Context) (*plugins.Spec, error) {
 	all := attrs(attributes)
 	all["image"].Attr.Required = true
 	all["mount"], all["mounts"] = blocks("mount", mountBlock), blocks("mounts", mountBlock)
+	all["volume_path"] = blocks("volume_path", attrs(map[string]string{
+		"volume": "string", "path": "string", "destination": "string", "read_only": "bool", "files": "string", "from_image": "bool",
+	}))
 	all["auth"] = block("auth", attrs(map[string]string{
 		"username": "string", "password": "string", "email": "string", "server_address": "string", "tls_verify": "bool",
 	}))

@@ -167,6 +167,9 @@ func (t *taskConfig) readStorage(b *settings.Block) error {
 	for _, m := range append(b.Blocks("mount"), b.Blocks("mounts")...) {
 		add(parseMount(m))
 	}
+	for _, m := range b.Blocks("volume_path") {
+		add(parsePart(m))
+	}
 	var err error
 	if t.shmBytes, err = parseSize(b.Text("shm_size")); err != nil {
 		errs = append(errs, fmt.Errorf("shm_size: %w", err))

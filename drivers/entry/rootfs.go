@@ -36,6 +36,8 @@ type Image struct {
 	// Sources are files and directories of the machine that need care before
 	// Config.Mounts shows them.
 	Sources []Source
+	// Parts are paths inside volumes that Config.Mounts shows.
+	Parts []Part
 	// Secrets, if set, is a directory whose files of root go to User.
 	Secrets string
 	// Unrecorded names the variables that Recall does not bring back, since they may be secrets.
@@ -68,6 +70,11 @@ func (s *Spec) enter(i *Image) error {
 	for path, dir := range i.Volumes {
 		if err := fillVolume(fd, path, dir, func(draft string) error { return share(draft, s.UID, i.Groups) }); err != nil {
 			return fmt.Errorf("the image's volume %s: %w", path, err)
+		}
+	}
+	for _, p := range i.Parts {
+		if err := p.take(fd, s.UID, s.GID); err != nil {
+			return fmt.Errorf("volume_path %s: %w", p.Path, err)
 		}
 	}
 	return nil

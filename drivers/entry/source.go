@@ -86,7 +86,7 @@ func (s *Source) find() (*os.File, error) {
 	defer unix.Close(base)
 	f, err := inImage(base, s.Path, unix.O_PATH)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%s does not exist in the task's directory, or a link in it leads out", s.Path)
+		return nil, fmt.Errorf("%s does not exist in the task's directory or volume, or a link in it leads out", s.Path)
 	}
 	if err != nil || s.Hidden == "" {
 		return f, err

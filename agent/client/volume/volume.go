@@ -128,6 +128,9 @@ func mounts(t *model.Task, c *model.VolumeClaim) (out []*plugins.Mount) {
 	if c.Request == "" && slices.ContainsFunc(t.NamedVolumes(), func(r *model.VolumeRequest) bool { return r.Source == c.Name }) {
 		return []*plugins.Mount{{Named: c.Name, HostPath: c.HostPath, ReadOnly: c.ReadOnly, Seed: c.Seed}}
 	}
+	if c.Request != "" && t.Config["volume_path"] != nil { // the driver chooses among the group's volumes
+		out = append(out, &plugins.Mount{RequestName: c.Request, Named: c.Name, HostPath: c.HostPath, ReadOnly: c.ReadOnly})
+	}
 	for _, m := range t.VolumeMounts {
 		if m.Volume == c.Request {
 			out = append(out, &plugins.Mount{

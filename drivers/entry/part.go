@@ -1,0 +1,304 @@
+package entry
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// Part is a path inside a volume that a container mounts. Source.Base is the volume.
+type Part struct {
+	Source
+	// Writable lets the launcher change the volume.
+	Writable bool
+	// Files, if set, is copied to the part: the At of a Source, or a directory of the image.
+	Files     string
+	FromImage bool
+	// Covered are paths below the part that other mounts hide. They are not copied.
+	Covered []string
+	// Task tells apart those who copy to one path.
+	Task string
+}
+
+// The launcher's own files in a volume.
+const (
+	ownDir      = ".steppe"
+	copiesFile  = ownDir + "/copies.json"
+	draftFile   = ownDir + "/draft"
+	replacedDir = ownDir + "/replaced"
+)
+
+// copied is the last version of a file that was copied into a volume, and who did so.
+type copied struct{ Sum, Part, Task string }
+
+// copier brings changed files to a part. It destroys nothing that a task has written.
+type copier struct {
+	*Part
+	volume   *os.Root
+	uid, gid int
+	copies   map[string]copied
+}
+
+// take prepares the part, and mounts it at its At.
+func (p *Part) take(image, uid, gid int) error {
+	if p.Writable {
+		if err := p.prepare(image, uid, gid); err != nil {
+			return err
+		}
+	}
+	fd, err := p.copy()
+	if err != nil {
+		return err
+	}
+	defer unix.Close(fd)
+	return p.place(fd)
+}
+
+func (p *Part) prepare(image, uid, gid int) error {
+	volume, err := os.OpenRoot(p.Base)
+	if err != nil {
+		return err
+	}
+	defer volume.Close()
+	c := &copier{Part: p, volume: volume, uid: uid, gid: gid, copies: map[string]copied{}}
+	if p.Files != "" {
+		return c.update(image)
+	}
+	if err := c.makeDir(p.Path); err != nil {
+		return err
+	}
+	dir, err := volume.OpenFile(p.Path, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if _, err := dir.ReadDir(1); errors.Is(err, io.EOF) && uid != 0 { // a database wants to own it, whoever made it
+		return dir.Chown(uid, gid)
+	}
+	return nil
+}
+
+// makeDir opens new directories to all users, because many images change theirs after the start.
+func (c *copier) makeDir(name string) error {
+	if _, err := c.volume.Lstat(name); !errors.Is(err, fs.ErrNotExist) || name == "." {
+		return err
+	}
+	if err := cmp.Or(c.makeDir(filepath.Dir(name)), c.volume.MkdirAll(name, 0o777)); err != nil {
+		return err
+	}
+	dir, err := c.volume.OpenFile(name, unix.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Chown(c.uid, c.gid), dir.Chmod(0o777), dir.Close())
+}
+
+func isWithin(name, dir string) bool { return dir == "." || strings.HasPrefix(name+"/", dir+"/") }
+
+// update copies under the volume's lock, and records the copies last. A later start completes an interrupted one.
+func (c *copier) update(image int) error {
+	if err := c.volume.MkdirAll(ownDir, 0o755); err != nil {
+		return err
+	}
+	lock, err := c.volume.OpenFile(ownDir, unix.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
+		return os.NewSyscallError("flock", err)
+	}
+	var before map[string]copied
+	if err := readRegular(c.volume, copiesFile, func(r io.Reader) error { return json.NewDecoder(r).Decode(&before) }); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s: %w: delete it to have all files copied anew", copiesFile, err)
+	}
+	if _, err := c.volume.Lstat(c.Path); err != nil { // a part that was removed starts afresh
+		maps.DeleteFunc(before, func(name string, _ copied) bool { return isWithin(name, c.Path) })
+	}
+	maps.Copy(c.copies, before)
+	if err := c.copyAll(image); err != nil || maps.Equal(before, c.copies) {
+		return err
+	}
+	if c.FromImage { // an image has too many files to flush each
+		if err := unix.Syncfs(int(lock.Fd())); err != nil {
+			return os.NewSyscallError("syncfs", err)
+		}
+	}
+	if err := c.draft(func(f *os.File) error {
+		return errors.Join(json.NewEncoder(f).Encode(c.copies), f.Chmod(0o644), f.Sync())
+	}); err != nil {
+		return err
+	}
+	return c.volume.Rename(draftFile, copiesFile)
+}
+
+func (c *copier) copyAll(image int) error {
+	dir, top := filepath.Split(c.Files)
+	if c.FromImage {
+		f, err := inImage(image, c.Files, unix.O_DIRECTORY)
+		if err != nil {
+			return fmt.Errorf("the image lacks the files to copy: %w", err)
+		}
+		defer f.Close()
+		dir, top = fmt.Sprint("/proc/self/fd/", f.Fd()), "."
+	}
+	from, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	for name, last := range c.copies { // removals come first, because a directory may take a file's name
+		rel, _ := filepath.Rel(c.Path, name)
+		if last.Part != c.Path || last.Task != c.Task {
+			continue
+		}
+		if info, err := from.Lstat(filepath.Join(top, rel)); err == nil && !info.IsDir() {
+			continue
+		}
+		if err := c.remove(name); err != nil {
+			return err
+		}
+	}
+	return fs.WalkDir(from.FS(), top, func(source string, d fs.DirEntry, err error) error {
+		rel, _ := filepath.Rel(top, source)
+		switch name := filepath.Join(c.Path, rel); {
+		case err != nil:
+			return err
+		case d.IsDir() && slices.Contains(c.Covered, rel):
+			return cmp.Or(c.makeDir(name), fs.SkipDir)
+		case isWithin(name, ownDir), d.Name() == ownDir, slices.Contains(c.Covered, rel): // a file of that name stands for an empty directory
+		case d.IsDir():
+			return c.makeDir(name)
+		case d.Type().IsRegular(), d.Type() == fs.ModeSymlink:
+			return c.bring(from, source, name)
+		}
+		return nil
+	})
+}
+
+// remove takes away a copy whose source is gone, unless a task has changed it.
+func (c *copier) remove(name string) error {
+	last := c.copies[name]
+	delete(c.copies, name)
+	if have, _ := sumOf(c.volume, name); have != last.Sum {
+		return nil
+	}
+	if c.FromImage {
+		return c.volume.Remove(name)
+	}
+	return c.setAside(name) // it may be the last copy of a key
+}
+
+func (c *copier) setAside(name string) error {
+	for n := 1; ; n++ {
+		to := fmt.Sprintf("%s/%s.%d", replacedDir, name, n)
+		if _, err := c.volume.Lstat(to); err != nil {
+			return cmp.Or(c.volume.MkdirAll(filepath.Dir(to), 0o755), c.volume.Rename(name, to))
+		}
+	}
+}
+
+// bring copies a file or link that has changed since its last copy.
+func (c *copier) bring(from *os.Root, source, name string) error {
+	last := c.copies[name]
+	if c.FromImage && last.Part != "" && !isWithin(c.Path, last.Part) { // an inner part has a newer source than the image
+		return nil
+	}
+	sum, err := sumOf(from, source)
+	if err != nil || sum == last.Sum {
+		return err
+	}
+	if err := cmp.Or(c.makeDir(filepath.Dir(name)), c.draftCopy(from, source)); err != nil {
+		return err
+	}
+	if have, err := sumOf(c.volume, name); !errors.Is(err, fs.ErrNotExist) && (err != nil || have != sum && have != last.Sum) {
+		if err := c.setAside(name); err != nil {
+			return err
+		}
+	}
+	c.copies[name] = copied{sum, c.Path, c.Task}
+	return c.volume.Rename(draftFile, name)
+}
+
+func (c *copier) draftCopy(from *os.Root, source string) error {
+	if target, err := from.Readlink(source); err == nil {
+		return cmp.Or(c.volume.RemoveAll(draftFile), c.volume.Symlink(target, draftFile))
+	}
+	info, err := from.Lstat(source)
+	if err != nil {
+		return err
+	}
+	return c.draft(func(f *os.File) error {
+		st := info.Sys().(*syscall.Stat_t)
+		err := errors.Join(readRegular(from, source, copyTo(f)), f.Chown(cmp.Or(c.uid, int(st.Uid)), cmp.Or(c.gid, int(st.Gid))), f.Chmod(info.Mode().Perm()))
+		if err != nil || c.FromImage {
+			return err
+		}
+		return f.Sync()
+	})
+}
+
+func (c *copier) draft(write func(*os.File) error) error {
+	if err := c.volume.RemoveAll(draftFile); err != nil {
+		return err
+	}
+	f, err := c.volume.OpenFile(draftFile, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(write(f), f.Close())
+}
+
+// readRegular refuses pipes and devices, which a task may have put in a file's place.
+func readRegular(root *os.Root, name string, read func(io.Reader) error) error {
+	at, err := root.OpenFile(name, unix.O_PATH, 0)
+	if err != nil {
+		return err
+	}
+	defer at.Close()
+	if info, err := at.Stat(); err != nil || !info.Mode().IsRegular() {
+		return cmp.Or(err, fmt.Errorf("%s is not a regular file", name))
+	}
+	f, err := os.Open(fmt.Sprint("/proc/self/fd/", at.Fd()))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return read(f)
+}
+
+func copyTo(w io.Writer) func(io.Reader) error {
+	return func(r io.Reader) error {
+		_, err := io.Copy(w, r)
+		return err
+	}
+}
+
+// sumOf identifies a link's target, or a file's content and whether it is a program.
+func sumOf(root *os.Root, name string) (string, error) {
+	info, err := root.Lstat(name)
+	if err != nil {
+		return "", err
+	}
+	if info.Mode().Type() == fs.ModeSymlink {
+		target, err := root.Readlink(name)
+		return "-> " + target, err
+	}
+	sum := sha256.New()
+	fmt.Fprint(sum, info.Mode()&0o100)
+	err = readRegular(root, name, copyTo(sum))
+	return hex.EncodeToString(sum.Sum(nil)), err
+}
