@@ -29,6 +29,13 @@ func (b *Block) Add(name string, label ...string) *Block {
 	return b.blocks[len(b.blocks)-1]
 }
 
+// AddBefore puts a new block in front of one that b has.
+func (b *Block) AddBefore(next *Block, name string, label ...string) *Block {
+	added := new(Block).Add(name, label...)
+	b.blocks = slices.Insert(b.blocks, slices.Index(b.blocks, next), added)
+	return added
+}
+
 // One returns the block of a name, which is added when it is missing.
 func (b *Block) One(name string) *Block {
 	if i := slices.IndexFunc(b.blocks, func(c *Block) bool { return c.head == name }); i >= 0 {

@@ -46,6 +46,10 @@ type project struct {
 	outside   map[string]bool   // texts that interpolation filled from env
 	passwords map[string]string // the interpolated values that look secret, by name
 
+	services map[string]*service
+	binds    []*bindMount // those of the project's paths
+	texts    []string     // settings and files, which may name addresses
+
 	awaited map[string]bool     // services that others wait to complete
 	links   map[string][]string // further names of a service
 	called  map[string][]int    // ports at which a name is mentioned
@@ -60,7 +64,10 @@ type service struct {
 	p                        *project
 	job, group, task, config *convert.Block
 	kind                     string
-	mounts                   []string
+	stage                    *stage
+	binds                    map[string]*bindMount // by target
+	hasProjectVolume         bool
+	mounts, copies           []string
 	nodePorts                []nodePort
 	hidden                   map[string]string // environment that goes into a variable
 }
@@ -71,6 +78,7 @@ func Convert(sources []convert.Source, o convert.Options) (*convert.Result, erro
 	p := &project{
 		options: o, noted: map[convert.Note]bool{}, outside: map[string]bool{}, passwords: map[string]string{}, awaited: map[string]bool{},
 		links: map[string][]string{}, called: map[string][]int{}, built: map[string]string{}, writers: map[string]int{}, stored: map[string]bool{},
+		services: map[string]*service{},
 	}
 	if len(sources) == 0 {
 		return &p.result, nil
@@ -85,8 +93,15 @@ func Convert(sources []convert.Source, o convert.Options) (*convert.Result, erro
 	for _, name := range keys(p.Services) {
 		s := &service{ServiceConfig: p.Services[name], p: p, hidden: map[string]string{}}
 		s.Deploy = cmp.Or(s.Deploy, &types.DeployConfig{})
+		s.stage = readDockerfile(s.Build)
+		s.inheritHealth()
+		services, p.services[name] = append(services, s), s
+	}
+	for _, s := range services {
+		s.gatherMounts()
+	}
+	for _, s := range services {
 		s.announce()
-		services = append(services, s)
 	}
 	for _, s := range services {
 		if err := s.write(); err != nil {
@@ -95,6 +110,7 @@ func Convert(sources []convert.Source, o convert.Options) (*convert.Result, erro
 	}
 	for _, s := range services { // the ports depend on the files and settings of all
 		s.register()
+		s.fixedAddresses()
 		p.result.Jobs = append(p.result.Jobs, &convert.Job{Namespace: o.Namespace, ID: s.Name, From: s.at(""), HCL: s.job.Bytes()})
 	}
 	slices.SortStableFunc(p.result.Notes, func(a, b convert.Note) int {

@@ -125,11 +125,17 @@ func TestFields(t *testing.T) {
 		{"env_file: dollar.env", "differs dollar.env:1"},
 		{"env_file: windows.env", `map["A":"1"]`},
 		{"env_file: absent", refuses + "env_file: absent: no such file"},
-		{"ports: ['127.0.0.1:80:80']", refuses + "ports: it would be open"},
+		{"ports: ['127.0.0.1:80:80']", `host_network = "loopback" static = 80`},
+		{"ports: ['127.0.0.1:80:80']\n    scale: 2", `host_network = "loopback" static = 80`},
+		{"ports: ['127.0.0.1:53:53', '53:53/udp']", refuses + "ports: another entry opens 53"},
+		{"ports: ['192.0.2.1:80:80']", refuses + "ports: 192.0.2.1 cannot be chosen"},
+		{"networks: {default: {ipv4_address: 10.0.0.2}}\n    command: 10.0.0.20", notes + "ipv4_address"},
+		{"networks: {default: {ipv4_address: 10.0.0.2}}\n  z: {image: z, dns: 10.0.0.2}", refuses + "ipv4_address"},
+		{"dns: 192.0.2.1\n  z: {image: z}", notes + "dns: the node answers"},
+		{"container_name: cc", `service { name = "cc" tags = ["all-ports"] }`},
 		{"ports: ['80:80']\n    scale: 2", "ports: port 80 of every node"},
-		{"expose: ['1-600']", "600 ports"},
+		{"expose: ['1-600']", "first 511 ports"},
 		{"environment: {X_HOST: a.b, X_PORT: 81, Y: 'http://a.b/', Z: 'x://a.b:1234@c'}", "at port 80, 81 "},
-		{"volumes: ['./data:/d']", refuses + "volumes: data cannot travel"},
 		{"volumes: ['./data:/d:ro']", `map["rows":"1"]`},
 		{"volumes: ['/srv/x:/d']", notes + "volumes: /srv/x is a path of whichever node"},
 		{"volumes: ['/run/docker.sock:/s']", "no Docker API"},
@@ -146,6 +152,40 @@ func TestFields(t *testing.T) {
 	} {
 		must(t, os.WriteFile("c.yaml", []byte("services:\n  a.b:\n    image: app:2\n    "+c[0]+"\n"), 0o600))
 		contains(t, outcome(t, convert.Options{Env: []string{"PW=hunter2"}}, "c.yaml"), c[1])
+	}
+}
+
+func TestMounts(t *testing.T) {
+	inProject(t, map[string]string{
+		"data/rows": "1", "acme.json": "", "large": strings.Repeat("x", maxCarried+1),
+		"Dockerfile": "FROM x AS base\nENV HOME=/app\nWORKDIR $HOME\nFROM base\nCOPY --chown=1 \\\n . ./\nHEALTHCHECK --interval=7s CMD [\"up\"]\n",
+	})
+	dir, err := os.Getwd()
+	must(t, err)
+	for _, c := range [][2]string{
+		{"volumes: ['./new/db:/d']", `path = "new/db" destination = "/d" }`},
+		{"volumes: ['../x:/d']", `path = "_parent/x"`},
+		{"volumes: ['./data:/d']", `path = "data" destination = "/d" files = "secrets/files/d"`},
+		{"volumes: ['./acme.json:/acme.json']", `perms = "0600"`},
+		{"volumes: ['./data:/etc/nginx/conf.d']", `"secrets/files/conf.d:/etc/nginx/conf.d:rw"`},
+		{"volumes: ['./new/www:/d:ro']\n  b: {image: b, volumes: ['./new:/e']}", `path = "new/www" destination = "/d" read_only = true }`},
+		{"volumes: ['./new:/d:ro']", "new does not exist"},
+		{"volumes: ['./app.yml:/d']", "app.yml does not exist"},
+		{"volumes: [{type: bind, source: ./new, target: /d, bind: {create_host_path: false}}]", "new does not exist"},
+		{"volumes: ['.:/app']", `write "` + dir + `:/app"`},
+		{"volumes: ['" + dir + ":/app']", `volumes = ["` + dir + `:/app:rw"]`},
+		{"volumes: ['.:/app']\n    build: .", `path = "." destination = "/app" from_image = true`},
+		{"volumes: ['.:/other']\n    build: .", "cannot travel"},
+		{"volumes: ['.:/app']\n    build: {context: ., target: base}", "cannot travel"},
+		{"build: .", `command = "up" interval = "7s"`},
+		{"volumes: [/static]\n  b: {image: b, volumes_from: ['a:ro']}", `volume = "a_static" destination = "/static" read_only = true`},
+		{"volumes: ['./new:/d']\n  b: {image: b, volumes_from: ['a:ro']}", `path = "new" destination = "/d" read_only = true`},
+		{"volumes: [{type: volume, source: vv, target: /d, volume: {subpath: x}}]\nvolumes: {vv: }", `volume = "vv" path = "x"`},
+		{"volumes: ['vv:/d']\nvolumes: {vv: {driver_opts: {type: none, o: bind, device: ./new}}}", `path = "new"`},
+		{"volumes: ['vv:/d']\nvolumes: {vv: {driver_opts: {type: nfs}}}", "refused c.yaml:5: volume vv: driver_opts"},
+	} {
+		must(t, os.WriteFile("c.yaml", []byte("services:\n  a:\n    image: app\n    "+c[0]+"\n"), 0o600))
+		contains(t, outcome(t, convert.Options{}, "c.yaml"), c[1])
 	}
 }
 

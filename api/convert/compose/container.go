@@ -99,10 +99,7 @@ func (s *service) container() {
 	}
 	c.Set("labels", eachValue(s.Labels, s.setting("labels"))).Set("sysctl", eachValue(s.Sysctls, convert.Setting)).Set("ulimit", limits)
 	c.Set("hostname", convert.Setting(s.hostname())).Set("extra_hosts", slices.Sorted(slices.Values(s.ExtraHosts.AsList(":"))))
-	c.Set("dns_servers", []string(s.DNS)).Set("dns_search_domains", []string(s.DNSSearch)).Set("dns_options", s.DNSOpts)
-	if len(s.DNS) > 0 {
-		s.note("dns", differs, "these servers do not know the services' names: if it needs those, delete it and set the agent's dns_forwarders")
-	}
+	c.Set("dns_servers", s.nameServers()).Set("dns_search_domains", []string(s.DNSSearch)).Set("dns_options", s.DNSOpts)
 	if strings.Contains(s.NetworkMode, ":") {
 		s.note("network_mode", refused, `only tasks of one group share a network: use the other service's name, or join the job files under network { mode = "bridge" }`)
 	} else {

@@ -27,6 +27,7 @@ var rules = []rule{
 		build.context build.dockerfile build.target build.args depends_on.*.condition depends_on.*.required
 		healthcheck.test healthcheck.interval healthcheck.timeout healthcheck.retries healthcheck.start_period healthcheck.disable
 		volumes.*.type volumes.*.source volumes.*.target volumes.*.read_only volumes.*.tmpfs volumes.*.bind.create_host_path volumes.*.bind.propagation
+		volumes_from volumes.*.volume.subpath .volumes.*.driver_opts networks.*.ipv4_address networks.*.ipv6_address
 		deploy.mode deploy.replicas deploy.labels deploy.endpoint_mode deploy.placement deploy.resources.limits.memory deploy.resources.limits.pids
 		deploy.resources.reservations.cpus deploy.resources.reservations.memory
 		deploy.restart_policy.condition deploy.restart_policy.delay deploy.restart_policy.max_attempts
@@ -54,12 +55,9 @@ var rules = []rule{
 	{dropped, ".volumes.*.labels .networks.*.labels .secrets.*.labels .configs.*.labels volumes.*.volume.labels", "only jobs and containers have labels"},
 	{dropped, "networks.*.priority networks.*.gw_priority", "a container has one network"},
 
-	{refused, "mac_address networks.*.mac_address networks.*.ipv4_address networks.*.ipv6_address networks.*.link_local_ips",
-		"the node chooses addresses: delete it, and use the service's name"},
+	{refused, "mac_address networks.*.mac_address networks.*.link_local_ips", "the node chooses addresses: delete it, and use the service's name"},
 	{refused, ".networks.*.internal", "containers can reach the outside: delete it, and use the nodes' firewall"},
-	{refused, ".volumes.*.driver_opts volume_driver", noVolumeDrivers},
-	{refused, "volumes_from", "list the same named volumes in both services"},
-	{refused, "volumes.*.volume.subpath", "a volume is mounted whole: give this path a volume of its own"},
+	{refused, "volume_driver", noVolumeDrivers},
 	{refused, "gpus deploy.resources.reservations.devices deploy.resources.reservations.generic_resources",
 		`delete it, and write resources { device "gpu" {} } in the job file`},
 	{refused, "pre_start post_start pre_stop", "there are no hooks inside a container: move it to the entrypoint, or to a service that others wait to complete"},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -24,12 +25,14 @@ const (
 
 var (
 	dnsLabel    = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
+	ownAddress  = regexp.MustCompile(`ipv[46]_address:\s*\S+`)
 	hostAndPort = regexp.MustCompile(`([\w.-]+):(\d+)\b`)
 	webAddress  = regexp.MustCompile(`\b(https?)://([\w.-]+)(?:[^\w.:@-]|$)`)
 )
 
-// listen records the addresses in a text. In Compose a name leads to every port, here only to known ones.
+// listen records the addresses in a text. From another node a name leads only to known ports.
 func (p *project) listen(text string) {
+	p.texts = append(p.texts, ownAddress.ReplaceAllString(text, "")) // a mount may hold the Compose file
 	for _, m := range hostAndPort.FindAllStringSubmatchIndex(text, -1) {
 		if name := strings.ToLower(text[m[2]:m[3]]); !strings.HasPrefix(text[m[1]:], "@") { // else it is user:password
 			p.called[name] = append(p.called[name], portRange(text[m[4]:m[5]])...)
@@ -70,11 +73,55 @@ func (p *project) reviewNetworks() {
 	}
 }
 
+// fixedAddresses refuses an address that something else in the project depends on.
+func (s *service) fixedAddresses() {
+	for name, n := range s.Networks {
+		n = cmp.Or(n, &types.ServiceNetworkConfig{})
+		for field, address := range map[string]string{"ipv4_address": n.Ipv4Address, "ipv6_address": n.Ipv6Address} {
+			if address == "" {
+				continue
+			}
+			at := s.p.at("services", s.Name, "networks", name, field)
+			if slices.ContainsFunc(s.p.texts, regexp.MustCompile(`\b`+regexp.QuoteMeta(address)+`\b`).MatchString) {
+				s.p.note(at, refused, "%s: the node chooses addresses: write %s where the project has %s", field, s.Name, address)
+			} else {
+				s.p.note(at, differs, "%s: the node chooses the address; no setting or mounted file names %s", field, address)
+			}
+		}
+	}
+}
+
+// nameServers are those of dns. Docker answers the services' names before it asks them.
+func (s *service) nameServers() []string {
+	s.p.texts = append(append(s.p.texts, s.DNS...), s.ExtraHosts.AsList(" ")...)
+	if len(s.DNS) == 0 || len(s.p.services) == 1 || s.NetworkMode != "" {
+		return s.DNS
+	}
+	public := !slices.ContainsFunc(s.DNS, func(text string) bool {
+		addr, _ := netip.ParseAddr(text)
+		return !addr.IsGlobalUnicast() || addr.IsPrivate()
+	})
+	if public || len(s.DependsOn) > 0 {
+		s.note("dns", differs, "the node answers instead, because these servers do not know the services' names: list them in the agent's dns_forwarders")
+		return nil
+	}
+	s.note("dns", differs, "these servers do not know the services' names: if it needs those, delete it and set the agent's dns_forwarders")
+	return s.DNS
+}
+
+// hostNetworks are those of the addresses at which a port can be published.
+var hostNetworks = map[string]string{"": "", "0.0.0.0": "", "::": "", "127.0.0.1": "loopback", "::1": "loopback"}
+
+// isPublic tells whether a port of the node is published at all addresses, for any protocol.
+func (s *service) isPublic(published string) bool {
+	return published != "" && slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return p.Published == published && hostNetworks[p.HostIP] == "" })
+}
+
 // nodePort is a port of every node that leads to the replicas' port target.
 type nodePort struct{ number, target int }
 
 func (s *service) balances(p types.ServicePortConfig) bool {
-	return s.GetScale() > 1 && p.Mode != "host"
+	return s.GetScale() > 1 && p.Mode != "host" && hostNetworks[p.HostIP] == ""
 }
 
 func (s *service) hasStaticPort() bool {
@@ -91,10 +138,16 @@ func (s *service) publish() (labels []string) {
 	for _, port := range s.Ports {
 		text, choice, static := strings.TrimPrefix(fmt.Sprintf("%s:%d", port.Published, port.Target), ":"), portRange(port.Published), 0
 		at, _ := s.entry("ports", text)
+		network, known := hostNetworks[port.HostIP]
+		if port.HostIP == "::1" {
+			s.p.note(at, differs, "ports: it is open at 127.0.0.1, and not at ::1")
+		}
 		switch {
-		case !slices.Contains([]string{"", "0.0.0.0", "::"}, port.HostIP):
-			s.p.note(at, refused, `ports: it would be open at the node's address, not only at %s: write %q if that is fine, or expose: ["%d"] for the other services alone`,
-				port.HostIP, text, port.Target)
+		case !known:
+			s.p.note(at, refused, `ports: %s cannot be chosen: write %q for the node's address, or "127.0.0.1:%s:%d" for its own programs`, port.HostIP, text, port.Published, port.Target)
+			continue
+		case network != "" && s.isPublic(port.Published):
+			s.p.note(at, refused, "ports: another entry opens %s to other machines, for both TCP and UDP: give this one another number", port.Published)
 			continue
 		case s.oneOf("ports", strings.ToLower(cmp.Or(port.Protocol, "tcp")), "tcp", "udp") == "", seen[text]: // a port is both TCP and UDP
 			continue
@@ -111,7 +164,7 @@ func (s *service) publish() (labels []string) {
 			continue
 		default:
 			if static = choice[0]; s.GetScale() > 1 {
-				s.p.note(at, differs, "ports: with mode: host, %d replicas need as many nodes", s.GetScale())
+				s.p.note(at, differs, "ports: each replica takes the port of its node, so %d replicas need as many nodes", s.GetScale())
 			}
 		}
 		label := fmt.Sprint("p", port.Target)
@@ -119,7 +172,7 @@ func (s *service) publish() (labels []string) {
 			label += fmt.Sprint("_", len(labels))
 		}
 		seen[text], seen[label], labels = true, true, append(labels, label)
-		given(s.group.One("network").Add("port", label).Set("to", port.Target), "static", static)
+		given(s.group.One("network").Add("port", label).Set("to", port.Target).Set("host_network", network), "static", static)
 	}
 	return labels
 }
@@ -161,15 +214,15 @@ func (s *service) inside(names []string) []int {
 		ports = append(ports, s.p.called[name]...)
 	}
 	slices.Sort(ports)
-	if ports = slices.Compact(ports); len(ports)*len(names) > maxServices {
-		s.note("ports", refused, "%d ports under %d names are more than %d: list fewer, or write network_mode: host", len(ports), len(names), maxServices)
-		return ports[:maxServices/len(names)]
+	if ports = slices.Compact(ports); len(ports)*len(names) >= maxServices {
+		ports = ports[:(maxServices-1)/len(names)] // the health check is one more
+		s.note("ports", differs, "from other nodes, its name leads to the first %d ports only", len(ports))
 	}
 	return ports
 }
 
 // writeService writes the block of a name and port, once for each of its node ports.
-func (s *service) writeService(name string, port int) {
+func (s *service) writeService(name string, port int, tags []string) {
 	var numbers []int
 	for _, p := range s.nodePorts {
 		if p.target == port && strings.EqualFold(name, s.Name) {
@@ -180,7 +233,7 @@ func (s *service) writeService(name string, port int) {
 		numbers = []int{0}
 	}
 	for _, number := range numbers {
-		b := s.task.Add("service").Set("name", name).Set("port", strconv.Itoa(port)).Set("virtual_port", port)
+		b := s.task.Add("service").Set("name", name).Set("port", strconv.Itoa(port)).Set("virtual_port", port).Set("tags", tags)
 		given(b, "node_port", number)
 		given(b, "headless", s.oneOf("deploy.endpoint_mode", s.Deploy.EndpointMode, "vip", "dnsrr") == "dnsrr")
 	}
@@ -194,14 +247,22 @@ func (s *service) register() {
 		ports = s.inside(names)
 	}
 	for _, name := range names {
+		var tags []string
+		if s.NetworkMode != "none" && s.NetworkMode != "host" {
+			tags = []string{"all-ports"}
+		}
+		if len(ports) == 0 && tags != nil && !s.ends() {
+			s.task.Add("service").Set("name", name).Set("tags", tags)
+		}
 		for _, port := range ports {
-			s.writeService(name, port)
+			s.writeService(name, port, tags)
+			tags = nil
 		}
 	}
 	if len(ports) > 0 {
 		what += ", reached as " + strings.Join(names, ", ") + " at port " + strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", ")
-	} else if !s.ends() && s.NetworkMode != "none" {
-		s.p.note(s.at(""), differs, `no port is known, so its name leads nowhere: if others connect to it, add expose: ["PORT"]`)
+	} else if !s.ends() && s.NetworkMode != "none" && s.NetworkMode != "host" {
+		s.p.note(s.at(""), differs, `no port is known, so its name works on its own node only: for other nodes add expose: ["PORT"]`)
 		if cmp.Or(s.Restart, "no") == "no" && s.Deploy.RestartPolicy == nil {
 			s.note("restart", differs, "even exit code 0 counts as a failure: if it is meant to end, write deploy: {mode: replicated-job}")
 		}

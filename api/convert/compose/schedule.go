@@ -64,7 +64,7 @@ func (s *service) oneOf(field, value string, allowed ...string) string {
 
 func (s *service) dependencies() {
 	for _, name := range keys(s.DependsOn) {
-		other, enabled := s.p.Services[name]
+		other, enabled := s.p.services[name]
 		d, condition := s.DependsOn[name], "started"
 		switch {
 		case !enabled:
@@ -73,7 +73,7 @@ func (s *service) dependencies() {
 		case d.Condition == types.ServiceConditionCompletedSuccessfully:
 			condition = "completed"
 		case d.Condition != types.ServiceConditionHealthy:
-		case s.p.awaited[name] || other.Deploy != nil && strings.HasSuffix(other.Deploy.Mode, "-job"):
+		case other.ends():
 			s.note("depends_on."+name, refused, "it runs to its end, and is never healthy: write condition: service_completed_successfully")
 		default:
 			if condition = "healthy"; probe(other.HealthCheck) == nil {

@@ -3,12 +3,9 @@ package compose
 import (
 	"cmp"
 	"encoding/base64"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,7 +13,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/types"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/steppe-project/steppe/api/convert"
 )
@@ -28,11 +24,61 @@ const (
 )
 
 var (
-	// configDir matches directories that containers only read, even without :ro.
-	configDir   = regexp.MustCompile(`\.d$|/provisioning(/|$)|^/usr/share/nginx/|/htdocs$|/etc/(nginx|prometheus|caddy|haproxy|mysql|redis|postgresql)(/|$)`)
 	notInPath   = regexp.MustCompile(`[^\w.-]+`)
 	tmpfsOption = regexp.MustCompile(`^(size=\d+\w*|mode=\d+|r[ow]|(no)?exec|nosuid|nodev)$`)
 )
+
+// gatherMounts reads the bind mounts, and adds those of volumes_from. The library has refused cycles.
+func (s *service) gatherMounts() {
+	if s.binds != nil {
+		return
+	}
+	s.binds = map[string]*bindMount{}
+	for i, v := range s.Volumes {
+		if o := s.p.Volumes[v.Source].DriverOpts; v.Type == types.VolumeTypeVolume && o["o"] == "bind" && o["device"] != "" {
+			v.Type, v.Source = types.VolumeTypeBind, o["device"]
+			if !path.IsAbs(v.Source) {
+				v.Source = path.Join(s.p.WorkingDir, v.Source)
+			}
+		}
+		if s.Volumes[i] = v; v.Type == types.VolumeTypeBind {
+			s.binds[v.Target] = s.readBind(v)
+		}
+	}
+	for _, text := range slices.Backward(s.VolumesFrom) {
+		if name, mode, _ := strings.Cut(text, ":"); s.p.services[name] != nil {
+			s.takeMounts(s.p.services[name], mode == "ro")
+		} else {
+			s.note("volumes_from", refused, "%s is no service of the project: list the same named volumes in both", text)
+		}
+	}
+}
+
+func (s *service) takeMounts(from *service, readOnly bool) {
+	if from.gatherMounts(); len(from.Volumes) == 0 {
+		s.note("volumes_from", refused, "an image's own VOLUME is not shared: list its path under the volumes of %s", from.Name)
+	} else {
+		s.note("volumes_from", differs, "only the volumes that %s lists are shared, and not its image's own", from.Name)
+	}
+	for i, v := range from.Volumes {
+		if v.Type == types.VolumeTypeTmpfs || slices.ContainsFunc(s.Volumes, func(o types.ServiceVolumeConfig) bool { return o.Target == v.Target }) {
+			continue
+		}
+		if v.Type == types.VolumeTypeVolume && v.Source == "" {
+			if s.p.Volumes == nil {
+				s.p.Volumes = types.Volumes{}
+			}
+			v.Source = from.Name + notInPath.ReplaceAllString(v.Target, "_")
+			from.Volumes[i], s.p.Volumes[v.Source] = v, types.VolumeConfig{Name: s.p.Name + "_" + v.Source}
+		}
+		v.ReadOnly = v.ReadOnly || readOnly
+		if s.Volumes = append(s.Volumes, v); v.Type == types.VolumeTypeBind {
+			b := *from.binds[v.Target]
+			b.ReadOnly, b.built = b.ReadOnly || readOnly, false
+			s.binds[v.Target] = &b
+		}
+	}
+}
 
 func (s *service) declareVolumes() {
 	seen := map[string]bool{"": true}
@@ -47,6 +93,8 @@ func (s *service) declareVolumes() {
 		switch u := s.Deploy.UpdateConfig; {
 		case bool(v.External):
 			s.p.note(at, differs, "Docker's volumes are not seen, and jobs wait for this one: steppe volume create %s", v.Name)
+		case len(v.DriverOpts) > 0:
+			s.p.note(s.p.at("volumes", mount.Source, "driver_opts"), refused, "driver_opts: %s", noVolumeDrivers)
 		case v.Driver != "" && v.Driver != "local":
 			s.p.note(s.p.at("volumes", mount.Source, "driver"), refused, "driver: %s", noVolumeDrivers)
 		default:
@@ -64,7 +112,7 @@ func (s *service) storage() {
 	for _, v := range s.Volumes {
 		switch kind := s.oneOf("volumes", v.Type, types.VolumeTypeVolume, types.VolumeTypeBind, types.VolumeTypeTmpfs); {
 		case kind == types.VolumeTypeBind:
-			s.bind(v)
+			s.bind(s.binds[v.Target])
 		case kind == types.VolumeTypeTmpfs:
 			o := cmp.Or(v.Tmpfs, &types.ServiceVolumeTmpfs{})
 			tmpfs = append(tmpfs, fmt.Sprintf("%s:%s,size=%d,mode=%o", v.Target, access(v.ReadOnly), o.Size, cmp.Or(o.Mode, 0o1777)))
@@ -75,6 +123,8 @@ func (s *service) storage() {
 			at, _ := s.entry("volumes", v.Target)
 			s.p.note(at, differs, "volumes: %s starts afresh with each container: give it a name to keep its data", v.Target)
 			s.mounts = append(s.mounts, v.Target)
+		case v.Volume != nil && v.Volume.Subpath != "":
+			s.volumePath(v.Source, v.Volume.Subpath, v)
 		default:
 			given(s.task.Add("volume_mount").Set("volume", v.Source).Set("destination", v.Target), "read_only", v.ReadOnly)
 		}
@@ -119,12 +169,18 @@ func (p *project) encode(content string) (item, decode string) {
 	return base64.StdEncoding.EncodeToString([]byte(content)), " | print | base64Decode"
 }
 
-// mountCopy mounts a path of the task's secrets directory, since any file may hold a password.
-func (s *service) mountCopy(target, mode string) (source string) {
-	source = "secrets/files/" + notInPath.ReplaceAllString(path.Base(target), "_")
-	for slices.ContainsFunc(s.mounts, func(m string) bool { return strings.HasPrefix(m, source+":") }) {
+// copyPath chooses a path of the task's secrets directory, since any file may hold a password.
+func (s *service) copyPath(target string) string {
+	source := "secrets/files/" + notInPath.ReplaceAllString(path.Base(target), "_")
+	for slices.Contains(s.copies, source) {
 		source += "_"
 	}
+	s.copies = append(s.copies, source)
+	return source
+}
+
+func (s *service) mountCopy(target, mode string) string {
+	source := s.copyPath(target)
 	s.mounts = append(s.mounts, source+":"+target+":"+mode)
 	return source
 }
@@ -177,79 +233,4 @@ func permsOf(file string) string {
 		return "0755"
 	}
 	return ""
-}
-
-// bind carries configuration of the project to the node, and leaves other paths to the node.
-func (s *service) bind(v types.ServiceVolumeConfig) {
-	at, entry := s.entry("volumes", v.Target)
-	ofProject := strings.HasPrefix(v.Source+"/", s.p.WorkingDir+"/") ||
-		slices.ContainsFunc(scalars(entry), func(n *yaml.Node) bool { return strings.HasPrefix(n.Value, ".") })
-	named := fmt.Sprintf("for data write %q and list that name under the file's volumes", s.Name+"-"+path.Base(v.Target)+":"+v.Target)
-	switch {
-	case strings.HasSuffix(v.Source, "docker.sock") || strings.HasSuffix(v.Source, "podman.sock"):
-		s.p.note(at, refused, "volumes: %s: %s", v.Source, noDockerAPI)
-	case !path.IsAbs(v.Source):
-		s.p.note(at, refused, "volumes: %s is no path of a Linux node: %s", v.Source, named)
-	case !ofProject && v.Source != "/etc/localtime" && v.Source != "/etc/timezone":
-		options := access(v.ReadOnly) + "," + cmp.Or(v.Bind, &types.ServiceVolumeBind{}).Propagation
-		s.mounts = append(s.mounts, v.Source+":"+v.Target+":"+strings.TrimSuffix(options, ","))
-		s.p.note(at, differs, `volumes: %s is a path of whichever node runs it, whose agent needs plugin "docker" { config { volumes { enabled = true } } }; %s`, v.Source, named)
-	default:
-		v.ReadOnly = v.ReadOnly || !ofProject
-		if files, err := readConfiguration(v); errors.Is(err, fs.ErrNotExist) && path.Ext(v.Source) != "" {
-			s.p.note(at, refused, "volumes: %s does not exist: put it there, or delete this entry", s.p.shown(v.Source))
-		} else if err != nil {
-			s.p.note(at, refused, "volumes: %s cannot travel to the nodes: %v; %s; for code that the image has, delete this entry", s.p.shown(v.Source), err, named)
-		} else {
-			s.p.note(at, differs, "volumes: %s travels as a copy in the variable %s: apply again after a change; nothing is written back", s.p.shown(v.Source), s.carry(v, files))
-		}
-	}
-}
-
-func (s *service) carry(v types.ServiceVolumeConfig, files map[string]string) (variable string) {
-	source, items := s.mountCopy(v.Target, access(v.ReadOnly)), map[string]string{}
-	variable = path.Join("compose", s.p.Name, "files", s.Name, path.Base(source))
-	for _, name := range keys(files) {
-		key, decode := name, ""
-		if name == "." {
-			key = "value"
-		}
-		items[key], decode = s.p.encode(files[name])
-		s.task.Add("template").Set("destination", convert.Literal(path.Join(source, name))).Set("perms", permsOf(filepath.Join(v.Source, name))).
-			Set("data", fmt.Sprintf("{{ with nomadVar %q }}{{ index . %q%s }}{{ end }}", variable, key, decode))
-	}
-	s.p.store(variable, items)
-	return variable
-}
-
-// readConfiguration reads the files of a bind mount, unless they may be data. A single file is ".".
-func readConfiguration(v types.ServiceVolumeConfig) (map[string]string, error) {
-	errWritable := errors.New("what the container writes would be lost (add :ro if it only reads)")
-	if info, err := os.Stat(v.Source); err != nil || !info.IsDir() {
-		data, err := readFile(v.Source, maxCarried)
-		if err == nil && !v.ReadOnly && (len(data) == 0 || !isText(string(data))) {
-			err = errWritable
-		}
-		return map[string]string{".": string(data)}, err
-	}
-	files, size := map[string]string{}, 0
-	err := fs.WalkDir(os.DirFS(v.Source), ".", func(name string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		if !d.Type().IsRegular() { // a link would carry a file from outside the mount
-			return fmt.Errorf("%s is a link or a special file", name)
-		}
-		data, err := readFile(filepath.Join(v.Source, name), maxCarried)
-		if files[name], size = string(data), size+len(data); size > maxCarried || len(files) > maxCarriedFiles {
-			return fmt.Errorf("it has more than %d files or %d KiB", maxCarriedFiles, maxCarried>>10)
-		}
-		return err
-	})
-	if err == nil && len(files) == 0 {
-		err = errors.New("it is empty")
-	} else if err == nil && !v.ReadOnly && !configDir.MatchString(path.Clean(v.Target)) {
-		err = errWritable
-	}
-	return files, err
 }

@@ -27,6 +27,13 @@ func run(verb string, args []string) error {
 	case "cat":
 		_, err := io.Copy(os.Stdout, os.Stdin)
 		return err
+	case "move": // FROM TO: rename a file, and print it
+		if err := os.Rename(args[0], args[1]); err != nil {
+			return err
+		}
+		data, err := os.ReadFile(args[1])
+		fmt.Print(string(data))
+		return err
 	case "exit": // CODE
 		code, err := strconv.Atoi(args[0])
 		if err == nil {

@@ -1,0 +1,211 @@
+package compose
+
+import (
+	"archive/tar"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/steppe-project/steppe/api/convert"
+)
+
+const (
+	// projectVolume labels the volume that stands for the project's directory. One volume for all
+	// paths lets mounts overlap, and a path keeps its data when other mounts come and go.
+	projectVolume = "project.dir"
+	// emptyMark is a file that the driver does not copy. It carries an empty directory.
+	emptyMark   = ".steppe"
+	allowsPaths = `plugin "docker" { config { volumes { enabled = true } } }`
+)
+
+var (
+	// configPath matches what containers only read, even without :ro.
+	configPath = regexp.MustCompile(`(\.d|/provisioning|/etc/(nginx|prometheus|caddy|haproxy|mysql|postgresql))(/|$)|^/usr/share/nginx/|` +
+		`(\.(cnf|sh|sql|py|js|ts|rb|html|template|pem|crt)|/(nginx|redis|httpd)\.conf|/php\.ini)$`)
+	// fileName matches the names that a missing directory would hardly have.
+	fileName = regexp.MustCompile(`[^/]\.(conf|cnf|cfg|config|ini|ya?ml|toml|json|xml|properties|hcl|txt|sh|sql|py|js|ts|rb|php|html|template|pem|crt|key|db|sqlite3?|log|gz|jar|lock)$|` +
+		`/[A-Z]\w*file$|\.env(\.\w+)?$|htpasswd$|/\.\w+rc$`)
+	placeholders = []string{".gitkeep", ".keep", ".gitignore", ".DS_Store"}
+)
+
+// bindMount is a bind mount, and what its source holds.
+type bindMount struct {
+	types.ServiceVolumeConfig
+	at      convert.Place
+	ofNode  bool
+	files   map[string]string // a single file is "."
+	err     error             // why the files cannot travel
+	missing bool
+	built   bool // the image brings the files
+}
+
+func within(name, dir string) bool {
+	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
+}
+
+func isTimeZone(name string) bool { return name == "/etc/localtime" || name == "/etc/timezone" }
+
+// readBind reads a source of the project. A path that the file spells out from the root is the node's.
+func (s *service) readBind(v types.ServiceVolumeConfig) *bindMount {
+	at, entry := s.entry("volumes", v.Target)
+	written := func(prefix string) bool {
+		return slices.ContainsFunc(scalars(entry), func(n *yaml.Node) bool {
+			return n.Value != v.Target && strings.HasPrefix(n.Value, prefix)
+		})
+	}
+	v.Source, v.ReadOnly = filepath.Clean(v.Source), v.ReadOnly || isTimeZone(v.Source)
+	b := &bindMount{ServiceVolumeConfig: v, at: at}
+	if b.ofNode = !isTimeZone(v.Source) && (written("/") || !written(".") && !within(v.Source, s.p.WorkingDir)); b.ofNode {
+		return b
+	}
+	if b.files, b.err = readTree(v.Source); errors.Is(b.err, fs.ErrNotExist) {
+		b.missing, b.err = true, nil
+	}
+	if info, err := os.Stat(v.Source); err == nil {
+		b.built = b.err != nil && info.IsDir() && s.imageHas(v)
+	} else {
+		b.built = s.Build != nil && filepath.Clean(s.Build.Context) == v.Source
+	}
+	s.p.binds = append(s.p.binds, b)
+	return b
+}
+
+// lasts tells whether a mount needs the project's volume for itself.
+func (b *bindMount) lasts() bool {
+	return b.built || b.err == nil && !b.ReadOnly && (len(b.files) == 0 || !configPath.MatchString(path.Clean(b.Target)))
+}
+
+func (s *service) bind(b *bindMount) {
+	note := func(v convert.Verdict, format string, args ...any) {
+		s.p.note(b.at, v, "volumes: %s", fmt.Sprintf(format, args...))
+	}
+	shown := s.p.shown(b.Source)
+	lasts := slices.ContainsFunc(s.p.binds, func(o *bindMount) bool {
+		return o.lasts() && (within(b.Source, o.Source) || within(o.Source, b.Source))
+	})
+	built := slices.ContainsFunc(s.p.binds, func(o *bindMount) bool { return o.built && o.Source == b.Source })
+	switch {
+	case strings.HasSuffix(b.Source, "docker.sock") || strings.HasSuffix(b.Source, "podman.sock"):
+		note(refused, "%s: %s", b.Source, noDockerAPI)
+	case !path.IsAbs(b.Source):
+		note(refused, "%s is no path of a Linux node: write %q", b.Source, "./"+path.Base(b.Target)+":"+b.Target)
+	case b.ofNode:
+		options := access(b.ReadOnly) + "," + cmp.Or(b.Bind, &types.ServiceVolumeBind{}).Propagation
+		s.mounts = append(s.mounts, b.Source+":"+b.Target+":"+strings.TrimSuffix(options, ","))
+		note(differs, "%s is a path of whichever node runs it, whose agent needs %s; a path that begins with ./ needs nothing", b.Source, allowsPaths)
+	case b.missing && isTimeZone(b.Source):
+		note(dropped, "%s does not exist on this machine", b.Source)
+	case built:
+		given(s.mountPart(b), "from_image", b.built)
+		note(differs, "%s is in the volume %s, and gets its files from the built image: build again after a change; nothing is written back", shown, s.p.volumeName())
+	case b.err != nil:
+		note(refused, "%s cannot travel to the nodes: %v. To use it in place, write %q and give this machine's agent %s; or put it into the image",
+			shown, b.err, strings.TrimSuffix(b.Source+":"+b.Target+":"+access(b.ReadOnly), ":rw"), allowsPaths)
+	case b.missing && (!lasts || fileName.MatchString(b.Source) || b.Bind != nil && !bool(b.Bind.CreateHostPath)):
+		note(refused, "%s does not exist: put it there, or delete this entry", shown)
+	case !lasts:
+		s.carry(b, s.mountCopy(b.Target, access(b.ReadOnly)), false)
+		note(differs, "%s travels as a copy: apply again after a change; what the container writes there is not kept", shown)
+	case len(b.files) == 0:
+		s.mountPart(b)
+		note(differs, "%s is kept in the volume %s, and not in this directory", shown, s.p.volumeName())
+	default:
+		source := s.copyPath(b.Target)
+		s.mountPart(b).Set("files", source)
+		s.carry(b, source, true)
+		note(differs, "%s is kept in the volume %s: apply copies changed files there; nothing is written back", shown, s.p.volumeName())
+	}
+}
+
+func (p *project) volumeName() string { return p.Name + "_" + projectVolume }
+
+// mountPart mounts a source's place in the project's volume.
+func (s *service) mountPart(b *bindMount) *convert.Block {
+	if !s.hasProjectVolume {
+		s.hasProjectVolume = true
+		s.group.AddBefore(s.task, "volume", projectVolume).Set("type", "host").Set("source", s.p.volumeName()).Set("create", true)
+		s.p.note(s.p.at("services"), differs, "written bind mounts live on one node: steppe volume status %s shows where. A dev agent deletes them when it ends", s.p.volumeName())
+	}
+	rel, _ := filepath.Rel(s.p.WorkingDir, b.Source) // both are absolute
+	names := each(strings.Split(filepath.ToSlash(rel), "/"), func(name string) string {
+		if name == ".." {
+			return "_parent"
+		}
+		return name
+	})
+	return s.volumePath(projectVolume, path.Join(names...), b.ServiceVolumeConfig)
+}
+
+func (s *service) volumePath(volume, inside string, v types.ServiceVolumeConfig) *convert.Block {
+	b := s.config.Add("volume_path").Set("volume", volume).Set("path", convert.Setting(inside)).Set("destination", convert.Setting(v.Target))
+	given(b, "read_only", v.ReadOnly)
+	return b
+}
+
+// carry brings files to the task's directory through a variable. Those to be written keep their mode and owner.
+func (s *service) carry(b *bindMount, source string, written bool) {
+	variable, items := path.Join("compose", s.p.Name, "files", s.Name, path.Base(source)), map[string]string{}
+	for _, name := range keys(b.files) {
+		key, decode, local := name, "", filepath.Join(b.Source, name)
+		if name == "." {
+			key = "value"
+		} else if path.Base(name) == emptyMark && !written {
+			continue
+		}
+		items[key], decode = s.p.encode(b.files[name])
+		t := s.task.Add("template").Set("destination", convert.Literal(path.Join(source, name))).Set("perms", permsOf(local)).
+			Set("data", fmt.Sprintf("{{ with nomadVar %q }}{{ index . %q%s }}{{ end }}", variable, key, decode))
+		info, _ := os.Stat(local)
+		if h, err := tar.FileInfoHeader(info, ""); err == nil && written { // tar knows the owner on every system
+			t.Set("perms", fmt.Sprintf("%04o", info.Mode().Perm()))
+			given(t, "uid", h.Uid)
+			given(t, "gid", h.Gid)
+		}
+	}
+	if len(items) > 0 {
+		s.p.store(variable, items)
+	}
+}
+
+// readTree reads a file, or the files of a directory without those of Git.
+func readTree(source string) (map[string]string, error) {
+	if info, err := os.Stat(source); err != nil || !info.IsDir() {
+		data, err := readFile(source, maxCarried)
+		if err != nil {
+			return nil, err
+		}
+		return map[string]string{".": string(data)}, nil
+	}
+	files, size := map[string]string{}, 0
+	err := fs.WalkDir(os.DirFS(source), ".", func(name string, d fs.DirEntry, err error) error {
+		var data []byte
+		switch {
+		case err != nil || name == "." || slices.Contains(placeholders, d.Name()):
+			return err
+		case name == ".git" && d.IsDir():
+			return fs.SkipDir
+		case !d.IsDir() && !d.Type().IsRegular(): // a link would carry a file from outside the mount
+			return fmt.Errorf("%s is a link or a special file", name)
+		}
+		if delete(files, path.Join(path.Dir(name), emptyMark)); d.IsDir() {
+			name = path.Join(name, emptyMark)
+		} else {
+			data, err = readFile(filepath.Join(source, name), maxCarried)
+		}
+		if files[name], size = string(data), size+len(data); size > maxCarried || len(files) > maxCarriedFiles {
+			return fmt.Errorf("it has more than %d files or %d KiB", maxCarriedFiles, maxCarried>>10)
+		}
+		return err
+	})
+	return files, err
+}
