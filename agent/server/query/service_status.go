@@ -241,7 +241,7 @@ func (d *describer) instance(a *model.Allocation, reported *model.AllocService) 
 	}
 	switch {
 	case route.VirtualPort == 0 && route.Headless && len(reported.Checks) > 0: // the service only carries checks
-	case route.VirtualPort == 0 && route.Local != "": // all ports lead to it on its node
+	case strings.HasSuffix(route.Local, ":0"): // all ports lead to it on its node
 	case route.VirtualPort == 0:
 		note(s, problem("set port in the service block", "the service has no port in job %q, so its address leads nowhere", a.JobID))
 	case route.Local == "" && route.Remote == "":
