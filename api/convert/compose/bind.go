@@ -65,7 +65,8 @@ func (s *service) readBind(v types.ServiceVolumeConfig) *bindMount {
 	}
 	v.Source, v.ReadOnly = filepath.Clean(v.Source), v.ReadOnly || isTimeZone(v.Source)
 	b := &bindMount{ServiceVolumeConfig: v, at: at}
-	if b.ofNode = !isTimeZone(v.Source) && (written("/") || !written(".") && !within(v.Source, s.p.WorkingDir)); b.ofNode {
+	ofProject := written(".") || s.p.above[v.Source] || within(v.Source, s.p.WorkingDir)
+	if b.ofNode = !isTimeZone(v.Source) && (written(v.Source) || !ofProject); b.ofNode {
 		return b
 	}
 	if b.files, b.err = readTree(v.Source); errors.Is(b.err, fs.ErrNotExist) {

@@ -44,6 +44,7 @@ type project struct {
 	tree      map[string]any    // the merged files, in the long syntax
 	env       types.Mapping     // the shell's and .env
 	outside   map[string]bool   // texts that interpolation filled from env
+	above     map[string]bool   // paths that begin with .. after interpolation, resolved
 	passwords map[string]string // the interpolated values that look secret, by name
 
 	services map[string]*service
@@ -78,7 +79,7 @@ func Convert(sources []convert.Source, o convert.Options) (*convert.Result, erro
 	p := &project{
 		options: o, noted: map[convert.Note]bool{}, outside: map[string]bool{}, passwords: map[string]string{}, awaited: map[string]bool{},
 		links: map[string][]string{}, called: map[string][]int{}, built: map[string]string{}, writers: map[string]int{}, stored: map[string]bool{},
-		services: map[string]*service{},
+		services: map[string]*service{}, above: map[string]bool{},
 	}
 	if len(sources) == 0 {
 		return &p.result, nil

@@ -164,6 +164,8 @@ func TestMounts(t *testing.T) {
 	must(t, err)
 	for _, c := range [][2]string{
 		{"volumes: ['./new/db:/d']", `path = "new/db" destination = "/d" }`},
+		{"volumes: ['${D:-../x}:/d']", `path = "_parent/x"`},
+		{"volumes: [{type: bind, source: ./new, target: /d/}]", `path = "new"`},
 		{"volumes: ['../x:/d']", `path = "_parent/x"`},
 		{"volumes: ['./data:/d']", `path = "data" destination = "/d" files = "secrets/files/d"`},
 		{"volumes: ['./acme.json:/acme.json']", `perms = "0600"`},

@@ -100,6 +100,9 @@ func (p *project) substitute(text string, lookup template.Mapping) (string, erro
 		}
 		return value, ok
 	})
+	if source, _, _ := strings.Cut(result, ":"); strings.HasPrefix(source, "..") {
+		p.above[filepath.Join(p.WorkingDir, source)] = true
+	}
 	if filled {
 		p.outside[result] = true
 	}
