@@ -48,8 +48,7 @@ type converter struct {
 	services  map[identity]*service
 	workloads []*workload
 	jobs      map[identity]bool
-	published map[int]bool          // the nodes' ports that Services have taken
-	subPaths  map[identity][]string // of claims
+	published map[int]bool // the nodes' ports that Services have taken
 }
 
 // document is one object of the input.
@@ -83,7 +82,7 @@ func newConverter(o convert.Options, cluster Cluster) *converter {
 	return &converter{
 		cluster: cluster, pruned: func(_, _ string) bool { return false },
 		options: o, told: map[convert.Note]bool{}, fields: map[reflect.Type]map[string]reflect.StructField{}, named: map[identity]*document{},
-		stores: map[identity]*store{}, services: map[identity]*service{}, jobs: map[identity]bool{}, published: map[int]bool{}, subPaths: map[identity][]string{},
+		stores: map[identity]*store{}, services: map[identity]*service{}, jobs: map[identity]bool{}, published: map[int]bool{},
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -105,13 +104,9 @@ func (w *workload) uses(volume string) (n int) {
 	return n
 }
 
-const fileEndings = ".conf .cnf .cfg .ini .json .yaml .yml .toml .xml .properties .php .html .txt .sh .pem .crt .key"
-
-var notInVolumeName = regexp.MustCompile(`[^\w.-]`)
-
-// claim gives a mount its volume block. A volume is mounted whole, so each subPath gets its own.
+// claim gives a mount its volume block.
 func (w *workload) claim(g *convert.Block, m *mount, written map[string]bool) {
-	source, ref, suffix := m.Name+"-"+w.name, m.volume.PersistentVolumeClaim, ""
+	source, ref := m.Name+"-"+w.name, m.volume.PersistentVolumeClaim
 	if ref != nil {
 		line := m.volume.line("persistentVolumeClaim")
 		source, m.ReadOnly = ref.ClaimName, m.ReadOnly || ref.ReadOnly
@@ -119,25 +114,11 @@ func (w *workload) claim(g *convert.Block, m *mount, written map[string]bool) {
 			w.note(line, differs, "the claim %q is not in these files: a volume of that name is used, or made empty", source)
 		}
 	}
-	if hasWord(fileEndings, path.Ext(m.SubPath)) && path.Ext(m.SubPath) == path.Ext(m.MountPath) {
-		w.note(m.line("subPath"), refused, "subPath: %s would be a directory: put the file in a ConfigMap, or mount its directory", m.MountPath)
-	}
-	if m.SubPath != "" {
-		suffix = "_" + notInVolumeName.ReplaceAllString(m.SubPath, "_")
-		w.note(m.line("subPath"), differs, "subPath: it is a volume of its own, %q", source+suffix)
-	}
-	id := w.sibling("", source)
-	if others := w.all.subPaths[id]; !slices.Contains(others, m.SubPath) {
-		if slices.ContainsFunc(others, func(o string) bool { return within(o, m.SubPath) || within(m.SubPath, o) }) {
-			w.note(m.line("subPath"), refused, "subPath: this mount would not share files with another one of %q: give both the same subPath, or none", source)
-		}
-		w.all.subPaths[id] = append(others, m.SubPath)
-	}
-	if m.claim = m.Name + suffix; written[m.claim] {
+	if m.claim = m.Name; written[m.claim] {
 		return
 	}
 	written[m.claim] = true
-	if b := g.Add("volume", m.claim).Set("type", "host").Set("source", source+suffix).Set("create", true); ref == nil {
+	if b := g.Add("volume", m.claim).Set("type", "host").Set("source", source).Set("create", true); ref == nil {
 		b.Set("per_alloc", true)
 	} else if w.onlyWriter(source) {
 		b.Set("access_mode", model.AccessSingleWriter)
@@ -163,6 +144,11 @@ func (t *task) mount(mounts []mount) {
 	for _, m := range mounts {
 		source := ""
 		switch v := m.volume; {
+		case m.claim != "" && m.SubPath != "":
+			b := t.config.Add("volume_path").Set("volume", m.claim).Set("path", convert.Setting(m.SubPath)).Set("destination", convert.Setting(m.MountPath))
+			if m.ReadOnly {
+				b.Set("read_only", true)
+			}
 		case m.claim != "":
 			if b := t.block.Add("volume_mount").Set("volume", m.claim).Set("destination", convert.Literal(m.MountPath)); m.ReadOnly {
 				b.Set("read_only", true)

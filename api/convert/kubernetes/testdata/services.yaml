@@ -66,7 +66,7 @@ spec:
           command: [sh, -c, hostname -f > /data/index.html; exec httpd -f -h /data]
           ports: [{containerPort: 80}]
           readinessProbe: {exec: {command: [cat, /data/index.html]}, periodSeconds: 1}
-          volumeMounts: [{name: data, mountPath: /data}]
+          volumeMounts: [{name: data, mountPath: /data}, {name: data, mountPath: /var/log, subPath: logs, readOnly: true}]
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce]}
