@@ -7,11 +7,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 )
 
-// searchTime bounds the search for the program that has a port.
-const searchTime = 50 * time.Millisecond
+// searchFiles bounds the search for the program that has a port, in open files.
+const searchFiles = 20000
 
 // holder names the program that has a port, as ": nginx (process 42)", or is empty
 // when that is not to be found quickly.
@@ -23,19 +22,20 @@ func holder(port int, proto string) string {
 	if len(inodes) == 0 {
 		return ""
 	}
-	end := time.Now().Add(searchTime)
+	seen := 0
 	processes, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
 		return ""
 	}
 	for _, process := range processes {
-		if time.Now().After(end) {
+		if seen > searchFiles {
 			return ""
 		}
 		fds, err := os.ReadDir(process + "/fd")
 		if err != nil {
 			continue // it has ended
 		}
+		seen += len(fds)
 		for _, fd := range fds {
 			if link, err := os.Readlink(process + "/fd/" + fd.Name()); err == nil && inodes[link] {
 				name, err := os.ReadFile(process + "/comm")
