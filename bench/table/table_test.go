@@ -24,7 +24,7 @@ func TestSampleOutput(t *testing.T) {
 		"agent":      "61 MB; 0.4 %; 0.3 MB; -0.1 MB; 11 ms; 22 ms; 33 ms; 0.7 s; 12 s",
 		"containers": "80 ms; 4 s; 0.5 MB; 0.6 s",
 		"services":   "9 µs; 40,000/s; 120 ms; 3,000 ms; 700 ms",
-		"templates":  "2 ms; 0.9 s; 3 s; 0.2 %",
+		"templates":  "2 ms; 0.9 s; 3 s; 4 s; 0.2 %",
 		"access":     "99 %; 97 %",
 		"scheduler":  "300,000/s; 2,000,000/s",
 		"state":      "90,000/s; 650 B; 3 s; 8 s",
