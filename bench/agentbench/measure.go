@@ -24,6 +24,7 @@ const (
 	taskMHz, taskMemoryMB = 10, 10
 	waitBlock             = 20 * time.Second
 	killTimeout           = 50 * time.Millisecond
+	taskDiskMB            = 10
 	warmUps               = 3
 	percentOfFullCPU      = 100
 	millisecondsPerFloat  = float64(time.Millisecond)
@@ -45,6 +46,7 @@ func (m *measurer) sleeper(driver string, count int) *model.Job {
 	job.ID, job.Name, job.Datacenters = id, id, []string{"*"}
 	group := model.NewTaskGroup(job)
 	group.Name, group.Count = "g", count
+	group.EphemeralDisk.SizeMB = taskDiskMB
 	task := model.NewTask(group)
 	task.Name, task.Driver = "t", driver
 	// sleep as the first process of a pid namespace ignores signals.
@@ -54,6 +56,7 @@ func (m *measurer) sleeper(driver string, count int) *model.Job {
 		task.Config = map[string]any{"image": m.images.sleep}
 	}
 	task.Resources.CPU, task.Resources.MemoryMB = taskMHz, taskMemoryMB
+	task.LogConfig.MaxFiles, task.LogConfig.MaxFileSizeMB = 1, 1
 	group.Tasks = append(group.Tasks, task)
 	job.TaskGroups = append(job.TaskGroups, group)
 	return job
