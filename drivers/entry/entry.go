@@ -221,7 +221,7 @@ func (s *Spec) stdin() (*os.File, error) {
 // to go on. Until then a signal would hit the wrong program.
 const (
 	execPoll = 100 * time.Microsecond
-	execWait = 5 * time.Second
+	execWait = 20 * time.Second // a task with a small share starts slowly on a busy machine
 )
 
 // awaitExec returns once the process has another name than before, or an error
