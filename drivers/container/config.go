@@ -1,6 +1,7 @@
 package container
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,8 +18,9 @@ import (
 // config is the agent's plugin block.
 type config struct {
 	dataDir         string
-	privileged      bool // allow_privileged
-	volumes         bool // volumes { enabled }
+	allocDir        string // set by the agent: where tasks change their files
+	privileged      bool   // allow_privileged
+	volumes         bool   // volumes { enabled }
 	allowCaps       []string
 	pidsLimit       int64
 	noLogs          bool
@@ -72,7 +74,7 @@ func blocks(name string, nested map[string]*plugins.Spec) *plugins.Spec {
 func (d *Driver) ConfigSchema(context.Context) (*plugins.Spec, error) {
 	all := attrs(noEffect)
 	for name, typ := range map[string]string{
-		"data_dir": "string", "allow_privileged": "bool", "allow_caps": "list(string)", "pids_limit": "number",
+		"data_dir": "string", "alloc_dir": "string", "allow_privileged": "bool", "allow_caps": "list(string)", "pids_limit": "number",
 		"image_pull_timeout": "string", "pull_activity_timeout": "string", "disable_log_collection": "bool", "endpoint": "string",
 	} {
 		all[name] = plugins.Attr(name, typ, false)
@@ -102,6 +104,7 @@ func parseConfig(msgpack []byte) (config, error) {
 	if !filepath.IsAbs(c.dataDir) {
 		errs = append(errs, fmt.Errorf("data_dir %q must be an absolute path", c.dataDir))
 	}
+	c.allocDir = cmp.Or(b.String("alloc_dir"), c.dataDir)
 	c.privileged, c.pidsLimit, c.noLogs = b.Bool("allow_privileged"), b.Int("pids_limit"), b.Bool("disable_log_collection")
 	if e := b.String("endpoint"); e != "" && !strings.HasPrefix(e, "unix:") {
 		errs = append(errs, fmt.Errorf("endpoint %q: containers run on this machine, without a daemon; run an agent on the other one", e))

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/container/image"
-	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/plugins"
@@ -41,6 +40,8 @@ type Driver struct {
 	tasks.Visits
 	name string
 	open func(image.Options) (store, error)
+	// trialPause is shorter in tests.
+	trialPause time.Duration
 
 	mu      sync.Mutex
 	config  config
@@ -56,7 +57,7 @@ func New(name string) *Driver {
 }
 
 func newOn(name string, open func(image.Options) (store, error)) *Driver {
-	d := &Driver{name: name, open: open, config: defaults()}
+	d := &Driver{name: name, open: open, config: defaults(), trialPause: trialPause}
 	d.Set = tasks.NewSet(name, cgroup.Detect(), d.release)
 	d.Visits = tasks.Visits{Set: d.Set, Beside: d.inside}
 	return d
@@ -141,23 +142,4 @@ func (d *Driver) Capabilities(context.Context) (*plugins.Capabilities, error) {
 		SendSignals: true, Exec: true, FSIsolation: plugins.FSImage, Images: true, RotatesLogs: true,
 		NetModes: []plugins.NetMode{plugins.NetHost, plugins.NetGroup, plugins.NetTask, plugins.NetNone},
 	}, nil
-}
-
-// Fingerprint implements plugins.Fingerprinter. Nothing about this driver
-// changes while it runs, so one report is all.
-func (d *Driver) Fingerprint(ctx context.Context) (<-chan *plugins.Fingerprint, error) {
-	names := []string{d.name}
-	if d.name == Name {
-		names = Names
-	}
-	all := oci.Fingerprint(names[0], d.Tree())
-	for _, name := range names[1:] {
-		for key, value := range oci.Fingerprint(name, d.Tree()).Attributes {
-			all.Attributes[key] = value
-		}
-	}
-	out := make(chan *plugins.Fingerprint, 1)
-	out <- all
-	context.AfterFunc(ctx, func() { close(out) })
-	return out, nil
 }

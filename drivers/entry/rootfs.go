@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -80,79 +79,17 @@ func (s *Spec) enter(i *Image) error {
 	return nil
 }
 
-// mount puts the layers and a place for changes at root. What is changed ends with
-// the container, so the kernel need not flush it (volatile).
-func (i *Image) mount(root string) error {
-	upper, work := filepath.Join(i.Dir, "upper"), filepath.Join(i.Dir, "work")
-	for _, dir := range []string{upper, work, root} {
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return err
-		}
-	}
-	fs, err := unix.Fsopen("overlay", unix.FSOPEN_CLOEXEC)
-	if err != nil {
-		return i.mountByNames(root)
-	}
-	defer unix.Close(fs)
-	for _, layer := range i.Layers {
-		if err := unix.FsconfigSetString(fs, "lowerdir+", layer); errors.Is(err, unix.EINVAL) {
-			return i.mountByNames(root) // before Linux 6.5
-		} else if err != nil {
-			return saidBy(fs, err)
-		}
-	}
-	_ = unix.FsconfigSetFlag(fs, "volatile") // Linux 5.10; it only saves time
-	err = errors.Join(unix.FsconfigSetString(fs, "upperdir", upper), unix.FsconfigSetString(fs, "workdir", work))
-	if err == nil {
-		err = unix.FsconfigCreate(fs)
-	}
-	if err != nil {
-		return saidBy(fs, err)
-	}
-	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, 0)
-	if err != nil {
-		return saidBy(fs, err)
-	}
-	defer unix.Close(fd)
-	return os.NewSyscallError("move_mount", unix.MoveMount(fd, "", unix.AT_FDCWD, root, unix.MOVE_MOUNT_F_EMPTY_PATH))
-}
-
-// saidBy adds what the kernel says of a mount that it refused.
-func saidBy(fs int, err error) error {
-	var text [512]byte
-	if n, readErr := unix.Read(fs, text[:]); readErr == nil && n > 2 {
-		return fmt.Errorf("%w: %s", err, strings.TrimSpace(string(text[2:n])))
-	}
-	return err
-}
-
-// mountByNames is mount for older kernels, which take at most a page of options:
-// each layer has a link with a short name, relative to the working directory.
-func (i *Image) mountByNames(root string) error {
-	names := make([]string, len(i.Layers))
-	for n, layer := range i.Layers {
-		names[n] = strconv.Itoa(n)
-		if err := os.Symlink(layer, filepath.Join(i.Dir, names[n])); err != nil {
-			return err
-		}
-	}
-	if err := os.Chdir(i.Dir); err != nil {
-		return err
-	}
-	defer os.Chdir("/")
-	options := "lowerdir=" + strings.Join(names, ":") + ",upperdir=upper,workdir=work"
-	err := unix.Mount("overlay", root, "overlay", 0, options+",volatile")
-	if errors.Is(err, unix.EINVAL) {
-		err = unix.Mount("overlay", root, "overlay", 0, options)
-	}
-	return os.NewSyscallError("mount", err)
-}
+// openTries bounds the attempts of inImage.
+const openTries = 128
 
 // inImage opens a file of the image; links in it lead nowhere else.
 func inImage(root int, path string, flags uint64) (*os.File, error) {
-	fd, err := unix.Openat2(root, path, &unix.OpenHow{
-		Flags: flags | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS,
-	})
+	how := &unix.OpenHow{Flags: flags | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT | unix.RESOLVE_NO_MAGICLINKS}
+	fd, err := unix.Openat2(root, path, how)
+	// The kernel gives up on ".." when anything on the machine is mounted or renamed meanwhile.
+	for try := 0; err == unix.EAGAIN && try < openTries; try++ {
+		fd, err = unix.Openat2(root, path, how)
+	}
 	if err != nil {
 		return nil, &os.PathError{Op: "open", Path: path, Err: err}
 	}

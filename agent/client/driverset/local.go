@@ -49,6 +49,8 @@ type Local struct {
 	PluginDir string
 	// ImageDir is where the container driver keeps images, unless its block says so.
 	ImageDir string
+	// AllocDir is where containers change their files. The container driver tries its mounts there.
+	AllocDir string
 	// SocketDir is where driver processes listen, and where records say how they
 	// are reached in case that Saved is lost.
 	SocketDir string
@@ -234,7 +236,7 @@ func isOn(v any) bool {
 func (l *Local) config(name string) map[string]any {
 	config := maps.Clone(l.Blocks[name].Config)
 	if name == container.Name {
-		config = map[string]any{"data_dir": l.ImageDir}
+		config = map[string]any{"data_dir": l.ImageDir, "alloc_dir": l.AllocDir}
 		for _, n := range slices.Backward(container.Names) {
 			maps.Copy(config, l.Blocks[n].Config)
 		}

@@ -1,0 +1,159 @@
+package container
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/entry"
+	"github.com/steppe-project/steppe/drivers/oci"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// trialPause is the time between the trials of a node that cannot mount images.
+const trialPause = 10 * time.Second
+
+// Trial mounts a small image in dataDir the way tasks do, and changes a file in it.
+// It leaves nothing behind. The error names the cause and its remedy.
+func Trial(ctx context.Context, dataDir string) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return trial(dataDir, dataDir)
+}
+
+// trial keeps the image's layer below imageDir, and its changes below allocDir.
+func trial(imageDir, allocDir string) error {
+	if os.Geteuid() != 0 {
+		return errors.New("images cannot be mounted: only root may; run the agent as root")
+	}
+	layer, err := scratchDir(imageDir)
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(layer)
+	run, err := scratchDir(allocDir)
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(run)
+	err = cmp.Or(os.Mkdir(filepath.Join(layer, "dir"), 0o755), os.WriteFile(filepath.Join(layer, "file"), nil, 0o644))
+	if err == nil {
+		img := &entry.Image{Layers: []string{layer}, Dir: run}
+		err = img.Try(changeFiles)
+	}
+	if err != nil {
+		return fmt.Errorf("images cannot be mounted in %s: %s (%w)", allocDir, mountRemedy(allocDir, err), err)
+	}
+	return nil
+}
+
+// scratchDir makes a directory in dir or, as long as that does not exist, in its nearest parent.
+func scratchDir(dir string) (string, error) {
+	scratch, err := os.MkdirTemp(dir, ".trial-")
+	if errors.Is(err, os.ErrNotExist) && filepath.Dir(dir) != dir {
+		return scratchDir(filepath.Dir(dir))
+	}
+	if err != nil {
+		return "", fmt.Errorf("images cannot be mounted in %s: make it writable and give it room, or choose another data_dir (%w)", dir, err)
+	}
+	return filepath.Abs(scratch)
+}
+
+// changeFiles needs a copy-up, a whiteout and an opaque directory. Some file systems
+// can be mounted as an overlay's upper directory and then fail at one of these.
+func changeFiles(root string) error {
+	file, dir := filepath.Join(root, "file"), filepath.Join(root, "dir")
+	return cmp.Or(os.Chmod(file, 0o600), os.Remove(file), os.Remove(dir), os.Mkdir(dir, 0o755))
+}
+
+// unfit names the file systems that cannot hold a container's changes, by their magic numbers.
+var unfit = map[uint32]string{
+	unix.OVERLAYFS_SUPER_MAGIC: "overlayfs, as inside a container",
+	unix.NFS_SUPER_MAGIC:       "NFS",
+	unix.SMB2_SUPER_MAGIC:      "SMB",
+	unix.CIFS_SUPER_MAGIC:      "SMB",
+	unix.FUSE_SUPER_MAGIC:      "FUSE",
+	unix.V9FS_MAGIC:            "9p",
+	unix.ECRYPTFS_SUPER_MAGIC:  "eCryptfs",
+	0x2fc12fc1:                 "ZFS before 2.2",
+}
+
+// mountRemedy explains the failure of a trial in dir.
+func mountRemedy(dir string, err error) string {
+	const move = "put the agent's data_dir on ext4, xfs or btrfs, or mount such a disk there"
+	switch {
+	case errors.Is(err, unix.ENODEV):
+		return "the kernel has no overlayfs; run `modprobe overlay`"
+	case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT):
+		return "its disk is full; free some space"
+	}
+	var fs unix.Statfs_t
+	for errors.Is(unix.Statfs(dir, &fs), unix.ENOENT) && filepath.Dir(dir) != dir {
+		dir = filepath.Dir(dir)
+	}
+	if name := unfit[uint32(fs.Type)]; name != "" {
+		return "it is on " + name + "; " + move
+	}
+	if errors.Is(err, os.ErrPermission) {
+		return "the agent may not mount; give it CAP_SYS_ADMIN, or make the container that it runs in privileged"
+	}
+	return "its file system does not support overlayfs; " + move
+}
+
+// Fingerprint implements plugins.Fingerprinter. A failed trial is repeated until it
+// succeeds, so that a repair counts without a restart.
+func (d *Driver) Fingerprint(ctx context.Context) (<-chan *plugins.Fingerprint, error) {
+	out := make(chan *plugins.Fingerprint)
+	go func() {
+		defer close(out)
+		for {
+			f := d.fingerprint()
+			select {
+			case out <- f:
+			case <-ctx.Done():
+				return
+			}
+			var again <-chan time.Time
+			if f.Health == plugins.Unhealthy {
+				again = time.After(d.trialPause)
+			}
+			select {
+			case <-again:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	return out, nil
+}
+
+func (d *Driver) fingerprint() *plugins.Fingerprint {
+	names := []string{d.name}
+	if d.name == Name {
+		names = Names
+	}
+	f := oci.Fingerprint(names[0], d.Tree())
+	if f.Health != plugins.Healthy {
+		return f
+	}
+	for _, name := range names[1:] {
+		for key, value := range oci.Fingerprint(name, d.Tree()).Attributes {
+			f.Attributes[key] = value
+		}
+	}
+	conf, _, err := d.settings()
+	if err != nil {
+		return f // there is no directory to try yet
+	}
+	if err := trial(conf.dataDir, conf.allocDir); err != nil {
+		f.Health, f.Description = plugins.Unhealthy, err.Error()
+	}
+	return f
+}

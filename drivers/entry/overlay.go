@@ -1,0 +1,143 @@
+package entry
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// errOldOverlay says that the kernel cannot take an overlay's options one by one.
+var errOldOverlay = errors.New("the options of the overlay need mount(2)")
+
+// mount puts the layers and a place for changes at root. What is changed ends with
+// the container, so the kernel need not flush it (volatile).
+func (i *Image) mount(root string) error {
+	upper, work := filepath.Join(i.Dir, "upper"), filepath.Join(i.Dir, "work")
+	for _, dir := range []string{upper, work, root} {
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			return err
+		}
+	}
+	err := i.mountByPaths(root, upper, work)
+	if err == nil {
+		return nil
+	}
+	// Besides older kernels, the second way serves paths of more than 255 bytes.
+	second := i.mountByNames(root)
+	if second == nil || errors.Is(err, errOldOverlay) {
+		return second
+	}
+	return err // only this one has the kernel's explanation
+}
+
+// mountByPaths uses the mount API that overlayfs has had in full since Linux 6.8.
+func (i *Image) mountByPaths(root, upper, work string) error {
+	fs, err := unix.Fsopen("overlay", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return errOldOverlay
+	}
+	defer unix.Close(fs)
+	// Before Linux 6.5 any option is accepted here. It would be refused only when the
+	// file system is created, with a line in the kernel's log for every container.
+	if unix.FsconfigSetFlag(fs, "no-such-option") == nil {
+		return errOldOverlay
+	}
+	for _, layer := range i.Layers {
+		err := unix.FsconfigSetString(fs, "lowerdir+", layer)
+		if errors.Is(err, unix.EINVAL) {
+			return errOldOverlay
+		}
+		if err != nil {
+			return saidBy(fs, err)
+		}
+	}
+	_ = unix.FsconfigSetFlag(fs, "volatile") // it only saves time
+	err = cmp.Or(unix.FsconfigSetString(fs, "upperdir", upper), unix.FsconfigSetString(fs, "workdir", work))
+	if err == nil {
+		err = unix.FsconfigCreate(fs)
+	}
+	if err != nil {
+		return saidBy(fs, err)
+	}
+	fd, err := unix.Fsmount(fs, unix.FSMOUNT_CLOEXEC, 0)
+	if err != nil {
+		return saidBy(fs, err)
+	}
+	defer unix.Close(fd)
+	return os.NewSyscallError("move_mount", unix.MoveMount(fd, "", unix.AT_FDCWD, root, unix.MOVE_MOUNT_F_EMPTY_PATH))
+}
+
+// saidBy adds what the kernel says of a mount that it refused.
+func saidBy(fs int, err error) error {
+	var text [1024]byte
+	_, _ = unix.Read(fs, text[:]) // the complaint about no-such-option
+	if n, readErr := unix.Read(fs, text[:]); readErr == nil && n > 2 {
+		return fmt.Errorf("%w: %s", err, strings.TrimSpace(string(text[2:n])))
+	}
+	return err
+}
+
+// mountByNames uses mount(2), which takes at most a page of options:
+// each layer has a link with a short name, relative to the working directory.
+func (i *Image) mountByNames(root string) error {
+	names := make([]string, len(i.Layers))
+	for n, layer := range i.Layers {
+		names[n] = strconv.Itoa(n)
+		if err := os.Symlink(layer, filepath.Join(i.Dir, names[n])); err != nil {
+			return err
+		}
+	}
+	if err := os.Chdir(i.Dir); err != nil {
+		return err
+	}
+	defer os.Chdir("/")
+	options := "lowerdir=" + strings.Join(names, ":") + ",upperdir=upper,workdir=work"
+	err := unix.Mount("overlay", root, "overlay", 0, options+",volatile")
+	if errors.Is(err, unix.EINVAL) {
+		err = unix.Mount("overlay", root, "overlay", 0, options)
+	}
+	return os.NewSyscallError("mount", err)
+}
+
+// Try mounts the image as a launcher would, and calls use with its root. The mount is
+// visible only to the goroutine of that call, and is gone afterwards.
+func (i *Image) Try(use func(root string) error) error {
+	return onDisposableThread(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+			return os.NewSyscallError("unshare", err)
+		}
+		if err := unix.Mount("", "/", "", unix.MS_SLAVE|unix.MS_REC, ""); err != nil {
+			return os.NewSyscallError("mount", err)
+		}
+		root := filepath.Join(i.Dir, "root")
+		if err := i.mount(root); err != nil {
+			return err
+		}
+		defer unix.Unmount(root, unix.MNT_DETACH)
+		return use(root)
+	})
+}
+
+// onDisposableThread calls f on a thread that ends with the call, so that f may change its namespaces.
+func onDisposableThread(f func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread()
+		if unix.Gettid() != unix.Getpid() {
+			done <- f()
+			return
+		}
+		// The main thread never ends, and /proc/self describes it. While it is held here, another one is taken.
+		err := onDisposableThread(f)
+		runtime.UnlockOSThread()
+		done <- err
+	}()
+	return <-done
+}
