@@ -42,7 +42,7 @@ var supported = map[string]string{
 	"EphemeralDisk":      "SizeMB Sticky Migrate",
 	"VolumeRequest":      "Name Type Source ReadOnly Sticky AccessMode AttachmentMode MountOptions PerAlloc Create",
 	"CSIMountOptions":    "FSType MountFlags",
-	"VolumeMount":        "Volume Destination ReadOnly PropagationMode",
+	"VolumeMount":        "Volume Destination ReadOnly PropagationMode SELinuxLabel",
 	"NetworkResource":    "ReservedPorts DynamicPorts MBits Hostname DNS",
 	"DNSConfig":          "Servers Searches Options",
 	"Port":               "Label Value To HostNetwork IgnoreCollision",
@@ -90,8 +90,6 @@ var refusals = []refusal{
 	{field: "Job.VaultNamespace Task.Secrets", hint: useSecrets},
 
 	{field: "MigrateStrategy.HealthCheck", accepted: notManual, hint: "max_parallel and min_healthy_time work: delete it"},
-
-	{field: "VolumeMount.SELinuxLabel", hint: "label the directory once with chcon, and delete it"},
 
 	{field: "NetworkResource.Mode", accepted: knownNetwork, hint: `write mode = "bridge", "host" or "none"`},
 	{field: "NetworkResource.Device NetworkResource.CIDR NetworkResource.IP NetworkResource.CNI", hint: useNetwork},

@@ -77,6 +77,9 @@ func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 	}
 	for _, t := range g.Tasks {
 		for _, m := range t.VolumeMounts {
+			if m != nil && m.SELinuxLabel != "" {
+				c.warn(p.Label("task", t.Name), "selinux_label of volume %q has no effect: tasks have no SELinux label of their own, so their files need none", m.Volume)
+			}
 			if m == nil || t.Driver != "raw_exec" {
 				continue
 			}
