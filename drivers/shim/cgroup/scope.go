@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,7 +22,8 @@ type Scope struct {
 	name    string            // <alloc>.<task>
 	dirs    map[string]string // v1: by controller; v2: under ""
 	tree    *Tree
-	cores   string // to be confined to; empty = all
+	cores   string       // to be confined to; empty = all
+	peak    atomic.Int64 // highest memory use that Usage has read
 }
 
 // Scope returns the place of a task; reserved puts it with those that own whole

@@ -69,7 +69,14 @@ func (s *Scope) usageV2(u *Usage) {
 	u.RSS, u.Cache, u.Kernel = mem.get("anon"), mem.get("file"), mem.get("kernel")
 	u.Swap = readNumber(dir, "memory.swap.current")
 	u.Usage = readNumber(dir, "memory.current")
+	if u.Kernel < 0 && mem != nil { // the sum came with Linux 5.18
+		u.Kernel = mem["kernel_stack"] + mem["pagetables"] + mem["percpu"] + mem["vmalloc"] + mem["slab"]
+	}
 	u.MaxUsage = readNumber(dir, "memory.peak")
+	if u.MaxUsage < 0 && u.Usage >= 0 { // before Linux 5.19, the highest reading stands in
+		u.MaxUsage = max(s.peak.Load(), u.Usage)
+		s.peak.Store(u.MaxUsage)
+	}
 }
 
 func ticks(n int64) time.Duration {
