@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"strings"
 	"time"
@@ -118,7 +119,7 @@ func parseConfig(msgpack []byte) (config, error) {
 	if v := b.Block("volumes"); v != nil {
 		c.volumes = v.Bool("enabled")
 		if v.Set("selinuxlabel") {
-			errs = append(errs, errors.New("volumes.selinuxlabel: files are not relabelled here; label them once with chcon, or leave it out"))
+			slog.Warn("volumes.selinuxlabel has no effect: " + noLabels)
 		}
 	}
 	if a := b.Block("auth"); a != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/container/image"
 	"github.com/steppe-project/steppe/drivers/oci"
@@ -215,12 +216,11 @@ func TestNothingMounted(t *testing.T) {
 
 func TestLimits(t *testing.T) {
 	d := newDriver(t, nil)
-	var own syscall.Rlimit
-	syscall.Getrlimit(syscall.RLIMIT_NOFILE, &own)
-	c := task(t, d, sh("ulimit -Sn; ulimit -Hn", "ulimit", map[string]any{"nofile": "64:" + fmt.Sprint(own.Max+1), "core": "0"}))
+	most, why := highestLimit(syscall.RLIMIT_NOFILE, mayRaiseLimits())
+	c := task(t, d, sh("ulimit -Sn; ulimit -Hn", "ulimit", map[string]any{"nofile": "64:" + fmt.Sprint(most+1), "core": "0"}))
 	events, _ := d.TaskEvents(t.Context())
-	want(t, d, c, "64", fmt.Sprint(own.Max))
-	if e := <-events; !strings.Contains(e.Message, "the agent itself may have no more") {
+	want(t, d, c, "64", fmt.Sprint(most))
+	if e := <-events; !strings.Contains(e.Message, why) {
 		t.Error(e.Message)
 	}
 	e, _ := run(t, d, task(t, d, sh("cat /dev/zero | tail -c 1000000000")))
@@ -231,6 +231,17 @@ func TestLimits(t *testing.T) {
 	if e.ExitCode == 0 || !strings.Contains(e.Err, "limit on processes") {
 		t.Errorf("%+v", e)
 	}
+}
+
+func TestRaisedLimit(t *testing.T) {
+	if most, _ := highestLimit(unix.RLIMIT_MEMLOCK, true); most != unix.RLIM_INFINITY {
+		t.Errorf("with CAP_SYS_RESOURCE, memlock ends at %d", most)
+	}
+	d := newDriver(t, nil)
+	if !mayRaiseLimits() {
+		t.Skip("needs CAP_SYS_RESOURCE")
+	}
+	want(t, d, task(t, d, sh("ulimit -Hl", "ulimit", map[string]any{"memlock": "-1"})), "unlimited")
 }
 
 func TestStopSignalAndExec(t *testing.T) {

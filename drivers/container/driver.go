@@ -38,8 +38,9 @@ type store interface {
 type Driver struct {
 	*tasks.Set
 	tasks.Visits
-	name string
-	open func(image.Options) (store, error)
+	name     string
+	open     func(image.Options) (store, error)
+	appArmor *appArmor
 	// trialPause is shorter in tests.
 	trialPause time.Duration
 
@@ -57,7 +58,7 @@ func New(name string) *Driver {
 }
 
 func newOn(name string, open func(image.Options) (store, error)) *Driver {
-	d := &Driver{name: name, open: open, config: defaults(), trialPause: trialPause}
+	d := &Driver{name: name, open: open, config: defaults(), trialPause: trialPause, appArmor: hostAppArmor()}
 	d.Set = tasks.NewSet(name, cgroup.Detect(), d.release)
 	d.Visits = tasks.Visits{Set: d.Set, Beside: d.inside}
 	return d

@@ -3,11 +3,15 @@ package container
 import (
 	"fmt"
 	"maps"
+	"os"
 	"runtime"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
+	"github.com/moby/sys/capability"
+	"github.com/moby/sys/userns"
 	devices "github.com/opencontainers/cgroups/devices/config"
 	"github.com/opencontainers/runc/libcontainer/configs"
 	"golang.org/x/sys/unix"
@@ -88,8 +92,7 @@ var limitNames = map[string]int{
 	"rttime": unix.RLIMIT_RTTIME, "sigpending": unix.RLIMIT_SIGPENDING, "stack": unix.RLIMIT_STACK,
 }
 
-// ulimits sets "soft:hard" or one figure for both. What the agent itself may not have
-// cannot be given to a task.
+// ulimits sets "soft:hard" or one figure for both.
 func (p *planner) ulimits() error {
 	for _, name := range slices.Sorted(maps.Keys(p.t.ulimits)) {
 		resource, known := limitNames[strings.TrimPrefix(strings.ToLower(name), "rlimit_")]
@@ -105,14 +108,35 @@ func (p *planner) ulimits() error {
 		if softErr != nil || hardErr != nil || s > h {
 			return fmt.Errorf("ulimit: %s = %q is not \"soft:hard\" or one figure", name, p.t.ulimits[name])
 		}
-		var own unix.Rlimit
-		if err := unix.Getrlimit(resource, &own); err == nil && h > own.Max {
-			p.plan.Warnings = append(p.plan.Warnings, fmt.Sprintf("ulimit: %s is %d and not %s, because the agent itself may have no more", name, own.Max, p.t.ulimits[name]))
-			h = own.Max
+		if most, why := highestLimit(resource, mayRaiseLimits()); h > most {
+			p.warn("ulimit: %s is %d and not %s, because %s", name, most, p.t.ulimits[name], why)
+			h = most
 		}
 		p.spec.Config.Rlimits = append(p.spec.Config.Rlimits, configs.Rlimit{Type: resource, Soft: min(s, h), Hard: h})
 	}
 	return nil
+}
+
+// mayRaiseLimits tells whether this process has CAP_SYS_RESOURCE. In a user namespace
+// that capability does not count for limits.
+var mayRaiseLimits = sync.OnceValue(func() bool {
+	caps, err := capability.NewPid2(0)
+	return err == nil && caps.Load() == nil && caps.Get(capability.EFFECTIVE, capability.CAP_SYS_RESOURCE) && !userns.RunningInUserNS()
+})
+
+// highestLimit is the highest hard limit that a task can get, and the reason for it.
+func highestLimit(resource int, mayRaise bool) (uint64, string) {
+	var own unix.Rlimit
+	if !mayRaise && unix.Getrlimit(resource, &own) == nil {
+		return own.Max, "the agent itself may have no more and lacks CAP_SYS_RESOURCE"
+	}
+	if resource == unix.RLIMIT_NOFILE {
+		text, _ := os.ReadFile("/proc/sys/fs/nr_open")
+		if most, err := parseLimit(string(text)); err == nil {
+			return most, "the kernel's fs.nr_open allows no more"
+		}
+	}
+	return unix.RLIM_INFINITY, ""
 }
 
 // parseLimit reads a figure; -1 is none.

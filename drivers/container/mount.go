@@ -30,6 +30,7 @@ type mount struct {
 	// make a source that does not exist, as volumes do and mounts do not.
 	make        bool
 	noExec      bool
+	relabel     bool   // asked for with z or Z
 	propagation string // "", "shared" or "private"
 	sizeBytes   int64
 	mode        int64
@@ -84,7 +85,9 @@ func (m *mount) option(name string) error {
 		m.propagation = "shared"
 	case "private", "rprivate":
 		m.propagation = "private"
-	case "", "rw", "slave", "rslave", "z", "Z", "cached", "delegated", "consistent", "nocopy", "bind", "rbind", "exec", "nosuid", "nodev":
+	case "z", "Z":
+		m.relabel = true
+	case "", "rw", "slave", "rslave", "cached", "delegated", "consistent", "nocopy", "bind", "rbind", "exec", "nosuid", "nodev":
 	default:
 		return fmt.Errorf("unknown option %q", name)
 	}

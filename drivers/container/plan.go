@@ -32,12 +32,13 @@ const (
 
 // planner turns a task's configuration and its image into a container.
 type planner struct {
-	conf  config
-	c     *plugins.TaskConfig
-	t     *taskConfig
-	image *image.Image
-	plan  *tasks.Plan
-	spec  *entry.Spec
+	conf     config
+	appArmor *appArmor
+	c        *plugins.TaskConfig
+	t        *taskConfig
+	image    *image.Image
+	plan     *tasks.Plan
+	spec     *entry.Spec
 }
 
 // StartTask implements plugins.TaskRunner. The image has to be here.
@@ -59,7 +60,7 @@ func (d *Driver) StartTask(ctx context.Context, c *plugins.TaskConfig) (*plugins
 		if err != nil {
 			return nil, err
 		}
-		p := &planner{conf: conf, c: c, t: t, image: img, plan: d.NewPlan(c, false)}
+		p := &planner{conf: conf, appArmor: d.appArmor, c: c, t: t, image: img, plan: d.NewPlan(c, false)}
 		if err := p.make(d); err != nil {
 			return nil, err
 		}
@@ -92,7 +93,7 @@ func (p *planner) make(d *Driver) error {
 		return err
 	}
 	cfg := &configs.Config{
-		Version: specs.Version, Namespaces: p.namespaces(), Readonlyfs: p.t.readOnly, AppArmorProfile: p.t.apparmor,
+		Version: specs.Version, Namespaces: p.namespaces(), Readonlyfs: p.t.readOnly,
 		NoNewPrivileges: p.t.noNewPrivs || !oci.Filtered && !p.t.privileged, Sysctl: p.t.sysctl,
 	}
 	if len(p.t.labels) > 0 && tasks.Secrets(tasks.TaskDir(p.c)) == tasks.NestedSecrets {
@@ -109,7 +110,7 @@ func (p *planner) make(d *Driver) error {
 		},
 	}
 	oci.Network(cfg, p.network())
-	for _, step := range []func() error{p.secure, p.files, p.mount, p.ulimits} {
+	for _, step := range []func() error{p.secure, p.confine, p.files, p.mount, p.ulimits} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -235,6 +236,21 @@ func (p *planner) secure() error {
 		return fmt.Errorf("system call filter: %w", err)
 	}
 	return nil
+}
+
+// confine sets the task's AppArmor profile.
+func (p *planner) confine() error {
+	profile, warning, err := p.appArmor.profileFor(p.t)
+	if warning != "" {
+		p.warn("%s", warning)
+	}
+	p.spec.Config.AppArmorProfile = profile
+	return err
+}
+
+// warn adds an event to the task's start.
+func (p *planner) warn(format string, args ...any) {
+	p.plan.Warnings = append(p.plan.Warnings, fmt.Sprintf(format, args...))
 }
 
 // runs32Bit tells whether the image holds 32-bit programs: each architecture that

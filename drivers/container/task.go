@@ -149,12 +149,18 @@ func (t *taskConfig) readModes(b *settings.Block) error {
 	return errors.Join(errs...)
 }
 
+// noLabels is why requests for SELinux labels have no effect.
+const noLabels = "containers have no SELinux label of their own, so their files need none"
+
 func (t *taskConfig) readStorage(b *settings.Block) error {
 	var errs []error
 	add := func(m mount, err error) {
 		if err != nil {
 			errs = append(errs, err)
 			return
+		}
+		if m.relabel {
+			t.warnings = append(t.warnings, fmt.Sprintf("the volume at %s is not relabelled: %s", m.target, noLabels))
 		}
 		t.mounts = append(t.mounts, m)
 	}
@@ -212,9 +218,6 @@ func (t *taskConfig) readSecurity(b *settings.Block) error {
 		default:
 			errs = append(errs, fmt.Errorf("security_opt %q is not supported; there are no-new-privileges, seccomp=unconfined and apparmor=<profile>", option))
 		}
-	}
-	if t.apparmor == "unconfined" {
-		t.apparmor = ""
 	}
 	return errors.Join(errs...)
 }

@@ -57,7 +57,7 @@ func TestParseSize(t *testing.T) {
 func TestParseVolume(t *testing.T) {
 	for text, want := range map[string]mount{
 		"a:/b":           {source: "a", target: "/b", make: true},
-		"/a:/b:ro,z":     {source: "/a", target: "/b", make: true, readOnly: true},
+		"/a:/b:ro,z":     {source: "/a", target: "/b", make: true, readOnly: true, relabel: true},
 		"/a:b:rshared":   {source: "/a", target: "/b", make: true, propagation: "shared"},
 		"/own":           {kind: kindOwn, target: "/own"},
 		"a:/b:noexec,rw": {source: "a", target: "/b", make: true, noExec: true},

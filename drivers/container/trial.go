@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"time"
@@ -143,10 +144,14 @@ func (d *Driver) fingerprint() *plugins.Fingerprint {
 	if f.Health != plugins.Healthy {
 		return f
 	}
-	for _, name := range names[1:] {
-		for key, value := range oci.Fingerprint(name, d.Tree()).Attributes {
-			f.Attributes[key] = value
-		}
+	confines := d.appArmor.enabled()
+	if err := d.appArmor.problem(); err != nil {
+		confines = false
+		f.Description += "; containers get no AppArmor profile: " + err.Error()
+	}
+	for _, name := range names {
+		maps.Copy(f.Attributes, oci.Fingerprint(name, d.Tree()).Attributes)
+		f.Attributes["driver."+name+".apparmor"] = plugins.Attribute{Bool: &confines}
 	}
 	conf, _, err := d.settings()
 	if err != nil {
