@@ -3,7 +3,6 @@ package consensus
 //lint:file-ignore SA1019 Raft's deprecated fields carry the recipient
 
 import (
-	"cmp"
 	"io"
 	"strings"
 
@@ -30,6 +29,8 @@ type addressedTransport struct {
 	ID      raft.ServerID                 // this server
 	Cluster func() string                 // the name of its cluster, "" while it has none
 	AddrOf  func(id string) (addr string) // where gossip knows a server; may be nil
+
+	locator locator
 }
 
 // addressMark opens the field; other versions write an address there.
@@ -65,12 +66,25 @@ func (t *addressedTransport) Astray(command any) error {
 	return nil
 }
 
-// where prefers the address that gossip knows, because a server may restart at a new one.
-func (t *addressedTransport) where(id raft.ServerID, target raft.ServerAddress) raft.ServerAddress {
-	if t.AddrOf != nil {
-		return cmp.Or(raft.ServerAddress(t.AddrOf(string(id))), target)
+// where follows a server that has restarted at a new address, which gossip knows first.
+func (t *addressedTransport) where(id raft.ServerID, configured raft.ServerAddress) raft.ServerAddress {
+	if t.AddrOf == nil {
+		return configured
 	}
-	return target
+	return raft.ServerAddress(t.locator.locate(string(id), string(configured), t.AddrOf(string(id))))
+}
+
+// answers asks whether the server with an id is at an address. The question is a message of
+// term 0, which Raft answers with its header and otherwise ignores. The header has the address
+// that the server advertises, so a server that moved and still listens at the old one says so.
+func (t *addressedTransport) answers(id, addr string) bool {
+	req := &raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.ID), Addr: []byte(t.LocalAddr())},
+		Leader:    t.address(raft.ServerID(id)),
+	}
+	var resp raft.AppendEntriesResponse
+	err := t.raftTransport.AppendEntries(raft.ServerID(id), raft.ServerAddress(addr), req, &resp)
+	return err == nil && string(resp.ID) == id && string(resp.Addr) == addr
 }
 
 // RequestPreVote implements raft.WithPreVote.

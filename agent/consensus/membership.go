@@ -139,6 +139,12 @@ func (h *Host) Servers() ([]Server, uint64) {
 	return out, f.Index()
 }
 
+// Locate returns the address of a server that gossip knows at rumoured. That is its configured
+// address for as long as it answers there, so a copy of a server never takes its place.
+func (h *Host) Locate(id, rumoured string) string {
+	return h.transport.locator.locate(id, h.transport.configured(raft.ServerID(id)), rumoured)
+}
+
 // AddServer makes a server a member, or changes its address or vote. A former
 // member at the same address is removed: it came back with an empty data
 // directory. Only the leader can (CodeNotLeader).

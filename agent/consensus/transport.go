@@ -37,6 +37,7 @@ func newTransport(w raftTransport, cfg *Config, cluster func() string, logs *con
 		addressedTransport: &addressedTransport{raftTransport: w, ID: raft.ServerID(cfg.ID), Cluster: cluster, AddrOf: cfg.AddrOf}, acked: acked, logs: logs, hang: hang,
 		in: make(chan raft.RPC), own: make(chan raft.RPC), stop: make(chan struct{}), done: make(chan struct{}),
 	}
+	t.locator.answers = t.answers
 	go t.pump()
 	return t
 }
@@ -134,9 +135,9 @@ func (t *transport) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	}
 }
 
-// twin tells why a candidate gets no vote: gossip knows another server by its id.
-// A data directory was copied; two servers with one voice could make two leaders
-// of one term. A server that moved is known at its new place when it has joined.
+// twin tells why a candidate gets no vote: the server with its id is at another address.
+// A data directory was copied, and two servers with one vote could make two leaders
+// of one term. A server that moved is known at its new address when it has joined.
 func (t *transport) twin(rpc raft.RPC) error {
 	switch rpc.Command.(type) {
 	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
@@ -147,10 +148,26 @@ func (t *transport) twin(rpc raft.RPC) error {
 	if t.AddrOf == nil || len(h.ID) == 0 || len(h.Addr) == 0 {
 		return nil
 	}
-	if known := t.AddrOf(string(h.ID)); known != "" && known != string(h.Addr) {
+	id := raft.ServerID(h.ID)
+	rumoured := cmp.Or(t.AddrOf(string(id)), string(h.Addr))
+	if known := t.locator.locate(string(id), t.configured(id), rumoured); known != string(h.Addr) {
 		return model.Errorf(model.CodeConflict, "server %s at %s gets no vote: the server of that id is at %s", h.ID, h.Addr, known)
 	}
 	return nil
+}
+
+// configured is a server's address in Raft's configuration, "" if it has none.
+func (t *transport) configured(id raft.ServerID) string {
+	r := t.raft.Load()
+	if r == nil {
+		return ""
+	}
+	for _, s := range r.GetConfiguration().Configuration().Servers {
+		if s.ID == id {
+			return string(s.Address)
+		}
+	}
+	return ""
 }
 
 // Consumer implements raft.Transport.
@@ -161,6 +178,7 @@ func (t *transport) Close() error {
 	t.once.Do(func() { close(t.stop) })
 	<-t.done
 	t.interrupt()
+	t.locator.close()
 	return t.addressedTransport.Close()
 }
 

@@ -172,9 +172,12 @@ func (a *Autopilot) servers() []KnownServer {
 	out := slices.Clone(a.cfg.Servers())
 	members, _ := a.host.Servers()
 	for i := range out {
+		s := &out[i]
+		if s.ID != a.cfg.ID {
+			s.Addr = a.host.Locate(s.ID, s.Addr)
+		}
 		// Any client can say in gossip that a server has left. A new leader waits for the server's own answer.
 		// Only a voter is kept so: another one that really ends must not be promoted meanwhile.
-		s := &out[i]
 		if at := slices.IndexFunc(members, func(m consensus.Server) bool { return m.ID == s.ID && m.Voter }); at >= 0 && s.Status == string(raftautopilot.NodeLeft) &&
 			min(time.Since(a.host.Followed(s.ID)), time.Since(time.Unix(0, a.began.Load()))) < followsWithin {
 			s.Status, s.Addr = string(raftautopilot.NodeAlive), members[at].Addr

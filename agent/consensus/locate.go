@@ -1,0 +1,105 @@
+package consensus
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// probePatience is how long a server has to answer at its configured address before
+	// another address counts.
+	probePatience = 2 * time.Second
+	// probeLifetime is how long the result of a probe is used.
+	probeLifetime = time.Second
+)
+
+// locator decides where a server is when gossip and Raft's configuration disagree.
+//
+// Gossip alone cannot tell a server that moved from a second one that runs on a copy of its data
+// directory: a restarted agent believes whichever of the two it hears of first. So a server stays
+// at its configured address for as long as it answers there.
+type locator struct {
+	// answers asks whether the server with an id is at an address. It may take long.
+	answers func(id, addr string) bool
+
+	mu      sync.Mutex
+	probes  map[string]*probe // the latest for each id
+	closed  bool
+	running sync.WaitGroup
+}
+
+// probe is one question to a configured address.
+type probe struct {
+	addr     string
+	deadline time.Time
+	done     chan struct{} // closed when the fields below are set
+	answered bool
+	ended    time.Time
+}
+
+// locate returns the configured address if the server still answers there, and else the rumoured one.
+// Either may be "" for unknown.
+func (l *locator) locate(id, configured, rumoured string) string {
+	if rumoured == "" || rumoured == configured {
+		return configured
+	}
+	if configured != "" && l.isAt(id, configured) {
+		return configured
+	}
+	return rumoured
+}
+
+func (l *locator) isAt(id, addr string) bool {
+	p := l.probe(id, addr)
+	if p == nil {
+		return true // shutting down: nothing moves
+	}
+	timeout := time.NewTimer(time.Until(p.deadline))
+	defer timeout.Stop()
+	select {
+	case <-p.done:
+	case <-timeout.C:
+	}
+	return p.finished() && p.answered
+}
+
+// probe returns a recent or running probe, or starts one. It returns nil after close.
+func (l *locator) probe(id, addr string) *probe {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return nil
+	}
+	p := l.probes[id]
+	if p != nil && p.addr == addr && (!p.finished() || time.Since(p.ended) < probeLifetime) {
+		return p
+	}
+	p = &probe{addr: addr, deadline: time.Now().Add(probePatience), done: make(chan struct{})}
+	if l.probes == nil {
+		l.probes = map[string]*probe{}
+	}
+	l.probes[id] = p
+	l.running.Go(func() {
+		p.answered = l.answers(id, addr)
+		p.ended = time.Now()
+		close(p.done)
+	})
+	return p
+}
+
+func (p *probe) finished() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// close waits for the running probes.
+func (l *locator) close() {
+	l.mu.Lock()
+	l.closed = true
+	l.mu.Unlock()
+	l.running.Wait()
+}
