@@ -37,7 +37,8 @@ func runnable() []platform {
 		}
 		return out
 	case "arm64":
-		return []platform{{"arm64", "v8"}, {"arm64", ""}}
+		// Most of these processors also run 32-bit programs.
+		return append([]platform{{"arm64", "v8"}, {"arm64", ""}}, armVariants("CPU architecture: 8")...)
 	case "arm":
 		info, err := os.ReadFile("/proc/cpuinfo")
 		if err != nil {

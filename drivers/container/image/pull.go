@@ -27,6 +27,13 @@ type pull struct {
 // ErrRemote says that a Request with Local needs a registry.
 var ErrRemote = errors.New("a registry must be asked")
 
+// RateLimited tells whether a pull failed because of a registry's rate limit. Such a pull fails
+// at once if the store has an image of that name.
+func RateLimited(err error) bool {
+	e, ok := errors.AsType[*registry.Error](err)
+	return ok && e.Kind == registry.Limited
+}
+
 // Pull has an image here. A registry is asked when neither the digest nor the name is
 // here, or for a name with r.Fresh. report may be nil; it is never called twice at a time.
 func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Image, error) {
@@ -53,7 +60,7 @@ func (s *Store) Pull(ctx context.Context, r Request, report func(Progress)) (*Im
 		var c *registry.Credentials
 		key := fmt.Sprint(n, r.Fresh)
 		if auth != nil && auth.Username != "" {
-			c = &registry.Credentials{Username: auth.Username, Password: auth.Password, Source: source}
+			c = registry.Password(auth.Username, auth.Password, source)
 			key = fmt.Sprintf("%s %q %q", key, auth.Username, auth.Password)
 		}
 		return s.wait(ctx, key, s.join(key, n, c), report)
@@ -131,8 +138,10 @@ func (s *Store) wait(ctx context.Context, key string, p *pull, report func(Progr
 // pull asks the mirrors of a registry, then itself. What one of them had sent is not fetched again.
 func (s *Store) pull(ctx context.Context, n Name, auth *registry.Credentials, p *pull) (*Image, error) {
 	var failed error
+	_, err := s.Find(n.String())
+	impatient := err == nil
 	for _, m := range s.o.Registries[n.Host].Mirrors {
-		src, err := s.mirror(ctx, m, n)
+		src, err := s.mirror(ctx, m, n, impatient)
 		if err == nil {
 			var img *Image
 			if img, err = s.pullFrom(ctx, src, n, p); err == nil {
@@ -148,7 +157,7 @@ func (s *Store) pull(ctx context.Context, n Name, auth *registry.Credentials, p 
 		s.o.Log.Warn("a mirror is passed over", "mirror", m, "image", n.String(), "error", err)
 		failed = err
 	}
-	src, err := s.client(ctx, n.Host, n.Repository, auth)
+	src, err := s.client(ctx, registry.Options{Host: n.Host, Repository: n.Repository, Credentials: auth, Impatient: impatient})
 	if err == nil {
 		var img *Image
 		if img, err = s.pullFrom(ctx, src, n, p); err == nil {
@@ -161,8 +170,8 @@ func (s *Store) pull(ctx context.Context, n Name, auth *registry.Credentials, p 
 	return nil, explain(ctx, n, src, err, failed)
 }
 
-func (s *Store) pullFrom(ctx context.Context, src source, n Name, p *pull) (*Image, error) {
-	c, err := read(ctx, src, n.reference(), n.Digest, s.machine, s.has)
+func (s *Store) pullFrom(ctx context.Context, src *registry.Client, n Name, p *pull) (*Image, error) {
+	c, err := s.resolve(ctx, src, n)
 	if err != nil {
 		return nil, err
 	}
@@ -172,6 +181,22 @@ func (s *Store) pullFrom(ctx context.Context, src source, n Name, p *pull) (*Ima
 	}
 	img.Loaded = false
 	return img, s.pulled(img.Digest)
+}
+
+// resolve finds out what a name stands for. A tag is checked with HEAD first, so that an image
+// that is here already costs none of a registry's counted pulls.
+func (s *Store) resolve(ctx context.Context, src *registry.Client, n Name) (*content, error) {
+	if n.Digest == "" {
+		digest, err := src.Digest(ctx, n.Tag)
+		if err == nil && s.has(digest) {
+			return &content{digest: digest}, nil
+		}
+		// Other failures are left to GET: its answer has the registry's words, and some registries lack HEAD.
+		if e, ok := errors.AsType[*registry.Error](err); ok && e.Temporary() {
+			return nil, err
+		}
+	}
+	return read(ctx, src, n.reference(), n.Digest, s.machine, s.has)
 }
 
 func (s *Store) has(digest string) bool {

@@ -351,3 +351,36 @@ func TestLowerLinks(t *testing.T) {
 		}
 	}
 }
+
+// TestPullQuota: an unchanged tag costs no GET of a manifest, and a rate limit is reported after
+// one request when the image is here.
+func TestPullQuota(t *testing.T) {
+	var gets, limited atomic.Int64
+	h := newHub(t, func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if limited.Load() > 0 {
+				limited.Add(1)
+				w.WriteHeader(http.StatusTooManyRequests)
+				return
+			}
+			if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/manifests/") {
+				gets.Add(1)
+			}
+			next.ServeHTTP(w, r)
+		})
+	})
+	request := Request{Ref: h.push(t, "web", "latest", simple(t, "one")), Fresh: true}
+	s := open(t, Options{})
+	for range 3 {
+		if _, err := s.Pull(t.Context(), request, nil); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if n := gets.Load(); n != 1 {
+		t.Errorf("three pulls fetched the manifest %d times", n)
+	}
+	limited.Store(1)
+	if _, err := s.Pull(t.Context(), request, nil); !RateLimited(err) || limited.Load() != 2 {
+		t.Errorf("after %d requests: %v", limited.Load()-1, err)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -16,24 +17,25 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// client speaks to a registry with the given credentials, or those that Docker's users have.
-func (s *Store) client(ctx context.Context, host, repository string, auth *registry.Credentials) (*registry.Client, error) {
-	o := registry.Options{Host: host, Repository: repository, Plain: s.o.Registries[host].Insecure || isLoopback(host), Pause: s.pause}
+// client completes o from the store's settings. Without credentials it takes those of docker login.
+func (s *Store) client(ctx context.Context, o registry.Options) (*registry.Client, error) {
+	o.Plain = o.Plain || s.o.Registries[o.Host].Insecure || isLoopback(o.Host)
+	o.Pause = s.pause
 	var err error
-	if o.Transport, err = s.transport(host); err != nil {
+	if o.Transport, err = s.transport(o.Host); err != nil {
 		return nil, err
 	}
-	if o.Credentials = auth; auth == nil {
+	if o.Credentials == nil {
 		keys := registry.Keychain{Config: s.o.DockerConfig, Helper: s.o.CredentialHelper}
-		if o.Credentials, err = keys.Find(ctx, host, repository); err != nil {
+		if o.Credentials, err = keys.Find(ctx, o.Host, o.Repository); err != nil {
 			return nil, err
 		}
 	}
 	return registry.New(o), nil
 }
 
-// mirror speaks to a mirror, "host[:port][/path]". The job's credentials are not for it.
-func (s *Store) mirror(ctx context.Context, address string, n Name) (*registry.Client, error) {
+// mirror speaks to a mirror, "[http://]host[:port][/path]". The job's credentials are not for it.
+func (s *Store) mirror(ctx context.Context, address string, n Name, impatient bool) (*registry.Client, error) {
 	_, rest, ok := strings.Cut(address, "://")
 	if !ok {
 		rest = address
@@ -42,8 +44,14 @@ func (s *Store) mirror(ctx context.Context, address string, n Name) (*registry.C
 	if !hostForm.MatchString(host) {
 		return nil, fmt.Errorf("%q is no address of a mirror", address)
 	}
-	return s.client(ctx, host, strings.TrimPrefix(path+"/"+n.Repository, "/"), nil)
+	return s.client(ctx, registry.Options{
+		Host: host, Repository: strings.TrimPrefix(path+"/"+n.Repository, "/"),
+		Plain: strings.HasPrefix(address, "http://"), Impatient: impatient,
+	})
 }
+
+// dockerCerts has a directory of certificates for each registry that needs some.
+const dockerCerts = "/etc/docker/certs.d"
 
 // transport gives the connections to a registry, which all pulls share.
 func (s *Store) transport(host string) (http.RoundTripper, error) {
@@ -53,7 +61,9 @@ func (s *Store) transport(host string) (http.RoundTripper, error) {
 		return t, nil
 	}
 	r := s.o.Registries[host]
-	t, err := registry.NewTransport(registry.TransportOptions{CAFile: r.CAFile, AnyCertificate: r.Insecure || isLoopback(host), Dial: s.dial})
+	t, err := registry.NewTransport(registry.TransportOptions{
+		CAFile: r.CAFile, CertsDir: filepath.Join(dockerCerts, host), AnyCertificate: r.Insecure || isLoopback(host), Dial: s.dial,
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -1,137 +1,153 @@
 package registry
 
 import (
+	"cmp"
 	"context"
-	"encoding/base64"
-	"encoding/json"
-	"fmt"
-	"io"
+	"errors"
+	"maps"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strings"
+	"sync"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 )
 
 // Credentials of a registry's user.
 type Credentials struct {
-	Username, Password string
-	// IdentityToken stands for the user where a token service gave one out.
-	IdentityToken string
+	authn.AuthConfig
 	// Source is where they come from, for errors: "the job", "Docker's configuration ...".
 	Source string
 }
 
-// authorize learns from a registry's challenges which header it wants to see.
-func (c *Client) authorize(ctx context.Context, challenges []string) error {
-	for _, text := range challenges {
-		scheme, params := parseChallenge(text)
-		switch scheme {
-		case "basic":
-			if k := c.o.Credentials; k != nil && k.Username != "" {
-				c.setHeader("Basic " + base64.StdEncoding.EncodeToString([]byte(k.Username+":"+k.Password)))
-				return nil
-			}
-			return &Error{Kind: Refused, Host: c.o.Host, Text: c.refused("no user name")}
-		case "bearer":
-			token, err := c.token(ctx, params)
-			if err != nil {
-				return err
-			}
-			c.setHeader("Bearer " + token)
-			return nil
+// Password returns credentials of a name and a password.
+func Password(username, password, source string) *Credentials {
+	return &Credentials{AuthConfig: authn.AuthConfig{Username: username, Password: password}, Source: source}
+}
+
+// authenticator is a RoundTripper that answers the challenge of each host that a pull reaches.
+// The registry gets the credentials, and a host that it redirects to is asked anonymously.
+//
+// transport.NewWithContext would do the same for one host only. It also follows redirects of its
+// first request, and then sends the password to the token service of whichever host answered.
+type authenticator struct {
+	client *Client
+
+	mu     sync.Mutex
+	logins map[string]http.RoundTripper // by scheme and host
+}
+
+// RoundTrip implements http.RoundTripper for requests without a body.
+func (a *authenticator) RoundTrip(req *http.Request) (*http.Response, error) {
+	origin := req.URL.Scheme + "://" + req.URL.Host
+	a.mu.Lock()
+	through := cmp.Or(a.logins[origin], a.client.o.Transport)
+	a.mu.Unlock()
+	resp, err := through.RoundTrip(req.Clone(req.Context()))
+	if err != nil || resp.StatusCode != http.StatusUnauthorized {
+		return resp, err
+	}
+	discard(resp.Body)
+	through, err = a.login(req, resp.Header)
+	if err != nil {
+		return nil, err
+	}
+	a.mu.Lock()
+	a.logins[origin] = through
+	a.mu.Unlock()
+	return through.RoundTrip(req.Clone(req.Context()))
+}
+
+// login answers the challenge in header, and returns a transport that authorizes requests to req's host.
+func (a *authenticator) login(req *http.Request, header http.Header) (http.RoundTripper, error) {
+	c := a.client
+	host, err := name.NewRegistry(req.URL.Host)
+	if err != nil {
+		return nil, &Error{Kind: Garbage, Host: c.o.Host, Text: "it redirects to something that is no registry"}
+	}
+	challenge, err := transport.Ping(req.Context(), host, replay{request: req, header: header})
+	if err != nil {
+		return nil, err
+	}
+	user := authn.Anonymous
+	if c.o.Credentials != nil && c.isRegistry(req.URL) {
+		user = authn.FromConfig(c.o.Credentials.AuthConfig)
+	}
+	if strings.EqualFold(challenge.Scheme, "bearer") {
+		if user, err = a.token(req.Context(), host, user, challenge); err != nil {
+			return nil, err
 		}
 	}
-	return &Error{Kind: Garbage, Host: c.o.Host, Text: "it wants a kind of credentials that is not known here"}
+	// Without a challenge this transport only sets the header, and RoundTrip renews expired tokens.
+	return transport.FromToken(host, user, c.o.Transport, &transport.Challenge{}, nil)
 }
 
-func (c *Client) setHeader(h string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.header = h
+// token asks the service that a challenge names for a token to pull with.
+func (a *authenticator) token(ctx context.Context, host name.Registry, user authn.Authenticator, challenge *transport.Challenge) (authn.Authenticator, error) {
+	c := a.client
+	realm, err := url.Parse(challenge.Parameters["realm"])
+	if err != nil || realm.Host == "" || realm.Scheme != "https" && (realm.Scheme != "http" || !challenge.Insecure) {
+		return nil, &Error{Kind: Garbage, Host: c.o.Host, Text: "it names no token service that credentials may be sent to"}
+	}
+	through := c.o.Transport
+	if addr, err := netip.ParseAddr(realm.Hostname()); err == nil && (addr.IsPrivate() || addr.IsLoopback()) {
+		through, challenge = aliasRealm(through, challenge, realm)
+	}
+	scope := cmp.Or(challenge.Parameters["scope"], "repository:"+c.o.Repository+":pull")
+	token, err := transport.Exchange(ctx, host, user, through, strings.Fields(scope), challenge)
+	if refusal, ok := errors.AsType[*transport.Error](err); ok {
+		return nil, c.refusal(refusal)
+	}
+	if _, ok := errors.AsType[*url.Error](err); ok || ctx.Err() != nil {
+		return nil, c.unreachable(ctx, err)
+	}
+	if err != nil { // its text may quote the answer, which may hold secrets
+		return nil, &Error{Kind: Garbage, Host: c.o.Host, Text: "its token service " + redacted(realm) + " gives no token"}
+	}
+	return &authn.Bearer{Token: cmp.Or(token.AccessToken, token.Token)}, nil
 }
 
-// token asks the service that a registry names for a token to pull with.
-func (c *Client) token(ctx context.Context, params map[string]string) (string, error) {
-	realm, err := url.Parse(params["realm"])
-	if err != nil || realm.Host == "" || realm.Scheme != "https" && (realm.Scheme != "http" || !c.plain()) {
-		return "", &Error{Kind: Garbage, Host: c.o.Host, Text: "it names no token service that credentials may be sent to"}
-	}
-	form := url.Values{}
-	if s := params["service"]; s != "" {
-		form.Set("service", s)
-	}
-	form.Set("scope", "repository:"+c.o.Repository+":pull")
-	req, err := tokenRequest(ctx, realm, form, c.o.Credentials)
-	if err != nil {
-		return "", err
-	}
-	r, err := c.http.Do(req)
-	if err != nil {
-		return "", c.unreachable(ctx, err)
-	}
-	defer discard(r.Body)
-	if r.StatusCode != http.StatusOK {
-		return "", c.refusal(r)
-	}
-	var answer struct {
-		Token       string
-		AccessToken string `json:"access_token"`
-	}
-	body, err := io.ReadAll(io.LimitReader(r.Body, maxErrorBytes))
-	if err != nil {
-		return "", c.unreachable(ctx, err)
-	}
-	if err := json.Unmarshal(body, &answer); err != nil || answer.Token+answer.AccessToken == "" {
-		return "", &Error{Kind: Garbage, Host: c.o.Host, Text: "its token service " + redacted(realm) + " gives no token"}
-	}
-	if answer.Token == "" {
-		return answer.AccessToken, nil
-	}
-	return answer.Token, nil
+// replay gives transport.Ping a challenge that has arrived already. This saves a request, and
+// serves registries that challenge only for some repositories.
+type replay struct {
+	request *http.Request
+	header  http.Header
 }
 
-// tokenRequest is a GET with the user's name and password, or a POST with an identity token.
-func tokenRequest(ctx context.Context, realm *url.URL, form url.Values, k *Credentials) (*http.Request, error) {
-	if k != nil && k.IdentityToken != "" {
-		form.Set("grant_type", "refresh_token")
-		form.Set("refresh_token", k.IdentityToken)
-		form.Set("client_id", "steppe")
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, realm.String(), strings.NewReader(form.Encode()))
-		if err != nil {
-			return nil, fmt.Errorf("token service: %w", err)
-		}
-		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		return req, nil
-	}
-	asked := *realm
-	query := asked.Query()
-	for name, values := range form {
-		query[name] = values
-	}
-	asked.RawQuery = query.Encode()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, asked.String(), nil)
-	if err != nil {
-		return nil, fmt.Errorf("token service: %w", err)
-	}
-	if k != nil && k.Username != "" {
-		req.SetBasicAuth(k.Username, k.Password)
-	}
-	return req, nil
+// RoundTrip implements http.RoundTripper.
+func (r replay) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: http.StatusUnauthorized, Header: r.header, Body: http.NoBody, Request: r.request}, nil
 }
 
-// parseChallenge reads `Bearer realm="https://...",service="..."`.
-func parseChallenge(text string) (scheme string, params map[string]string) {
-	scheme, rest, _ := strings.Cut(strings.TrimSpace(text), " ")
-	params = map[string]string{}
-	for rest != "" {
-		var name, value string
-		name, rest, _ = strings.Cut(rest, "=")
-		if strings.HasPrefix(rest, `"`) {
-			value, rest, _ = strings.Cut(rest[1:], `"`)
-			_, rest, _ = strings.Cut(rest, ",")
-		} else {
-			value, rest, _ = strings.Cut(rest, ",")
-		}
-		params[strings.ToLower(strings.TrimSpace(name))] = strings.TrimSpace(value)
+// realmAlias stands for a token service at a private address. transport.Exchange refuses those,
+// but self-hosted registries have them: GitLab's is at another port of the same machine.
+// Link-local addresses stay refused.
+const realmAlias = "token-service.invalid"
+
+func aliasRealm(base http.RoundTripper, challenge *transport.Challenge, realm *url.URL) (http.RoundTripper, *transport.Challenge) {
+	aliased := *realm
+	aliased.Host = realmAlias
+	out := *challenge
+	out.Parameters = maps.Clone(challenge.Parameters)
+	out.Parameters["realm"] = aliased.String()
+	return unalias{base: base, host: realm.Host}, &out
+}
+
+// unalias sends requests for realmAlias to the real host.
+type unalias struct {
+	base http.RoundTripper
+	host string
+}
+
+// RoundTrip implements http.RoundTripper.
+func (u unalias) RoundTrip(req *http.Request) (*http.Response, error) {
+	if req.URL.Host == realmAlias {
+		req = req.Clone(req.Context())
+		req.URL.Host = u.host
+		req.Host = u.host
 	}
-	return strings.ToLower(scheme), params
+	return u.base.RoundTrip(req)
 }

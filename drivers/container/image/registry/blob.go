@@ -45,7 +45,7 @@ func (b *blob) open() error {
 	if b.at > 0 {
 		header.Set("Range", fmt.Sprintf("bytes=%d-", b.at))
 	}
-	r, err := b.c.get(ctx, "blobs/"+b.digest, header)
+	r, err := b.c.request(ctx, http.MethodGet, "blobs/"+b.digest, header)
 	if err == nil && b.at > 0 && r.StatusCode == http.StatusOK { // the registry knows no ranges
 		watch.Stop()
 		if _, err = io.CopyN(io.Discard, r.Body, b.at); err != nil {

@@ -12,8 +12,8 @@
 //   - What a blob or manifest contains is not checked here: whoever reads it knows
 //     the digest.
 //
-// The client of go-containerregistry is not used: it imports docker/cli, for credentials,
-// and begins a blob anew that broke off.
+// Challenges and tokens are handled by go-containerregistry's transport and authn. Its
+// package remote is not used, because it starts a blob again that broke off.
 //
 // Example:
 //

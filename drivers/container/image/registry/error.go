@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -14,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 )
 
 // Kind says what went wrong.
@@ -29,6 +32,8 @@ const (
 	Refused
 	// Garbage: what answered is no registry, or a broken one.
 	Garbage
+	// Limited: the registry's rate limit is reached.
+	Limited
 )
 
 // Error is a failed request.
@@ -49,7 +54,7 @@ func (e *Error) Error() string { return "registry " + e.Host + ": " + e.Text }
 func (e *Error) Unwrap() error { return e.cause }
 
 // Temporary tells whether asking again may help.
-func (e *Error) Temporary() bool { return e.Kind == Unreachable }
+func (e *Error) Temporary() bool { return e.Kind == Unreachable || e.Kind == Limited }
 
 func (c *Client) stalled() error {
 	return &Error{Kind: Unreachable, stall: true, Host: c.o.Host, Text: fmt.Sprintf("it sent nothing for %v", c.o.Stall)}
@@ -80,9 +85,9 @@ func (c *Client) unreachable(ctx context.Context, err error) error {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		e.Text = "it cannot be reached: connection refused"
 	case errors.Is(err, http.ErrSchemeMismatch):
-		e.Kind, e.Text = Garbage, "it speaks plain HTTP, which has to be allowed for it in the agent's configuration"
+		e.Kind, e.Text = Garbage, "it speaks plain HTTP, which has to be allowed with "+c.setting("insecure = true")
 	case errors.As(err, &authority):
-		e.Kind, e.Text = Garbage, "its certificate is of an unknown authority; name a CA file for it in the agent's configuration"
+		e.Kind, e.Text = Garbage, "its certificate is of an unknown authority; name a CA file with "+c.setting(`ca_file = "..."`)
 	case errors.As(err, &name):
 		e.Kind, e.Text = Garbage, "its certificate is for another name: "+name.Error()
 	default:
@@ -91,37 +96,48 @@ func (c *Client) unreachable(ctx context.Context, err error) error {
 	return e
 }
 
-// refusal words an answer that is no success.
-func (c *Client) refusal(r *http.Response) error {
-	e := &Error{Kind: Garbage, Host: c.o.Host}
-	body, _ := io.ReadAll(io.LimitReader(r.Body, maxErrorBytes)) // what is readable of it is enough
-	var said struct {
-		Errors []struct{ Code, Message string }
-	}
-	text := http.StatusText(r.StatusCode)
-	if json.Unmarshal(body, &said) == nil && len(said.Errors) > 0 {
-		text = strings.ToLower(strings.ReplaceAll(said.Errors[0].Code, "_", " "))
-		if m := said.Errors[0].Message; m != "" {
-			text = m
-		}
-	}
-	text = oneLine(text)
-	switch {
-	case r.StatusCode == http.StatusNotFound:
-		e.Kind, e.Text = Unknown, text
-	case r.StatusCode == http.StatusUnauthorized || r.StatusCode == http.StatusForbidden:
-		e.Kind, e.Text = Refused, c.refused(text)
-	case r.StatusCode == http.StatusTooManyRequests:
-		e.Kind, e.Text = Unreachable, "it had too many requests from here: "+text
-	case r.StatusCode >= 500 || r.StatusCode == http.StatusRequestTimeout:
-		e.Kind, e.Text = Unreachable, fmt.Sprintf("it is out of order (%d): %s", r.StatusCode, text)
-	default:
-		e.Text = fmt.Sprintf("unexpected answer %d: %s", r.StatusCode, text)
-	}
-	if s, err := strconv.Atoi(r.Header.Get("Retry-After")); err == nil && s > 0 {
-		e.After = time.Duration(s) * time.Second
+// refusalOf words an answer that is no success.
+func (c *Client) refusalOf(r *http.Response) error {
+	said := &transport.Error{}
+	_ = json.NewDecoder(io.LimitReader(r.Body, maxErrorBytes)).Decode(said) // else the status says enough
+	said.StatusCode = r.StatusCode
+	e := c.refusal(said)
+	after := r.Header.Get("Retry-After")
+	if seconds, err := strconv.Atoi(after); err == nil {
+		e.After = time.Duration(seconds) * time.Second
+	} else if date, err := http.ParseTime(after); err == nil {
+		e.After = time.Until(date)
 	}
 	return e
+}
+
+// refusal words what a registry or its token service has refused.
+func (c *Client) refusal(said *transport.Error) *Error {
+	e := &Error{Kind: Garbage, Host: c.o.Host}
+	status := said.StatusCode
+	text := http.StatusText(status)
+	if len(said.Errors) > 0 {
+		code := strings.ToLower(strings.ReplaceAll(string(said.Errors[0].Code), "_", " "))
+		text = oneLine(cmp.Or(said.Errors[0].Message, code))
+	}
+	switch {
+	case status == http.StatusNotFound:
+		e.Kind, e.Text = Unknown, text
+	case status == http.StatusUnauthorized || status == http.StatusForbidden:
+		e.Kind, e.Text = Refused, c.refused(text)
+	case status == http.StatusTooManyRequests:
+		e.Kind, e.Text = Limited, "it had too many requests from here ("+text+"): log in with steppe registry login, or use a mirror"
+	case status >= 500 || status == http.StatusRequestTimeout:
+		e.Kind, e.Text = Unreachable, fmt.Sprintf("it is out of order (%d): %s", status, text)
+	default:
+		e.Text = fmt.Sprintf("unexpected answer %d: %s", status, text)
+	}
+	return e
+}
+
+// setting shows where a setting of this registry goes.
+func (c *Client) setting(line string) string {
+	return fmt.Sprintf(`registry %q { %s } in the config of the agent's plugin "docker"`, c.o.Host, line)
 }
 
 // refused names the source of credentials, never the secret.

@@ -2,17 +2,20 @@ package registry
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
+	"os/user"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/google/go-containerregistry/pkg/authn"
 )
 
 // DockerHub is the registry of names without one.
@@ -23,7 +26,8 @@ const dockerHubServer = "https://index.docker.io/v1/"
 
 const helperTimeout = 30 * time.Second
 
-// Keychain finds credentials where Docker's users have theirs.
+// Keychain finds credentials where Docker's users have theirs. authn.DefaultKeychain cannot be
+// given a file, waits for a credential helper without a limit, and quotes its output in errors.
 type Keychain struct {
 	// Config is the path of Docker's config.json; "" = the user's own.
 	Config string
@@ -33,12 +37,10 @@ type Keychain struct {
 
 // dockerConfig is what config.json has of credentials.
 type dockerConfig struct {
-	Auths       map[string]dockerAuth
+	Auths       map[string]json.RawMessage // an entry is decoded when it is needed
 	CredsStore  string
 	CredHelpers map[string]string
 }
-
-type dockerAuth struct{ Auth, Username, Password, IdentityToken string }
 
 // Find gives the credentials for a repository; nil if there are none.
 func (k Keychain) Find(ctx context.Context, host, repository string) (*Credentials, error) {
@@ -50,7 +52,7 @@ func (k Keychain) Find(ctx context.Context, host, repository string) (*Credentia
 		return ask(ctx, helper, host)
 	}
 	if auth, ok := longest(conf.Auths, host, repository); ok {
-		if c, err := auth.credentials(path, host); c != nil || err != nil {
+		if c, err := decodeEntry(auth, path, host); c != nil || err != nil {
 			return c, err
 		}
 	}
@@ -68,14 +70,7 @@ func (k Keychain) Find(ctx context.Context, host, repository string) (*Credentia
 // read reads Docker's configuration. One that is named has to be there.
 func (k Keychain) read() (dockerConfig, string, error) {
 	var conf dockerConfig
-	path := k.Config
-	if path == "" {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			return conf, "", nil // a service without a home has none
-		}
-		path = filepath.Join(home, ".docker", "config.json")
-	}
+	path := cmp.Or(k.Config, defaultConfig())
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) && k.Config == "" {
 		return conf, path, nil
@@ -89,18 +84,30 @@ func (k Keychain) read() (dockerConfig, string, error) {
 	return conf, path, nil
 }
 
-// credentials reads one entry; it is empty where a helper has the secret.
-func (a dockerAuth) credentials(path, host string) (*Credentials, error) {
-	c := &Credentials{Username: a.Username, Password: a.Password, IdentityToken: a.IdentityToken, Source: path}
-	if a.Auth != "" {
-		text, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(strings.TrimSpace(a.Auth), "="))
-		name, password, ok := strings.Cut(string(text), ":")
-		if err != nil || !ok {
-			return nil, fmt.Errorf("registry credentials: the entry of %s in %s is not base64 of name:password", host, path)
-		}
-		c.Username, c.Password = name, strings.TrimRight(password, "\x00")
+// defaultConfig is the file that docker login writes for this process's user. A systemd unit
+// has no HOME, so the user database is asked too.
+func defaultConfig() string {
+	if dir := os.Getenv("DOCKER_CONFIG"); dir != "" {
+		return filepath.Join(dir, "config.json")
 	}
-	if c.Username == "" && c.IdentityToken == "" {
+	home := os.Getenv("HOME")
+	if home == "" {
+		u, err := user.Current()
+		if err != nil {
+			return ""
+		}
+		home = u.HomeDir
+	}
+	return filepath.Join(home, ".docker", "config.json")
+}
+
+// decodeEntry reads one entry of auths. It is nil where a helper has the secret.
+func decodeEntry(entry json.RawMessage, path, host string) (*Credentials, error) {
+	c := &Credentials{Source: path}
+	if err := json.Unmarshal(entry, &c.AuthConfig); err != nil {
+		return nil, fmt.Errorf("registry credentials: the entry of %s in %s is not base64 of name:password", host, path)
+	}
+	if c.Username == "" && c.IdentityToken == "" && c.RegistryToken == "" {
 		return nil, nil
 	}
 	return c, nil
@@ -155,7 +162,7 @@ func ask(ctx context.Context, helper, host string) (*Credentials, error) {
 		return nil, fmt.Errorf("registry credentials: %s does not answer as credential helpers do", program)
 	}
 	if answer.Username == "<token>" {
-		return &Credentials{IdentityToken: answer.Secret, Source: program}, nil
+		return &Credentials{AuthConfig: authn.AuthConfig{IdentityToken: answer.Secret}, Source: program}, nil
 	}
-	return &Credentials{Username: answer.Username, Password: answer.Secret, Source: program}, nil
+	return Password(answer.Username, answer.Secret, program), nil
 }

@@ -173,7 +173,7 @@ func TestRedirect(t *testing.T) {
 		}
 		http.Redirect(w, r, store.URL+"/x?signature=secret", http.StatusTemporaryRedirect)
 	})
-	c := client(t, s, Options{Plain: true, Credentials: &Credentials{Username: "ann", Password: "secret"}}, TransportOptions{})
+	c := client(t, s, Options{Plain: true, Credentials: Password("ann", "secret", "the job")}, TransportOptions{})
 	blob, err := c.Blob(t.Context(), "sha256:1", 5)
 	if err != nil {
 		t.Fatal(err)
@@ -181,12 +181,5 @@ func TestRedirect(t *testing.T) {
 	defer blob.Close()
 	if data, err := io.ReadAll(blob); err != nil || string(data) != "12345" || leaked.Load() {
 		t.Errorf("%q, %v, credentials went along: %v", data, err, leaked.Load())
-	}
-}
-
-func TestChallenge(t *testing.T) {
-	scheme, params := parseChallenge(`Bearer realm="https://auth.example/token?a=b,c",service="registry, one", scope=x`)
-	if scheme != "bearer" || params["realm"] != "https://auth.example/token?a=b,c" || params["service"] != "registry, one" || params["scope"] != "x" {
-		t.Errorf("%q %q", scheme, params)
 	}
 }

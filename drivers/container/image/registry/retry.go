@@ -14,7 +14,7 @@ const (
 )
 
 // retry calls ask until it succeeds, fails for good, or has failed five times, or twice
-// because the registry sent nothing.
+// because the registry sent nothing. It does not ask again sooner than the registry allows.
 func (c *Client) retry(ctx context.Context, ask func() error) error {
 	pause := c.o.Pause
 	stalled := 0
@@ -25,9 +25,10 @@ func (c *Client) retry(ctx context.Context, ask func() error) error {
 			return err
 		}
 		if e.stall {
-			if stalled++; stalled == stalls {
-				return err
-			}
+			stalled++
+		}
+		if stalled == stalls || e.After > maxPause || e.Kind == Limited && c.o.Impatient {
+			return err
 		}
 		wait := time.NewTimer(min(max(pause, e.After), maxPause))
 		select {
