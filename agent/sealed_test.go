@@ -3,9 +3,12 @@ package agent
 import (
 	"compress/gzip"
 	"crypto/ed25519"
+	"encoding/json"
 	"io"
 	"strings"
 	"testing"
+
+	"github.com/go-jose/go-jose/v4"
 
 	"github.com/steppe-project/steppe/agent/server/identity"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -124,4 +127,30 @@ func TestSigningKeyInClearIsReplaced(t *testing.T) {
 	if g.signingKey().Equal(private) {
 		t.Error("it still signs")
 	}
+}
+
+// TestRS256: after a rotation a stock library verifies tokens with the published keys,
+// earlier tokens still work, and the next rotation keeps the algorithm.
+func TestRS256(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t, withACL)
+	a := g.place("default", "web")
+	earlier := g.identity(a)
+	says(t, g.want(400, rootSecret, "PUT /v1/operator/keyring/rotate?algo=HS256", ""), "use EdDSA or RS256")
+	for _, algorithm := range []string{"RS256", ""} {
+		key := must(g.api().Cluster().RotateSigningKey(t.Context(), algorithm))
+		token := g.identity(a)
+		parsed := must(jose.ParseSigned(token, []jose.SignatureAlgorithm{jose.RS256}))
+		var published jose.JSONWebKeySet
+		must(0, json.Unmarshal([]byte(g.want(200, "", "GET /.well-known/jwks.json", "")), &published))
+		says(t, string(must(parsed.Verify(published.Key(key.KeyID)[0]))), a.ID)
+		g.want(200, token, "GET /v1/services", "")
+	}
+	g.want(200, earlier, "GET /v1/services", "")
+	for _, key := range must(g.api().Cluster().SigningKeys(t.Context())) {
+		if key.Algorithm == model.SigningEdDSA {
+			must(0, g.api().Cluster().DeleteSigningKey(t.Context(), key.KeyID))
+		}
+	}
+	g.want(403, earlier, "GET /v1/services", "")
 }

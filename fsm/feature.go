@@ -69,6 +69,14 @@ func (c *RegisterJob) needs() feature.Level {
 	return c.Job.FeatureLevel()
 }
 
+// needs is RSAKeys for such a key.
+func (c *SigningKey) needs() feature.Level {
+	if c.Key != nil && c.Key.Algorithm == model.SigningRS256 {
+		return feature.RSAKeys
+	}
+	return feature.Base
+}
+
 // needs is what the plan needs.
 func (c *ApplyPlan) needs() feature.Level { return c.Plan.FeatureLevel() }
 

@@ -76,13 +76,19 @@ type ClusterMetadata struct {
 	CreateTime int64
 }
 
+// The algorithms of signing keys.
+const (
+	SigningEdDSA = "EdDSA"
+	SigningRS256 = "RS256"
+)
+
 // SigningKey signs workload identities. The state holds Private sealed
 // with a key that only servers have.
 type SigningKey struct {
 	KeyID       string
-	Algorithm   string // EdDSA
-	Public      []byte // ed25519, 32 bytes
-	Private     []byte `json:"-"`
+	Algorithm   string
+	Public      []byte // the Ed25519 key, or the modulus of an RSA key with the exponent 65537
+	Private     []byte `json:"-"` // the Ed25519 key, or PKCS #1
 	State       string // active, inactive
 	CreateTime  int64
 	CreateIndex uint64

@@ -12,7 +12,7 @@ import (
 func (s *Server) signingRoutes() []Route {
 	return []Route{
 		get("/v1/operator/keyring/keys", "List the cluster's signing keys, without their private halves.", s.signingKeys).needs(rpc.Management),
-		put("/v1/operator/keyring/rotate", "Make a new signing key the active one.", s.rotateSigningKey),
+		put("/v1/operator/keyring/rotate", "Make a new signing key the active one. `algo` is EdDSA or RS256.", s.rotateSigningKey),
 		Route{Path: "/v1/operator/keyring/key/{id}", Doc: "Delete a signing key that is not active."}.with(http.MethodDelete, s.deleteSigningKey),
 	}
 }
@@ -27,10 +27,11 @@ func (s *Server) signingKeys(q *request) (any, error) {
 }
 
 func (s *Server) rotateSigningKey(q *request) (any, error) {
-	if q.param("publish_time") != "" || q.param("algo") != "" {
-		return nil, bad("publish_time and algo are not supported: a new key is an Ed25519 key and active at once")
+	if q.param("publish_time") != "" {
+		return nil, bad("publish_time is not supported: a new key is active at once")
 	}
-	out, err := msg.SigningKeyRotate.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions()})
+	algorithm := q.param("algo")
+	out, err := msg.SigningKeyRotate.Call(q.r.Context(), q.servers(), &msg.NameRequest{WriteOptions: q.writeOptions(), Name: algorithm})
 	if err != nil {
 		return nil, err
 	}
@@ -41,6 +42,9 @@ func (s *Server) rotateSigningKey(q *request) (any, error) {
 	q.index(out.Index)
 	for _, k := range all.Keys {
 		if k.CreateIndex == out.Index {
+			if algorithm != "" && k.Algorithm != algorithm {
+				return nil, model.Errorf(model.CodeConflict, "the leader is too old to know %s, and made an %s key: upgrade the servers", algorithm, k.Algorithm)
+			}
 			// Existing clients list the keys next and wait for an index above this key's, so it has none.
 			shown := *k
 			shown.CreateIndex, shown.ModifyIndex = 0, 0
@@ -65,6 +69,7 @@ func (s *Server) discovery(*request) (any, error) {
 	}
 	return map[string]any{
 		"issuer": s.cfg.Issuer, "jwks_uri": strings.TrimSuffix(s.cfg.Issuer, "/") + "/.well-known/jwks.json",
-		"id_token_signing_alg_values_supported": []string{"EdDSA"}, "response_types_supported": []string{"code"}, "subject_types_supported": []string{"public"},
+		"id_token_signing_alg_values_supported": []string{model.SigningRS256, model.SigningEdDSA},
+		"response_types_supported":              []string{"code"}, "subject_types_supported": []string{"public"},
 	}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -151,7 +152,7 @@ func (s *Server) events(q *request) (any, error) {
 	}
 }
 
-// jwks is the public part of the signing keys, as RFC 8037 has ed25519 keys.
+// jwks is the public part of the signing keys, as RFC 8037 has Ed25519 keys and RFC 7518 RSA keys.
 func (s *Server) jwks(q *request) (any, error) {
 	out, err := msg.SigningKeys.Call(q.r.Context(), q.servers(), q.status())
 	if err != nil {
@@ -159,10 +160,13 @@ func (s *Server) jwks(q *request) (any, error) {
 	}
 	keys := []map[string]string{}
 	for _, k := range out.Keys {
-		keys = append(keys, map[string]string{
-			"use": "sig", "kty": "OKP", "crv": "Ed25519", "alg": k.Algorithm, "kid": k.KeyID,
-			"x": base64.RawURLEncoding.EncodeToString(k.Public),
-		})
+		public := base64.RawURLEncoding.EncodeToString(k.Public)
+		key := map[string]string{"kty": "OKP", "crv": "Ed25519", "x": public}
+		if k.Algorithm == model.SigningRS256 {
+			key = map[string]string{"kty": "RSA", "n": public, "e": "AQAB"}
+		}
+		maps.Copy(key, map[string]string{"use": "sig", "alg": k.Algorithm, "kid": k.KeyID})
+		keys = append(keys, key)
 	}
 	q.w.Header().Set("Cache-Control", "public, max-age=300")
 	return map[string]any{"keys": keys}, nil

@@ -111,10 +111,12 @@ const (
 	// Volumes keeps volumes, and lets groups mount them and keep their disks: older servers
 	// would place them away from their data.
 	Volumes Level = 28
+	// RSAKeys lets identities be signed with RS256: older servers would take the key for an Ed25519 key.
+	RSAKeys Level = 29
 )
 
 // Newest is the level that this binary understands, and all below it.
-const Newest = Volumes
+const Newest = RSAKeys
 
 // Description says what a level brings.
 type Description struct {
@@ -154,6 +156,7 @@ func All() []Description {
 		{Access, "access", "Access control, join tokens and the identities of tasks."},
 		{Variables, "variables", "Variables, templates and artifacts."},
 		{Volumes, "volumes", "Volumes, and disks that stay with their instance."},
+		{RSAKeys, "rsa keys", "The identities of tasks can be signed with RS256."},
 	}
 }
 

@@ -45,7 +45,7 @@ type Signer struct {
 	Region, Issuer string
 	Now            func() time.Time
 	// Open unseals the private half of a key.
-	Open func(context.Context, *model.SigningKey) (ed25519.PrivateKey, error)
+	Open func(context.Context, *model.SigningKey) ([]byte, error)
 }
 
 // Sign answers msg.IdentitySign.
@@ -116,11 +116,15 @@ func (s *Signer) sign(ctx context.Context, k *model.SigningKey, c claims) (strin
 	if k == nil {
 		return "", model.Errorf(model.CodeUnavailable, "the cluster has no signing key yet")
 	}
-	private, err := s.Open(ctx, k)
+	opened, err := s.Open(ctx, k)
 	if err != nil {
 		return "", err
 	}
-	key := jose.SigningKey{Algorithm: jose.EdDSA, Key: jose.JSONWebKey{Key: private, KeyID: k.KeyID}}
+	private, err := privateKey(k, opened)
+	if err != nil {
+		return "", err
+	}
+	key := jose.SigningKey{Algorithm: jose.SignatureAlgorithm(k.Algorithm), Key: jose.JSONWebKey{Key: private, KeyID: k.KeyID}}
 	signer, err := jose.NewSigner(key, new(jose.SignerOptions).WithType("JWT"))
 	if err != nil {
 		return "", err
@@ -136,12 +140,12 @@ func Verify(snap *state.Snapshot, token string, now time.Time) (*acl.Principal, 
 	refuse := func(why string) (*acl.Principal, error) {
 		return nil, model.Errorf(model.CodeDenied, "Permission denied: the workload identity %s", why)
 	}
-	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.EdDSA})
+	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.EdDSA, jose.RS256})
 	if err != nil {
 		return refuse("is malformed")
 	}
 	var c claims
-	if key := snap.SigningKey(parsed.Headers[0].KeyID); key == nil || InClear(key) || parsed.Claims(ed25519.PublicKey(key.Public), &c) != nil {
+	if key := snap.SigningKey(parsed.Headers[0].KeyID); key == nil || InClear(key) || parsed.Claims(publicKey(key), &c) != nil {
 		return refuse("was not signed by a key of this region")
 	}
 	a := snap.Alloc(c.AllocID)

@@ -27,7 +27,7 @@ func TestTokens(t *testing.T) {
 	}
 	key := func() *model.SigningKey {
 		public, private, _ := ed25519.GenerateKey(nil)
-		return &model.SigningKey{KeyID: "k", Public: public, Private: private.Seed(), State: "active"}
+		return &model.SigningKey{KeyID: "k", Algorithm: model.SigningEdDSA, Public: public, Private: private.Seed(), State: "active"}
 	}
 	policy := func(job string, r acl.Resource) *acl.Policy {
 		return &acl.Policy{Name: job, JobACL: &acl.Workload{Namespace: "ns", JobID: job}, Parsed: acl.Rules{{Resource: r, Capabilities: []acl.Capability{acl.Read}}}}
@@ -39,7 +39,7 @@ func TestTokens(t *testing.T) {
 	put(key(), &a, &model.Node{ID: "1", SecretID: "s1"}, &model.Node{ID: "2", SecretID: "s2"}, policy("web", acl.Node), policy("db", acl.Agent))
 	sign := func(node, secret, name string) string {
 		signer := Signer{Store: store, Now: func() time.Time { return now }}
-		signer.Open = func(_ context.Context, k *model.SigningKey) (ed25519.PrivateKey, error) {
+		signer.Open = func(_ context.Context, k *model.SigningKey) ([]byte, error) {
 			return ed25519.NewKeyFromSeed(k.Private), nil
 		}
 		resp, err := signer.Sign(t.Context(), &msg.IdentityRequest{NodeID: node, SecretID: secret, AllocID: "a", Task: "t", Name: name})

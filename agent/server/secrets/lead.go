@@ -1,8 +1,8 @@
 package secrets
 
 import (
+	"cmp"
 	"context"
-	"crypto/ed25519"
 	"errors"
 	"time"
 
@@ -59,11 +59,11 @@ func (d *Desk) tendSigningKeys(ctx context.Context) (err error) {
 	defer d.signing.Unlock()
 	snap := d.cfg.Store.Snapshot()
 	if k := identity.ActiveKey(snap); k == nil {
-		_, err = d.newSigningKey(ctx, "")
+		_, err = d.newSigningKey(ctx, "", model.SigningEdDSA)
 	} else if private, lost := d.OpenSigningKey(ctx, k); lost != nil {
-		_, err = d.newSigningKey(ctx, "")
+		_, err = d.newSigningKey(ctx, "", k.Algorithm)
 	} else if d.outdated(ctx, sealedWith(string(k.Private))) {
-		_, err = d.putSigningKey(ctx, "", k.KeyID, private)
+		_, err = d.putSigningKey(ctx, "", model.SigningKey{KeyID: k.KeyID, Algorithm: k.Algorithm, Public: k.Public}, private)
 	}
 	for k := range snap.SigningKeys() {
 		if err == nil && identity.InClear(k) {
@@ -74,36 +74,45 @@ func (d *Desk) tendSigningKeys(ctx context.Context) (err error) {
 }
 
 // OpenSigningKey returns the private half of a key.
-func (d *Desk) OpenSigningKey(ctx context.Context, k *model.SigningKey) (ed25519.PrivateKey, error) {
+func (d *Desk) OpenSigningKey(ctx context.Context, k *model.SigningKey) ([]byte, error) {
 	plain, err := d.openText(ctx, "signing key "+k.KeyID, string(k.Private))
-	return ed25519.PrivateKey(plain), err
+	return []byte(plain), err
 }
 
 // rotateSigningKey makes a new key the active one. The older keys stay until they are deleted.
+// The request's name is the algorithm; without one, that of the active key stays.
 func (d *Desk) rotateSigningKey(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
 	d.signing.Lock()
 	defer d.signing.Unlock()
-	out, err := d.newSigningKey(ctx, r.RequestID)
+	present := model.SigningEdDSA
+	if k := identity.ActiveKey(d.cfg.Store.Snapshot()); k != nil {
+		present = k.Algorithm
+	}
+	out, err := d.newSigningKey(ctx, r.RequestID, cmp.Or(r.Name, present))
 	return &msg.WriteMeta{Index: out.Index}, err
 }
 
-func (d *Desk) newSigningKey(ctx context.Context, requestID string) (fsm.Outcome, error) {
-	_, private, err := ed25519.GenerateKey(nil)
+func (d *Desk) newSigningKey(ctx context.Context, requestID, algorithm string) (fsm.Outcome, error) {
+	public, private, err := identity.NewKey(algorithm)
 	if err != nil {
 		return fsm.Outcome{}, err
 	}
-	return d.putSigningKey(ctx, requestID, proposal.RandomID(), private)
+	return d.putSigningKey(ctx, requestID, model.SigningKey{KeyID: proposal.RandomID(), Algorithm: algorithm, Public: public}, private)
 }
 
-func (d *Desk) putSigningKey(ctx context.Context, requestID, id string, private ed25519.PrivateKey) (fsm.Outcome, error) {
-	k, err := d.sealingKey(ctx, true)
+// putSigningKey seals the private half of a key, and makes the key the active one.
+func (d *Desk) putSigningKey(ctx context.Context, requestID string, key model.SigningKey, private []byte) (fsm.Outcome, error) {
+	command := &fsm.SigningKey{Key: &key}
+	if err := d.gate(command); err != nil {
+		return fsm.Outcome{}, err
+	}
+	sealing, err := d.sealingKey(ctx, true)
 	if err != nil {
 		return fsm.Outcome{}, err
 	}
-	return d.propose(ctx, requestID, &fsm.SigningKey{Key: &model.SigningKey{
-		KeyID: id, Algorithm: "EdDSA", State: "active", Public: private.Public().(ed25519.PublicKey),
-		Private: []byte(k.sealText("signing key "+id, string(private))),
-	}})
+	key.State = "active"
+	key.Private = []byte(sealing.sealText("signing key "+key.KeyID, string(private)))
+	return d.propose(ctx, requestID, command)
 }
 
 // reseal moves secrets to the cluster's key, so that the one exported key opens a whole snapshot.
