@@ -2,19 +2,13 @@
 # Ubuntu machine with git, make and Go; `make setup` installs the rest.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo cluster package check test accept test-cgroup2 race bench fuzz generate clean soak sim matrix mutants crash
+.PHONY: help setup build demo cluster package check test accept accept-hosts test-cgroup2 race bench fuzz generate clean soak sim matrix mutants crash
 
 GO        ?= go
 TAGS      := seccomp,netgo,osusergo,runc_nocriu
 export GOFLAGS := -buildvcs=false -tags=$(TAGS)
 export CGO_ENABLED := 1
-PKG       := github.com/steppe-project/steppe
-COMMIT    := $(shell git rev-parse --short HEAD 2>/dev/null || echo unknown)
-DATE      := $(shell git log -1 --format=%cI 2>/dev/null || echo unknown)
-LDFLAGS   := -s -w -X $(PKG)/internal/version.Commit=$(COMMIT) -X $(PKG)/internal/version.Date=$(DATE) \
-             -linkmode external -extldflags "-static"
-# The small program that starts containers is built first, and embedded.
-LAUNCHER  := drivers/entry/image/launcher.bin
+TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 TEST_TIMEOUT ?= 15m
 FUZZTIME  ?= 20s
 SEEDS     ?= 1000
@@ -27,9 +21,7 @@ setup: ## install what is missing from the distribution's packages
 	@./internal/setup/setup.sh
 
 build: setup ## build bin/steppe, one static binary
-	@mkdir -p bin
-	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(LAUNCHER) ./drivers/entry/launcher
-	$(GO) build -trimpath -tags=$(TAGS),steppe_launcher -ldflags '$(LDFLAGS)' -o bin/steppe .
+	@GO=$(GO) ./packaging/compile.sh linux $(shell $(GO) env GOHOSTARCH) bin/steppe
 
 demo: build ## start a dev agent, run examples/hello.hcl, stay until Ctrl-C (ONCE=1: end by itself)
 	@ONCE=$(ONCE) ./internal/demo/demo.sh
@@ -37,22 +29,27 @@ demo: build ## start a dev agent, run examples/hello.hcl, stay until Ctrl-C (ONC
 cluster: build ## start three servers and three clients on this machine (ONCE=1: check and end)
 	@ONCE=$(ONCE) ./internal/demo/cluster.sh
 
-package: build ## make a Debian package with a systemd unit, and a tarball, in dist/
-	@./packaging/build.sh
+package: build ## make Debian packages and tarballs, and the command line for macOS and Windows, in dist/ (TARGETS=linux/amd64: only this)
+	@GO=$(GO) ./packaging/build.sh $(TARGETS)
 
 check: setup ## format, vet, staticcheck, tidy, import rules, generated files
 	@./internal/check/check.sh
 
 test: setup ## run all tests
+	@[ "$$(uname -m)" != x86_64 ] || ./internal/setup/setup.sh user-mode-linux kmod || true
 	@./internal/check/test.sh "$(TEST_TIMEOUT)"
 
-accept: setup ## what takes long: a thousand simulated clusters, many purges, containers and upgrades, the API client's suite
+accept: accept-hosts ## what takes long: virtual machines, a thousand simulated clusters, many purges, containers and upgrades, the API client's suite
 	GOGC=400 $(GO) test ./sim -run '^TestSeeds$$' -count=1 -timeout 30m -sim.seeds=1000
 	$(GO) test ./internal/faults -run '^TestLargeJobs$$' -count=1 -timeout 30m -v -large-jobs 2000
 	$(GO) test ./internal/e2e -run '^TestScriptsWithOwnAgents$$/^unit$$' -count=1 -timeout 30m -containers 50
 	$(GO) test ./internal/faults -run '^TestServices$$' -count=1 -v -timeout 30m -service-load 30s -service-kills 20
 	./compat/suite.sh
 	$(GO) test ./internal/faults -run '^TestPackageUpgrade$$' -count=1 -v -timeout 30m -upgrades 20 -upgrade-pause 10s
+
+accept-hosts: build ## run the package on a stock Debian server, and the arm64 binary on Linux for arm64, both under qemu; needs root
+	@./internal/vm/server.sh
+	@./internal/vm/arm64.sh
 
 test-cgroup2: setup ## run the drivers' tests on cgroup v2, in User-Mode-Linux
 	@./internal/cgroup2/run.sh
@@ -85,4 +82,4 @@ generate: ## regenerate all generated files
 	$(GO) generate ./...
 
 clean: ## remove what was built
-	rm -rf bin dist $(LAUNCHER)
+	rm -rf bin dist

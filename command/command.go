@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/command/access"
-	"github.com/steppe-project/steppe/command/agent"
 	"github.com/steppe-project/steppe/command/alloc"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/cluster"
@@ -40,7 +39,7 @@ import (
 // Tree lists every command by name.
 func Tree() []*base.Command {
 	list := []*base.Command{
-		agent.Agent, agent.Recover, completion,
+		completion,
 		job.Run, job.Plan, job.Validate, job.Status, job.Stop, job.Start, job.Restart, job.Inspect, job.History, job.Scale, job.ScalingEvents, job.Eval, job.Allocs, job.Init, job.Dispatch, job.PeriodicForce,
 		job.Deployments, deployment.JobPromote, deployment.JobFail, deployment.JobPause, deployment.JobResume, job.Revert, job.TagApply, job.TagUnset,
 		deployment.List, deployment.Status, deployment.Promote, deployment.Fail, deployment.Pause, deployment.Resume, deployment.Unblock,
@@ -54,15 +53,17 @@ func Tree() []*base.Command {
 		scaling.PolicyList, scaling.PolicyInfo,
 		service.List, service.Info, service.Delete, service.Renumber,
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,
-		cluster.Init, cluster.Join, cluster.TokenCreate, cluster.TokenList, cluster.TokenRevoke, cluster.Secure, cluster.CertificateList, cluster.CertificateRevoke,
+		cluster.TokenCreate, cluster.TokenList, cluster.TokenRevoke, cluster.Secure, cluster.CertificateList, cluster.CertificateRevoke,
 		server.Members, server.Join, server.Leave, server.ForceLeave,
 		operator.RaftList, operator.RaftRemove, operator.RaftTransfer, operator.SnapshotSave, operator.SnapshotRestore,
 		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotRelease, operator.SchedulerGet, operator.SchedulerSet, operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
 		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.API, operator.KeyGenerate, operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,
+		operator.SigningKeyList, operator.SigningKeyRotate, operator.SigningKeyRemove,
 		system.GC, system.Monitor, system.EventStream, system.Version, system.Status,
 		job.RunAny, job.Apply, job.Convert, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("start", job.Start), short("validate", job.Validate),
 		short("logs", alloc.Logs), short("exec", alloc.Exec),
 	}
+	list = append(list, machineCommands()...)
 	list = append(list, variable.Commands()...)
 	list = append(list, access.Commands()...)
 	slices.SortFunc(list, func(a, b *base.Command) int { return strings.Compare(a.Name, b.Name) })

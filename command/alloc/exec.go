@@ -134,14 +134,16 @@ func terminal(stream any) *os.File {
 // sizes tells how large a terminal is, now and whenever that changes, until ctx ends.
 func sizes(ctx context.Context, f *os.File) <-chan api.TerminalSize {
 	out := make(chan api.TerminalSize)
-	changed := make(chan os.Signal, 1)
-	ossignal.Notify(changed, syscall.SIGWINCH)
+	changed, stop := resizes()
 	go func() {
-		defer ossignal.Stop(changed)
+		defer stop()
+		var last api.TerminalSize
 		for {
-			if width, height, err := term.GetSize(int(f.Fd())); err == nil {
+			width, height, err := term.GetSize(int(f.Fd()))
+			if size := (api.TerminalSize{Height: height, Width: width}); err == nil && size != last {
+				last = size
 				select {
-				case out <- api.TerminalSize{Height: height, Width: width}:
+				case out <- size:
 				case <-ctx.Done():
 					return
 				}

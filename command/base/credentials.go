@@ -11,11 +11,8 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"runtime"
-	"strconv"
 	"strings"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/internal/durable"
@@ -77,7 +74,7 @@ func readCredentials(dir string) (*credentials, error) {
 func (o *IO) WithSaved(cfg api.Config) api.Config {
 	c := new(credentials)
 	if dir, err := UserDir(); err == nil {
-		if c, err = readCredentials(dir); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.ENOTDIR) {
+		if c, err = readCredentials(dir); err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.ENOTDIR) {
 			o.Say("Warning: saved tokens are not used: %v", err)
 		}
 	}
@@ -148,7 +145,7 @@ func save(change func(dir string, c *credentials) error) (dir string, err error)
 		return "", err
 	}
 	caller, err := user.LookupId(os.Getenv("SUDO_UID"))
-	if err != nil || os.Geteuid() != 0 || caller.Uid == "0" {
+	if err != nil || !savesForSudoCaller || os.Geteuid() != 0 || caller.Uid == "0" {
 		return dir, saveIn(dir, change)
 	}
 	if !strings.HasPrefix(dir, caller.HomeDir+"/") {
@@ -164,12 +161,11 @@ func saveIn(dir string, change func(dir string, c *credentials) error) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	lock, err := os.Open(dir)
+	unlock, err := lockDir(dir)
 	if err != nil {
 		return err
 	}
-	defer lock.Close()
-	_ = unix.Flock(int(lock.Fd()), unix.LOCK_EX) // some network file systems cannot lock a directory
+	defer unlock()
 	c, err := readCredentials(dir)
 	if err != nil {
 		return err
@@ -182,20 +178,4 @@ func saveIn(dir string, change func(dir string, c *credentials) error) error {
 		return err
 	}
 	return durable.WriteFile(filepath.Join(dir, credentialsFile), append(text, '\n'), 0o600)
-}
-
-// asUser touches files with a user's rights, so that links in the home directory cannot mislead root.
-func asUser(u *user.User, do func() error) error {
-	uid, uidErr := strconv.Atoi(u.Uid)
-	gid, gidErr := strconv.Atoi(u.Gid)
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with its identity
-		err := errors.Join(uidErr, gidErr, unix.Setfsgid(gid), unix.Setfsuid(uid))
-		if err == nil {
-			err = do()
-		}
-		done <- err
-	}()
-	return <-done
 }

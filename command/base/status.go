@@ -7,10 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"syscall"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
@@ -93,7 +91,7 @@ func LastCrash(st *model.TaskState) string {
 func exitText(e *model.TaskEvent) string {
 	text := fmt.Sprintf("exit code %d", e.ExitCode)
 	if e.Signal != 0 {
-		text += fmt.Sprintf(" (%s)", cmp.Or(unix.SignalName(syscall.Signal(e.Signal)), fmt.Sprint("signal ", e.Signal)))
+		text += fmt.Sprintf(" (%s)", signalName(e.Signal))
 	}
 	if e.Message != "" {
 		text += ", " + e.Message

@@ -1,3 +1,5 @@
+//go:build linux
+
 package cluster
 
 import (
@@ -153,5 +155,3 @@ func (w *welcome) print(o *base.IO) {
 		o.Print("\nTo add a %s, run there as root within %.0f hours:\n\n  %s", t.Role, join.DefaultTTL.Hours(), joinLine(t))
 	}
 }
-
-func joinLine(t *join.Created) string { return "steppe join " + quoted(t.Address) + " " + t.Secret }

@@ -1,5 +1,5 @@
-// Package cluster holds the commands that make a secure cluster: init, join, join-token and
-// operator secure. Unlike other commands, init and join write an agent's files and start it.
+//go:build linux
+
 package cluster
 
 import (
@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"flag"
-	"fmt"
 	"io/fs"
 	"net"
 	"os"
@@ -65,10 +64,6 @@ func (m *machine) Flags(fs *flag.FlagSet) {
 	fs.IntVar(&m.wan, "wan-port", config.DefaultWANPort, "A server's `port` for other regions; -1 for none.")
 	fs.BoolVar(&m.client, "client", true, "Run tasks here; -client=false makes a server that runs none.")
 	fs.BoolVar(&m.noStart, "no-start", false, "Write the files, but do not start the agent.")
-}
-
-func refuse(format string, args ...any) error {
-	return model.Errorf(model.CodeInvalid, format, args...)
 }
 
 func (m *machine) dir() trust.Dir { return trust.Dir(m.dataDir) }
@@ -316,12 +311,4 @@ func (m *machine) remember(o *base.IO, addresses ...string) {
 	if err = cmp.Or(err, base.SaveDefault(m.localURL(), m.token != "")); err != nil {
 		o.Say("Warning: your commands need NOMAD_ADDR, NOMAD_CACERT and NOMAD_TOKEN, which were not saved: %v", err)
 	}
-}
-
-// quoted is a word for a shell.
-func quoted(word string) string {
-	if strings.Trim(strings.ToLower(word), "abcdefghijklmnopqrstuvwxyz0123456789/:._-") == "" {
-		return word
-	}
-	return fmt.Sprintf("'%s'", strings.ReplaceAll(word, "'", `'\''`))
 }

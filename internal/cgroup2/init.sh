@@ -25,6 +25,7 @@ mount -t devpts -o ptmxmode=666 devpts /dev/pts
 mount -t tmpfs -o mode=1777 tmpfs /dev/shm
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
 ip link set lo up
+insmod "$(find /usr/lib/uml/modules/"$(uname -r)" -name 'overlay.ko*')"
 echo "cgroup2: Linux $(uname -r), controllers: $(cat /sys/fs/cgroup/cgroup.controllers)"
 fail=0
 while read -r name dir; do

@@ -9,16 +9,10 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 pattern=.
 if [ "${1:-}" = -run ]; then pattern=$2; shift 2; fi
-[ $# -gt 0 ] || set -- ./drivers/shim/cgroup ./drivers/shim ./drivers/shim/tasks ./drivers/rawexec ./drivers/exec
+[ $# -gt 0 ] || set -- ./drivers/shim/cgroup ./drivers/shim ./drivers/shim/tasks ./drivers/rawexec ./drivers/exec ./drivers/container
 
-if ! command -v linux.uml >/dev/null; then
-  if [ "$(id -u)" -ne 0 ]; then
-    echo "test-cgroup2: run this once: sudo apt-get install -y user-mode-linux" >&2
-    exit 1
-  fi
-  apt-get install -y -qq --no-install-recommends user-mode-linux >/dev/null ||
-    { apt-get update -qq && apt-get install -y -qq --no-install-recommends user-mode-linux >/dev/null; }
-fi
+command -v linux.uml >/dev/null || ./internal/setup/setup.sh user-mode-linux
+command -v modprobe >/dev/null || ./internal/setup/setup.sh kmod
 
 work=$(mktemp -d /var/tmp/steppe-cgroup2.XXXXXX)
 trap 'rm -rf "$work"' EXIT
@@ -36,6 +30,6 @@ cp internal/cgroup2/init.sh "$work/init"
 chmod 755 "$work/init"
 
 # The guest's memory is a file in TMPDIR, which should not be on a disk.
-TMPDIR=$memory timeout -k 10 "${CGROUP2_TIMEOUT:-900}" linux.uml mem=1500M root=/dev/root rootfstype=hostfs rootflags=/ ro \
+TMPDIR=$memory timeout -k 10 "${CGROUP2_TIMEOUT:-900}" linux.uml mem=1500M uml_dir="$work" root=/dev/root rootfstype=hostfs rootflags=/ ro \
   con=null con0=null,fd:1 quiet panic=1 init="$work/init" STEPPE_WORK="$work" </dev/null | tee "$work/out" || true
 grep -q '^cgroup2: all passed' "$work/out"

@@ -36,6 +36,15 @@ run -count=1 -parallel 3 ./internal/faults
 (cd compat && run -count=1 ./...)
 wait
 
+# This machine's kernel may be newer than those of servers. Debian 12's User-Mode-Linux is 6.1.
+if command -v linux.uml >/dev/null; then
+  say "containers on the distribution's kernel, with cgroup v2"
+  ./internal/cgroup2/run.sh -run '^(TestWhoTheTaskIs|TestVolumes|TestLimits|TestStopSignalAndExec)$' ./drivers/container 2>&1 |
+    tee -a "$tmp/log" || touch "$tmp/failed"
+else
+  say "left out: containers on the distribution's kernel, which need user-mode-linux (amd64 only)"
+fi
+
 say "packages"
 run -count=1 ./internal/deptest
 run -race ./agent/server & # it waits for elections

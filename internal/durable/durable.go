@@ -17,6 +17,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 )
 
 // suffix of what is being written.
@@ -71,7 +72,12 @@ func MkdirAll(path string, perm fs.FileMode) error {
 }
 
 // SyncDir makes the names in a directory durable.
-func SyncDir(path string) error { return Sync(path) }
+func SyncDir(path string) error {
+	if runtime.GOOS == "windows" { // it refuses to flush a directory; NTFS journals the names
+		return nil
+	}
+	return Sync(path)
+}
 
 // Sync makes durable what a file has by now, whoever writes it.
 func Sync(path string) error {

@@ -4,7 +4,6 @@
 package jobcheck
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,30 +14,27 @@ import (
 
 	"github.com/agext/levenshtein"
 
-	"github.com/steppe-project/steppe/drivers/container"
-	"github.com/steppe-project/steppe/drivers/exec"
-	"github.com/steppe-project/steppe/drivers/mock"
-	"github.com/steppe-project/steppe/drivers/rawexec"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
 )
 
+// containerDrivers are the names under which the container driver runs tasks.
+var containerDrivers = []string{"container", "docker", "podman"}
+
 // decoders are those of the built-in drivers, by their names in job files.
 var decoders = sync.OnceValue(func() map[string]*host.Decoder {
-	drivers := map[string]plugins.Driver{exec.Name: &exec.Driver{}, rawexec.Name: &rawexec.Driver{}, mock.Name: &mock.Driver{}}
-	for _, name := range container.Names {
-		drivers[name] = &container.Driver{}
+	specs, err := schemas()
+	if err != nil {
+		panic("the schemas of the built-in drivers: " + err.Error())
 	}
 	out := map[string]*host.Decoder{}
-	for name, d := range drivers {
-		spec, err := d.TaskConfigSchema(context.Background())
-		if err == nil {
-			out[name], err = host.NewDecoder(spec)
-		}
-		if err != nil {
+	for name, spec := range specs {
+		if out[name], err = host.NewDecoder(spec); err != nil {
 			panic("the schema of a built-in driver: " + err.Error())
 		}
+	}
+	for _, name := range containerDrivers {
+		out[name] = out["container"]
 	}
 	return out
 })
@@ -119,14 +115,9 @@ func (f *Findings) config(p model.Path, d *host.Decoder, t *model.Task, known fu
 // badValues asks the driver itself about each setting that is the same on every node.
 // After a fault it asks for one at a time, so that each fault has its place.
 func badValues(d *host.Decoder, t *model.Task) (out []host.Problem) {
-	check, required := container.CheckTask, "image"
-	switch t.Driver {
-	case mock.Name:
+	check, required := valueCheck(t.Driver)
+	if check == nil {
 		return nil
-	case exec.Name:
-		check, required = exec.CheckTask, "command"
-	case rawexec.Name:
-		check, required = rawexec.CheckTask, "command"
 	}
 	ask := func(config map[string]any) error {
 		encoded, err := d.Decode(config, nil)

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/steppe-project/steppe/drivers/container"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -28,7 +27,7 @@ func variablesOf(j *model.Job, g *model.TaskGroup, t *model.Task) func(name stri
 		}
 		own, ok := strings.CutPrefix(name, "NOMAD_")
 		if !ok { // containers inherit nothing of the agent
-			return !slices.Contains(container.Names, t.Driver) && has([]string{"PATH", "HOME", "USER", "LOGNAME"}, name)
+			return !slices.Contains(containerDrivers, t.Driver) && has([]string{"PATH", "HOME", "USER", "LOGNAME"}, name)
 		}
 		if key, ok := strings.CutPrefix(own, "META_"); ok {
 			return has(metaKeys(j, g, t), key)

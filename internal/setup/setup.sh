@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs what building and testing Steppe needs from the distribution's
 # packages, when root or sudo allows; else prints the command. Quiet when
-# nothing is missing.
+# nothing is missing. Arguments are further packages that the caller needs.
 set -euo pipefail
 
 need=()
@@ -12,6 +12,9 @@ have ip || need+=(iproute2)
 have nft || need+=(nftables)
 have curl || need+=(curl)
 have pkg-config && pkg-config --exists libseccomp 2>/dev/null || need+=(libseccomp-dev)
+for package in "$@"; do
+  [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || need+=("$package")
+done
 
 if ! have go; then
   echo "setup: Go is missing: install the version that go.mod names (see https://go.dev/dl)" >&2

@@ -1,0 +1,33 @@
+//go:build !linux
+
+package command
+
+import (
+	"context"
+	"flag"
+
+	"github.com/steppe-project/steppe/command/base"
+)
+
+// machineCommands work on the machine itself, which must run Linux. Here they only say so.
+func machineCommands() []*base.Command {
+	var list []*base.Command
+	for _, name := range []string{"agent", "init", "join", "operator raft recover"} {
+		list = append(list, &base.Command{
+			Name: name, Synopsis: "Only on Linux", Long: needsLinux, Example: "ssh SERVER sudo steppe " + name,
+			MaxArgs: -1, Offline: true, New: func() base.Runner { return linuxOnly{} },
+		})
+	}
+	return list
+}
+
+const needsLinux = "Agents run on Linux: run this command on the server. " +
+	"To operate a cluster from here, set STEPPE_ADDR and STEPPE_TOKEN. For an example job: steppe job init"
+
+type linuxOnly struct{}
+
+func (linuxOnly) Flags(*flag.FlagSet) {}
+
+func (linuxOnly) Run(context.Context, *base.IO, []string) error {
+	return &base.Exit{Code: base.ExitError, Text: needsLinux}
+}

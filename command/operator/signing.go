@@ -1,0 +1,77 @@
+package operator
+
+import (
+	"context"
+	"flag"
+
+	"github.com/steppe-project/steppe/command/base"
+)
+
+// The commands on the keys that sign the identities of tasks.
+var (
+	SigningKeyList = &base.Command{
+		Name: "operator signing-key list", Synopsis: "List the keys that sign the identities of tasks",
+		Long:    "The active key signs new tokens. All keys verify tokens, and are published at /.well-known/jwks.json.",
+		Example: "steppe operator signing-key list",
+		New:     func() base.Runner { return &signingKeyList{} },
+	}
+	SigningKeyRotate = &base.Command{
+		Name: "operator signing-key rotate", Synopsis: "Sign the identities of tasks with a new key",
+		Long:    "Tokens of earlier keys stay valid until those keys are removed. AWS and Microsoft Entra need RS256.",
+		Example: "steppe operator signing-key rotate -algorithm RS256",
+		New:     func() base.Runner { return &signingKeyRotate{} },
+	}
+	SigningKeyRemove = &base.Command{
+		Name: "operator signing-key remove", Synopsis: "Remove a signing key that is no longer active", Args: "ID", MinArgs: 1, MaxArgs: 1,
+		Long:    "The tokens that the key has signed stop working. A task gets a new token when it restarts, or at half of the token's ttl.",
+		Example: "steppe operator signing-key remove 8f2c1a9e-7b1d-4c55-9e0a-3d6f5b7c2e41",
+		New:     func() base.Runner { return signingKeyRemove{} },
+	}
+)
+
+type signingKeyList struct{ base.DataOptions }
+
+func (l *signingKeyList) Flags(fs *flag.FlagSet) { l.DataFlags(fs) }
+
+func (l *signingKeyList) Run(ctx context.Context, o *base.IO, _ []string) error {
+	keys, err := o.Client.Cluster().SigningKeys(ctx)
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(l.DataOptions, keys); done {
+		return err
+	}
+	var rows [][]string
+	for _, k := range keys {
+		rows = append(rows, []string{k.KeyID, k.Algorithm, k.State, base.Ago(k.CreateTime)})
+	}
+	o.Table([]string{"ID", "Algorithm", "State", "Created"}, rows)
+	return nil
+}
+
+type signingKeyRotate struct{ algorithm string }
+
+func (r *signingKeyRotate) Flags(fs *flag.FlagSet) {
+	fs.StringVar(&r.algorithm, "algorithm", "", "The new key's `algorithm`, EdDSA or RS256. The default is that of the active key.")
+}
+
+func (r *signingKeyRotate) Run(ctx context.Context, o *base.IO, _ []string) error {
+	key, err := o.Client.Cluster().RotateSigningKey(ctx, r.algorithm)
+	if err != nil {
+		return err
+	}
+	o.Say("New tokens are signed with the %s key %s", key.Algorithm, key.KeyID)
+	return nil
+}
+
+type signingKeyRemove struct{}
+
+func (signingKeyRemove) Flags(*flag.FlagSet) {}
+
+func (signingKeyRemove) Run(ctx context.Context, o *base.IO, args []string) error {
+	if err := o.Client.Cluster().DeleteSigningKey(ctx, args[0]); err != nil {
+		return err
+	}
+	o.Say("Signing key %s is removed", args[0])
+	return nil
+}

@@ -1,0 +1,58 @@
+#!/usr/bin/env bash
+# compile.sh OS ARCH FILE: builds steppe for a system. Linux gets the whole static binary, with a
+# cross compiler where ARCH is not this machine's. macOS and Windows get the command line alone.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+export GOOS=$1 GOARCH=$2 GOFLAGS="-buildvcs=false -trimpath"
+out=$3
+go=${GO:-go}
+version=github.com/steppe-project/steppe/internal/version
+commit=$(git rev-parse --short HEAD 2>/dev/null || echo unknown)
+date=$(git log -1 --format=%cI 2>/dev/null || echo unknown)
+ldflags="-s -w -X $version.Commit=$commit -X $version.Date=$date"
+mkdir -p "$(dirname "$out")"
+
+if [ "$GOOS" != linux ]; then
+  CGO_ENABLED=0 exec "$go" build -ldflags "$ldflags" -o "$out" .
+fi
+
+# Packages that embed or link files are compiled again whenever the files' path changes,
+# so these paths are fixed.
+work=$PWD/bin/.linux-$GOARCH
+mkdir -p "$work"
+
+# use_cross_compiler unpacks the distribution's libseccomp for GOARCH into $work, which leaves
+# the machine's own packages and architectures alone.
+use_cross_compiler() {
+  local triple
+  case $GOARCH in
+    arm64) triple=aarch64-linux-gnu ;;
+    amd64) triple=x86_64-linux-gnu ;;
+    *) echo "compile: no cross compiler is known for $GOARCH" >&2; exit 1 ;;
+  esac
+  ./internal/setup/setup.sh "gcc-${triple/_/-}" "libc6-dev-$GOARCH-cross"
+  if [ ! -e "$work/sysroot/usr/lib/$triple/libseccomp.a" ]; then
+    local apt=(apt-get -qq -o "APT::Architecture=$GOARCH" -o "APT::Architectures=$GOARCH" -o "Dir::State::Lists=$work/lists"
+      -o "Dir::Cache=$work/lists" -o Dir::State::Status=/dev/null -o APT::Sandbox::User=root)
+    mkdir -p "$work/lists/partial"
+    "${apt[@]}" update || true # a source without this architecture does no harm
+    if ! (cd "$work/lists" && "${apt[@]}" download libseccomp-dev); then
+      echo "compile: apt's sources have no libseccomp-dev for $GOARCH. Add a source that has (Ubuntu keeps arm64 in its ports archive), or leave $GOARCH out with: make package TARGETS=..." >&2
+      exit 1
+    fi
+    dpkg-deb -x "$work"/lists/libseccomp-dev_*.deb "$work/sysroot"
+    rm -rf "$work/lists"
+  fi
+  export CC=$triple-gcc PKG_CONFIG_SYSROOT_DIR=$work/sysroot PKG_CONFIG_LIBDIR=$work/sysroot/usr/lib/$triple/pkgconfig
+  export PKG_CONFIG_ALLOW_SYSTEM_CFLAGS=1 PKG_CONFIG_ALLOW_SYSTEM_LIBS=1
+}
+
+if [ "$GOARCH" != "$("$go" env GOHOSTARCH)" ]; then use_cross_compiler; fi
+export CGO_ENABLED=1
+tags=seccomp,netgo,osusergo,runc_nocriu
+ldflags+=' -linkmode external -extldflags "-static"'
+
+# The small program that starts containers is built first, and embedded.
+"$go" build -tags="$tags" -ldflags "$ldflags" -o "$work/launcher.bin" ./drivers/entry/launcher
+printf '{"Replace": {"drivers/entry/image/launcher.bin": "%s"}}\n' "$work/launcher.bin" >"$work/overlay.json"
+"$go" build -tags="$tags,steppe_launcher" -overlay "$work/overlay.json" -ldflags "$ldflags" -o "$out" .
