@@ -27,7 +27,6 @@ const (
 	unit          = "steppe.service"
 	logFile       = "agent.log"
 	startPatience = time.Minute
-	pollEvery     = 50 * time.Millisecond
 )
 
 // bySystemd tells whether the machine's unit reads this configuration.
