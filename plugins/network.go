@@ -19,6 +19,10 @@ type Network interface {
 	NetworkAttacher
 }
 
+// AttrFirewall is the attribute of a network plugin's fingerprint that says what other firewalls
+// keep from networks, and how to open them. With an unhealthy fingerprint they are the cause.
+const AttrFirewall = "unique.network.firewall"
+
 // NetworkAttacher makes, checks and removes networks.
 type NetworkAttacher interface {
 	// Attach makes the network of r.ID, or repairs it: what is there keeps its

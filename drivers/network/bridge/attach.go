@@ -367,7 +367,7 @@ func (d *Driver) Attached(context.Context) ([]string, error) {
 	defer d.mu.Unlock()
 	ids := []string{}
 	for id, n := range d.networks {
-		if n.record != nil {
+		if n.record != nil && id != trialID {
 			ids = append(ids, id)
 		}
 	}

@@ -38,9 +38,6 @@ func (d *Driver) up() (bridge, error) {
 // raise makes what is missing of the bridge, the rules and the settings. base is held.
 func (d *Driver) raise() error {
 	c := d.settings()
-	if err := d.forward(); err != nil {
-		return err
-	}
 	if err := d.claim(); err != nil {
 		return err
 	}
@@ -48,12 +45,23 @@ func (d *Driver) raise() error {
 	if err != nil {
 		return err
 	}
-	if err := d.firewall.Install(firewall.Config{Bridge: d.common.Bridge, Subnet: d.common.Subnet, AllowAgentPorts: c.allowAgentPorts}); err != nil {
+	if err := d.firewall.Install(rulesOf(d.common, c)); err != nil {
 		return err
 	}
 	d.bridge = bridge{d.common, index, mtu, c.hairpin}
+	if !d.hasWork() {
+		return nil // a trial needs no setting of the whole machine, which others may be reading
+	}
+	if err := d.forward(); err != nil {
+		return err
+	}
 	d.isUp = true
 	return nil
+}
+
+// rulesOf is what the rules of a bridge depend on.
+func rulesOf(b common, c config) firewall.Config {
+	return firewall.Config{Bridge: b.Bridge, Subnet: b.Subnet, Uplink: uplink(), AllowAgentPorts: c.allowAgentPorts}
 }
 
 // claim remembers that the bridge is ours before it is made: its alias comes after it,
@@ -129,11 +137,14 @@ func othersForward() bool {
 }
 
 // inUse tells whether a network is on the bridge, or a node port needs it.
-func (d *Driver) inUse() bool {
+func (d *Driver) inUse() bool { return d.isTrying() || d.hasWork() }
+
+// hasWork is inUse without the network of a trial.
+func (d *Driver) hasWork() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, n := range d.networks {
-		if n.record != nil && !n.record.Isolated {
+	for id, n := range d.networks {
+		if n.record != nil && !n.record.Isolated && id != trialID {
 			return true
 		}
 	}
@@ -158,6 +169,17 @@ func (d *Driver) chooseBridge() error {
 	return d.files.write(d.files.common(), d.common)
 }
 
+// addresses are those that networks have. mu is held.
+func (d *Driver) addresses() map[netip.Addr]bool {
+	used := map[netip.Addr]bool{}
+	for _, n := range d.networks {
+		if n.record != nil {
+			used[n.record.Address] = true
+		}
+	}
+	return used
+}
+
 // reserve gives a network an address that no other has. It goes on after the last one
 // given, so that an address is not used again at once.
 func (d *Driver) reserve(n *network) (netip.Addr, error) {
@@ -168,12 +190,7 @@ func (d *Driver) reserve(n *network) (netip.Addr, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	used := map[netip.Addr]bool{}
-	for _, other := range d.networks {
-		if other.record != nil {
-			used[other.record.Address] = true
-		}
-	}
+	used := d.addresses()
 	subnet := d.common.Subnet
 	addr := d.last
 	for range 1 << (32 - subnet.Bits()) {

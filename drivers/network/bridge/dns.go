@@ -35,8 +35,8 @@ func taskDNS(server, namespace string) *plugins.DNSConfig {
 func (d *Driver) hasAskers() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, n := range d.networks {
-		if r := n.record; r != nil && (!r.Isolated || r.HostDNS) {
+	for id, n := range d.networks {
+		if r := n.record; r != nil && id != trialID && (!r.Isolated || r.HostDNS) {
 			return true
 		}
 	}

@@ -35,9 +35,10 @@
 //     service or a network that needs names. The next process serves the last catalogue.
 //   - Upstreams and loopback ports are rules inside the network's own namespace.
 //
-// Where docker, ufw or firewalld drop forwarded packets, the bridge is let through by
-// rules in their chains (package firewall). Tables of iptables-legacy are not changed: the
-// fingerprint and Check name the command that helps.
+// Where another firewall would cut containers off, the bridge is let through by rules in
+// its chains (package firewall). The fingerprint rests on a trial: a real network, from
+// which the name server, the machine and the uplink must be reached. The trial is repeated
+// when another firewall changes, and while it fails. A failure names the command that helps.
 //
 // Ports are published at IPv4 addresses only, and containers have no IPv6.
 // bridge_network_hairpin_mode = false keeps a container from its own published ports and

@@ -62,8 +62,7 @@ type Driver struct {
 	handsOver bool     // see Serve
 	turn      *os.File // locked while this process keeps the networks; mu guards it
 
-	trial sync.Mutex
-	tried bool // a network was made and removed, to see whether it can be
+	trials trials
 }
 
 var _ plugins.Network = (*Driver)(nil)
@@ -130,6 +129,11 @@ func parseConfig(msgpack []byte) (config, error) {
 	if err := b.Err(); err != nil {
 		return c, err
 	}
+	return c.withSubnet(subnet)
+}
+
+// withSubnet fills in the range and the defaults, and checks them.
+func (c config) withSubnet(subnet string) (config, error) {
 	if c.bridge == "" {
 		c.bridge = defaultBridge
 	}

@@ -14,8 +14,9 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Fingerprint implements plugins.Fingerprinter.
+// Fingerprint implements plugins.Fingerprinter. Each call begins with a trial.
 func (d *Driver) Fingerprint(ctx context.Context) (<-chan *plugins.Fingerprint, error) {
+	d.wantTrial()
 	out := make(chan *plugins.Fingerprint)
 	go func() {
 		defer close(out)
@@ -42,18 +43,26 @@ func (d *Driver) Fingerprint(ctx context.Context) (<-chan *plugins.Fingerprint, 
 }
 
 func (d *Driver) fingerprint() *plugins.Fingerprint {
-	d.mu.Lock()
-	c := d.config
-	d.mu.Unlock()
-	if err := d.possible(); err != nil {
-		return &plugins.Fingerprint{Health: plugins.Undetected, Description: err.Error()}
+	c := d.settings()
+	if !isRoot() {
+		return &plugins.Fingerprint{Health: plugins.Undetected, Description: errNotRoot.Error()}
 	}
-	if !d.inUse() {
+	if !d.hasWork() {
 		if err := overlap(c); err != nil {
 			return &plugins.Fingerprint{Health: plugins.Unhealthy, Description: err.Error()}
 		}
 	}
-	words := append([]string{"Healthy"}, firewall.Legacy(c.bridge)...)
+	found := d.tried()
+	if found.err != nil {
+		return found.failure()
+	}
+	return d.healthy(found)
+}
+
+// healthy is the fingerprint after a trial that has passed.
+func (d *Driver) healthy(found finding) *plugins.Fingerprint {
+	c := d.settings()
+	words := []string{"Healthy"}
 	if servers, _ := d.forwarders(); len(servers) == 0 {
 		words = append(words, "this machine has no name server, so containers resolve services only: set client { dns_forwarders }")
 	}
@@ -62,7 +71,7 @@ func (d *Driver) fingerprint() *plugins.Fingerprint {
 		words = append(words, fmt.Sprintf("bridge %s with %s comes when the last network of the earlier configuration has gone", name, subnet))
 		name, subnet = used.Bridge, used.Subnet.String()
 	}
-	return &plugins.Fingerprint{
+	f := &plugins.Fingerprint{
 		Health: plugins.Healthy, Description: strings.Join(words, "; "),
 		Attributes: map[string]plugins.Attribute{
 			"network.bridge.name":         {String: &name},
@@ -72,6 +81,10 @@ func (d *Driver) fingerprint() *plugins.Fingerprint {
 			"network.dns.bridge_address":  {String: new(plugins.BridgeResolver)},
 		},
 	}
+	if found.remarks != "" {
+		f.Attributes[plugins.AttrFirewall] = plugins.Attribute{String: &found.remarks}
+	}
+	return f
 }
 
 // used is the bridge that networks are on now; none while there are no networks.
@@ -81,26 +94,8 @@ func (d *Driver) used() common {
 	return d.common
 }
 
-// possible tells why this machine can have no networks. It tries once, in a network
-// namespace that is gone afterwards.
-func (d *Driver) possible() error {
-	if !isRoot() {
-		return errNotRoot
-	}
-	d.trial.Lock()
-	defer d.trial.Unlock()
-	if d.tried {
-		return nil
-	}
-	if err := apart(func() error { return try(d.settings()) }); err != nil {
-		return err
-	}
-	d.tried = true
-	return nil
-}
-
-// try makes a bridge, a link and the rules.
-func try(c config) error {
+// lacking finds what the kernel lacks. It makes a bridge, a link and the rules in a new network namespace.
+func lacking(c config) error {
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return fmt.Errorf("this machine gives no network namespaces: %w", err)
 	}
@@ -115,10 +110,11 @@ func try(c config) error {
 		}
 	}
 	f := firewall.New()
+	defer f.Close()
 	if err := f.Install(firewall.Config{Bridge: c.bridge, Subnet: c.subnet, AllowAgentPorts: c.allowAgentPorts}); err != nil {
 		return fmt.Errorf("the kernel's nftables lack what published ports need (modules nf_tables, nft_chain_nat, nft_fib_ipv4, nft_masq and nft_reject_ipv4): %w", err)
 	}
-	return f.Close()
+	return nil
 }
 
 // Check implements plugins.NetworkAttacher.

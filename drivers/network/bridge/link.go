@@ -11,6 +11,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
 )
 
 const (
@@ -233,6 +235,19 @@ func mayUse(link netlink.Link, owner string) error {
 		return fmt.Errorf("bridge %s: %w", a.Name, err)
 	}
 	return nil
+}
+
+// uplink is the interface that leads to the world; "" if there is none.
+func uplink() string {
+	way, err := netlink.RouteGet(firewall.Outside.AsSlice())
+	if err != nil || len(way) == 0 || way[0].Type != unix.RTN_UNICAST {
+		return ""
+	}
+	link, err := netlink.LinkByIndex(way[0].LinkIndex)
+	if err != nil || link.Attrs().Flags&net.FlagLoopback != 0 {
+		return ""
+	}
+	return link.Attrs().Name
 }
 
 // uplinkMTU is that of the machine's way to the world, if smaller than usual.

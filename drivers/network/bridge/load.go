@@ -44,6 +44,7 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 		d.loadServices()
 	}
 	if changed {
+		d.wantTrial()
 		d.resume()
 	}
 	if first {
@@ -100,6 +101,7 @@ func (d *Driver) rest() {
 		stop()
 	}
 	d.watching.Wait()
+	d.endTrials()
 	d.services.releaseNodePorts()
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -32,7 +32,7 @@ func (d *Driver) watch(ctx context.Context) {
 		for _, words := range repaired {
 			d.log.Warn("repaired a network", "what", words)
 		}
-		if n%perLook == 0 {
+		if n%perLook == 0 || d.trialDue() {
 			d.look()
 		}
 		select {
@@ -61,7 +61,7 @@ func (d *Driver) looked() <-chan struct{} {
 // reconcile repairs what others have removed, and lists it. What cannot be repaired
 // is in the log, and in the words of Check.
 func (d *Driver) reconcile() []string {
-	if !d.inUse() {
+	if !d.hasWork() {
 		return nil
 	}
 	repaired := d.repairBase()
@@ -107,7 +107,7 @@ func (d *Driver) complain(id string, err error) {
 func (d *Driver) repairBase() []string {
 	d.base.Lock()
 	defer d.base.Unlock()
-	if !d.inUse() {
+	if !d.hasWork() {
 		return nil // since a moment ago
 	}
 	if !d.isUp {
@@ -139,7 +139,7 @@ func (d *Driver) broken(whole map[string]bool) []string {
 	defer d.mu.Unlock()
 	var out []string
 	for id, n := range d.networks {
-		if r := n.record; r != nil && !r.Isolated && (!whole[outer(r.Address)] || len(n.held) < len(r.Ports)) {
+		if r := n.record; r != nil && !r.Isolated && id != trialID && (!whole[outer(r.Address)] || len(n.held) < len(r.Ports)) {
 			out = append(out, id)
 		}
 	}
@@ -221,7 +221,9 @@ func (d *Driver) differences() ([]string, error) {
 	if err != nil || len(way) == 0 || way[0].LinkIndex != link.Attrs().Index || !way[0].Src.Equal(c.gateway().AsSlice()) {
 		out = append(out, fmt.Sprintf("the address or the route of bridge %s is gone", c.Bridge))
 	}
-	for name, want := range settingsOf(c) {
+	settings := settingsOf(c)
+	settings[forwarding] = "1"
+	for name, want := range settings {
 		if got, err := os.ReadFile("/proc/sys/" + name); err == nil && strings.TrimSpace(string(got)) != want {
 			out = append(out, fmt.Sprintf("the setting %s is not %s", name, want))
 		}
@@ -230,10 +232,10 @@ func (d *Driver) differences() ([]string, error) {
 	return append(out, rules...), err
 }
 
-// settingsOf are the settings of the machine that a bridge needs.
+// settingsOf are the bridge's own settings.
 func settingsOf(c common) map[string]string {
 	return map[string]string{
-		forwarding: "1",
+		"net/ipv4/conf/" + c.Bridge + "/forwarding":     "1",
 		"net/ipv4/conf/" + c.Bridge + "/route_localnet": "1",
 		"net/ipv6/conf/" + c.Bridge + "/disable_ipv6":   "1",
 	}

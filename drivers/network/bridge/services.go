@@ -124,7 +124,8 @@ func (d *Driver) serve() error {
 // balance passes a change on to the kernel. services.mu is held.
 func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceName) error {
 	s := &d.services
-	if len(s.all) == 0 && !d.hasAskers() {
+	idle := len(s.all) == 0 && !d.hasAskers()
+	if idle && !d.isTrying() {
 		if !s.present {
 			return nil
 		}
@@ -146,6 +147,7 @@ func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceNa
 	}
 	rules := firewall.ServicesConfig{
 		Bridge: cmp.Or(d.used().Bridge, d.settings().bridge), Range: s.addresses, ResolverUDP: s.server.UDP, ResolverTCP: s.server.TCP,
+		BridgeOnly: idle,
 	}
 	if rules == s.rules && len(changed)+len(removed) == 0 {
 		return nil

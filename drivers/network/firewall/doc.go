@@ -11,7 +11,8 @@
 //
 // Invariants: a table changes in one transaction, or not at all; a published port is
 // one element of one map; the table of a bridge is called "steppe-" and the bridge's
-// name, and no other table is touched but to let the bridge through chains that drop
-// forwarded packets or DNS questions, in the form in which their owners read it;
-// Remove undoes that.
+// name, and no other table is touched but to let the bridge through chains that would
+// cut containers off, in the form in which their owners read it; Remove undoes that.
+// Tables that only their owner may change, and those of iptables-legacy, are left alone:
+// Blame and Remarks name the commands that open them.
 package firewall

@@ -2,7 +2,8 @@ package firewall
 
 import (
 	"errors"
-	"strings"
+	"net/netip"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -10,162 +11,163 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Other programs' tables: a packet that one of them drops is lost, whatever ours
-// say. docker and ufw set the policy of iptables' chain FORWARD to drop; firewalld
-// ends its own chain with a refusal. Rules that let the bridge through are put first
-// there, in the form in which iptables writes them, so that it reads them as its own.
+// A packet that another program's table drops is lost, whatever ours says. Docker and ufw
+// set a chain's policy to drop; firewalld and many hand-written rules end with a refusal.
+// Rules that let the bridge through are put first there, in the form in which iptables
+// writes them, so that it reads them as its own.
 const (
 	firewalld = "firewalld"
 	// dockerUser is the chain where docker expects the rules of others.
 	dockerUser = "DOCKER-USER"
 )
 
-func hooked(c *nftables.Chain, hook *nftables.ChainHook) bool {
-	return c.Hooknum != nil && *c.Hooknum == *hook
-}
+// Outside stands for any other machine. It is reserved for documentation (RFC 5737).
+var Outside = netip.MustParseAddr("203.0.113.203")
 
-// filters tells whether a chain sees packets of containers: forwarded ones, or those for the name server.
-func filters(c *nftables.Chain) bool {
-	return c.Type == nftables.ChainTypeFilter && (hooked(c, nftables.ChainHookForward) || hooked(c, nftables.ChainHookInput))
-}
+// container is the address of some container.
+func (r Config) container() netip.Addr { return r.gateway().Next() }
 
-// isForeign tells whether a chain decides on IPv4 packets of containers and is of
-// somebody who drops some.
-func isForeign(c *nftables.Chain, own string) bool {
-	if !filters(c) || c.Table.Name == own {
-		return false
+func (r Config) gateway() netip.Addr { return r.Subnet.Addr().Next() }
+
+// needed is a packet that a chain must let through for containers to work at all.
+func (r Config) needed(c foreignChain) (packet, bool) {
+	switch {
+	case !c.routed() || c.Type != nftables.ChainTypeFilter:
+	case hooked(c.Chain, nftables.ChainHookForward):
+		return packet{in: r.Bridge, out: r.Uplink, from: r.container(), to: Outside}, true
+	case hooked(c.Chain, nftables.ChainHookInput):
+		return packet{in: r.Bridge, from: r.container(), to: Resolver, translated: true, marked: true}, true
+	case hooked(c.Chain, nftables.ChainHookOutput):
+		return packet{out: r.Bridge, from: r.gateway(), to: r.container(), translated: true}, true
 	}
-	if c.Table.Family != nftables.TableFamilyIPv4 && c.Table.Family != nftables.TableFamilyINet {
-		return false
-	}
-	return c.Table.Name == firewalld || c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop
+	return packet{}, false
 }
 
-// doors are the chains of others where the bridge has to be let through.
-func (f *Table) doors(chains []*nftables.Chain) []*nftables.Chain {
-	var out []*nftables.Chain
+// doors are the chains in which the bridge has to be let through. A chain that only limits
+// some traffic is none: rules at its top would undo what the operator meant.
+func (f *Table) doors(chains []foreignChain) []foreignChain {
+	var out []foreignChain
 	for _, c := range chains {
-		if !isForeign(c, f.table().Name) {
+		p, filters := f.rules.needed(c)
+		if !filters || c.table.owned {
 			continue
 		}
-		for _, other := range chains {
-			if other.Name == dockerUser && *other.Table == *c.Table && hooked(c, nftables.ChainHookForward) {
-				c = other
-			}
+		p.ignored = f.mark()
+		// Published ports and services need these opened even if their owners let containers out.
+		closedByDefault := !hooked(c.Chain, nftables.ChainHookOutput) && (c.dropsByPolicy() || c.Table.Name == firewalld)
+		if !closedByDefault && !p.droppedBy(c) {
+			continue
+		}
+		if hooked(c.Chain, nftables.ChainHookForward) && c.jumpsTo(dockerUser) {
+			c.Chain = &nftables.Chain{Table: c.Table, Name: dockerUser, Hooknum: c.Hooknum}
 		}
 		out = append(out, c)
 	}
 	return out
 }
 
-// mark is how our rules in the chains of others are known: a comment that nft shows.
-func (f *Table) mark() []byte {
-	return userdata.AppendString(nil, userdata.TypeComment, f.table().Name)
+func (c foreignChain) jumpsTo(chain string) bool {
+	return slices.ContainsFunc(c.table.rules[c.Name], func(r foreignRule) bool { return packet{}.decide(r).Chain == chain })
 }
 
-// passes are the rules that let the bridge and node ports through.
-func (f *Table) passes(c *nftables.Chain) []*nftables.Rule {
-	name := append([]byte(f.rules.Bridge), 0)
-	if hooked(c, nftables.ChainHookInput) {
-		match := []expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: name}}
-		if c.Table.Family == nftables.TableFamilyINet {
-			match = append(match, &expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.NFPROTO_IPV4}})
-		}
-		match = append(match, single(destAddr, Resolver)...)
-		return []*nftables.Rule{{Table: c.Table, Chain: c, UserData: f.mark(), Exprs: append(match, &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept})}}
+// mark is how our rules in the chains of others are known: a comment that nft shows.
+func (f *Table) mark() string {
+	return string(userdata.AppendString(nil, userdata.TypeComment, f.table().Name))
+}
+
+// passes are the conditions of the rules that let the bridge and node ports through.
+func (f *Table) passes(c *nftables.Chain) [][]expr.Any {
+	bridge := func(key expr.MetaKey) []expr.Any {
+		return []expr.Any{&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: append([]byte(f.rules.Bridge), 0)}}
 	}
-	out := []*nftables.Rule{{Table: c.Table, Chain: c, UserData: f.mark(), Exprs: append(hasNodePortMark(), &expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept})}}
-	for _, key := range []expr.MetaKey{expr.MetaKeyIIFNAME, expr.MetaKeyOIFNAME} {
-		out = append(out, &nftables.Rule{Table: c.Table, Chain: c, UserData: f.mark(), Exprs: []expr.Any{
-			&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: name},
-			&expr.Counter{}, &expr.Verdict{Kind: expr.VerdictAccept},
-		}})
+	from, to := bridge(expr.MetaKeyIIFNAME), bridge(expr.MetaKeyOIFNAME)
+	switch {
+	case hooked(c, nftables.ChainHookOutput):
+		return [][]expr.Any{to}
+	case hooked(c, nftables.ChainHookForward):
+		return [][]expr.Any{hasPassMark(), from, to}
+	}
+	names := single(destAddr, Resolver)
+	if c.Table.Family == nftables.TableFamilyINet {
+		names = slices.Insert[[]expr.Any, expr.Any](names, 0,
+			&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.NFPROTO_IPV4}})
+	}
+	return [][]expr.Any{slices.Concat(from, names), slices.Concat(from, hasPassMark())}
+}
+
+// marked finds our rules in a chain of others.
+func (f *Table) marked(c foreignChain, name string) []*nftables.Rule {
+	var out []*nftables.Rule
+	for _, r := range c.table.rules[name] {
+		if r.comment == f.mark() {
+			out = append(out, &nftables.Rule{Table: c.Table, Chain: &nftables.Chain{Table: c.Table, Name: name}, Handle: r.handle})
+		}
 	}
 	return out
 }
 
-// marked finds our rules in a chain of others.
-func (f *Table) marked(c *nftables.Conn, chain *nftables.Chain) ([]*nftables.Rule, error) {
-	rules, err := c.GetRules(chain.Table, chain)
-	if err != nil {
-		return nil, err
-	}
-	var out []*nftables.Rule
-	for _, r := range rules {
-		if string(r.UserData) == string(f.mark()) {
-			r.Table, r.Chain = chain.Table, chain
-			out = append(out, r)
-		}
-	}
-	return out, nil
-}
-
-// closed lists the chains of others that do not let the bridge through.
-func (f *Table) closed(c *nftables.Conn, chains []*nftables.Chain) ([]*nftables.Chain, error) {
-	var out []*nftables.Chain
-	for _, chain := range f.doors(chains) {
-		found, err := f.marked(c, chain)
-		if err != nil {
-			return nil, err
-		}
-		if len(found) < len(f.passes(chain)) {
-			out = append(out, chain)
-		}
-	}
-	return out, nil
+// closed lists the doors that do not let the bridge through.
+func (f *Table) closed(chains []foreignChain) []foreignChain {
+	return slices.DeleteFunc(f.doors(chains), func(c foreignChain) bool {
+		return len(f.marked(c, c.Name)) >= len(f.passes(c.Chain))
+	})
 }
 
 // open lets the bridge through the chains of others.
 func (f *Table) open() error {
-	var closed []*nftables.Chain
-	err := f.ask(func(c *nftables.Conn) error {
-		chains, err := c.ListChains()
-		if err == nil {
-			closed, err = f.closed(c, chains)
-		}
-		return err
-	})
+	chains, err := f.others()
+	closed := f.closed(chains)
 	if err != nil || len(closed) == 0 {
 		return err
 	}
-	return f.run(func(c *nftables.Conn) error {
+	return changedMeanwhile(f.run(func(c *nftables.Conn) error {
 		for _, chain := range closed {
-			for _, r := range f.passes(chain) {
-				c.InsertRule(r)
+			if err := deleteRules(c, f.marked(chain, chain.Name)); err != nil {
+				return err
+			}
+			for _, match := range f.passes(chain.Chain) {
+				accept := slices.Concat(match, []expr.Any{&expr.Counter{}}, verdict(expr.VerdictAccept, ""))
+				c.InsertRule(&nftables.Rule{Table: chain.Table, Chain: chain.Chain, UserData: []byte(f.mark()), Exprs: accept})
 			}
 		}
 		return nil
-	})
+	}))
 }
 
 // shut takes our rules out of the chains of others.
 func (f *Table) shut() error {
+	chains, err := f.others()
 	var ours []*nftables.Rule
-	err := f.ask(func(c *nftables.Conn) error {
-		chains, err := c.ListChains()
-		for _, chain := range chains {
-			// Agents' tables have none, and the library cannot decode their "ct original".
-			if !filters(chain) && chain.Name != dockerUser || strings.HasPrefix(chain.Table.Name, tablePrefix) {
-				continue
-			}
-			found, readErr := f.marked(c, chain)
-			ours, err = append(ours, found...), errors.Join(err, readErr)
+	seen := map[*foreignTable]bool{}
+	for _, c := range chains {
+		if seen[c.table] || c.table.owned {
+			continue
 		}
-		return err
-	})
+		seen[c.table] = true
+		for name := range c.table.rules {
+			ours = append(ours, f.marked(c, name)...)
+		}
+	}
 	if err != nil || len(ours) == 0 {
 		return err
 	}
-	err = f.run(func(c *nftables.Conn) error {
-		for _, r := range ours {
-			if err := c.DelRule(r); err != nil {
-				return err
-			}
+	return changedMeanwhile(f.run(func(c *nftables.Conn) error { return deleteRules(c, ours) }))
+}
+
+func deleteRules(c *nftables.Conn, rules []*nftables.Rule) error {
+	for _, r := range rules {
+		if err := c.DelRule(r); err != nil {
+			return err
 		}
-		return nil
-	})
+	}
+	return nil
+}
+
+// changedMeanwhile excuses the error of a chain that its owner has just made anew. The next
+// comparison finds the new one.
+func changedMeanwhile(err error) error {
 	if errors.Is(err, unix.ENOENT) {
-		return nil // its owner has made the chain anew meanwhile
+		return nil
 	}
 	return err
 }

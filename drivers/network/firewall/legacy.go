@@ -1,20 +1,21 @@
 package firewall
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
+	"hash/fnv"
 	"os"
 	"slices"
 	"strings"
 	"unsafe"
 
+	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 )
 
 // The tables of iptables-legacy are not nftables' and are changed only as a whole, by
-// its own program. They are read here, to name the command that helps where their
-// chain FORWARD or INPUT drops packets. What follows is the layout of linux/netfilter_ipv4/ip_tables.h.
+// its own program. They are read here, to name the command that helps where they drop
+// packets. What follows is the layout of linux/netfilter_ipv4/ip_tables.h.
 const (
 	getInfo    = 64 // IPT_SO_GET_INFO
 	getEntries = 65 // IPT_SO_GET_ENTRIES
@@ -23,50 +24,74 @@ const (
 	infoSize     = tableName + 4*(1+5+5+2)
 	entriesStart = tableName + 8 // name, size, padding
 
-	// In an entry: the names of its interfaces, where its target is and where the next
-	// entry begins; in a standard target its verdict.
+	// In an entry: the names of its interfaces, the end of its conditions, where its target
+	// is, where the next entry begins, and its counters; in a target its name and verdict.
 	inName, outName, nameSize = 16, 32, 16
+	conditionsEnd             = 84
 	targetAt, nextAt          = 88, 90
+	countersAt                = 96
 	minEntry                  = 112
-	verdictAt                 = 32
+	targetName, verdictAt     = 2, 32
 
-	inputHook   = 1
-	forwardHook = 2
-	legacyDrop  = -1 // -NF_DROP - 1
-	legacyOK    = -2 // -NF_ACCEPT - 1
+	// Verdicts. One that is not negative is the place to jump to.
+	legacyDrop   = -1 // -NF_DROP - 1
+	legacyOK     = -2 // -NF_ACCEPT - 1
+	legacyReturn = -5 // XT_RETURN
+	legacyOther  = -6 // a target that decides nothing, such as LOG
 )
 
-// legacy are the entries of the filter table with one of its chains.
+// The tables of iptables that can drop packets, and their chains by the number of the hook.
+var (
+	iptablesTables = []string{"filter", "mangle", "raw", "security"}
+	legacyChains   = [...]string{"PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"}
+)
+
+// legacy is a table of iptables-legacy.
 type legacy struct {
-	entries       []byte
-	first, policy uint32 // where the chain begins, and where its policy is
+	name    string
+	entries []byte
+	// first is where each hook's chain begins; the table lacks the hooks that are missing.
+	first map[int]int32
 }
 
-// readLegacy reads the filter table, if iptables-legacy has made one.
-func readLegacy(hook int) (*legacy, error) {
-	names, err := os.ReadFile("/proc/thread-self/net/ip_tables_names")
-	if err != nil || !slices.Contains(strings.Fields(string(names)), "filter") {
-		return nil, nil
+// readLegacy reads the tables that iptables-legacy has made. One that is replaced meanwhile is left out.
+func readLegacy() []*legacy {
+	names, _ := os.ReadFile("/proc/thread-self/net/ip_tables_names") // absent without the kernel's module
+	var out []*legacy
+	for _, name := range iptablesTables {
+		if !slices.Contains(strings.Fields(string(names)), name) {
+			continue
+		}
+		if l, err := readLegacyTable(name); err == nil {
+			out = append(out, l)
+		}
 	}
-	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
+	return out
+}
+
+func readLegacyTable(name string) (*legacy, error) {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer unix.Close(fd)
 	info := make([]byte, infoSize)
-	copy(info, "filter")
+	copy(info, name)
 	if err := sockopt(fd, getInfo, info); err != nil {
 		return nil, err
 	}
 	word := func(i int) uint32 { return binary.NativeEndian.Uint32(info[tableName+4*i:]) }
 	size := word(12)
 	all := make([]byte, entriesStart+size)
-	copy(all, "filter")
+	copy(all, name)
 	binary.NativeEndian.PutUint32(all[tableName:], size)
-	if err := sockopt(fd, getEntries, all); err != nil {
-		return nil, err
+	l := &legacy{name: name, entries: all[entriesStart:], first: map[int]int32{}}
+	for hook := range legacyChains {
+		if word(0)&(1<<hook) != 0 {
+			l.first[hook] = int32(word(1 + hook))
+		}
 	}
-	return &legacy{entries: all[entriesStart:], first: word(1 + hook), policy: word(6 + hook)}, nil
+	return l, sockopt(fd, getEntries, all)
 }
 
 // sockopt is getsockopt(2) for a buffer that goes both ways.
@@ -80,45 +105,117 @@ func sockopt(fd, option int, buffer []byte) error {
 	return nil
 }
 
-// drops tells whether the chain drops packets that no rule of it accepts by the name
-// of the bridge, in both directions unless incoming.
-func (l *legacy) drops(bridge string, incoming bool) bool {
-	in, out := false, incoming
-	for at := l.first; uint64(at)+minEntry <= uint64(len(l.entries)); {
-		e := l.entries[at:]
-		target, next := binary.NativeEndian.Uint16(e[targetAt:]), binary.NativeEndian.Uint16(e[nextAt:])
-		if int(target)+verdictAt+4 > len(e) || next < minEntry {
-			return false // not what was expected: nothing is claimed
-		}
-		verdict := int32(binary.NativeEndian.Uint32(e[int(target)+verdictAt:]))
-		if at == l.policy {
-			return verdict == legacyDrop && !(in && out)
-		}
-		if verdict == legacyOK {
-			in = in || named(e[inName:], bridge)
-			out = out || named(e[outName:], bridge)
-		}
-		at += uint32(next)
+// entry returns the rule at a place, and its verdict; nil if there is none.
+func (l *legacy) entry(at int32) (e []byte, verdict int32) {
+	if int(at)+minEntry > len(l.entries) {
+		return nil, 0
 	}
-	return false
+	e = l.entries[at:]
+	target, next := int(binary.NativeEndian.Uint16(e[targetAt:])), int(binary.NativeEndian.Uint16(e[nextAt:]))
+	if next > len(e) || next < minEntry || target+verdictAt > next {
+		return nil, 0
+	}
+	switch name := unix.ByteSliceToString(e[target+targetName : target+verdictAt]); {
+	case name == "REJECT":
+		return e[:next], legacyDrop
+	case name == "" && target+verdictAt+4 <= next:
+		return e[:next], int32(binary.NativeEndian.Uint32(e[target+verdictAt:]))
+	}
+	return e[:next], legacyOther
 }
 
-func named(field []byte, name string) bool {
-	return string(bytes.TrimRight(field[:nameSize], "\x00")) == name
+// walk returns the verdict on the packets that have the bridge's name in a field. It follows
+// the rules without conditions, and those that accept by that name.
+func (l *legacy) walk(at int32, bridge string, field, jumps int) int32 {
+	for jumps > 0 {
+		e, verdict := l.entry(at)
+		if e == nil {
+			break
+		}
+		at += int32(len(e))
+		always := binary.NativeEndian.Uint16(e[targetAt:]) == minEntry && !slices.ContainsFunc(e[:conditionsEnd], func(b byte) bool { return b != 0 })
+		if always && verdict >= 0 && verdict != at { // a rule without a target leads to the next one
+			if verdict = l.walk(verdict, bridge, field, jumps-1); verdict == legacyReturn {
+				continue
+			}
+		}
+		byName := verdict == legacyOK && namesBridge(unix.ByteSliceToString(e[field:field+nameSize]), bridge)
+		if byName || always && verdict < 0 && verdict != legacyOther {
+			return verdict
+		}
+	}
+	return legacyReturn
 }
 
-// Legacy are words on what keeps packets from the bridge and cannot be mended here.
+func namesBridge(pattern, bridge string) bool {
+	prefix, wildcard := strings.CutSuffix(pattern, "+")
+	return pattern == bridge || wildcard && strings.HasPrefix(bridge, prefix)
+}
+
+// drops tells whether a chain drops the packets of the bridge by default.
+func (l *legacy) drops(hook int, bridge string) bool {
+	first, ok := l.first[hook]
+	return ok && slices.ContainsFunc(directions[hook], func(direction string) bool {
+		return l.walk(first, bridge, map[string]int{"i": inName, "o": outName}[direction], maxJumps) == legacyDrop
+	})
+}
+
+// mayDrop tells whether any rule of the table drops packets.
+func (l *legacy) mayDrop() bool {
+	for at := int32(0); ; {
+		e, verdict := l.entry(at)
+		if e == nil || verdict == legacyDrop {
+			return e != nil
+		}
+		at += int32(len(e))
+	}
+}
+
+// legacyBlame is Table.Blame for iptables-legacy.
+func legacyBlame(bridge string, path Path) (sure, possible []string) {
+	for _, l := range readLegacy() {
+		for hook := range legacyChains {
+			if _, ok := l.first[hook]; !ok || !slices.Contains(hookPaths[nftables.ChainHook(hook)], path) {
+				continue
+			}
+			command := iptablesCommand("iptables-legacy", l.name, hook, bridge)
+			if l.drops(hook, bridge) {
+				sure = append(sure, "iptables-legacy drops its packets: run "+command)
+			} else if l.mayDrop() {
+				possible = append(possible, "iptables-legacy may drop its packets: run "+command)
+			}
+		}
+	}
+	return sure, possible
+}
+
+// legacyDigest changes with the rules of iptables-legacy, but not with their counters.
+func legacyDigest() uint64 {
+	h := fnv.New64a()
+	for _, l := range readLegacy() {
+		for at := int32(0); ; {
+			e, _ := l.entry(at)
+			if e == nil {
+				break
+			}
+			h.Write(e[:countersAt])
+			h.Write(e[minEntry:])
+			at += int32(len(e))
+		}
+	}
+	return h.Sum64()
+}
+
+// Legacy names the chains of iptables-legacy that are closed to the bridge, with the commands that open them.
 func Legacy(bridge string) []string {
-	forward, err := readLegacy(forwardHook)
-	if err != nil {
-		return []string{err.Error()}
-	}
 	var words []string
-	if forward != nil && forward.drops(bridge, false) {
-		words = append(words, fmt.Sprintf("iptables-legacy drops packets of containers: run iptables-legacy -I FORWARD -i %s -j ACCEPT and iptables-legacy -I FORWARD -o %s -j ACCEPT", bridge, bridge))
-	}
-	if input, err := readLegacy(inputHook); err == nil && input != nil && input.drops(bridge, true) {
-		words = append(words, fmt.Sprintf("iptables-legacy drops the DNS questions of containers: run iptables-legacy -I INPUT -i %s -d %s -j ACCEPT", bridge, Resolver))
+	for _, l := range readLegacy() {
+		if l.drops(unix.NF_INET_FORWARD, bridge) {
+			words = append(words, "iptables-legacy drops packets of containers: run "+iptablesCommand("iptables-legacy", l.name, unix.NF_INET_FORWARD, bridge))
+		}
+		if l.name == "filter" && l.drops(unix.NF_INET_LOCAL_IN, bridge) {
+			words = append(words, fmt.Sprintf("iptables-legacy drops the DNS questions of containers: run iptables-legacy -I INPUT -i %s -d %s -j ACCEPT", bridge, Resolver))
+		}
 	}
 	return words
 }

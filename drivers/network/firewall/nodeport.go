@@ -12,8 +12,8 @@ import (
 // NodePort is the key in Slots of a port at all addresses of the machine.
 func NodePort(port uint16) netip.AddrPort { return netip.AddrPortFrom(netip.IPv4Unspecified(), port) }
 
-// nodePortMark lets forwarded packets of node ports through other programs' chains.
-const nodePortMark uint32 = 0x1000
+// passMark lets packets of node ports and of services through other programs' chains.
+const passMark uint32 = 0x1000
 
 // masked loads "meta mark & mask ^ xor".
 func masked(mask, xor uint32) []expr.Any {
@@ -23,8 +23,12 @@ func masked(mask, xor uint32) []expr.Any {
 	}
 }
 
-func hasNodePortMark() []expr.Any {
-	return append(masked(nodePortMark, 0), &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(nodePortMark)})
+func setPassMark() []expr.Any {
+	return append(masked(^passMark, passMark), &expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true})
+}
+
+func hasPassMark() []expr.Any {
+	return append(masked(passMark, 0), &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(passMark)})
 }
 
 // nodeDestination is "fib daddr type local", and loads "0.0.0.0 . th dport".
@@ -74,5 +78,5 @@ func (s *Services) addNodePorts(c *nftables.Conn, lookup []expr.Any) {
 	chain("to-loopback", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource+10),
 		rule{single(destAddr, Resolver), single(sourceAddr, localhost), disguised, rewrite(destAddr, localhost)})
 	chain("passing", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
-		rule{s.viaNodePort(), masked(^nodePortMark, nodePortMark), {&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true}}})
+		rule{s.viaNodePort(), setPassMark()})
 }

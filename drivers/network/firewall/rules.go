@@ -211,6 +211,9 @@ func addRules(c *nftables.Conn, t *nftables.Table, r Config) {
 		rule{ours, toBridge, translated(expr.CmpOpNeq), masquerade})
 	chain("unpublished", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter,
 		rule{toBridge, notFromBridge, opens(), translated(expr.CmpOpEq), drop})
+	// Names and services on the machine's own network are translated; other programs' chains let the mark through.
+	chain("services", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityRaw,
+		rule{fromBridge, translated(expr.CmpOpNeq), setPassMark()})
 	if !r.AllowAgentPorts {
 		chain("agent", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter,
 			rule{fromBridge, agentPorts(), {&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}}})

@@ -44,6 +44,8 @@ type ServicesConfig struct {
 	Range netip.Prefix
 	// ResolverUDP and ResolverTCP are the ports of the name server's sockets at Resolver.
 	ResolverUDP, ResolverTCP uint16
+	// BridgeOnly leaves the machine's own connections alone, which another agent may serve.
+	BridgeOnly bool
 }
 
 // Services is the table that balances virtual addresses, in two lookups:
@@ -260,6 +262,10 @@ func (s *Services) addSources(c *nftables.Conn) {
 }
 
 func (s *Services) addLocal(c *nftables.Conn) {
+	if s.config.BridgeOnly {
+		chainsOf(c, s.table)("local", "", nil, nil)
+		return
+	}
 	chainsOf(c, s.table)("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, beforePorts,
 		rule{verdict(expr.VerdictJump, "balance")}, rule{verdict(expr.VerdictJump, "node-ports")}, rule{verdict(expr.VerdictJump, "refuse")})
 }

@@ -93,8 +93,8 @@ func dropTable(c *nftables.Conn, t *nftables.Table) {
 }
 
 // query sends a request of nftables, and gives the attributes of each answer by their type.
-func (s *socket) query(kind int, flags netlink.HeaderFlags, attrs ...netlink.Attribute) ([]map[uint16][]byte, error) {
-	header := []byte{unix.NFPROTO_IPV4, unix.NFNETLINK_V0, 0, 0}
+func (s *socket) query(family nftables.TableFamily, kind int, flags netlink.HeaderFlags, attrs ...netlink.Attribute) ([]map[uint16][]byte, error) {
+	header := []byte{byte(family), unix.NFNETLINK_V0, 0, 0}
 	data, err := netlink.MarshalAttributes(attrs)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (s *socket) query(kind int, flags netlink.HeaderFlags, attrs ...netlink.Att
 // generation is the number of the last change of any rule in this network namespace.
 func (s *socket) generation() (id uint32, err error) {
 	err = s.ask(func(*nftables.Conn) error {
-		answers, err := s.query(unix.NFT_MSG_GETGEN, 0)
+		answers, err := s.query(nftables.TableFamilyIPv4, unix.NFT_MSG_GETGEN, 0)
 		if err != nil {
 			return err
 		}
@@ -134,7 +134,7 @@ func (s *socket) generation() (id uint32, err error) {
 // describe gives the policy and the rules of a chain in the kernel's own bytes, for comparison.
 // The library does not decode every expression.
 func (s *socket) describe(ch *nftables.Chain) (string, error) {
-	rules, err := s.query(unix.NFT_MSG_GETRULE, netlink.Dump,
+	rules, err := s.query(ch.Table.Family, unix.NFT_MSG_GETRULE, netlink.Dump,
 		netlink.Attribute{Type: unix.NFTA_RULE_TABLE, Data: []byte(ch.Table.Name + "\x00")},
 		netlink.Attribute{Type: unix.NFTA_RULE_CHAIN, Data: []byte(ch.Name + "\x00")})
 	text := fmt.Append(nil, ch.Policy != nil && *ch.Policy == nftables.ChainPolicyDrop)

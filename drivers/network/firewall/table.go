@@ -23,6 +23,9 @@ type Table struct {
 	handles  handles
 	verified uint32
 	members  []netip.Addr // sorted
+	// digest is that of other programs' rules in the generation digested.
+	digest   uint64
+	digested uint32
 	socket
 }
 
@@ -37,6 +40,8 @@ func (f *Table) Close() error {
 type Config struct {
 	Bridge string
 	Subnet netip.Prefix
+	// Uplink is the interface of the default route; "" if there is none.
+	Uplink string
 	// AllowAgentPorts lets containers reach the ports of agents on this machine.
 	AllowAgentPorts bool
 }

@@ -37,8 +37,8 @@ func (f *Table) Differences() ([]string, error) {
 		if !same {
 			out = append(out, fmt.Sprintf("the rules of table %s are gone or were changed", f.table().Name))
 		}
-		closed, err := f.closed(c, chains)
-		for _, ch := range closed {
+		others, err := f.readOthers(chains)
+		for _, ch := range f.closed(others) {
 			out = append(out, fmt.Sprintf("chain %s of table %s drops packets of containers", ch.Name, ch.Table.Name))
 		}
 		return err

@@ -1,0 +1,161 @@
+package bridge
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// probeTime is how long a packet may take within the machine. It allows for one
+	// retransmission of TCP, and is less than an agent waits for its plugins.
+	probeTime = 1500 * time.Millisecond
+	// probeAgain is the pause before a datagram is sent once more.
+	probeAgain = 50 * time.Millisecond
+	// probePort is that of the discard service.
+	probePort = 9
+)
+
+// probe sends packets from the network of a trial, on each way that containers need.
+func (d *Driver) probe(from netip.Addr, b common) finding {
+	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: b.gateway().AsSlice()})
+	if err != nil {
+		return finding{err: fmt.Errorf("bridge %s: %w", b.Bridge, err)}
+	}
+	defer listener.Close()
+	table, err := d.firewall.StartProbe(from, listener.Addr().(*net.TCPAddr).AddrPort())
+	if err != nil {
+		return finding{err: fmt.Errorf("the rules of a trial: %w", err)}
+	}
+	rules := rulesOf(b, d.settings())
+	p := prober{path: d.files.namespace(trialID), deadline: time.Now().Add(probeTime)}
+	var names, machine, world bool
+	var wg sync.WaitGroup
+	wg.Go(func() { names = p.asks("udp4") && p.asks("tcp4") })
+	wg.Go(func() { machine = p.connects() })
+	wg.Go(func() { world = rules.Uplink == "" || p.forwards(table) })
+	wg.Wait()
+	if err := table.Close(); err != nil {
+		d.log.Error("cannot remove the rules of a trial", "error", err)
+	}
+	failures := map[firewall.Path]string{}
+	switch {
+	case !names && !machine:
+		failures[firewall.ToMachine] = "the name server or the node"
+	case !names:
+		failures[firewall.ToMachine] = "the name server"
+	case !machine:
+		failures[firewall.ToMachine] = "the node"
+	}
+	if !world {
+		failures[firewall.Through] = "other machines"
+	}
+	if len(failures) > 0 {
+		return d.blame(rules, failures)
+	}
+	remarks, err := d.firewall.Remarks(rules)
+	if err != nil {
+		remarks = append(remarks, "the firewall cannot be read: "+err.Error())
+	}
+	return finding{remarks: strings.Join(remarks, "; ")}
+}
+
+// prober connects from a network namespace.
+type prober struct {
+	path     string
+	deadline time.Time
+}
+
+func (p prober) dial(network string, to netip.Addr, port uint16) (conn net.Conn, err error) {
+	err = within(p.path, func() error {
+		conn, err = (&net.Dialer{Deadline: p.deadline}).Dial(network, netip.AddrPortFrom(to, port).String())
+		return err
+	})
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // a lingering connection would keep the namespace
+	}
+	return conn, err
+}
+
+// asks tells whether the name server answers, whatever it says.
+func (p prober) asks(network string) bool {
+	conn, err := p.dial(network, firewall.Resolver, firewall.DNSPort)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	server := &dns.Conn{Conn: conn}
+	for time.Now().Before(p.deadline) {
+		end := p.deadline
+		if network == "udp4" {
+			end = time.Now().Add(probeAgain)
+		}
+		err := errors.Join(conn.SetDeadline(end), server.WriteMsg(new(dns.Msg).SetQuestion(plugins.ServiceDomain+".", dns.TypeA)))
+		if err == nil {
+			_, err = server.ReadMsg()
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			return err == nil
+		}
+	}
+	return false
+}
+
+// connects tells whether a service on the machine's network would be reached.
+func (p prober) connects() bool {
+	conn, err := p.dial("tcp4", firewall.Outside, probePort)
+	return err == nil && conn.Close() == nil
+}
+
+// forwards tells whether a datagram gets as far as the uplink.
+func (p prober) forwards(table *firewall.Probe) bool {
+	conn, err := p.dial("udp4", firewall.Outside, probePort)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	for ; time.Now().Before(p.deadline); time.Sleep(probeAgain) {
+		if _, err := conn.Write([]byte("steppe")); err != nil {
+			return false // an earlier one was rejected
+		}
+		if forwarded, _ := table.Forwarded(); forwarded { // after an error it is asked again
+			return true
+		}
+	}
+	return false
+}
+
+// blame completes the error of a probe with the firewalls that may have caused it.
+func (d *Driver) blame(rules firewall.Config, failures map[firewall.Path]string) finding {
+	var words, all []string
+	for _, path := range []firewall.Path{firewall.ToMachine, firewall.Through} {
+		if failures[path] == "" {
+			continue
+		}
+		causes, err := d.firewall.Blame(rules, path)
+		for _, cause := range causes {
+			if !slices.Contains(all, cause) {
+				all = append(all, cause)
+			}
+		}
+		if len(causes) == 0 && err == nil {
+			all = append(all, "no firewall was found that drops its packets: look for routing rules (ip rule) or eBPF programs that affect "+rules.Bridge)
+		} else if err != nil {
+			all = append(all, "the firewall cannot be read: "+err.Error())
+		}
+		words = append(words, failures[path])
+	}
+	remarks := strings.Join(slices.Compact(all), "; ")
+	return finding{fmt.Errorf("a container does not reach %s; %s", strings.Join(words, ", nor "), remarks), remarks}
+}

@@ -1,0 +1,236 @@
+package bridge
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// trialID names the network of a trial. It is no valid id, so no other network has it, and a new
+	// process does not adopt it.
+	trialID = "(trial)"
+	// A failed trial is repeated after a pause that doubles from firstRetry to lastRetry.
+	firstRetry = time.Second
+	lastRetry  = 30 * time.Second
+	// recheck is the pause after a success while networks are in use. It catches what the
+	// firewall's digest does not cover, such as the elements of sets.
+	recheck = 5 * time.Minute
+)
+
+// trials is the state of a driver's trials.
+type trials struct {
+	running sync.Mutex // held during a trial, before any other lock
+	ended   bool       // guarded by running
+	active  atomic.Bool
+
+	mu     sync.Mutex
+	last   finding
+	wanted bool
+	done   time.Time // zero before the first
+	pause  time.Duration
+	digest string // of other firewalls before the last trial
+}
+
+// finding is the result of a trial.
+type finding struct {
+	err error
+	// remarks are on other firewalls. With err they are its cause.
+	remarks string
+}
+
+func (f finding) failure() *plugins.Fingerprint {
+	out := &plugins.Fingerprint{Health: plugins.Unhealthy, Description: f.err.Error()}
+	if f.remarks != "" {
+		out.Attributes = map[string]plugins.Attribute{plugins.AttrFirewall: {String: &f.remarks}}
+	}
+	return out
+}
+
+func (d *Driver) isTrying() bool { return d.trials.active.Load() }
+
+func (d *Driver) wantTrial() {
+	d.trials.mu.Lock()
+	defer d.trials.mu.Unlock()
+	d.trials.wanted = true
+}
+
+// endTrials waits until a trial has cleaned up, and lets no other begin.
+func (d *Driver) endTrials() {
+	d.trials.running.Lock()
+	defer d.trials.running.Unlock()
+	d.trials.ended = true
+}
+
+// trialDue tells whether the last trial's finding may be outdated.
+func (d *Driver) trialDue() bool {
+	t := &d.trials
+	t.mu.Lock()
+	last, done, pause, tried, wanted := t.last, t.done, t.pause, t.digest, t.wanted
+	t.mu.Unlock()
+	switch {
+	case !isRoot():
+		return false
+	case wanted, last.err != nil && time.Since(done) > pause, time.Since(done) > recheck && d.hasWork():
+		return true
+	}
+	digest, err := d.firewall.Digest()
+	return err == nil && digest != tried
+}
+
+// tried returns the finding of the last trial, after a new one if that is due.
+func (d *Driver) tried() finding {
+	t := &d.trials
+	t.running.Lock()
+	defer t.running.Unlock()
+	if t.ended || !d.trialDue() {
+		return t.last
+	}
+	digest, _ := d.firewall.Digest() // the trial meets the same error
+	found := d.try()
+	if found.err != nil && t.last.err == nil && !t.done.IsZero() {
+		found = d.try() // a firewall that is being reloaded drops packets for a moment
+	}
+	if found.err != nil && fmt.Sprint(t.last.err) != found.err.Error() {
+		d.log.Error("containers get no working network on this node", "error", found.err)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pause = min(2*t.pause, lastRetry)
+	if t.last.err == nil {
+		t.pause = firstRetry
+	}
+	t.last, t.done, t.digest, t.wanted = found, time.Now(), digest, false
+	return found
+}
+
+// try makes a network as for a task, probes it, and removes it.
+func (d *Driver) try() finding {
+	d.repairServices()
+	d.repairBase()
+	n := d.take(trialID)
+	defer d.release(n)
+	d.trials.active.Store(true)
+	found := d.tryNetwork(n)
+	d.trials.active.Store(false)
+	if err := d.detach(n); err != nil {
+		d.log.Error("cannot remove the network of a trial", "error", err)
+	}
+	return found
+}
+
+func (d *Driver) tryNetwork(n *network) finding {
+	free, err := d.reserveLast(n)
+	if err != nil {
+		return finding{err: err}
+	}
+	if !free {
+		return finding{} // the range is full of networks that were made
+	}
+	if err := d.attach(n, &plugins.NetworkRequest{ID: trialID}); err != nil {
+		if cause := apart(func() error { return lacking(d.settings()) }); cause != nil {
+			return finding{err: cause}
+		}
+		return finding{err: fmt.Errorf("a network cannot be made: %w", err)}
+	}
+	return d.probe(n.record.Address, d.used())
+}
+
+// reserveLast gives a trial the last free address, so that networks get theirs in the usual order.
+func (d *Driver) reserveLast(n *network) (bool, error) {
+	d.base.Lock()
+	defer d.base.Unlock()
+	if err := d.chooseBridge(); err != nil {
+		return false, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	used := d.addresses()
+	addr := lastFree(d.common, func(a netip.Addr) bool { return used[a] })
+	if addr.IsValid() {
+		n.record = &record{Address: addr}
+	}
+	return addr.IsValid(), nil
+}
+
+// lastFree is invalid if all addresses are used.
+func lastFree(c common, used func(netip.Addr) bool) netip.Addr {
+	broadcast := after(c.Subnet).Prev()
+	for addr := broadcast.Prev(); addr != c.gateway(); addr = addr.Prev() {
+		if !used(addr) {
+			return addr
+		}
+	}
+	return netip.Addr{}
+}
+
+// Trial is the fingerprint of a machine without an agent. name and subnet are those of the bridge;
+// "" means the default. If the bridge is there, with tasks that have outlived their agent,
+// the trial only adds a network to it for a moment and changes nothing else.
+func Trial(ctx context.Context, name, subnet string, forwarders []netip.AddrPort) (*plugins.Fingerprint, error) {
+	c, err := config{bridge: name, hairpin: true, forwarders: forwarders}.withSubnet(subnet)
+	if err := errors.Join(err, ctx.Err()); err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp("", "steppe-trial-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	d := New(dir)
+	defer d.Close()
+	d.config, d.log = c, slog.New(slog.DiscardHandler)
+	link, err := netlink.LinkByName(c.bridge)
+	if err != nil || !isRoot() || !strings.HasPrefix(link.Attrs().Alias, ownerPrefix) && !hasNetworks(link) {
+		d.wantTrial()
+		return d.fingerprint(), nil
+	}
+	found := d.tryBeside(bridge{common{Bridge: c.bridge, Subnet: c.subnet}, link.Attrs().Index, link.Attrs().MTU, c.hairpin})
+	if found.err != nil {
+		return found.failure(), nil
+	}
+	return d.healthy(found), nil
+}
+
+// hasNetworks tells whether some agent's networks are on a bridge.
+func hasNetworks(bridge netlink.Link) bool {
+	links, _ := netlink.LinkList() // an interrupted list is nearly complete
+	for _, l := range links {
+		if l.Attrs().MasterIndex == bridge.Attrs().Index && strings.HasPrefix(l.Attrs().Alias, aliasPrefix) {
+			return true
+		}
+	}
+	return false
+}
+
+// tryBeside probes a network on the bridge of another process.
+func (d *Driver) tryBeside(b bridge) finding {
+	addr := lastFree(b.common, func(a netip.Addr) bool {
+		_, err := netlink.LinkByName(outer(a))
+		return err == nil
+	})
+	if !addr.IsValid() {
+		return finding{}
+	}
+	err := d.files.prepare()
+	if err == nil {
+		err = d.connect(trialID, addr, b)
+	}
+	found := finding{err: err}
+	if err == nil {
+		found = d.probe(addr, b.common)
+	}
+	found.err = errors.Join(found.err, removeLinks(map[netip.Addr]bool{addr: true}), removeNamespace(d.files.namespace(trialID)))
+	return found
+}

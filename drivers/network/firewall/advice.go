@@ -1,0 +1,132 @@
+package firewall
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables"
+)
+
+// Path is the way that a container's packets take through the machine.
+type Path int
+
+// The paths.
+const (
+	// ToMachine leads to the name server and to programs on the machine's network.
+	ToMachine Path = iota
+	// Through leads to and from other machines.
+	Through
+)
+
+// hookPaths are the paths that each hook lies on, by the hook's number.
+var hookPaths = map[nftables.ChainHook][]Path{
+	*nftables.ChainHookPrerouting: {ToMachine, Through}, *nftables.ChainHookPostrouting: {ToMachine, Through},
+	*nftables.ChainHookInput: {ToMachine}, *nftables.ChainHookOutput: {ToMachine}, *nftables.ChainHookForward: {Through},
+}
+
+// Blame names the firewalls that may have dropped a Probe, each with the command that opens it.
+// Where one is seen to drop such packets, those that only might are left out.
+func (f *Table) Blame(r Config, path Path) ([]string, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	chains, err := f.others()
+	sure, possible := legacyBlame(r.Bridge, path)
+	for _, c := range chains {
+		if !slices.Contains(hookPaths[*c.Hooknum], path) {
+			continue
+		}
+		if p, filters := r.needed(c); filters && p.droppedBy(c) {
+			sure = append(sure, fmt.Sprintf("%s drops its packets: %s", c.owner(), c.remedy(r.Bridge)))
+		} else if c.dropsByPolicy() || c.table.mayDrop(c.Name, map[string]bool{}) {
+			possible = append(possible, fmt.Sprintf("%s may drop its packets: %s", c.owner(), c.remedy(r.Bridge)))
+		}
+	}
+	if len(sure) > 0 {
+		return slices.Compact(sure), err
+	}
+	return slices.Compact(possible), err
+}
+
+// Remarks names what other firewalls keep from containers that otherwise work, each with the
+// command that opens it. The operator may have meant it.
+func (f *Table) Remarks(r Config) ([]string, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	chains, err := f.others()
+	out := Legacy(r.Bridge)
+	for _, c := range chains {
+		if _, filters := r.needed(c); !filters || c.table.owned {
+			continue // firewalld chooses zones by verdict maps, which packet cannot follow
+		}
+		published := packet{in: r.Uplink, out: r.Bridge, from: Outside, to: r.container(), translated: true}
+		if hooked(c.Chain, nftables.ChainHookForward) && r.Uplink != "" && published.droppedBy(c) {
+			out = append(out, fmt.Sprintf("%s closes published ports on %s; to open them, %s", c.owner(), r.Uplink, c.remedy(r.Bridge)))
+		}
+		direct := packet{in: r.Bridge, from: r.container(), to: r.gateway()}
+		if hooked(c.Chain, nftables.ChainHookInput) && c.Table.Name != firewalld && direct.droppedBy(c) {
+			out = append(out, fmt.Sprintf("%s lets containers reach this machine's own ports only as services; to open all, %s", c.owner(), c.remedy(r.Bridge)))
+		}
+	}
+	return out, err
+}
+
+// ofIPTables tells whether iptables-nft has made the chain.
+func (c foreignChain) ofIPTables() bool {
+	return c.Table.Family == nftables.TableFamilyIPv4 && slices.Contains(iptablesTables, c.Table.Name) && c.Name == legacyChains[*c.Hooknum]
+}
+
+func (c foreignChain) ofUFW() bool {
+	return c.ofIPTables() && c.jumpsTo("ufw-before-"+strings.ToLower(c.Name))
+}
+
+func (c foreignChain) owner() string {
+	switch {
+	case c.Table.Name == firewalld:
+		return firewalld
+	case c.ofUFW():
+		return "ufw"
+	case c.ofIPTables():
+		return "iptables' chain " + c.Name
+	}
+	return fmt.Sprintf("chain %s of nftables' table %s", c.Name, c.Table.Name)
+}
+
+// remedy says how the bridge is let through the chain.
+func (c foreignChain) remedy(bridge string) string {
+	switch {
+	case c.Table.Name == firewalld:
+		return fmt.Sprintf("run firewall-cmd --permanent --zone=trusted --add-interface=%s && firewall-cmd --reload", bridge)
+	case c.ofUFW() && hooked(c.Chain, nftables.ChainHookInput):
+		return "run ufw allow in on " + bridge
+	case c.ofIPTables():
+		return "run " + iptablesCommand("iptables", c.Table.Name, int(*c.Hooknum), bridge)
+	}
+	var commands, rules []string
+	for _, direction := range directions[*c.Hooknum] {
+		rule := fmt.Sprintf("%sifname %s accept", direction, bridge)
+		if !c.routed() {
+			rule = fmt.Sprintf("meta %sbrname %s accept", direction, bridge)
+		}
+		rules = append(rules, rule)
+		commands = append(commands, fmt.Sprintf("nft insert rule %s %s %s %s", familyNames[c.Table.Family], c.Table.Name, c.Name, rule))
+	}
+	if c.table.owned {
+		return "only the program that made it can change it; have that one add: " + strings.Join(rules, "; ")
+	}
+	return "run " + strings.Join(commands, " && ")
+}
+
+// directions tell which of a packet's interfaces, in and out, is the bridge at each hook.
+var directions = [...][]string{{"i"}, {"i"}, {"i", "o"}, {"o"}, {"o"}}
+
+func iptablesCommand(program, table string, hook int, bridge string) string {
+	if table != "filter" {
+		program += " -t " + table
+	}
+	var commands []string
+	for _, direction := range directions[hook] {
+		commands = append(commands, fmt.Sprintf("%s -I %s -%s %s -j ACCEPT", program, legacyChains[hook], direction, bridge))
+	}
+	return strings.Join(commands, " && ")
+}

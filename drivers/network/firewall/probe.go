@@ -1,0 +1,64 @@
+package firewall
+
+import (
+	"net/netip"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+// Probe is a short-lived table that lets one network try the machine's firewalls for real,
+// without any packet leaving the machine. Both ways begin at Outside:
+//
+//	TCP  is translated to a listener of the machine, as a connection to a service is
+//	UDP  is routed to the uplink, passes every chain on the way, and is then counted and dropped
+type Probe struct {
+	rules *Table
+	last  *nftables.Chain
+}
+
+// StartProbe adds the table for the network with the address from.
+func (f *Table) StartProbe(from netip.Addr, listener netip.AddrPort) (*Probe, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: tablePrefix + "probe-" + from.String()}
+	ours := append(single(sourceAddr, from), single(destAddr, Outside)...)
+	p := &Probe{rules: f, last: &nftables.Chain{Table: t, Name: "last"}}
+	return p, f.run(func(c *nftables.Conn) error {
+		dropTable(c, t)
+		c.AddTable(t)
+		chain := chainsOf(c, t)
+		chain("first", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts, rule{ours, protocol(unix.IPPROTO_TCP), dnat(listener)})
+		chain(p.last.Name, nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource-1),
+			rule{single(sourceAddr, from), {&expr.Counter{}}, verdict(expr.VerdictDrop, "")})
+		return nil
+	})
+}
+
+// Forwarded tells whether a datagram has got as far as the uplink.
+func (p *Probe) Forwarded() (forwarded bool, err error) {
+	p.rules.mu.Lock()
+	defer p.rules.mu.Unlock()
+	err = p.rules.ask(func(c *nftables.Conn) error {
+		rules, err := c.GetRules(p.last.Table, p.last)
+		for _, r := range rules {
+			for _, e := range r.Exprs {
+				counter, ok := e.(*expr.Counter)
+				forwarded = forwarded || ok && counter.Packets > 0
+			}
+		}
+		return err
+	})
+	return forwarded, err
+}
+
+// Close removes the table.
+func (p *Probe) Close() error {
+	p.rules.mu.Lock()
+	defer p.rules.mu.Unlock()
+	return p.rules.run(func(c *nftables.Conn) error {
+		dropTable(c, p.last.Table)
+		return nil
+	})
+}
