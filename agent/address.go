@@ -9,7 +9,6 @@ import (
 	"syscall"
 
 	"github.com/steppe-project/steppe/agent/config"
-	"github.com/steppe-project/steppe/drivers/network/vip"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -83,7 +82,7 @@ func announced(configured, bound string) (string, error) {
 func loopbackOnly() bool {
 	links, err := net.Interfaces()
 	return err == nil && !slices.ContainsFunc(links, func(l net.Interface) bool {
-		return l.Flags&(net.FlagBroadcast|net.FlagPointToPoint) != 0 && !vip.IsLink(l.Name)
+		return l.Flags&(net.FlagBroadcast|net.FlagPointToPoint) != 0 && !config.IsInnerLink(l.Name)
 	})
 }
 

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"net"
 	"strings"
 
 	"github.com/hashicorp/go-sockaddr/template"
@@ -37,26 +36,4 @@ func (c *Config) ResolveTemplates() error {
 		return k.problems
 	}
 	return nil
-}
-
-// OutwardIP is the first global address of an interface that is up, IPv4 before IPv6.
-func OutwardIP() string {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return ""
-	}
-	six := ""
-	for _, a := range addrs {
-		n, ok := a.(*net.IPNet)
-		if !ok || !n.IP.IsGlobalUnicast() {
-			continue
-		}
-		if n.IP.To4() != nil {
-			return n.IP.String()
-		}
-		if six == "" {
-			six = n.IP.String()
-		}
-	}
-	return six
 }

@@ -76,6 +76,7 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	o.Say("Starting a new cluster. (For an example job file: steppe job init)")
+	c.mentionPrivate(o)
 	c.key = make([]byte, authority.KeyBytes)
 	_, _ = rand.Read(c.key) // never fails
 	return c.found(ctx, o, nil)

@@ -129,6 +129,9 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		}
 		return c.found(ctx, o, map[string][]byte{trust.AuthorityKey: grant.ServerKeys[trust.AuthorityKey]})
 	}
+	if err := c.checkAdvertised(ctx, o, addr, grant.Gossip); err != nil {
+		return err
+	}
 	if err := c.write(func(dir *datadir.Dir) error {
 		if err := c.setAside(o, dir); err != nil {
 			return err

@@ -1,0 +1,74 @@
+package config
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"regexp"
+	"strings"
+)
+
+// innerLinks matches the links that lead only to this machine's own containers and virtual
+// machines: Steppe's, Docker's, and those of similar programs.
+var innerLinks = regexp.MustCompile(`^(steppe\d+|stsvc-.*|docker\d+|docker_gwbridge|br-[0-9a-f]{12}|podman\d+|cni\d+|cni-podman\d+|nomad|virbr\d+|lx[cd]br\d+|incusbr\d+)$`)
+
+// IsInnerLink tells whether other machines cannot be reached over a link.
+func IsInnerLink(name string) bool {
+	// Our bridge may have any name, and says whose it is.
+	alias, _ := os.ReadFile("/sys/class/net/" + name + "/ifalias")
+	return innerLinks.MatchString(name) || strings.HasPrefix(string(alias), "steppe bridge")
+}
+
+// link is a network interface with its addresses.
+type link struct {
+	net.Interface
+	addrs []netip.Addr
+}
+
+// OutwardIPs are the addresses at which other machines may reach this one, the likeliest first.
+func OutwardIPs() []netip.Addr {
+	interfaces, _ := net.Interfaces() // without them there is no address
+	links := make([]link, len(interfaces))
+	for i, l := range interfaces {
+		links[i].Interface = l
+		addrs, _ := l.Addrs() // it may have gone meanwhile
+		for _, a := range addrs {
+			if p, err := netip.ParsePrefix(a.String()); err == nil {
+				links[i].addrs = append(links[i].addrs, p.Addr().Unmap())
+			}
+		}
+	}
+	return outward(links)
+}
+
+// outward keeps the kernel's order of links, because an agent without an advertise block must
+// find the same address at each start. IPv4 comes before IPv6, and addresses on the loopback last.
+func outward(links []link) []netip.Addr {
+	const working = net.FlagUp | net.FlagRunning
+	var four, six, looped []netip.Addr
+	for _, l := range links {
+		if l.Flags&working != working || IsInnerLink(l.Name) {
+			continue
+		}
+		for _, a := range l.addrs {
+			switch {
+			case !a.IsGlobalUnicast():
+			case l.Flags&net.FlagLoopback != 0:
+				looped = append(looped, a)
+			case a.Is4():
+				four = append(four, a)
+			default:
+				six = append(six, a)
+			}
+		}
+	}
+	return append(append(four, six...), looped...)
+}
+
+// OutwardIP is the first of OutwardIPs; "" if there is none.
+func OutwardIP() string {
+	if all := OutwardIPs(); len(all) > 0 {
+		return all[0].String()
+	}
+	return ""
+}
