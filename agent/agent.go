@@ -244,7 +244,7 @@ func (a *Agent) httpPart() *part {
 		conf := httpapi.Config{
 			Servers: a.servers(), Agent: (*face)(a), Region: a.cfg.Region, Gatherer: a.registry, Guard: a.guard,
 			Logger: a.log.With("component", "http"), Headers: a.cfg.HTTPHeaders, Debug: a.cfg.EnableDebug,
-			TLS: a.httpTLSConf, OwnTLS: a.ownTLS, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer,
+			TLS: a.httpTLSConf, OwnTLS: a.ownTLS, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer, Doctor: a.doctor,
 		}
 		if a.cl != nil {
 			conf.Local, conf.TaskConns = a.cl, a.cl.conns

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -120,6 +121,7 @@ func (a *Agent) newClient() error {
 	rpc.Handle(conf.Handlers, msg.AgentTrust, a.moveTrust)
 	rpc.Handle(conf.Handlers, msg.ClientCertificate, a.showCertificate)
 	rpc.Handle(conf.Handlers, msg.ClientRenew, a.renewNow)
+	rpc.HandleStream(conf.Handlers, msg.ClientProbe, a.probe)
 	role := &clientRole{handlers: conf.Handlers, allocDir: conf.AllocDir, id: a.id, conns: make(chan net.Conn)}
 	conf.TaskConns = role.conns
 	if role.client, err = client.New(context.Background(), conf); err != nil {
@@ -166,6 +168,10 @@ func (a *Agent) clientConfig() (client.Config, error) {
 		conf.HostVolumes[v.Name] = &model.HostVolumeInfo{Path: v.Path, ReadOnly: v.ReadOnly}
 	}
 	conf.NetworkInterface, conf.TotalMHz, conf.MemoryMB = cl.NetworkInterface, cl.CPUTotalCompute, cl.MemoryTotalMB
+	conf.BindWildcard = cl.BindWildcard
+	if advertised, err := netip.ParseAddrPort(a.ends.serf.advertise); err == nil {
+		conf.ClusterAddr = advertised.Addr()
+	}
 	conf.DiskMB, conf.DiskFreeMB, conf.ReservableCores = cl.DiskTotalMB, cl.DiskFreeMB, cl.ReservableCores
 	conf.MinDynamicPort, conf.MaxDynamicPort, conf.NodeMaxAllocs = cl.MinDynamicPort, cl.MaxDynamicPort, cl.NodeMaxAllocs
 	conf.MaxKillTimeout = config.Duration(cl.MaxKillTimeout)

@@ -104,6 +104,7 @@ func (a *Agent) newServer() error {
 	}
 	a.guardServer(s)
 	rpc.Handle(s.rpc, msg.AgentKeyring, a.keyring)
+	rpc.Handle(s.rpc, msg.AgentClock, tellTime)
 	rpc.Handle(s.rpc, msg.AgentTrust, a.moveTrust)
 	for _, c := range rpcFigures(s.rpc) {
 		if err := a.registry.Register(c); err != nil {

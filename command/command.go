@@ -3,7 +3,7 @@
 //	os.Exit(command.Run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 //
 // Invariants: every verb is in Tree, with a synopsis and an example; all but
-// "agent", "init" and "join" talk to the HTTP API only; the manual under website/docs/cli is
+// "agent", "doctor", "init" and "join" talk to the HTTP API only; the manual under website/docs/cli is
 // written from the tree.
 package command
 

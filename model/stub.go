@@ -139,6 +139,8 @@ func (n *Node) Stub(resources, attributes bool) *NodeListStub {
 	}
 	if attributes {
 		s.Attributes = n.Attributes
+	} else if problem := n.Attributes[AttrNetworkProblem]; problem != "" {
+		s.Attributes = map[string]string{AttrNetworkProblem: problem}
 	}
 	return s
 }

@@ -155,7 +155,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.machine = fingerprint.Config{
 		AllocDir: cfg.AllocDir, NetworkInterface: cfg.NetworkInterface, Loopback: cfg.Dev && cfg.NetworkInterface == "",
 		HostNetworks: cfg.HostNetworks, TotalMHz: cfg.TotalMHz, MemoryMB: cfg.MemoryMB, DiskMB: cfg.DiskMB, DiskFreeMB: cfg.DiskFreeMB,
-		ReservableCores: cfg.ReservableCores,
+		ReservableCores: cfg.ReservableCores, ClusterAddr: cfg.ClusterAddr,
 	}
 	facts, err := fingerprint.Collect(c.machine)
 	if err != nil {
@@ -172,6 +172,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.lease = c.openLease()
 	c.gate = c.openGate()
 	c.nets = network.NewHold(c.networks.Get, c.drivers.Caps)
+	c.nets.Exposure = network.Exposure{Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public}
 	c.watcher = watch.New(watch.Config{Node: msg.NodeProof{NodeID: id, SecretID: secret}, Server: c.server, Logger: c.log})
 	c.allocs = alloc.NewSet(alloc.Deps{
 		Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet),
@@ -205,7 +206,7 @@ func (c *Client) assemble(ctx context.Context) error {
 // assembleDrivers finds the drivers of this node.
 func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology) error {
 	local := driverset.Local{
-		Options: c.cfg.Options, Blocks: c.cfg.blocks(), PluginDir: c.cfg.PluginDir, ImageDir: c.cfg.ImageDir, SocketDir: c.cfg.StateDir, Attached: c.cfg.Dev,
+		Options: c.cfg.Options, Blocks: c.cfg.blocks(), PluginDir: c.cfg.PluginDir, ImageDir: c.cfg.ImageDir, AllocDir: c.cfg.AllocDir, SocketDir: c.cfg.StateDir, Attached: c.cfg.Dev,
 		Topology: topology, MinPort: c.cfg.MinDynamicPort, MaxPort: c.cfg.MaxDynamicPort,
 		Saved: c.store.Contents().Drivers, Remember: c.remember, Logger: c.log,
 	}
@@ -274,10 +275,7 @@ func (c *Client) describe() {
 	c.describing.Lock() // an older look must not come last
 	defer c.describing.Unlock()
 	infos, attrs := c.drivers.Infos()
-	if healthy, _, more := c.networks.State(); healthy {
-		attrs[model.AttrNetwork] = "1"
-		maps.Copy(attrs, more)
-	}
+	maps.Copy(attrs, c.networks.Attributes())
 	attrs[model.AttrServices] = "1"
 	if problem := c.catalog.Problem(); problem != "" {
 		attrs[model.AttrServicesProblem] = problem

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"time"
 
@@ -61,6 +62,10 @@ type Config struct {
 	HostVolumes  map[string]*model.HostVolumeInfo
 	Bridge       Bridge
 	Artifacts    artifact.Config
+	// ClusterAddr is the address that the agent advertises to other agents.
+	ClusterAddr netip.Addr
+	// BindWildcard publishes the ports of the default host network at all addresses.
+	BindWildcard bool
 
 	// Overrides of what is found out about the machine; see fingerprint.Config.
 	NetworkInterface   string

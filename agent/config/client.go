@@ -126,7 +126,7 @@ var builtin = map[string][]string{
 
 // containers is what the driver of images knows, by whichever of its names.
 var containers = []string{
-	"allow_caps", "allow_privileged", "allow_runtimes", "auth", "container_exists_attempts", "data_dir", "disable_log_collection", "endpoint",
+	"alloc_dir", "allow_caps", "allow_privileged", "allow_runtimes", "auth", "container_exists_attempts", "data_dir", "disable_log_collection", "endpoint",
 	"extra_labels", "gc", "image_pull_timeout", "infra_image", "infra_image_pull_timeout", "logging", "nvidia_runtime", "pids_limit",
 	"pull_activity_timeout", "registry", "socket_path", "tls", "volumes",
 }

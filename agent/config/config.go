@@ -277,6 +277,8 @@ type Client struct {
 	// where another agent of the machine has these.
 	BridgeNetworkName   string `hcl:"bridge_network_name,optional"`
 	BridgeNetworkSubnet string `hcl:"bridge_network_subnet,optional"`
+	// BindWildcard publishes the ports that name no host network at all addresses of the machine.
+	BindWildcard bool `hcl:"bind_wildcard_default_host_network,optional"`
 	// BridgeNetworkHairpin lets a container reach itself by its published port. Default true.
 	BridgeNetworkHairpin *bool `hcl:"bridge_network_hairpin_mode,optional"`
 	// BridgeNetworkAgentPorts lets containers reach ports 4646 to 4649 of this machine,

@@ -45,7 +45,6 @@ var others = []other{
 	{block: "client", names: "nomad_service_discovery", why: "the service catalogue is always on"},
 	{block: "client", names: "users alloc_mounts_dir common_plugin_dir", why: "this version has nothing that uses it"},
 	{block: "client", names: "cpu_disable_dmidecode fingerprint client_min_port client_max_port", why: untuned},
-	{block: "client", names: "bind_wildcard_default_host_network", why: "a port's host_network chooses its address"},
 	{block: "client", names: "disable_remote_exec", why: "alloc exec cannot be switched off in this version", refuse: true},
 	{block: "client", names: "drain_on_shutdown", why: "run steppe node drain before the agent is stopped", refuse: true},
 	{block: "client", names: "default_ineligible", why: "run steppe node eligibility -disable once the node is there", refuse: true},

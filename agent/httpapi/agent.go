@@ -75,12 +75,20 @@ func (s *Server) agentRoutes() []Route {
 		put("/v1/agent/join", "Join other agents.", own(s.join)),
 		put("/v1/agent/force-leave", "Make a failed member count as left.", own(s.forceLeave)),
 		put("/v1/agent/reload", "Read this agent's certificates anew.", own(func(*request) (any, error) { return struct{}{}, s.cfg.Agent.Reload() })),
+		put("/v1/agent/doctor", "Check this agent's machine, and the ports and clocks between it and other agents.", own(s.doctor)),
 		put("/v1/agent/leave", "Leave the region for good and end this agent.", own(s.leave)),
 		get("/v1/agent/schedulers", "List this server's schedulers.", s.schedulers),
 		get("/v1/agent/schedulers/config", "Read or change the number and types of this server's schedulers.", s.schedulersConfig).
 			with(http.MethodPut, own(s.setSchedulers)),
 		stream("/v1/metrics", "Read this agent's metrics.", s.metrics),
 	), members)
+}
+
+func (s *Server) doctor(q *request) (any, error) {
+	if s.cfg.Doctor == nil {
+		return nil, model.Errorf(model.CodeUnavailable, "this agent runs no checks")
+	}
+	return s.cfg.Doctor(q.r.Context(), q.writeOptions()), nil
 }
 
 // membersPatience bounds asking a server about other regions: an agent lists

@@ -26,6 +26,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 )
@@ -60,6 +61,8 @@ type Config struct {
 	Local   Local
 	Agent   Agent
 	Region  string
+	// Doctor runs the checks of steppe doctor, with the caller's token for other nodes.
+	Doctor func(context.Context, msg.WriteOptions) []api.Finding
 	// Guard is access control; nil checks nothing here.
 	Guard Guard
 	// Issuer is that of the identities of tasks; "" turns discovery off.

@@ -69,6 +69,15 @@ func (s *status) list(ctx context.Context, o *base.IO) error {
 		if n.Status == model.NodeStatusAway {
 			o.Say("%s is away: %s", base.Clean(n.Name), n.StatusDescription)
 		}
+		if n.Status != model.NodeStatusReady {
+			continue
+		}
+		if problem := n.Attributes[model.AttrNetworkProblem]; problem != "" {
+			o.Say("%s has a problem. Network: %s", base.Clean(n.Name), base.Clean(problem))
+		}
+		for _, line := range driverProblems(n.Drivers) {
+			o.Say("%s has a problem. %s", base.Clean(n.Name), base.Clean(line))
+		}
 	}
 	return nil
 }

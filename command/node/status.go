@@ -69,6 +69,7 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 		"Drain", base.YesNo(n.DrainStrategy != nil), "Eligibility", n.SchedulingEligibility, "Status", n.Status,
 		"Status Description", base.Dash(n.StatusDescription), "Address", base.Dash(n.HTTPAddr), "Version", base.Dash(n.Attributes[model.AttrSteppeVersion]),
 	)
+	problems(o, n)
 	if problem := n.Attributes[model.AttrServicesProblem]; problem != "" {
 		o.Title("Services")
 		if _, ports, ok := strings.Cut(problem, "closed node ports: "); ok {
@@ -116,6 +117,45 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 		pairs(o, "Meta", n.Meta)
 	}
 	return nil
+}
+
+// problems shows the trials that have failed, and what limits the node's network.
+func problems(o *base.IO, n *model.Node) {
+	var lines []string
+	if problem := n.Attributes[model.AttrNetworkProblem]; problem != "" {
+		lines = append(lines, "Network: "+problem)
+	}
+	lines = append(lines, driverProblems(n.Drivers)...)
+	if len(lines) > 0 {
+		o.Title("Problems")
+		for _, line := range lines {
+			o.Print("%s", base.Clean(line))
+		}
+		o.Print("Work that needs this is not placed here. The node tries again by itself, and at once with: steppe doctor")
+	}
+	note := n.Attributes[model.AttrNetworkNote]
+	if without := n.Attributes[model.AttrWithoutIPv4]; without != "" {
+		note = strings.TrimSuffix("no port can be published on host network "+without+", which has no IPv4 address; "+note, "; ")
+	}
+	if note != "" {
+		o.Title("Network")
+		o.Print("%s", base.Clean(note))
+	}
+}
+
+// driverProblems has a line for each cause. A driver with several names fails under all of them.
+func driverProblems(drivers map[string]*model.DriverInfo) []string {
+	names := map[string][]string{}
+	for _, name := range base.Keys(drivers) {
+		if d := drivers[name]; d != nil && d.Detected && !d.Healthy {
+			names[d.HealthDescription] = append(names[d.HealthDescription], name)
+		}
+	}
+	var lines []string
+	for _, problem := range base.Keys(names) {
+		lines = append(lines, "Driver "+strings.Join(names[problem], ", ")+": "+problem)
+	}
+	return lines
 }
 
 // pairs prints a map under a heading.

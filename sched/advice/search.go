@@ -58,6 +58,7 @@ func (d *decision) Remedies(group string) []*insight.Remedy {
 	s.devices()
 	s.constraints()
 	s.drivers()
+	s.repairs()
 	s.where()
 	s.others()
 	s.count()
@@ -196,8 +197,28 @@ func unready(n *model.Node) string {
 // drivers looks at nodes that lack a driver.
 func (s *search) drivers() {
 	nodes := s.candidates(place.LacksDriver, func(n *model.Node) { equip(n, s.job, s.group.Name) }, func(*model.Node) int { return 0 })
+	nodes = slices.DeleteFunc(nodes, func(n *model.Node) bool { return n.DriverProblem(s.ask.Drivers) != "" })
 	s.prefix(nodes, explain.CostDriver, func(nodes []*model.Node) *insight.Step {
 		step := &insight.Step{Do: insight.DoDriver, Group: s.group.Name, What: strings.Join(insight.LackedDrivers(s.ask.Drivers, nodes...), ", ")}
+		for _, n := range nodes {
+			step.Nodes, step.Names = append(step.Nodes, n.ID), append(step.Names, n.Name)
+		}
+		return step
+	})
+}
+
+// repairs looks at nodes whose trial of a driver or of the network has failed.
+func (s *search) repairs() {
+	problem := func(n *model.Node) string {
+		return cmp.Or(n.DriverProblem(s.ask.Drivers), n.Attributes[model.AttrNetworkProblem])
+	}
+	var nodes []*model.Node
+	for _, kind := range []string{place.LacksNetwork, place.LacksDriver} {
+		nodes = append(nodes, s.candidates(kind, func(n *model.Node) { repair(n, s.job, s.group.Name) }, func(*model.Node) int { return 0 })...)
+	}
+	nodes = slices.DeleteFunc(nodes, func(n *model.Node) bool { return problem(n) == "" })
+	s.prefix(nodes, explain.CostDriver, func(nodes []*model.Node) *insight.Step {
+		step := &insight.Step{Do: insight.DoRepair, Group: s.group.Name, What: problem(nodes[0])}
 		for _, n := range nodes {
 			step.Nodes, step.Names = append(step.Nodes, n.ID), append(step.Names, n.Name)
 		}

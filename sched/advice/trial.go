@@ -86,6 +86,10 @@ func (t *trial) take(s *insight.Step) {
 		for _, id := range s.Nodes {
 			t.change(id, func(n *model.Node) { equip(n, t.job, s.Group) })
 		}
+	case insight.DoRepair:
+		for _, id := range s.Nodes {
+			t.change(id, func(n *model.Node) { repair(n, t.job, s.Group) })
+		}
 	case insight.DoAdd:
 		for i := range s.To {
 			n := clone(t.model(s), fmt.Sprintf("advice-%d", i))
@@ -139,6 +143,12 @@ func (t *trial) set(n *model.Node) {
 func revive(n *model.Node) {
 	n.Status, n.SchedulingEligibility = model.NodeStatusReady, model.NodeEligible
 	n.Drain, n.DrainStrategy = false, nil
+}
+
+// repair has a node pass the trials of its drivers and its network.
+func repair(n *model.Node, job *model.Job, group string) {
+	equip(n, job, group)
+	n.Attributes = n.WithWorkingNetwork()
 }
 
 // equip gives a node the drivers that a group needs.

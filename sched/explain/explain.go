@@ -239,17 +239,30 @@ func (s *search) constraints() {
 }
 
 func (s *search) drivers() {
-	if n, on := s.fits(s.ask.WithoutDrivers()); n > 0 {
-		s.add(CostDriver, "enable the driver %s on a client such as node %s: %s", strings.Join(s.ask.Drivers, ", "), on, insight.HowToEnable(s.ask.Drivers))
+	n, on := s.board.Try(s.ask.WithoutDrivers())
+	if n == 0 {
+		return
 	}
+	if problem := on.DriverProblem(s.ask.Drivers); problem != "" {
+		s.add(CostDriver, "repair node %s: %s", on.Name, problem)
+		return
+	}
+	s.add(CostDriver, "enable the driver %s on a client such as node %s: %s", strings.Join(s.ask.Drivers, ", "), on.Name, insight.HowToEnable(s.ask.Drivers))
 }
 
 func (s *search) network() {
-	if !s.ask.Isolated() {
+	if !s.ask.Isolated() && !s.ask.Group.UsesBridge() {
 		return
 	}
-	if n, on := s.fits(s.ask.WithoutNetwork()); n > 0 {
-		s.add(CostDriver, "run the agent of a client such as node %s as root, in this version: the group has a network of its own", on)
+	n, on := s.board.Try(s.ask.WithoutNetwork())
+	switch {
+	case n == 0:
+	case on.Attributes[model.AttrNetworkFailed] != "":
+		s.add(CostDriver, "repair node %s: %s", on.Name, on.Attributes[model.AttrNetworkProblem])
+	case s.ask.Isolated() && on.Attributes[model.AttrNetwork] == "":
+		s.add(CostDriver, "run the agent of a client such as node %s as root, in this version: the group has a network of its own", on.Name)
+	case on.Attributes[model.AttrWithoutIPv4] != "":
+		s.add(CostAdd, "give node %s an IPv4 address, or run the containers on its own network with network_mode = \"host\"", on.Name)
 	}
 }
 

@@ -50,6 +50,7 @@ func TestRemedies(t *testing.T) {
 		change(n)
 		return n
 	}
+	container := func(j *model.Job) { j.TaskGroups[0].Tasks[0].Driver = "docker" }
 	n1 := node("n1", 1000, 1000, 1000)
 	for name, tc := range map[string]struct {
 		job   *model.Job
@@ -65,7 +66,19 @@ func TestRemedies(t *testing.T) {
 		"pool":       {job(small), []*model.Node{changed(func(n *model.Node) { n.NodePool = "gpu" })}, `set node_pool to "gpu"`},
 		"down":       {job(small), []*model.Node{changed(func(n *model.Node) { n.Status = model.NodeStatusDown })}, "have node n1 take work again: node is down"},
 		"driver":     {with(func(j *model.Job) { j.TaskGroups[0].Tasks[0].Driver = "docker" }), []*model.Node{n1}, "enable the driver docker"},
-		"old agent":  {with(func(j *model.Job) { j.TaskGroups[0].Services = []*model.Service{{Headless: true}} }), []*model.Node{n1}, "upgrade the agent of a client such as node n1"},
+		"failed mount": {with(container), []*model.Node{changed(func(n *model.Node) {
+			n.Drivers = map[string]*model.DriverInfo{"docker": {Detected: true, HealthDescription: "no overlayfs"}}
+		})}, "repair node n1: no overlayfs"},
+		"failed network": {with(container), []*model.Node{changed(func(n *model.Node) {
+			n.Attributes = map[string]string{"driver.docker": "1", model.AttrNetworkFailed: "1", model.AttrNetworkProblem: "run ufw"}
+		})}, "repair node n1: run ufw"},
+		"no IPv4": {with(func(j *model.Job) {
+			container(j)
+			j.TaskGroups[0].Networks = []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "http"}}}}
+		}), []*model.Node{changed(func(n *model.Node) {
+			n.Attributes = map[string]string{"driver.docker": "1", model.AttrWithoutIPv4: "default"}
+		})}, "give node n1 an IPv4 address"},
+		"old agent": {with(func(j *model.Job) { j.TaskGroups[0].Services = []*model.Service{{Headless: true}} }), []*model.Node{n1}, "upgrade the agent of a client such as node n1"},
 		"constraint": {with(func(j *model.Job) {
 			j.Constraints = []*model.Constraint{{LTarget: "${attr.kernel.name}", Operand: "=", RTarget: "windows"}}
 		}), []*model.Node{n1}, "remove the constraint ${attr.kernel.name} = windows"},

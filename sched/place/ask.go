@@ -27,6 +27,7 @@ type Ask struct {
 	Devices   []device.Ask
 	Ports     []PortAsk
 	isolated  bool     // the group has a network of its own
+	bridged   bool     // the group or one of its containers is put on the node's bridge
 	Drivers   []string // sorted, each once
 	Pool      string
 	DCs       []string // globs; none = all
@@ -108,6 +109,7 @@ func NewAsk(job *model.Job, group *model.TaskGroup) *Ask {
 		}
 	}
 	a.isolated = slices.ContainsFunc(group.Networks, (*model.NetworkResource).Isolated)
+	a.bridged = group.UsesBridge()
 	return a
 }
 
@@ -224,7 +226,7 @@ func (a *Ask) Isolated() bool { return a.isolated }
 // WithoutNetwork is the ask of a node on which groups have no network of their own.
 func (a *Ask) WithoutNetwork() *Ask {
 	next := *a
-	next.isolated = false
+	next.isolated, next.bridged = false, false
 	return &next
 }
 

@@ -1,7 +1,9 @@
 package place
 
 import (
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/place/class"
@@ -27,6 +29,9 @@ const (
 	reasonAbsent        = "node no longer exists"
 	missingNetwork      = "missing host network "
 	ReasonNetwork       = "missing networks of groups"
+	// ReasonNetworkFailed keeps new work away. What runs there stays.
+	ReasonNetworkFailed = "the network of containers does not work"
+	ReasonNoIPv4        = "no IPv4 address to publish ports at"
 )
 
 // verdict is an outcome with the number of its reason.
@@ -223,7 +228,8 @@ func (k *Checker) shared(info *nodeInfo) verdict {
 			return k.because(kindFiltered, ReasonDrivers)
 		}
 	}
-	if k.ask.isolated && n.Attributes[model.AttrNetwork] == "" {
+	failed := n.Attributes[model.AttrNetworkFailed] != ""
+	if k.ask.isolated && !failed && n.Attributes[model.AttrNetwork] == "" {
 		return k.because(kindFiltered, ReasonNetwork)
 	}
 	for _, r := range k.ask.rules {
@@ -241,6 +247,12 @@ func (k *Checker) shared(info *nodeInfo) verdict {
 		if name := networkOf(p); len(info.networks[name]) == 0 {
 			return k.because(kindFiltered, missingNetwork+strconv.Quote(name)+" for port "+strconv.Quote(p.Label))
 		}
+		if without := n.Attributes[model.AttrWithoutIPv4]; k.ask.bridged && without != "" && slices.Contains(strings.Split(without, ","), networkOf(p)) {
+			return k.because(kindFiltered, ReasonNoIPv4)
+		}
+	}
+	if failed && k.ask.bridged { // last, because Admits may overlook it
+		return k.because(kindFiltered, ReasonNetworkFailed)
 	}
 	return verdict{kind: kindFits}
 }
@@ -302,8 +314,9 @@ func (k *Checker) Admits(nodeID string, ready bool) string {
 	if ready && c.unready[i] != "" {
 		return c.unready[i]
 	}
-	if v := k.class(c, i).verdict; v.kind != kindFits {
-		return k.reasons[v.reason].text
+	v := k.class(c, i).verdict
+	if why := k.reasons[v.reason].text; v.kind != kindFits && (ready || why != ReasonNetworkFailed) {
+		return why
 	}
 	return k.single(row, c.info[i].node)
 }

@@ -47,6 +47,12 @@ func (b *Board) Survey(a *Ask, visit func(Outcome)) {
 		}
 		if out.Kind == LacksDriver {
 			out.Reason = "missing driver " + strings.Join(a.lacking(n), ", ")
+			if problem := n.DriverProblem(a.Drivers); problem != "" {
+				out.Reason += ": " + problem
+			}
+		}
+		if out.Reason == ReasonNetworkFailed {
+			out.Reason += ": " + n.Attributes[model.AttrNetworkProblem]
 		}
 		visit(out)
 	}
@@ -69,7 +75,7 @@ func (k *Checker) kindOf(n *model.Node, is kind, reason string) string {
 		return LacksDriver
 	case reason == ReasonDistinctHosts, strings.HasPrefix(reason, model.OperatorDistinctProperty+": "):
 		return Distinct
-	case reason == ReasonNetwork, strings.HasPrefix(reason, missingNetwork):
+	case reason == ReasonNetwork, reason == ReasonNetworkFailed, reason == ReasonNoIPv4, strings.HasPrefix(reason, missingNetwork):
 		return LacksNetwork
 	}
 	return Constrained

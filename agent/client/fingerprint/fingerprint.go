@@ -20,6 +20,7 @@ package fingerprint
 import (
 	"errors"
 	"maps"
+	"net/netip"
 	"os"
 	"runtime"
 	"strconv"
@@ -38,9 +39,11 @@ import (
 type Config struct {
 	// AllocDir is on the disk that tasks use.
 	AllocDir string
-	// NetworkInterface is the one whose addresses tasks get. Empty: that of the
-	// default route, or loopback if there is none.
+	// NetworkInterface is the one whose addresses tasks get. Empty: that of ClusterAddr,
+	// else that of the default route, else loopback.
 	NetworkInterface string
+	// ClusterAddr is the address that the agent advertises. It need not be one of the machine.
+	ClusterAddr netip.Addr
 	// Loopback prefers the loopback interface (a dev agent).
 	Loopback bool
 	// HostNetworks are further networks by name.
@@ -61,6 +64,8 @@ type Facts struct {
 	// CgroupParent is the group that tasks' groups are made in.
 	CgroupParent string
 	Topology     *plugins.Topology
+	// Public is the address on the interface of the default route, if tasks get ClusterAddr instead.
+	Public netip.Addr
 }
 
 // part is what one of the collectors found.

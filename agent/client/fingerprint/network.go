@@ -1,7 +1,9 @@
 package fingerprint
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
@@ -22,45 +24,98 @@ const loopbackAlias = "loopback"
 // assumedSpeed is for interfaces that do not tell theirs, in MBit/s.
 const assumedSpeed = 1000
 
+// publicAlias is the host network of Facts.Public.
+const publicAlias = "public"
+
+// link is an interface that is in use.
+type link struct {
+	net.Interface
+	addrs []netip.Prefix
+}
+
 // network finds the machine's addresses.
 func (f *Facts) network(c Config) part {
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return part{err: fmt.Errorf("list network interfaces: %w", err)}
 	}
-	name := c.NetworkInterface
-	if name == "" {
-		name = defaultInterface(c.Loopback)
-	}
-	attrs := map[string]string{}
-	found := false
+	var links []link
 	for _, i := range interfaces {
-		addrs, err := addresses(i)
-		if err != nil || len(addrs) == 0 {
-			continue // it went away, or is not in use
+		if addrs, err := addresses(i); err == nil && len(addrs) > 0 { // else it went away, or is not in use
+			links = append(links, link{i, addrs})
 		}
-		n := &model.NodeNetworkResource{Mode: "host", Device: i.Name, MacAddress: i.HardwareAddr.String(), Speed: linkSpeed(i.Name)}
-		if i.Name == name {
-			found = true
-			attrs["unique.network.ip-address"] = addrs[0].Addr().String()
+	}
+	return f.describeLinks(c, links, cmp.Or(c.NetworkInterface, defaultInterface(c.Loopback)))
+}
+
+// describeLinks sorts the addresses into host networks. name is the interface that was configured,
+// or that of the default route.
+func (f *Facts) describeLinks(c Config, links []link, name string) part {
+	var own []netip.Prefix // of the default host network
+	if i := slices.IndexFunc(links, func(l link) bool { return l.Name == name }); i >= 0 {
+		own = links[i].addrs
+	}
+	if len(own) == 0 {
+		return part{err: fmt.Errorf("network interface %q does not exist or has no address", name)}
+	}
+	networks := c.HostNetworks
+	if at, device := clusterLink(c, links); device != "" && at != own[0] {
+		if first := own[0].Addr(); first.Is4() && !first.IsLoopback() {
+			f.Public = first
+			// Other nodes admit only the addresses that a node lists, and some connections still come from this one.
+			if !slices.ContainsFunc(networks, func(h *model.HostNetworkInfo) bool { return h.Name == publicAlias }) {
+				networks = append(slices.Clone(networks), &model.HostNetworkInfo{Name: publicAlias, CIDR: single(first)})
+			}
+		}
+		own, name = []netip.Prefix{at}, device
+	}
+	for _, l := range links {
+		n := &model.NodeNetworkResource{Mode: "host", Device: l.Name, MacAddress: l.HardwareAddr.String(), Speed: linkSpeed(l.Name)}
+		if l.Name == name {
 			f.Resources.Networks = append(f.Resources.Networks, &model.NetworkResource{
-				Mode: "host", Device: i.Name, IP: addrs[0].Addr().String(), CIDR: single(addrs[0].Addr()), MBits: n.Speed,
+				Mode: "host", Device: l.Name, IP: own[0].Addr().String(), CIDR: single(own[0].Addr()), MBits: n.Speed,
 			})
-			n.Addresses = append(n.Addresses, aliased(defaultAlias, addrs, c.ReservedPorts)...)
+			n.Addresses = aliased(defaultAlias, own, c.ReservedPorts)
 		}
-		for _, h := range c.HostNetworks {
-			matching := matches(h, i.Name, addrs)
-			n.Addresses = append(n.Addresses, aliased(h.Name, matching, joinPorts(h.ReservedPorts, c.ReservedPorts))...)
+		for _, h := range networks {
+			n.Addresses = append(n.Addresses, aliased(h.Name, matches(h, l.Name, l.addrs), joinPorts(h.ReservedPorts, c.ReservedPorts))...)
 		}
 		if len(n.Addresses) > 0 {
 			f.Resources.NodeNetworks = append(f.Resources.NodeNetworks, n)
 		}
 	}
 	f.addLoopback(c)
-	if !found {
-		return part{attrs: attrs, err: fmt.Errorf("network interface %q does not exist or has no address", name)}
+	attrs := map[string]string{"unique.network.ip-address": own[0].Addr().String()}
+	if names := withoutIPv4(f.Resources.NodeNetworks); len(names) > 0 {
+		attrs[model.AttrWithoutIPv4] = strings.Join(names, ",")
 	}
 	return part{attrs: attrs}
+}
+
+// clusterLink finds the advertised address on the machine, unless the operator has chosen an
+// interface. Services need IPv4, so an IPv6 address does not count.
+func clusterLink(c Config, links []link) (at netip.Prefix, device string) {
+	if c.NetworkInterface != "" || c.Loopback || !c.ClusterAddr.Is4() || c.ClusterAddr.IsLoopback() {
+		return at, ""
+	}
+	for _, l := range links {
+		if i := slices.IndexFunc(l.addrs, func(p netip.Prefix) bool { return p.Addr() == c.ClusterAddr }); i >= 0 {
+			return l.addrs[i], l.Name
+		}
+	}
+	return at, ""
+}
+
+// withoutIPv4 lists the host networks that have IPv6 addresses only.
+func withoutIPv4(networks []*model.NodeNetworkResource) []string {
+	hasIPv4 := map[string]bool{}
+	for _, n := range networks {
+		for _, a := range n.Addresses {
+			hasIPv4[a.Alias] = hasIPv4[a.Alias] || a.Family == "ipv4"
+		}
+	}
+	maps.DeleteFunc(hasIPv4, func(_ string, has bool) bool { return has })
+	return slices.Sorted(maps.Keys(hasIPv4))
 }
 
 // addLoopback offers 127.0.0.1 as a host network, unless the operator has one of that name.

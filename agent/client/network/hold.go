@@ -20,8 +20,12 @@ const shortIDLength = 8
 
 // Hold gives allocations their networks.
 type Hold struct {
+	// Exposure must be set before the first use.
+	Exposure Exposure
+
 	plugin func(context.Context) (plugins.Network, error)
 	caps   func(ctx context.Context, driver string) (*plugins.Capabilities, error)
+	spared sync.Map // by id
 }
 
 var _ hold.Hold = (*Hold)(nil)
@@ -75,7 +79,9 @@ func (h *Hold) Take(ctx context.Context, a hold.Alloc) (*hold.Given, error) {
 	errs := make([]error, len(nets))
 	var wg sync.WaitGroup
 	for i, n := range nets {
-		wg.Go(func() { got[i], errs[i] = plugin.Attach(ctx, &n.Request) })
+		request := n.Request
+		request.Ports = h.Exposure.widen(a, request.Ports)
+		wg.Go(func() { got[i], errs[i] = plugin.Attach(ctx, &request) })
 	}
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
@@ -215,8 +221,19 @@ func (h *Hold) Held(ctx context.Context) ([]string, error) {
 	for i, id := range ids {
 		ids[i] = allocOf(id)
 	}
+	ids = slices.DeleteFunc(ids, func(id string) bool {
+		_, spared := h.spared.Load(id)
+		return spared
+	})
 	slices.Sort(ids)
 	return slices.Compact(ids), err
+}
+
+// Spare hides a network that is no allocation's from Held until done is called, so that it is not
+// removed as a leftover.
+func (h *Hold) Spare(id string) (done func()) {
+	h.spared.Store(id, true)
+	return func() { h.spared.Delete(id) }
 }
 
 // idleTimeout bounds the question whether there are networks.

@@ -2,11 +2,14 @@ package network
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -69,15 +72,48 @@ func (p *Provider) Running(ctx context.Context) (n plugins.Network, done <-chan 
 	return n, done, nil
 }
 
-// State is what the plugin last said of itself.
-func (p *Provider) State() (healthy bool, description string, attributes map[string]string) {
+// Attributes are those of the node that describe its networks.
+func (p *Provider) Attributes() map[string]string {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	attributes = make(map[string]string, len(p.state.Attributes))
-	for k, a := range p.state.Attributes {
-		attributes[k] = a.Text()
+	state := p.state
+	p.mu.Unlock()
+	switch state.Health {
+	case plugins.Healthy:
+	case plugins.Unhealthy:
+		return map[string]string{model.AttrNetworkFailed: "1", model.AttrNetworkProblem: state.Description}
+	default:
+		return nil
 	}
-	return p.state.Health == plugins.Healthy, p.state.Description, attributes
+	attrs := map[string]string{model.AttrNetwork: "1"}
+	for name, a := range state.Attributes {
+		attrs[name] = a.Text()
+	}
+	_, note, _ := strings.Cut(state.Description, "; ") // after "Healthy"
+	if note = strings.Trim(note+"; "+attrs[plugins.AttrFirewall], "; "); note != "" {
+		attrs[model.AttrNetworkNote] = note
+	}
+	delete(attrs, plugins.AttrFirewall)
+	return attrs
+}
+
+// Try has the plugin try its networks now, and returns what it finds.
+func (p *Provider) Try(ctx context.Context) (*plugins.Fingerprint, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	n, err := p.Get(ctx)
+	if err != nil {
+		return nil, err
+	}
+	reports, err := n.Fingerprint(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f := <-reports
+	if f == nil {
+		return nil, errors.New("the network plugin has ended during its trial")
+	}
+	p.take(f)
+	return f, nil
 }
 
 // Run keeps the plugin running until ctx ends. The process is left alone then.

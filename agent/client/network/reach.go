@@ -232,3 +232,12 @@ func enter(path string) error {
 	}
 	return nil
 }
+
+// Listen listens at a TCP port in the network namespace at path.
+func Listen(path string, port int) (l net.Listener, err error) {
+	err = within(path, func() error {
+		l, err = net.Listen("tcp4", ":"+strconv.Itoa(port))
+		return err
+	})
+	return l, err
+}

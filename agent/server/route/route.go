@@ -74,6 +74,8 @@ func (t *Routes) Register(srv *rpc.Server) {
 		}
 		return r.Start.AllocID, ""
 	}))
+	rpc.HandleStream(srv, msg.ClientProbe, relay(t, msg.ClientProbe,
+		func(r *msg.ProbeRequest) (string, string) { return "", r.NodeID }))
 	t.registerImages(srv)
 	t.registerVolumes(srv)
 	rpc.Handle(srv, msg.HasNode, func(_ context.Context, r *msg.HasNodeRequest) (*msg.BoolResponse, error) {

@@ -165,6 +165,7 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 	}
 	err := d.choosePorts(n, next)
 	if err == nil {
+		n.letGo(next.Ports) // a port may move between one address and all
 		next.Ports, err = d.holdAll(n, next.Ports)
 	}
 	if err != nil {

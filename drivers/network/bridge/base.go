@@ -157,6 +157,9 @@ func (d *Driver) chooseBridge() error {
 		return nil
 	}
 	c := d.settings()
+	if !d.alone {
+		awaitDoctor(c.bridge)
+	}
 	if link, err := netlink.LinkByName(c.bridge); err == nil {
 		if err := mayUse(link, d.files.dir); err != nil {
 			return err

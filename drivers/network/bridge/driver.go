@@ -63,6 +63,7 @@ type Driver struct {
 	turn      *os.File // locked while this process keeps the networks; mu guards it
 
 	trials trials
+	alone  bool // there is no agent: see Trial
 }
 
 var _ plugins.Network = (*Driver)(nil)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
 	"os"
 	"strings"
@@ -190,7 +191,11 @@ func Trial(ctx context.Context, name, subnet string, forwarders []netip.AddrPort
 	defer os.RemoveAll(dir)
 	d := New(dir)
 	defer d.Close()
-	d.config, d.log = c, slog.New(slog.DiscardHandler)
+	d.config, d.log, d.alone = c, slog.New(slog.DiscardHandler), true
+	awaitDoctor(c.bridge)
+	if sign, err := net.ListenPacket("unixgram", doctorSign+c.bridge); err == nil { // it only spares others a failure
+		defer sign.Close()
+	}
 	link, err := netlink.LinkByName(c.bridge)
 	if err != nil || !isRoot() || !strings.HasPrefix(link.Attrs().Alias, ownerPrefix) && !hasNetworks(link) {
 		d.wantTrial()
@@ -201,6 +206,20 @@ func Trial(ctx context.Context, name, subnet string, forwarders []netip.AddrPort
 		return found.failure(), nil
 	}
 	return d.healthy(found), nil
+}
+
+// doctorSign and a bridge's name are an abstract socket that exists during Trial.
+const doctorSign = "@steppe-trial-"
+
+// awaitDoctor waits while Trial, in another process, borrows the name of a bridge.
+func awaitDoctor(bridge string) {
+	for end := time.Now().Add(2 * probeTime); time.Now().Before(end); time.Sleep(probeAgain) {
+		sign, err := net.Dial("unixgram", doctorSign+bridge)
+		if err != nil {
+			return
+		}
+		sign.Close()
+	}
 }
 
 // hasNetworks tells whether some agent's networks are on a bridge.

@@ -1,0 +1,109 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	mathrand "math/rand/v2"
+	"net"
+	"net/netip"
+
+	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// servicePorts is the number of ports above the dynamic ones that lead to the services of containers.
+	servicePorts = 767
+	// portTries bounds the search for a free port.
+	portTries = 5
+)
+
+// TryNetwork has the network plugin repeat its trial.
+func (c *Client) TryNetwork(ctx context.Context) (*plugins.Fingerprint, error) {
+	return c.networks.Try(ctx)
+}
+
+// OpenPorts listens at one port of each kind that carries the traffic of services, until done is called.
+// A node without working networks has only the one of the machine.
+func (c *Client) OpenPorts(ctx context.Context) (ports []msg.ProbePort, done func(), err error) {
+	attrs := c.Node().Attributes
+	ip, err := netip.ParseAddr(attrs["unique.network.ip-address"])
+	if err != nil {
+		return nil, nil, fmt.Errorf("the node's address: %w", err)
+	}
+	dynamic := portRange{ip, c.cfg.MinDynamicPort, c.cfg.MaxDynamicPort}
+	var own net.Listener
+	for try := 0; own == nil; try++ {
+		if own, err = net.Listen("tcp", dynamic.pick().String()); err != nil && try == portTries {
+			return nil, nil, err
+		}
+	}
+	ports = []msg.ProbePort{{Addr: own.Addr().String(), Range: dynamic.String()}}
+	if attrs[model.AttrNetwork] == "" || !ip.Is4() {
+		return ports, func() { own.Close() }, nil
+	}
+	ranges := []portRange{dynamic}
+	if dynamic.last < model.MaxPort {
+		ranges = append(ranges, portRange{ip, dynamic.last + 1, min(dynamic.last+servicePorts, model.MaxPort)})
+	}
+	published, detach, err := c.publishPorts(ctx, ranges)
+	if err != nil {
+		return nil, nil, errors.Join(err, own.Close())
+	}
+	return append(ports, published...), func() { own.Close(); detach() }, nil
+}
+
+// portRange is a range of ports at an address.
+type portRange struct {
+	ip          netip.Addr
+	first, last int
+}
+
+func (r portRange) String() string { return fmt.Sprintf("%d-%d", r.first, r.last) }
+
+func (r portRange) pick() netip.AddrPort {
+	return netip.AddrPortFrom(r.ip, uint16(r.first+mathrand.IntN(r.last-r.first+1)))
+}
+
+// publishPorts makes a network with a listener, and publishes one port of each range.
+func (c *Client) publishPorts(ctx context.Context, ranges []portRange) (ports []msg.ProbePort, done func(), err error) {
+	const inside = 80
+	plugin, err := c.networks.Get(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	id := "doctor-" + rand.Text()
+	unspare := c.nets.Spare(id)
+	detach := func() {
+		defer unspare()
+		if err := plugin.Detach(context.WithoutCancel(ctx), id); err != nil {
+			c.log.Warn("cannot remove the network of steppe doctor", "error", err)
+		}
+	}
+	var status *plugins.NetworkStatus
+	for range portTries {
+		request := &plugins.NetworkRequest{ID: id}
+		ports = nil
+		for _, r := range ranges {
+			at := r.pick()
+			request.Ports = append(request.Ports, plugins.PublishedPort{Label: r.String(), HostIP: at.Addr().String(), HostPort: int(at.Port()), To: inside})
+			ports = append(ports, msg.ProbePort{Addr: at.String(), Range: r.String(), Published: true})
+		}
+		if status, err = plugin.Attach(ctx, request); !plugins.IsRecoverable(err) {
+			break
+		}
+	}
+	var listener net.Listener
+	if err == nil {
+		listener, err = network.Listen(status.Path, inside)
+	}
+	if err != nil {
+		detach()
+		return nil, nil, err
+	}
+	return ports, func() { listener.Close(); detach() }, nil
+}

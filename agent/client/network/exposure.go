@@ -1,0 +1,47 @@
+package network
+
+import (
+	"net/netip"
+
+	"github.com/steppe-project/steppe/agent/client/hold"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// Exposure says where the ports that name no host network are published, besides the address
+// that they were granted at.
+type Exposure struct {
+	// Wildcard publishes them at all addresses.
+	Wildcard bool
+	// Public, if valid, is a second address for those that were granted at Cluster. Nodes talk
+	// over the cluster's network, while visitors come from the other one.
+	Cluster, Public netip.Addr
+}
+
+// widen returns the ports to ask the plugin for.
+func (e Exposure) widen(a hold.Alloc, ports []plugins.PublishedPort) []plugins.PublishedPort {
+	if !e.Wildcard && !e.Public.IsValid() {
+		return ports
+	}
+	named := map[string]bool{}
+	for _, p := range a.Group.Ports() {
+		named[p.Label] = named[p.Label] || namesNetwork(p)
+	}
+	var out []plugins.PublishedPort
+	for _, p := range ports {
+		switch {
+		case p.MembersOnly || named[p.Label]:
+		case e.Wildcard && p.Soft:
+			continue // localhost is among all addresses
+		case e.Wildcard:
+			p.HostIP = ""
+		case p.HostIP == e.Cluster.String():
+			out = append(out, p)
+			p.HostIP = e.Public.String()
+		}
+		out = append(out, p)
+	}
+	return out
+}
+
+func namesNetwork(p model.GroupPort) bool { return p.HostNetwork != "" && p.HostNetwork != "default" }

@@ -1,0 +1,310 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/doctor"
+)
+
+const (
+	// dialPatience bounds one connection to another agent, and peerPatience all checks of it.
+	dialPatience = 2500 * time.Millisecond
+	peerPatience = 12 * time.Second
+	pingTries    = 3
+	// maxChecked bounds the agents that one run checks, and peersAtOnce those at a time.
+	maxChecked  = 128
+	peersAtOnce = 32
+	// A clock that is further off than these gives a warning, and fails.
+	clockWarning = time.Second
+	clockFailure = 10 * time.Second
+)
+
+// The checks between agents.
+const (
+	checkRPC      = "rpc"
+	checkGossip   = "gossip"
+	checkServices = "services"
+	checkClocks   = "clocks"
+)
+
+// doctor runs the checks of steppe doctor. options carry the caller's token to other nodes.
+func (a *Agent) doctor(ctx context.Context, options msg.WriteOptions) []api.Finding {
+	var findings []api.Finding
+	if a.cl != nil {
+		findings = doctor.Machine{AllocDir: a.cl.allocDir, Network: a.cl.client.TryNetwork}.Check(ctx)
+	}
+	peers := slices.DeleteFunc(a.members(), func(m gossip.Member) bool { return m.ID == a.id || m.Status == gossip.StatusLeft })
+	what := "is the only agent of its region"
+	if len(peers) > 0 {
+		what = fmt.Sprintf("is one of %d agents", len(peers)+1)
+	}
+	if len(peers) > maxChecked {
+		isClient := func(m gossip.Member) int { return map[bool]int{false: 1}[m.Meta.Server] }
+		slices.SortStableFunc(peers, func(x, y gossip.Member) int { return cmp.Compare(isClient(x), isClient(y)) })
+		peers, what = peers[:maxChecked], fmt.Sprintf("%s, of which %d are checked", what, maxChecked)
+	}
+	if a.cl == nil {
+		what += "; it runs no tasks, so its machine was not checked"
+	}
+	findings = append(findings, a.ownHealth(what))
+	if len(peers) == 0 {
+		return findings
+	}
+	return append(findings, a.checkPeers(ctx, options, peers)...)
+}
+
+func (a *Agent) ownHealth(otherwise string) api.Finding {
+	health := (*face)(a).Health()
+	for _, role := range []string{"server", "client"} {
+		if h, has := health[role]; has && !h.OK {
+			return doctor.Found("agent", api.FindingFailed, "%s does not work as a %s: %s; agents need each other's gossip port and the servers' rpc port", a.name, role, h.Message)
+		}
+	}
+	return doctor.Found("agent", api.FindingOK, "%s %s", a.name, otherwise)
+}
+
+// checkPeers returns the faults of each check, or one line that there are none.
+func (a *Agent) checkPeers(ctx context.Context, options msg.WriteOptions, peers []gossip.Member) []api.Finding {
+	request := msg.ProbeRequest{WriteOptions: options, From: a.id}
+	faults := make([][]msg.ProbeFault, len(peers)+1)
+	if a.cl != nil {
+		ports, done, err := a.cl.client.OpenPorts(ctx)
+		if err == nil {
+			defer done()
+		}
+		request.Ports, faults[len(peers)] = ports, untried(a.name, err)
+	}
+	var all errgroup.Group
+	all.SetLimit(peersAtOnce)
+	for i, m := range peers {
+		all.Go(func() error {
+			faults[i] = a.checkPeer(ctx, m, request)
+			return nil
+		})
+	}
+	_ = all.Wait() // faults are no errors
+	var findings []api.Finding
+	for _, check := range [][2]string{
+		{checkRPC, "the servers' rpc ports answer"}, {checkGossip, "the gossip ports answer over TCP and UDP"},
+		{checkServices, "the ports that carry the traffic of services answer"}, {checkClocks, "the clocks agree within " + clockWarning.String()},
+	} {
+		before := len(findings)
+		for _, f := range slices.Concat(faults...) {
+			if f.Check == check[0] {
+				findings = append(findings, doctor.Found(f.Check, map[bool]string{false: api.FindingFailed, true: api.FindingWarning}[f.Minor], "%s", f.Message))
+			}
+		}
+		if len(findings) == before {
+			findings = append(findings, doctor.Found(check[0], api.FindingOK, "%s", check[1]))
+		}
+	}
+	return findings
+}
+
+func untried(name string, err error) []msg.ProbeFault {
+	if err == nil {
+		return nil
+	}
+	return []msg.ProbeFault{{Check: checkServices, Minor: true, Message: fmt.Sprintf("not tried with %s: %v", name, err)}}
+}
+
+// checkPeer checks the way to another agent and, if that is a node, the way back.
+func (a *Agent) checkPeer(ctx context.Context, m gossip.Member, request msg.ProbeRequest) []msg.ProbeFault {
+	ctx, cancel := context.WithTimeout(ctx, peerPatience)
+	defer cancel()
+	var there []msg.ProbeFault
+	var wg sync.WaitGroup
+	wg.Go(func() { there = a.tryPorts(ctx, m, agentPorts(m)) })
+	var faults []msg.ProbeFault
+	var clock clockReading
+	var err error
+	if m.Meta.Client {
+		request.NodeID = m.ID
+		faults, err = a.exchangeProbes(ctx, m, &request, &clock)
+		faults = append(faults, untried(m.Meta.Name, err)...)
+	}
+	if m.Meta.Server && clock.sent.IsZero() {
+		err = clock.read(func() (*msg.ProbeReport, error) {
+			return msg.AgentClock.Call(ctx, a.pool.At(m.Meta.RPCAddr), &msg.ProbeRequest{})
+		})
+	}
+	wg.Wait()
+	return slices.Concat(there, faults, clock.faults(m.Meta.Name, a.name, err))
+}
+
+// exchangeProbes has a node try this agent's ports, and tries those that the node opens.
+func (a *Agent) exchangeProbes(ctx context.Context, m gossip.Member, request *msg.ProbeRequest, clock *clockReading) ([]msg.ProbeFault, error) {
+	st, err := msg.ClientProbe.Open(ctx, a.servers())
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	err = clock.read(func() (*msg.ProbeReport, error) {
+		_ = st.Send(request) // Recv tells why
+		return st.Recv()
+	})
+	if err != nil {
+		return nil, err
+	}
+	report, err := st.Recv()
+	if err != nil {
+		return nil, err
+	}
+	return append(report.Faults, a.tryPorts(ctx, m, taskPorts(report.Ports))...), nil
+}
+
+// probe answers msg.ClientProbe.
+func (a *Agent) probe(ctx context.Context, st *rpc.Stream[msg.ProbeReport, msg.ProbeRequest]) error {
+	ctx, cancel := context.WithTimeout(ctx, peerPatience)
+	defer cancel()
+	request, err := st.Recv()
+	if err != nil {
+		return err
+	}
+	if err := st.Send(&msg.ProbeReport{Time: time.Now().UnixNano()}); err != nil {
+		return err
+	}
+	ports, done, err := a.cl.client.OpenPorts(ctx)
+	if err == nil {
+		defer done()
+	}
+	report := &msg.ProbeReport{Ports: ports, Faults: untried(a.name, err)}
+	const mostPorts = 3
+	if from, known := a.gossip.Member(request.From); known && len(request.Ports) <= mostPorts {
+		report.Faults = append(report.Faults, a.tryPorts(ctx, from, append(agentPorts(from), taskPorts(request.Ports)...))...)
+	}
+	if err := st.Send(report); err != nil {
+		return err
+	}
+	<-ctx.Done() // the caller tries the ports, and hangs up
+	return nil
+}
+
+// tellTime answers msg.AgentClock.
+func tellTime(context.Context, *msg.ProbeRequest) (*msg.ProbeReport, error) {
+	return &msg.ProbeReport{Time: time.Now().UnixNano()}, nil
+}
+
+// peerPort is a port of another agent.
+type peerPort struct {
+	check, protocol, addr string
+	// open are the ports that a firewall has to let through; effect is what fails otherwise.
+	open, effect string
+	minor        bool
+}
+
+func agentPorts(m gossip.Member) []peerPort {
+	at := func(check, protocol, addr string) peerPort {
+		return peerPort{check: check, protocol: protocol, addr: addr, open: addr[strings.LastIndex(addr, ":")+1:]}
+	}
+	ports := []peerPort{at(checkGossip, "tcp", m.Addr), at(checkGossip, "udp", m.Addr)}
+	if m.Meta.Server {
+		ports = append(ports, at(checkRPC, "tcp", m.Meta.RPCAddr))
+	}
+	return ports
+}
+
+func taskPorts(opened []msg.ProbePort) []peerPort {
+	var ports []peerPort
+	for _, p := range opened {
+		port := peerPort{check: checkServices, protocol: "tcp", addr: p.Addr, open: p.Range, effect: ", so services in containers fail"}
+		if !p.Published {
+			port.effect, port.minor = ", so services on the machine's own network fail", true
+		}
+		ports = append(ports, port)
+	}
+	return ports
+}
+
+// tryPorts tries ports of another agent, all at once.
+func (a *Agent) tryPorts(ctx context.Context, m gossip.Member, ports []peerPort) []msg.ProbeFault {
+	errs := make([]error, len(ports))
+	var wg sync.WaitGroup
+	for i, p := range ports {
+		wg.Go(func() { errs[i] = a.tryPort(ctx, m, p) })
+	}
+	wg.Wait()
+	var faults []msg.ProbeFault
+	for i, p := range ports {
+		if errs[i] == nil {
+			continue
+		}
+		remedy := fmt.Sprintf("open %s/%s to the other nodes, in the firewall of %s and in the provider's", p.open, p.protocol, m.Meta.Name)
+		if m.Status == gossip.StatusFailed {
+			remedy = "start its agent, or " + remedy
+		}
+		faults = append(faults, msg.ProbeFault{
+			Check: p.check, Minor: p.minor,
+			Message: fmt.Sprintf("%s does not reach %s at %s/%s (%v)%s: %s", a.name, m.Meta.Name, p.addr, p.protocol, errs[i], p.effect, remedy),
+		})
+	}
+	return faults
+}
+
+var errSilent = errors.New("no answer")
+
+func (a *Agent) tryPort(ctx context.Context, m gossip.Member, p peerPort) error {
+	if p.protocol == "udp" {
+		for range pingTries {
+			if a.gossip.Ping(m) == nil {
+				return nil
+			}
+		}
+		return errSilent
+	}
+	conn, err := (&net.Dialer{Timeout: dialPatience}).DialContext(ctx, "tcp", p.addr)
+	if err == nil && p.check == checkGossip {
+		return errors.Join(a.gossip.Greet(conn), conn.Close())
+	}
+	if err == nil {
+		return conn.Close()
+	}
+	if failure := new(net.OpError); errors.As(err, &failure) && !failure.Timeout() {
+		return failure.Err
+	}
+	return errSilent
+}
+
+// clockReading is another agent's time, which it has read between sent and received.
+type clockReading struct{ sent, theirs, received time.Time }
+
+func (c *clockReading) read(ask func() (*msg.ProbeReport, error)) error {
+	sent := time.Now()
+	report, err := ask()
+	if err == nil {
+		*c = clockReading{sent, time.Unix(0, report.Time), time.Now()}
+	}
+	return err
+}
+
+// faults counts only the difference that the time on the way cannot explain. err is why there is no reading.
+func (c clockReading) faults(name, self string, err error) []msg.ProbeFault {
+	if c.sent.IsZero() {
+		return []msg.ProbeFault{{Check: checkClocks, Minor: true, Message: fmt.Sprintf("not compared with %s: %v", name, err)}}
+	}
+	off, side := c.theirs.Sub(c.received), "ahead of"
+	if c.theirs.Before(c.sent) {
+		off, side = c.sent.Sub(c.theirs), "behind"
+	}
+	if off <= clockWarning {
+		return nil
+	}
+	return []msg.ProbeFault{{
+		Check: checkClocks, Minor: off <= clockFailure,
+		Message: fmt.Sprintf("the clock of %s is %s %s that of %s: run timedatectl set-ntp true on both, or install chrony", name, off.Round(100*time.Millisecond), side, self),
+	}}
+}

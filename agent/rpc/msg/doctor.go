@@ -1,0 +1,43 @@
+package msg
+
+import "github.com/steppe-project/steppe/agent/rpc"
+
+//go:generate go tool msgp -file doctor.go -tests=false -io=false
+
+// ProbePort is a port that a node keeps open while another one tries it.
+type ProbePort struct {
+	Addr string // host:port
+	// Range is the range of ports that it stands for, such as "20000-32000".
+	Range string
+	// Published ports lead to a container's network, the others to the machine's.
+	Published bool
+}
+
+// ProbeRequest has a node try the ports of the agent From, and open its own.
+type ProbeRequest struct {
+	WriteOptions
+	NodeID string
+	From   string
+	Ports  []ProbePort
+}
+
+// ProbeFault is a port that did not answer.
+type ProbeFault struct {
+	Check, Message string
+	// Minor is set if only some kinds of task need the port.
+	Minor bool
+}
+
+// ProbeReport is a node's answer. The first has only Time, so that it comes at once. The
+// second has the rest, and its ports stay open until the stream ends.
+type ProbeReport struct {
+	Time   int64 // Unix nanoseconds
+	Ports  []ProbePort
+	Faults []ProbeFault
+}
+
+// The calls of steppe doctor. AgentClock is answered by servers, and tells no more than an HTTP Date header.
+var (
+	ClientProbe = rpc.StreamMethod[ProbeRequest, ProbeReport]{Name: "Client.Probe", Needs: nodeWrite.Audited()}
+	AgentClock  = rpc.Method[ProbeRequest, ProbeReport]{Name: "Agent.Clock", Idempotent: true, Inside: true, Needs: rpc.Public}
+)

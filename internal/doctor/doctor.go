@@ -1,0 +1,161 @@
+//go:build linux
+
+// Package doctor checks whether this machine can run containers. The agent and the command
+// line share it, so that steppe doctor finds the same with and without an agent.
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/drivers/container"
+	"github.com/steppe-project/steppe/drivers/network/bridge"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// The oldest kernel that containers work on.
+const lowestMajor, lowestMinor = 5, 15
+
+// Machine is what the checks depend on.
+type Machine struct {
+	// AllocDir is where containers change their files.
+	AllocDir string
+	// Network tries a network, and returns the network plugin's fingerprint.
+	Network func(context.Context) (*plugins.Fingerprint, error)
+}
+
+// WithoutAgent is Machine.Network for a process that has no network plugin. The arguments are the agent's settings.
+func WithoutAgent(name, subnet string, forwarders []string) func(context.Context) (*plugins.Fingerprint, error) {
+	return func(ctx context.Context) (*plugins.Fingerprint, error) {
+		var servers []netip.AddrPort
+		for _, text := range forwarders {
+			server, err := plugins.ParseForwarder(text)
+			if err != nil {
+				return nil, fmt.Errorf("dns_forwarders: %w", err)
+			}
+			servers = append(servers, server)
+		}
+		return bridge.Trial(ctx, name, subnet, servers)
+	}
+}
+
+// Check runs all checks of the machine.
+func (m Machine) Check(ctx context.Context) []api.Finding {
+	var name unix.Utsname
+	_ = unix.Uname(&name) // it fails only for a bad pointer
+	var mount api.Finding
+	var wg sync.WaitGroup
+	wg.Go(func() { mount = images(ctx, m.AllocDir) })
+	network, firewall := networks(m.Network(ctx))
+	wg.Wait()
+	return []api.Finding{kernel(unix.ByteSliceToString(name.Release[:])), cgroups("/sys/fs/cgroup"), mount, network, firewall, appArmor(), seLinux()}
+}
+
+// Found makes a finding.
+func Found(check, result, format string, args ...any) api.Finding {
+	return api.Finding{Check: check, Result: result, Message: fmt.Sprintf(format, args...)}
+}
+
+func kernel(release string) api.Finding {
+	var major, minor int
+	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err != nil {
+		return Found("kernel", api.FindingWarning, "the version of Linux %q is not understood; %d.%d or later is needed", release, lowestMajor, lowestMinor)
+	}
+	if major > lowestMajor || major == lowestMajor && minor >= lowestMinor {
+		return Found("kernel", api.FindingOK, "Linux %s", release)
+	}
+	if strings.Contains(release, ".el") {
+		return Found("kernel", api.FindingWarning, "Linux %s is older than %d.%d, but may have what is needed from later versions; see the other checks", release, lowestMajor, lowestMinor)
+	}
+	return Found("kernel", api.FindingFailed, "Linux %s is too old: install %d.%d or later", release, lowestMajor, lowestMinor)
+}
+
+// cgroups only reads, because the drivers' own detection enables controllers.
+func cgroups(root string) api.Finding {
+	const check = "cgroups"
+	text, err := os.ReadFile(root + "/cgroup.controllers")
+	version, has := "v2", func(name string) bool { return strings.Contains(" "+strings.TrimSpace(string(text))+" ", " "+name+" ") }
+	written := root
+	if err != nil {
+		version, written, has = "v1", root+"/memory", func(name string) bool { return unix.Access(root+"/"+name+"/cgroup.procs", unix.F_OK) == nil }
+	}
+	var missing []string
+	for _, name := range []string{"cpu", "memory", "pids"} {
+		if !has(name) {
+			missing = append(missing, name)
+		}
+	}
+	switch {
+	case len(missing) == 3:
+		return Found(check, api.FindingFailed, "%s has no control groups: run mount -t cgroup2 none %[1]s, or delegate them to the container that the agent runs in", root)
+	case len(missing) > 0:
+		return Found(check, api.FindingFailed, "cgroup %s lacks %s, so limits do not hold: boot with cgroup_enable=%s, or delegate it to the container that the agent runs in",
+			version, strings.Join(missing, " and "), missing[0])
+	case os.Geteuid() == 0 && unix.Access(written, unix.W_OK) != nil:
+		return Found(check, api.FindingFailed, "%s is read-only: run mount -o remount,rw %[1]s, or make the container that the agent runs in privileged", written)
+	}
+	return Found(check, api.FindingOK, "cgroup %s with cpu, memory and pids", version)
+}
+
+func images(ctx context.Context, dir string) api.Finding {
+	if err := container.Trial(ctx, dir); err != nil {
+		return Found("images", api.FindingFailed, "%v", err)
+	}
+	return Found("images", api.FindingOK, "an image can be mounted in %s", dir)
+}
+
+// networks splits the network plugin's fingerprint into two findings.
+func networks(f *plugins.Fingerprint, err error) (network, firewall api.Finding) {
+	untried := Found("firewall", api.FindingWarning, "not tried, because no network could be made")
+	if err != nil {
+		return Found("network", api.FindingFailed, "%v", err), untried
+	}
+	remarks := f.Attributes[plugins.AttrFirewall].Text()
+	if f.Health != plugins.Healthy && remarks == "" {
+		return Found("network", api.FindingFailed, "%s", f.Description), untried
+	}
+	if f.Health != plugins.Healthy {
+		return Found("network", api.FindingFailed, "%s; see firewall", strings.TrimSuffix(f.Description, "; "+remarks)), Found("firewall", api.FindingFailed, "%s", remarks)
+	}
+	network = Found("network", api.FindingOK, "a container on %s reaches the name server and the node", f.Attributes["network.bridge.name"].Text())
+	if _, note, noted := strings.Cut(f.Description, "; "); noted {
+		network = Found("network", api.FindingWarning, "%s", note)
+	}
+	if remarks != "" {
+		return network, Found("firewall", api.FindingWarning, "%s", remarks)
+	}
+	return network, Found("firewall", api.FindingOK, "the packets of containers pass")
+}
+
+func setting(path string) string {
+	text, _ := os.ReadFile(path) // absent without the security module
+	return strings.TrimSpace(string(text))
+}
+
+func appArmor() api.Finding {
+	if setting("/sys/module/apparmor/parameters/enabled") != "Y" {
+		return Found("apparmor", api.FindingOK, "not enabled")
+	}
+	if _, err := exec.LookPath("apparmor_parser"); err != nil {
+		return Found("apparmor", api.FindingWarning, "enabled, but without apparmor_parser containers run unconfined: install the package apparmor")
+	}
+	return Found("apparmor", api.FindingOK, "enabled; containers get the profile steppe-default")
+}
+
+func seLinux() api.Finding {
+	switch setting("/sys/fs/selinux/enforce") {
+	case "":
+		return Found("selinux", api.FindingOK, "not enabled")
+	case "0":
+		return Found("selinux", api.FindingOK, "permissive")
+	}
+	return Found("selinux", api.FindingWarning, "enforcing; containers run in the agent's domain without a label of their own. If one is denied something, see ausearch -m avc")
+}

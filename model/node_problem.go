@@ -1,0 +1,50 @@
+package model
+
+import (
+	"maps"
+	"slices"
+)
+
+// Attributes that say how a node's trial of its network went.
+const (
+	// AttrNetworkFailed is set while containers would get no working network.
+	AttrNetworkFailed = "steppe.network.failed"
+	// AttrNetworkProblem is the cause of that, with its remedy.
+	AttrNetworkProblem = "unique.steppe.network.problem"
+	// AttrNetworkNote is what limits a network that works, such as another firewall.
+	AttrNetworkNote = "unique.steppe.network.note"
+	// AttrWithoutIPv4 lists the host networks on which no port can be published, separated by commas.
+	AttrWithoutIPv4 = "steppe.network.without_ipv4"
+)
+
+// DriverProblem says why one of the drivers, which the node has, does not work; "" if all do.
+func (n *Node) DriverProblem(drivers []string) string {
+	for _, name := range drivers {
+		if d := n.Drivers[name]; d != nil && d.Detected && !d.Healthy {
+			return d.HealthDescription
+		}
+	}
+	return ""
+}
+
+// WithWorkingNetwork returns the node's attributes as they will be once its network is repaired.
+func (n *Node) WithWorkingNetwork() map[string]string {
+	if n.Attributes[AttrNetworkFailed] == "" {
+		return n.Attributes
+	}
+	attrs := maps.Clone(n.Attributes)
+	delete(attrs, AttrNetworkFailed)
+	attrs[AttrNetwork] = "1"
+	return attrs
+}
+
+// UsesBridge tells whether the group, or one of its containers, is put on its node's bridge.
+func (g *TaskGroup) UsesBridge() bool {
+	if len(g.Networks) > 0 && g.Networks[0].Isolated() {
+		return g.Networks[0].Mode == NetworkBridge
+	}
+	return slices.ContainsFunc(g.Tasks, func(t *Task) bool {
+		mode, _ := t.Config["network_mode"].(string)
+		return (t.Driver == "docker" || t.Driver == "podman" || t.Driver == "container") && mode != NetworkHost && mode != NetworkNone
+	})
+}
