@@ -3,7 +3,7 @@
 export PATH=/bin:/sbin HOME=/root
 if [ "${1:-}" != moved ]; then
   # A container cannot pivot_root away from the initial RAM disk.
-  busybox --install -s /bin
+  /bin/busybox --install -s /bin
   ln -s /bin/busybox /sbin/modprobe
   mkdir /new
   mount -t tmpfs -o mode=755,size=90% tmpfs /new
@@ -26,10 +26,11 @@ for _ in $(seq 120); do
   steppe node status 2>/dev/null | grep -q ready && break
   sleep 1
 done
-if steppe image load /welcome.tar && steppe run -name welcome -p 8080:80 steppe/welcome:demo &&
+if { steppe image load /welcome.tar && steppe run -name welcome -p 8080:80 steppe/welcome:demo; } >/run/out 2>&1 &&
   wget -qO- http://127.0.0.1:8080/ | grep -q 'It runs'; then
   echo "vm: all passed"
 else
+  cat /run/out
   steppe node status -self
   tail -n 40 /run/agent.log
 fi

@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
 # Runs on the server of server.sh: what a new user does, and what must hold afterwards.
 set -Eeuo pipefail
-trap 'echo "vm: failed at line $LINENO: $BASH_COMMAND"; steppe node status -self; steppe ps; journalctl -u steppe -n 40 --no-pager' ERR
-exec </dev/null 2>&1
-export NO_COLOR=1
+trap 'echo "vm: failed at line $LINENO: $BASH_COMMAND"; steppe node status -self; steppe ps; journalctl -u steppe -n 40 --no-pager; sleep 1' ERR
+exec </dev/null > >(cat) 2>&1 # on a terminal the commands would draw their progress
 step() { echo "vm: ${SECONDS}s: $*"; }
 
 # eventually COMMAND...: the emulated machine is slow, so the command has three minutes to succeed.
@@ -49,4 +48,4 @@ eventually data_is_there
 [ "$(started)" != "$before" ]
 eventually page_answers
 
-echo "vm: all passed"
+echo "vm: all passed" >/dev/ttyS0
