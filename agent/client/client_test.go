@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins/suite"
 )
 
 func TestMain(m *testing.M) {
@@ -27,7 +28,7 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(childEnv); dir != "" {
 		childAgent(dir)
 	}
-	os.Exit(m.Run())
+	suite.NetworkMain(m, nil) // a client tries a real network when it starts
 }
 
 const patience = 30 * time.Second

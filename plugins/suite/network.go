@@ -61,6 +61,10 @@ func NetworkMain(m *testing.M, newNetwork NewNetwork) {
 			fmt.Fprintln(os.Stderr, "keeping mounts to this process:", err)
 			os.Exit(1)
 		}
+		if err := raiseLoopback(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
 		os.Exit(m.Run())
 	}
 	cmd := exec.Command(host.Self, os.Args[1:]...)
@@ -73,15 +77,11 @@ func NetworkMain(m *testing.M, newNetwork NewNetwork) {
 	}
 }
 
-// OwnNetwork skips a test that does not run in a network of its own, with the reason,
-// and raises the loopback of one that does.
+// OwnNetwork skips a test that does not run in a network of its own, with the reason.
 func OwnNetwork(t testing.TB) {
 	t.Helper()
 	if os.Getenv(ownNetworkEnv) == "" {
 		t.Skip("it needs root, for a network namespace of its own")
-	}
-	if err := raiseLoopback(); err != nil {
-		t.Fatal(err)
 	}
 }
 

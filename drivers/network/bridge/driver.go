@@ -90,6 +90,7 @@ func New(dir string) *Driver {
 	return &Driver{
 		files: files{dir}, log: log, firewall: rules, sweeper: sweeper{firewall: rules, log: log},
 		networks: map[string]*network{}, byAddress: map[netip.Addr]*record{}, changed: make(chan struct{}),
+		trials: trials{probeTime: probeTime},
 		services: services{
 			balancer: vip.New(dir, log), names: dns.NewNames(), unsaved: make(chan struct{}, 1), all: map[plugins.ServiceName]*plugins.Service{},
 			nodePorts: map[int]*nodePort{},

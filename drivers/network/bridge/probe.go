@@ -18,17 +18,31 @@ import (
 )
 
 const (
-	// probeTime is how long a packet may take within the machine. It allows for one
+	// probeTime is how long a packet may take within a quick machine. It allows for one
 	// retransmission of TCP, and is less than an agent waits for its plugins.
 	probeTime = 1500 * time.Millisecond
+	// On a slow or busy machine the time grows by slowFactor times what making the network took.
+	slowFactor = 10
+	// patienceFactor lengthens a second probe, unless a firewall is seen to drop the first.
+	patienceFactor = 4
 	// probeAgain is the pause before a datagram is sent once more.
 	probeAgain = 50 * time.Millisecond
 	// probePort is that of the discard service.
 	probePort = 9
 )
 
-// probe sends packets from the network of a trial, on each way that containers need.
-func (d *Driver) probe(from netip.Addr, b common) finding {
+// probe tries the network of a trial, which took making to make. A busy machine must not be called broken.
+func (d *Driver) probe(from netip.Addr, b common, making time.Duration) finding {
+	patience := d.trials.probeTime + slowFactor*making
+	found := d.send(from, b, patience)
+	if found.err != nil && !found.certain {
+		found = d.send(from, b, patienceFactor*patience)
+	}
+	return found
+}
+
+// send sends packets on each way that containers need.
+func (d *Driver) send(from netip.Addr, b common, patience time.Duration) finding {
 	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: b.gateway().AsSlice()})
 	if err != nil {
 		return finding{err: fmt.Errorf("bridge %s: %w", b.Bridge, err)}
@@ -39,7 +53,7 @@ func (d *Driver) probe(from netip.Addr, b common) finding {
 		return finding{err: fmt.Errorf("the rules of a trial: %w", err)}
 	}
 	rules := rulesOf(b, d.settings())
-	p := prober{path: d.files.namespace(trialID), deadline: time.Now().Add(probeTime)}
+	p := prober{path: d.files.namespace(trialID), deadline: time.Now().Add(patience)}
 	var names, machine, world bool
 	var wg sync.WaitGroup
 	wg.Go(func() { names = p.asks("udp4") && p.asks("tcp4") })
@@ -95,14 +109,14 @@ func (p prober) asks(network string) bool {
 		return false
 	}
 	defer conn.Close()
-	server := &dns.Conn{Conn: conn}
-	for time.Now().Before(p.deadline) {
-		end := p.deadline
-		if network == "udp4" {
-			end = time.Now().Add(probeAgain)
+	server, question := &dns.Conn{Conn: conn}, new(dns.Msg).SetQuestion(plugins.ServiceDomain+".", dns.TypeA)
+	for wait := probeAgain; time.Now().Before(p.deadline); wait *= 2 {
+		err := server.WriteMsg(question)
+		end := time.Now().Add(wait)
+		if network == "tcp4" || end.After(p.deadline) {
+			end = p.deadline
 		}
-		err := errors.Join(conn.SetDeadline(end), server.WriteMsg(new(dns.Msg).SetQuestion(plugins.ServiceDomain+".", dns.TypeA)))
-		if err == nil {
+		if err = errors.Join(err, conn.SetReadDeadline(end)); err == nil {
 			_, err = server.ReadMsg()
 		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -139,11 +153,13 @@ func (p prober) forwards(table *firewall.Probe) bool {
 // blame completes the error of a probe with the firewalls that may have caused it.
 func (d *Driver) blame(rules firewall.Config, failures map[firewall.Path]string) finding {
 	var words, all []string
+	certain := true
 	for _, path := range []firewall.Path{firewall.ToMachine, firewall.Through} {
 		if failures[path] == "" {
 			continue
 		}
-		causes, err := d.firewall.Blame(rules, path)
+		causes, seen, err := d.firewall.Blame(rules, path)
+		certain = certain && seen
 		for _, cause := range causes {
 			if !slices.Contains(all, cause) {
 				all = append(all, cause)
@@ -157,5 +173,5 @@ func (d *Driver) blame(rules firewall.Config, failures map[firewall.Path]string)
 		words = append(words, failures[path])
 	}
 	remarks := strings.Join(slices.Compact(all), "; ")
-	return finding{fmt.Errorf("a container does not reach %s; %s", strings.Join(words, ", nor "), remarks), remarks}
+	return finding{fmt.Errorf("a container does not reach %s; %s", strings.Join(words, ", nor "), remarks), remarks, certain}
 }

@@ -35,6 +35,8 @@ type trials struct {
 	running sync.Mutex // held during a trial, before any other lock
 	ended   bool       // guarded by running
 	active  atomic.Bool
+	// probeTime is the constant of that name, which tests shorten.
+	probeTime time.Duration
 
 	mu     sync.Mutex
 	last   finding
@@ -49,6 +51,8 @@ type finding struct {
 	err error
 	// remarks are on other firewalls. With err they are its cause.
 	remarks string
+	// certain is set if a firewall was seen to cause err.
+	certain bool
 }
 
 func (f finding) failure() *plugins.Fingerprint {
@@ -100,8 +104,8 @@ func (d *Driver) tried() finding {
 	}
 	digest, _ := d.firewall.Digest() // the trial meets the same error
 	found := d.try()
-	if found.err != nil && t.last.err == nil && !t.done.IsZero() {
-		found = d.try() // a firewall that is being reloaded drops packets for a moment
+	if now, _ := d.firewall.Digest(); found.err != nil && now != digest {
+		found, digest = d.try(), now // a firewall that is being reloaded drops packets for a moment
 	}
 	if found.err != nil && fmt.Sprint(t.last.err) != found.err.Error() {
 		d.log.Error("containers get no working network on this node", "error", found.err)
@@ -139,13 +143,14 @@ func (d *Driver) tryNetwork(n *network) finding {
 	if !free {
 		return finding{} // the range is full of networks that were made
 	}
+	began := time.Now()
 	if err := d.attach(n, &plugins.NetworkRequest{ID: trialID}); err != nil {
 		if cause := apart(func() error { return lacking(d.settings()) }); cause != nil {
 			return finding{err: cause}
 		}
 		return finding{err: fmt.Errorf("a network cannot be made: %w", err)}
 	}
-	return d.probe(n.record.Address, d.used())
+	return d.probe(n.record.Address, d.used(), time.Since(began))
 }
 
 // reserveLast gives a trial the last free address, so that networks get theirs in the usual order.
@@ -213,7 +218,7 @@ const doctorSign = "@steppe-trial-"
 
 // awaitDoctor waits while Trial, in another process, borrows the name of a bridge.
 func awaitDoctor(bridge string) {
-	for end := time.Now().Add(2 * probeTime); time.Now().Before(end); time.Sleep(probeAgain) {
+	for end := time.Now().Add((2 + patienceFactor) * probeTime); time.Now().Before(end); time.Sleep(probeAgain) {
 		sign, err := net.Dial("unixgram", doctorSign+bridge)
 		if err != nil {
 			return
@@ -242,13 +247,14 @@ func (d *Driver) tryBeside(b bridge) finding {
 	if !addr.IsValid() {
 		return finding{}
 	}
+	began := time.Now()
 	err := d.files.prepare()
 	if err == nil {
 		err = d.connect(trialID, addr, b)
 	}
 	found := finding{err: err}
 	if err == nil {
-		found = d.probe(addr, b.common)
+		found = d.probe(addr, b.common, time.Since(began))
 	}
 	found.err = errors.Join(found.err, removeLinks(map[netip.Addr]bool{addr: true}), removeNamespace(d.files.namespace(trialID)))
 	return found

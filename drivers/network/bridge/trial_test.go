@@ -20,6 +20,7 @@ func online(t *testing.T) (*Driver, string) {
 	d := started(t, nil)
 	d.stop()
 	d.watching.Wait()
+	d.trials.probeTime /= 10
 	other := machine(t, "192.0.2.1/24", "192.0.2.2/24")
 	if err := netlink.RouteAdd(&netlink.Route{Gw: []byte{192, 0, 2, 2}}); err != nil {
 		t.Fatal(err)

@@ -26,8 +26,8 @@ var hookPaths = map[nftables.ChainHook][]Path{
 }
 
 // Blame names the firewalls that may have dropped a Probe, each with the command that opens it.
-// Where one is seen to drop such packets, those that only might are left out.
-func (f *Table) Blame(r Config, path Path) ([]string, error) {
+// Where one is seen to drop such packets, those that only might are left out, and seen is set.
+func (f *Table) Blame(r Config, path Path) (causes []string, seen bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	chains, err := f.others()
@@ -43,9 +43,9 @@ func (f *Table) Blame(r Config, path Path) ([]string, error) {
 		}
 	}
 	if len(sure) > 0 {
-		return slices.Compact(sure), err
+		return slices.Compact(sure), true, err
 	}
-	return slices.Compact(possible), err
+	return slices.Compact(possible), false, err
 }
 
 // Remarks names what other firewalls keep from containers that otherwise work, each with the

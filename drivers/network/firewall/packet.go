@@ -76,7 +76,7 @@ func (p packet) decide(r foreignRule) expr.Verdict {
 				return next
 			}
 		case *expr.Match:
-			if !matchesNew(e) {
+			if !p.matches(e) {
 				return next
 			}
 		case *expr.Verdict:
@@ -151,8 +151,11 @@ func bitwise(value []byte, e *expr.Bitwise) []byte {
 	return out
 }
 
-// matchesNew tells whether a match of iptables holds for every new connection.
-func matchesNew(m *expr.Match) bool {
+// matches tells whether a match of iptables is known to hold.
+func (p packet) matches(m *expr.Match) bool {
+	if kind, ok := m.Info.(*xt.AddrTypeV1); ok { // ufw asks this before its user's rules
+		return *kind == xt.AddrTypeV1{Dest: 1 << unix.RTN_LOCAL} && p.out == ""
+	}
 	info, ok := m.Info.(*xt.ConntrackMtinfo3)
 	if !ok {
 		return m.Name == "comment"
