@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 )
 
@@ -20,8 +21,12 @@ var Binary string
 var scratch string
 
 // Main builds the binary, or takes the one that STEPPE_BIN names, runs the tests
-// and removes what was made.
+// and removes what was made. As root it does so in a network namespace of its own, because
+// agents try a real network when they start.
 func Main(m *testing.M) int {
+	if os.Geteuid() == 0 && os.Getenv(outsideVar) == "" {
+		return apart()
+	}
 	dir, err := os.MkdirTemp("", "stf")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -41,6 +46,26 @@ func Main(m *testing.M) int {
 	return m.Run()
 }
 
+// outsideVar names the machine's network namespace to a test process that has left it.
+const outsideVar = "STEPPE_FAULTS_OUTSIDE"
+
+// apart runs this test binary again in a new network namespace.
+func apart() int {
+	self, err := os.Executable()
+	if err == nil {
+		cmd := exec.Command("sh", append([]string{"-c", `ip link set lo up && exec "$@"`, "-", self}, os.Args[1:]...)...)
+		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=/proc/%d/ns/net", outsideVar, os.Getpid()))
+		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+		err = cmd.Run()
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "tests in a network of their own:", err)
+		return 1
+	}
+	return 0
+}
+
 // provide puts the binary into the scratch directory, where sites link to it.
 func provide(ready string) error {
 	if ready != "" {
@@ -58,6 +83,9 @@ func provide(ready string) error {
 func buildAt(root, out string, flags ...string) error {
 	build := exec.Command("go", "build", "-tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults", `-ldflags=-s -w -linkmode external -extldflags "-static"`, "-o", out)
 	build.Args = append(append(build.Args, flags...), ".")
+	if outside := os.Getenv(outsideVar); outside != "" { // the build may have to fetch modules
+		build = exec.Command("nsenter", append([]string{"--net=" + outside}, build.Args...)...)
+	}
 	build.Dir = root
 	build.Env = append(os.Environ(), "GOFLAGS=-buildvcs=false")
 	if text, err := build.CombinedOutput(); err != nil {
