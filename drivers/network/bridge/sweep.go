@@ -134,7 +134,8 @@ func removeLinks(addrs map[netip.Addr]bool) error {
 	req := nl.NewNetlinkRequest(unix.RTM_DELLINK, unix.NLM_F_ACK)
 	req.AddData(nl.NewIfInfomsg(unix.AF_UNSPEC))
 	req.AddData(nl.NewRtAttr(unix.IFLA_GROUP, nl.Uint32Attr(doomed)))
-	if _, err := req.Execute(unix.NETLINK_ROUTE, 0); err != nil {
+	// The group is empty if another agent of the machine has just removed it, with our links.
+	if _, err := req.Execute(unix.NETLINK_ROUTE, 0); err != nil && !errors.Is(err, unix.ENODEV) {
 		return fmt.Errorf("removing links: %w", err)
 	}
 	return nil
