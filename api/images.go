@@ -26,6 +26,9 @@ type Image struct {
 	Created, LastUsed time.Time
 	Tasks             []string // ids of those that use it
 	Ports             []string // of its EXPOSE, such as "80/tcp"
+	// Volumes are the paths of its VOLUME instructions. Older nodes report none, and leave VolumesKnown false.
+	Volumes      []string
+	VolumesKnown bool
 }
 
 // PrunedImages is what was removed.

@@ -57,6 +57,9 @@ type Image struct {
 	Tasks []string
 	// Ports are those of its EXPOSE, such as "80/tcp".
 	Ports []string
+	// Volumes are the paths of its VOLUME instructions. Older drivers report none, and leave VolumesKnown false.
+	Volumes      []string
+	VolumesKnown bool
 }
 
 // ImagePrune says what to remove.

@@ -147,5 +147,6 @@ func imagesOf(list []*plugins.Image) []*msg.Image {
 func imageOf(i *plugins.Image) *msg.Image {
 	return &msg.Image{
 		Digest: i.Digest, Names: slices.Clone(i.Names), Size: i.Size, Created: i.Created, LastUsed: i.LastUsed, Tasks: slices.Clone(i.Tasks), Ports: i.Ports,
+		Volumes: i.Volumes, VolumesKnown: i.VolumesKnown,
 	}
 }

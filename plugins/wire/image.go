@@ -44,7 +44,7 @@ func ToImage(i *plugins.Image) *image.Image {
 		return nil
 	}
 	return &image.Image{
-		Digest: i.Digest, Names: i.Names, Size: i.Size, Ports: i.Ports,
+		Digest: i.Digest, Names: i.Names, Size: i.Size, Ports: i.Ports, Volumes: i.Volumes, VolumesKnown: i.VolumesKnown,
 		Created: ToTime(i.Created), LastUsed: ToTime(i.LastUsed), Tasks: i.Tasks,
 	}
 }
@@ -56,6 +56,7 @@ func FromImage(p *image.Image) *plugins.Image {
 	}
 	return &plugins.Image{
 		Digest: p.Digest, Names: filled(p.Names), Size: p.Size, Ports: filled(p.Ports),
+		Volumes: filled(p.Volumes), VolumesKnown: p.VolumesKnown,
 		Created: FromTime(p.Created), LastUsed: FromTime(p.LastUsed), Tasks: filled(p.Tasks),
 	}
 }

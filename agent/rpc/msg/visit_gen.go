@@ -630,9 +630,9 @@ func (z *ForwardStart) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 7
+	// map header, size 9
 	// string "Digest"
-	o = append(o, 0x87, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
+	o = append(o, 0x89, 0xa6, 0x44, 0x69, 0x67, 0x65, 0x73, 0x74)
 	o = msgp.AppendString(o, z.Digest)
 	// string "Names"
 	o = append(o, 0xa5, 0x4e, 0x61, 0x6d, 0x65, 0x73)
@@ -661,6 +661,15 @@ func (z *Image) MarshalMsg(b []byte) (o []byte, err error) {
 	for za0003 := range z.Ports {
 		o = msgp.AppendString(o, z.Ports[za0003])
 	}
+	// string "Volumes"
+	o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Volumes)))
+	for za0004 := range z.Volumes {
+		o = msgp.AppendString(o, z.Volumes[za0004])
+	}
+	// string "VolumesKnown"
+	o = append(o, 0xac, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73, 0x4b, 0x6e, 0x6f, 0x77, 0x6e)
+	o = msgp.AppendBool(o, z.VolumesKnown)
 	return
 }
 
@@ -763,6 +772,31 @@ func (z *Image) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Volumes":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Volumes")
+				return
+			}
+			if cap(z.Volumes) >= int(zb0005) {
+				z.Volumes = (z.Volumes)[:zb0005]
+			} else {
+				z.Volumes = make([]string, zb0005)
+			}
+			for za0004 := range z.Volumes {
+				z.Volumes[za0004], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Volumes", za0004)
+					return
+				}
+			}
+		case "VolumesKnown":
+			z.VolumesKnown, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VolumesKnown")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -789,6 +823,11 @@ func (z *Image) Msgsize() (s int) {
 	for za0003 := range z.Ports {
 		s += msgp.StringPrefixSize + len(z.Ports[za0003])
 	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0004 := range z.Volumes {
+		s += msgp.StringPrefixSize + len(z.Volumes[za0004])
+	}
+	s += 13 + msgp.BoolSize
 	return
 }
 

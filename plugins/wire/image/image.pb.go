@@ -233,6 +233,8 @@ type Image struct {
 	LastUsed      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
 	Tasks         []string               `protobuf:"bytes,6,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	Ports         []string               `protobuf:"bytes,7,rep,name=ports,proto3" json:"ports,omitempty"`
+	Volumes       []string               `protobuf:"bytes,8,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	VolumesKnown  bool                   `protobuf:"varint,9,opt,name=volumes_known,json=volumesKnown,proto3" json:"volumes_known,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -314,6 +316,20 @@ func (x *Image) GetPorts() []string {
 		return x.Ports
 	}
 	return nil
+}
+
+func (x *Image) GetVolumes() []string {
+	if x != nil {
+		return x.Volumes
+	}
+	return nil
+}
+
+func (x *Image) GetVolumesKnown() bool {
+	if x != nil {
+		return x.VolumesKnown
+	}
+	return false
 }
 
 type LoadRequest struct {
@@ -606,7 +622,7 @@ const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\bProgress\x12\x10\n" +
 	"\x03ref\x18\x01 \x01(\tR\x03ref\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\x03R\x04done\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\x03R\x05total\"\xe4\x01\n" +
+	"\x05total\x18\x03 \x01(\x03R\x05total\"\xa3\x02\n" +
 	"\x05Image\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\tR\x06digest\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\tR\x05names\x12\x12\n" +
@@ -614,7 +630,9 @@ const file_plugins_wire_image_image_proto_rawDesc = "" +
 	"\acreated\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x127\n" +
 	"\tlast_used\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\blastUsed\x12\x14\n" +
 	"\x05tasks\x18\x06 \x03(\tR\x05tasks\x12\x14\n" +
-	"\x05ports\x18\a \x03(\tR\x05ports\"!\n" +
+	"\x05ports\x18\a \x03(\tR\x05ports\x12\x18\n" +
+	"\avolumes\x18\b \x03(\tR\avolumes\x12#\n" +
+	"\rvolumes_known\x18\t \x01(\bR\fvolumesKnown\"!\n" +
 	"\vLoadRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"F\n" +
 	"\fLoadResponse\x126\n" +
