@@ -12,6 +12,17 @@ const DefaultServiceRange = "240.96.0.0/16"
 // AttrServices is the attribute of nodes whose agent registers services and runs checks.
 const AttrServices = "steppe.services"
 
+// AttrServicesSearch is the attribute of nodes whose name server follows MetaSearch.
+const AttrServicesSearch = "steppe.services.search"
+
+// MetaSearch is the key in a job's meta of domains, separated by commas. When a container of the job
+// asks for NAME, the service NAME.DOMAIN of the first domain that has one goes before the service NAME.
+const MetaSearch = "steppe.search"
+
+// MetaServices is the key in a job's meta of the Compose services that it runs, separated by commas.
+// It is set where the job's id is not the name of its only service.
+const MetaServices = "steppe.services"
+
 // AttrServicesProblem says in words why a node cannot balance connections to services.
 const AttrServicesProblem = "unique.steppe.services.problem"
 

@@ -160,3 +160,11 @@ func (s *Service) ConnectPart(path ...string) any {
 	}
 	return v
 }
+
+// SearchDomains returns the domains of MetaSearch.
+func (j *Job) SearchDomains() []string {
+	if j == nil || j.Meta[MetaSearch] == "" {
+		return nil
+	}
+	return strings.Fields(strings.ReplaceAll(strings.ToLower(j.Meta[MetaSearch]), ",", " "))
+}

@@ -50,6 +50,9 @@ type NetworkRequest struct {
 	// HostDNS keeps the name server at HostResolver running for the life of an isolated network.
 	// The DNS of its status is then for tasks on the machine's network.
 	HostDNS bool
+	// Search lists domains of the namespace's services. For a name that is asked from inside,
+	// the service NAME.DOMAIN of the first domain that has one goes before the service NAME.
+	Search []string
 }
 
 // Upstream leads from a local port inside a network to a service.

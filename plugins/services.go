@@ -14,6 +14,9 @@ const (
 	BridgeResolver = "169.254.53.53"
 	// ServiceDomain ends the full name of a service: web.default.svc.steppe.
 	ServiceDomain = "svc.steppe"
+	// ProjectTag and the name of a Compose project are a tag of its services. The name and ProjectDomain
+	// are its search domain. With both, the name server finds Compose's container names.
+	ProjectTag, ProjectDomain = "project-", "_default"
 	// TagAllPorts has the ports that a service does not list lead to a local endpoint's address.
 	TagAllPorts = "all-ports"
 )

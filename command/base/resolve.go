@@ -48,11 +48,14 @@ func (o *IO) searched(prefix string) *api.Query {
 	return q
 }
 
-// Job finds a job by its id, or by a prefix that only one job has. Namespace *
-// looks everywhere.
+// Job finds a job by its id, by a Compose service that only one job runs, or by a prefix that only
+// one job has. Namespace * looks everywhere.
 func (o *IO) Job(ctx context.Context, id string) (*model.Job, error) {
 	if o.client.Namespace != model.AllNamespaces {
 		job, _, err := o.Client.Jobs().Get(ctx, id, nil)
+		if err == nil {
+			o.sayNamesakes(ctx, job)
+		}
 		if err == nil || model.CodeOf(err) != model.CodeNotFound {
 			return job, err
 		}
@@ -69,6 +72,8 @@ func (o *IO) Job(ctx context.Context, id string) (*model.Job, error) {
 	}
 	if len(exact) > 0 {
 		stubs = exact
+	} else if running := o.jobsOfService(ctx, id); len(running) > 0 {
+		stubs = running
 	}
 	switch len(stubs) {
 	case 0:

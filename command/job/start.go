@@ -36,7 +36,7 @@ func namedJobs(ctx context.Context, o *base.IO, ids []string, prefixes bool) ([]
 	seen := map[model.NamespacedID]bool{}
 	for _, id := range ids {
 		job, err := o.Job(ctx, id)
-		if err == nil && job.ID != id && !prefixes {
+		if err == nil && job.ID != id && job.Meta[model.MetaServices] != id && !prefixes {
 			err = model.Errorf(model.CodeInvalid, "no job %q; did you mean %q? Give the whole id, or -yes", id, job.ID)
 		}
 		if err != nil && len(ids) > 1 {

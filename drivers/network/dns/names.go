@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -81,11 +82,12 @@ func mayBePublic(name string) bool {
 	return icann || suffix != top || slices.Contains(privateDomains, top)
 }
 
-// find looks a lower-case name up for a namespace. zone is set if the name is in one of ours.
-func (n *Names) find(name, asker string) (found *match, zone string) {
+// find looks a lower-case name up for a namespace and the asker's search domains.
+// zone is set if the name is in one of ours.
+func (n *Names) find(name, asker string, search ...string) (found *match, zone string) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
-	l := lookup{n, cmp.Or(asker, defaultNamespace)}
+	l := lookup{n, cmp.Or(asker, defaultNamespace), search}
 	if text, ok := below(name, addrZone); ok && text != "" {
 		b, err := hex.DecodeString(text)
 		if addr, ok := netip.AddrFromSlice(b); ok && err == nil {
@@ -130,9 +132,23 @@ var (
 type lookup struct {
 	names *Names
 	asker string
+	// search are the domains whose services go first in the asker's own namespace.
+	search []string
 }
 
 func (l lookup) service(namespace, name string) *plugins.Service {
+	if strings.EqualFold(namespace, l.asker) {
+		for _, domain := range l.search {
+			if s := l.named(namespace, name+"."+domain); s != nil {
+				return s
+			}
+		}
+	}
+	return l.named(namespace, name)
+}
+
+// named finds the service of exactly this name.
+func (l lookup) named(namespace, name string) *plugins.Service {
 	// The asker's namespace and the default one never mean another that differs in case.
 	exact := ""
 	if strings.EqualFold(namespace, l.asker) {
@@ -154,7 +170,7 @@ func (l lookup) qualified(name string) *match {
 	return l.in(namespace, rest)
 }
 
-// in finds db, 0.db, db-0.db, db-0, HOST.db, _db._tcp and _port._tcp.db in a namespace.
+// in finds db, 0.db, db-0.db, db-0, HOST.db, _db._tcp, _port._tcp.db, tasks.db and shop-db-1 in a namespace.
 func (l lookup) in(namespace, name string) *match {
 	if s := l.service(namespace, name); s != nil {
 		return &match{service: s}
@@ -185,7 +201,39 @@ func (l lookup) in(namespace, name string) *match {
 			}
 		}
 	}
-	return instance(cutLast(name, "-"))
+	if m := instance(cutLast(name, "-")); m != nil {
+		return m
+	}
+	if service, ok := strings.CutPrefix(name, "tasks."); ok { // Swarm's name for a service's instances
+		if s := l.service(namespace, service); s != nil {
+			return &match{service: s}
+		}
+	}
+	return cmp.Or(l.container(namespace, name, "-"), l.container(namespace, name, "_"))
+}
+
+// container finds PROJECT-SERVICE-NUMBER, the name that Compose gives a container.
+// Its first version joined the parts with underscores.
+func (l lookup) container(namespace, name, separator string) *match {
+	rest, number := cutLast(name, separator)
+	if n, err := strconv.Atoi(number); err != nil || n < 1 {
+		return nil
+	}
+	for i := range len(rest) {
+		service, ok := strings.CutPrefix(rest[i:], separator)
+		if !ok {
+			continue
+		}
+		project := rest[:i]
+		if s := l.named(namespace, service+"."+project+plugins.ProjectDomain); s != nil {
+			return &match{service: s}
+		}
+		ofProject := &match{service: l.named(namespace, service), tag: plugins.ProjectTag + project}
+		if ofProject.service != nil && slices.ContainsFunc(ofProject.service.Endpoints, ofProject.tagged) {
+			return &match{service: ofProject.service}
+		}
+	}
+	return nil
 }
 
 // consul finds NAME.service and NAME.service.DATACENTER, where NAME may also be TAG.web or

@@ -68,6 +68,7 @@ type AttachRequest struct {
 	Namespace     string                 `protobuf:"bytes,4,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	Upstreams     []*Upstream            `protobuf:"bytes,5,rep,name=upstreams,proto3" json:"upstreams,omitempty"`
 	HostDns       bool                   `protobuf:"varint,6,opt,name=host_dns,json=hostDns,proto3" json:"host_dns,omitempty"`
+	Search        []string               `protobuf:"bytes,7,rep,name=search,proto3" json:"search,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -142,6 +143,13 @@ func (x *AttachRequest) GetHostDns() bool {
 		return x.HostDns
 	}
 	return false
+}
+
+func (x *AttachRequest) GetSearch() []string {
+	if x != nil {
+		return x.Search
+	}
+	return nil
 }
 
 type Upstream struct {
@@ -999,14 +1007,15 @@ var File_plugins_wire_network_network_proto protoreflect.FileDescriptor
 const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\n" +
 	"\"plugins/wire/network/network.proto\x12\x19steppe.plugins.network.v1\x1a plugins/wire/driver/driver.proto\"\x14\n" +
-	"\x12FingerprintRequest\"\xf7\x01\n" +
+	"\x12FingerprintRequest\"\x8f\x02\n" +
 	"\rAttachRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bisolated\x18\x02 \x01(\bR\bisolated\x12>\n" +
 	"\x05ports\x18\x03 \x03(\v2(.steppe.plugins.network.v1.PublishedPortR\x05ports\x12\x1c\n" +
 	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12A\n" +
 	"\tupstreams\x18\x05 \x03(\v2#.steppe.plugins.network.v1.UpstreamR\tupstreams\x12\x19\n" +
-	"\bhost_dns\x18\x06 \x01(\bR\ahostDns\"p\n" +
+	"\bhost_dns\x18\x06 \x01(\bR\ahostDns\x12\x16\n" +
+	"\x06search\x18\a \x03(\tR\x06search\"p\n" +
 	"\bUpstream\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\x05R\x04port\x12\x1c\n" +

@@ -1,0 +1,53 @@
+package base
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model"
+)
+
+// SetMeta is the key in a job's meta that names the set of steppe apply.
+const SetMeta = "steppe.set"
+
+// ComposeServices are the services that a job of a Compose project runs under another id than theirs.
+// Each is a task of its name.
+func ComposeServices(meta map[string]string) []string {
+	return strings.FieldsFunc(meta[model.MetaServices], func(r rune) bool { return r == ',' })
+}
+
+// ServiceTask is name if the job runs a Compose service of that name, and else "".
+func ServiceTask(job *model.Job, name string) string {
+	if job != nil && slices.Contains(ComposeServices(job.Meta), name) {
+		return name
+	}
+	return ""
+}
+
+// jobsOfService lists the jobs that run a Compose service of this name under another id.
+// A token that may not list jobs finds none.
+func (o *IO) jobsOfService(ctx context.Context, name string) []*model.JobListStub {
+	q := &api.Query{Filter: fmt.Sprintf("%q in Meta", model.MetaServices), Params: map[string]string{"meta": "true"}}
+	stubs, _, _ := o.Client.Jobs().List(ctx, q)
+	return slices.DeleteFunc(stubs, func(s *model.JobListStub) bool {
+		return s.ID == name || !slices.Contains(ComposeServices(s.Meta), name)
+	})
+}
+
+// sayNamesakes names the other projects' services that the user may have meant. The id still wins,
+// so that applying a second project does not break the scripts of the first.
+func (o *IO) sayNamesakes(ctx context.Context, job *model.Job) {
+	if job.Meta[SetMeta] == "" {
+		return
+	}
+	var others []string
+	for _, s := range o.jobsOfService(ctx, job.ID) {
+		others = append(others, s.ID)
+	}
+	if len(others) > 0 {
+		o.Say("This is the job %q of %s. Other projects run their service of that name as: %s", Clean(job.ID), Clean(job.Meta[SetMeta]), Clean(strings.Join(others, ", ")))
+	}
+}
