@@ -277,6 +277,7 @@ func (c *Client) describe() {
 	infos, attrs := c.drivers.Infos()
 	maps.Copy(attrs, c.networks.Attributes())
 	attrs[model.AttrServices] = "1"
+	attrs[model.AttrServicesSearch] = "1"
 	if problem := c.catalog.Problem(); problem != "" {
 		attrs[model.AttrServicesProblem] = problem
 	}

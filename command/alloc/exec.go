@@ -74,7 +74,7 @@ func (e *execCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	task, err := taskOf(a, cmp.Or(e.task, mainTask(a)))
+	task, err := taskOf(a, cmp.Or(e.task, base.ServiceTask(a.Job, args[0]), mainTask(a)))
 	if err != nil {
 		return err
 	}

@@ -110,6 +110,9 @@ func (s *logSession) resolve(ctx context.Context, args []string) ([]*model.Alloc
 	if s.task, err = taskArgument(args, s.task); err != nil {
 		return nil, err
 	}
+	if s.task == "" {
+		s.task = base.ServiceTask(job, args[0])
+	}
 	if err := base.CheckNames(job, nonEmpty(s.group), nonEmpty(s.task)); err != nil {
 		return nil, err
 	}

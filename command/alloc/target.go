@@ -93,7 +93,7 @@ func tasks(a *model.Allocation) []string {
 // whose id does. A job called db comes before an allocation db3f. isJob says that it is a job.
 func allocOrJob(ctx context.Context, o *base.IO, name string, isJob bool) (*model.Allocation, *model.Job, error) {
 	job, jobErr := o.Job(ctx, name)
-	if isJob || jobErr == nil && job.ID == name {
+	if isJob || jobErr == nil && (job.ID == name || base.ServiceTask(job, name) != "") {
 		return nil, job, jobErr
 	}
 	if a, err := o.Alloc(ctx, name); model.CodeOf(err) != model.CodeNotFound {

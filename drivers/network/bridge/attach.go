@@ -140,6 +140,7 @@ func (d *Driver) check(r *plugins.NetworkRequest) error {
 // attach makes what is missing of a network.
 func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 	next := &record{Isolated: r.Isolated, Ports: slices.Clone(r.Ports), Namespace: r.Namespace, Upstreams: slices.Clone(r.Upstreams), HostDNS: r.HostDNS}
+	next.Search = slices.Clone(r.Search)
 	if n.record != nil {
 		if n.record.Isolated != r.Isolated {
 			return errors.New("it is there already, and of the other kind: isolated or not")

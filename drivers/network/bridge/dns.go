@@ -56,6 +56,16 @@ func (d *Driver) asker(addr netip.Addr) (string, bool) {
 	return "", false
 }
 
+// search finds the search domains of who asks the name server.
+func (d *Driver) search(addr netip.Addr) []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if r := d.byAddress[addr]; r != nil {
+		return r.Search
+	}
+	return nil
+}
+
 // forwarders are the configured servers, else the machine's, and the machine's search domains.
 func (d *Driver) forwarders() ([]netip.AddrPort, []string) {
 	servers, searches := machineServers(resolvConf, resolvedConf)

@@ -23,6 +23,7 @@ type record struct {
 	Namespace string             `json:"namespace,omitempty"`
 	Upstreams []plugins.Upstream `json:"upstreams,omitempty"`
 	HostDNS   bool               `json:"host_dns,omitempty"`
+	Search    []string           `json:"search,omitempty"`
 }
 
 // common is what is kept of the machine as long as there is a network.

@@ -139,7 +139,7 @@ func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceNa
 		if err := s.balancer.Prepare(uplinkMTU()); err != nil {
 			return err
 		}
-		server, err := dns.Listen(firewall.Resolver, dns.Config{Names: s.names, Asker: d.asker, Forwarders: d.forwarders, Log: d.log})
+		server, err := dns.Listen(firewall.Resolver, dns.Config{Names: s.names, Asker: d.asker, Search: d.search, Forwarders: d.forwarders, Log: d.log})
 		if err != nil {
 			return err
 		}

@@ -40,6 +40,8 @@ type Config struct {
 	Names *Names
 	// Asker gives the namespace of a container, "" for the machine, and false for a stranger.
 	Asker func(netip.Addr) (namespace string, ok bool)
+	// Search, if set, gives the domains whose services go first for a container.
+	Search func(netip.Addr) []string
 	// Forwarders gives the servers for other names, and the machine's search domains.
 	// It is called at most once a second.
 	Forwarders func() (servers []netip.AddrPort, searches []string)
@@ -139,7 +141,11 @@ func (s *Server) answer(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
 	if s.forward.returned(name) {
 		return reply(q, dns.RcodeNameError)
 	}
-	found, zone := s.config.Names.find(name, namespace)
+	var search []string
+	if s.config.Search != nil {
+		search = s.config.Search(from)
+	}
+	found, zone := s.config.Names.find(name, namespace, search...)
 	if zone != "" {
 		return found.answer(q, zone)
 	}
