@@ -269,23 +269,6 @@ func (e *Env) addPorts(task string, ports []model.PortMapping, given *hold.Task)
 	}
 }
 
-// addMeta: the task's meta wins over the group's, and that over the job's. A key as it
-// is written wins over another's spelling in capitals.
-func (e *Env) addMeta(b *Build) {
-	for _, meta := range []map[string]string{b.Job.Meta, b.Group.Meta, b.Task.Meta} {
-		values := make(map[string]string, len(meta))
-		for k, v := range meta { // values may name the blocks further out, not each other
-			values[k] = e.Replace(v)
-		}
-		for k, v := range inOrder(values) {
-			e.set("NOMAD_META_"+strings.ToUpper(k), v)
-		}
-		for k, v := range inOrder(values) {
-			e.set("NOMAD_META_"+k, v)
-		}
-	}
-}
-
 // addJobEnv adds the env block; its values may name anything above, not each other.
 func (e *Env) addJobEnv(env map[string]string) {
 	replaced := make(map[string]string, len(env))
@@ -298,7 +281,9 @@ func (e *Env) addJobEnv(env map[string]string) {
 }
 
 // Replace replaces every ${name} that the table knows and leaves the others.
-func (e *Env) Replace(text string) string {
+func (e *Env) Replace(text string) string { return replace(text, e.Lookup) }
+
+func replace(text string, lookup func(name string) (string, bool)) string {
 	start := strings.Index(text, "${")
 	if start < 0 {
 		return text
@@ -315,7 +300,7 @@ func (e *Env) Replace(text string) string {
 			out.WriteString(text[start : end+1])
 		} else {
 			out.WriteString(text[:start])
-			if value, ok := e.Lookup(text[start+2 : end]); ok {
+			if value, ok := lookup(text[start+2 : end]); ok {
 				out.WriteString(value)
 			} else {
 				out.WriteString(text[start : end+1])

@@ -17,7 +17,7 @@ func TestCollidingNames(t *testing.T) {
 	for range 50 {
 		e := NewEnv(b)
 		for name, want := range map[string]string{
-			"NOMAD_META_a": "small", "NOMAD_META_A": "capital", "NOMAD_META_b": "${NOMAD_META_a} job", "NOMAD_META_c_d": "dot", "X_Y": "plain", "app": "written",
+			"NOMAD_META_a": "small", "NOMAD_META_A": "capital", "NOMAD_META_b": "small job", "NOMAD_META_c_d": "dot", "X_Y": "plain", "app": "written",
 		} {
 			if got := e.task[name]; got != want {
 				t.Fatalf("%s = %q, want %q", name, got, want)

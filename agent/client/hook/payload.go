@@ -1,6 +1,7 @@
 package hook
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path"
@@ -29,10 +30,8 @@ func payload(_ context.Context, b *Build) error {
 		return err
 	}
 	defer local.Close()
-	if dir := path.Dir(path.Clean(d.File)); dir != "." {
-		if err := local.MkdirAll(dir, 0o755); err != nil {
-			return err
-		}
+	if err := makeReadable(local, path.Dir(path.Clean(d.File))); err != nil {
+		return err
 	}
 	// A new file, so that a link in its place is not followed and its owner is the agent.
 	if err := local.Remove(d.File); err != nil && !os.IsNotExist(err) {
@@ -51,4 +50,12 @@ func payload(_ context.Context, b *Build) error {
 		return err
 	}
 	return f.Close()
+}
+
+// makeReadable makes the missing directories of a path, open to every user whatever the umask is.
+func makeReadable(root *os.Root, dir string) error {
+	if _, err := root.Stat(dir); !os.IsNotExist(err) || dir == "." {
+		return err
+	}
+	return cmp.Or(makeReadable(root, path.Dir(dir)), root.Mkdir(dir, 0o755), root.Chmod(dir, 0o755))
 }

@@ -1,0 +1,50 @@
+package hook
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestMetaNamesMeta(t *testing.T) {
+	b := build(t)
+	b.Job.Meta = map[string]string{"a": "${NOMAD_META_z}/a", "z": "${NOMAD_META_HOST}:80", "path": "/bin", "loop": "${NOMAD_META_loop}"}
+	b.Task.Meta = map[string]string{"host": "${NOMAD_TASK_NAME}", "path": "${NOMAD_META_path}:/opt", "kept": "$${NOMAD_META_z}", "copy": "${NOMAD_META_kept}"}
+	e := NewEnv(b)
+	for key, want := range map[string]string{"a": "app:80/a", "path": "/bin:/opt", "loop": "${NOMAD_META_loop}", "copy": "${NOMAD_META_z}"} {
+		if got := e.task["NOMAD_META_"+key]; got != want {
+			t.Errorf("%s = %q, want %q", key, got, want)
+		}
+	}
+}
+
+func TestMetaGrowthIsBounded(t *testing.T) {
+	b := build(t)
+	b.Task.Meta = map[string]string{"k0": "x"}
+	for n := range 60 {
+		b.Task.Meta[fmt.Sprint("k", n+1)] = strings.Repeat(fmt.Sprintf("${NOMAD_META_k%d}", n), 2)
+	}
+	if size := len(NewEnv(b).task["NOMAD_META_k60"]); size > maxMetaBytes {
+		t.Error(size)
+	}
+}
+
+func TestPayloadDirectoriesIgnoreTheUmask(t *testing.T) {
+	root, err := os.OpenRoot(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	defer syscall.Umask(syscall.Umask(0o077))
+	if err := makeReadable(root, "a/b"); err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range []string{"a", "a/b"} {
+		if info, err := os.Stat(filepath.Join(root.Name(), dir)); err != nil || info.Mode().Perm() != 0o755 {
+			t.Errorf("%s: %v %v", dir, info.Mode(), err)
+		}
+	}
+}
