@@ -256,6 +256,13 @@ func TestEnv(t *testing.T) {
 	}
 }
 
+func TestEnvAfterByteOrderMark(t *testing.T) {
+	env, err := envOf(&model.Template{Envvars: true}, "\uFEFFA=1\r\n")
+	if err != nil || env["A"] != "1" {
+		t.Errorf("%q %v", env, err)
+	}
+}
+
 func TestMask(t *testing.T) {
 	values := spellings(remember([]string{"older"}, []string{"1", `p"w d`, "abcd", "cdef", "first line\nsecond line"}))
 	if got := Mask(`1 older p\"w d p%22w+d abcdef second line.`, values); got != "1 *** *** *** *** ***." {
