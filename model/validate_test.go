@@ -83,6 +83,8 @@ func TestValidate(t *testing.T) {
 		{"little memory", func(j *Job) { task(j).Resources.MemoryMB = 1 }, "resources.memory: must be 10 to"},
 		{"memory_max", func(j *Job) { task(j).Resources.MemoryMaxMB = 100 }, "must be at least memory (300 MB)"},
 		{"kill_signal", func(j *Job) { task(j).KillSignal = "SIGFOO" }, `"SIGFOO" is not a signal`},
+		{"kill_signal real-time", func(j *Job) { task(j).KillSignal = "SIGRTMIN+3" }, ""},
+		{"kill_signal beyond", func(j *Job) { task(j).KillSignal = "SIGRTMAX+1" }, "is not a signal"},
 		{"kill_signal short", func(j *Job) { task(j).KillSignal = "int" }, ""},
 		{"kill_timeout", func(j *Job) { task(j).KillTimeout = -1 }, "must not be negative"},
 		{"lifecycle", func(j *Job) { task(j).Lifecycle = &TaskLifecycle{Hook: "pre"} }, `"pre" is not a valid value (one of: prestart, poststart, poststop)`},

@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,10 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxSignal is the last real-time signal of Linux.
-const maxSignal = 64
+// The real-time signals as glibc and Docker number them.
+const (
+	minRealTime = 34
+	maxSignal   = 64
+)
 
-// ParseSignal reads "SIGTERM", "TERM", "sigterm" or "15".
+// ParseSignal reads "SIGTERM", "TERM", "sigterm", "15" or "SIGRTMIN+3".
 func ParseSignal(name string) (syscall.Signal, error) {
 	if n, err := strconv.Atoi(name); err == nil && n > 0 && n <= maxSignal {
 		return syscall.Signal(n), nil
@@ -23,6 +27,13 @@ func ParseSignal(name string) (syscall.Signal, error) {
 	}
 	if sig := unix.SignalNum(upper); sig != 0 {
 		return sig, nil
+	}
+	for base, number := range map[string]int{"SIGRTMIN": minRealTime, "SIGRTMAX": maxSignal} {
+		offset, named := strings.CutPrefix(upper, base)
+		n, err := strconv.Atoi(cmp.Or(offset, "+0"))
+		if named && err == nil && number+n >= minRealTime && number+n <= maxSignal {
+			return syscall.Signal(number + n), nil
+		}
 	}
 	return 0, fmt.Errorf("unknown signal %q", name)
 }

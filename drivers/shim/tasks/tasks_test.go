@@ -24,6 +24,14 @@ func TestParseSignal(t *testing.T) {
 	}
 }
 
+func TestParseRealTimeSignal(t *testing.T) {
+	for name, want := range map[string]int{"SIGRTMIN": 34, "rtmin+3": 37, "SIGRTMAX-2": 62, "SIGRTMAX": 64, "SIGRTMIN+31": 0, "SIGRTMIN-1": 0, "SIGRTMINI": 0} {
+		if got, err := ParseSignal(name); int(got) != want || (err != nil) != (want == 0) {
+			t.Errorf("%s: %d %v", name, got, err)
+		}
+	}
+}
+
 func TestExplain(t *testing.T) {
 	limit := &plugins.Resources{MemoryMB: 64, MemoryMaxMB: 128}
 	for _, tc := range []struct {
