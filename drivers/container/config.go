@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -134,11 +136,10 @@ func parseConfig(msgpack []byte) (config, error) {
 		}
 		c.registries[host] = image.Registry{Mirrors: r.Strings("mirrors"), Insecure: r.Bool("insecure"), CAFile: r.String("ca_file")}
 	}
-	for name := range noEffect {
-		b.Set(name)
-	}
-	for _, name := range []string{"tls", "logging"} {
-		b.Set(name)
+	for _, name := range append(slices.Sorted(maps.Keys(noEffect)), "tls", "logging") {
+		if b.Set(name) {
+			slog.Warn("a setting for Docker's daemon has no effect, because containers run without one", "setting", name)
+		}
 	}
 	return c, errors.Join(append(errs, b.Err())...)
 }

@@ -8,7 +8,9 @@
 //	/alloc /local /secrets              directories of the allocation and the task
 //	/etc/hosts /etc/hostname /etc/resolv.conf   its own, writable
 //	/dev /proc /sys                     its own, kernel interfaces masked or read-only
-//	the image's volumes                 on the allocation's disk, begun with the image's files
+//	the image's volumes                 in the task's private directory, begun with the image's files
+//
+// The task's program is process 1, unless the job asks for an init: the shim's keeper.
 //
 // Invariants:
 //

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"time"
 
@@ -31,6 +30,9 @@ func (d *Driver) PullImage(ctx context.Context, p *plugins.ImagePull, report fun
 			return nil, err
 		}
 		r.Ref = t.image
+		if t.pull.force { // the image of the job's other instances, or of the last start, does not bind it
+			r.Digest = ""
+		}
 		if t.pull.archive != "" {
 			return d.loadOwn(ctx, p.Task, t, images)
 		}
@@ -59,8 +61,9 @@ func (d *Driver) PullImage(ctx context.Context, p *plugins.ImagePull, report fun
 		r.Auth = nil
 		img, err = pull(ctx, conf, t, images, r, report)
 	}
-	if err != nil && moves && findErr == nil && p.Task != nil && !t.pull.force && ctx.Err() == nil {
-		slog.Warn("a task takes the image that is here, as no registry says what it is now", "image", r.Ref, "error", err)
+	spare := moves && !t.pull.force || r.Fresh && image.RateLimited(err)
+	if err != nil && spare && findErr == nil && p.Task != nil && ctx.Err() == nil {
+		d.Emit(p.Task, fmt.Sprintf("Using the node's copy of %s, because its registry did not say what is current: %v", r.Ref, err))
 		img, err = here, nil
 	}
 	if err != nil {
@@ -166,7 +169,10 @@ func (d *Driver) PruneImages(_ context.Context, p *plugins.ImagePrune) (*plugins
 }
 
 func public(i *image.Image) *plugins.Image {
-	return &plugins.Image{Digest: i.Digest, Names: i.Names, Size: i.Size, Created: i.Created, LastUsed: i.LastUsed, Tasks: i.Users, Ports: i.Config.ExposedPorts}
+	return &plugins.Image{
+		Digest: i.Digest, Names: i.Names, Size: i.Size, Created: i.Created, LastUsed: i.LastUsed, Tasks: i.Users,
+		Ports: i.Config.ExposedPorts, Volumes: i.Config.Volumes, VolumesKnown: true,
+	}
 }
 
 func publicAll(list []*image.Image) []*plugins.Image {

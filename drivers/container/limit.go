@@ -33,14 +33,14 @@ func (p *planner) limit(d *Driver) error {
 	if p.c.Resources != nil {
 		r := *p.c.Resources
 		if hard := p.t.limits.memoryMB; hard > 0 {
-			r.MemoryMaxMB = hard
+			r.MemoryMB, r.MemoryMaxMB = min(r.MemoryMB, hard), hard
 		} else if hard < 0 && r.Linux != nil {
 			linux := *r.Linux
 			r.MemoryMB, r.MemoryMaxMB, r.Linux, linux.MemoryLimitBytes = 0, 0, &linux, 0
 		} else if hard < 0 {
 			r.MemoryMB, r.MemoryMaxMB = 0, 0
 		}
-		l.Resources = &r
+		l.Resources, p.plan.State.MemoryMB = &r, p.t.limits.memoryMB
 	}
 	if p.t.privileged {
 		l.Devices = append(l.Devices, oci.DevicesIn("/dev", "/dev", "")...)

@@ -1,11 +1,15 @@
 package container
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
+	"regexp"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 )
@@ -16,27 +20,51 @@ type kind int
 const (
 	kindBind   kind = iota
 	kindVolume      // kept on this machine by its name
-	kindOwn         // of this run only, begun with what the image has there
+	kindOwn         // anonymous: the task's for as long as its allocation lives
 	kindTmpfs
 	kindPart // a path inside a volume of the group
 )
 
 // mount is one of a job's volumes, mount, mounts or tmpfs.
 type mount struct {
-	kind     kind
-	source   string
-	target   string
-	readOnly bool
+	kind   kind
+	source string
+	target string
+	// flags are those of mount(2) that the options have set.
+	flags int
 	// make a source that does not exist, as volumes do and mounts do not.
 	make        bool
-	noExec      bool
-	relabel     bool   // asked for with z or Z
-	propagation string // "", "shared" or "private"
-	sizeBytes   int64
-	mode        int64
+	noCopy      bool // an empty volume does not get the image's files
+	shallow     bool // without what is mounted below the source
+	relabel     bool // asked for with z or Z
+	propagation int  // MS_SHARED, MS_SLAVE, MS_PRIVATE or 0
+	// data are the options of a tmpfs, each after a comma.
+	data string
+	// ignored names the settings that mean nothing to a mount of this kind, each after a comma.
+	ignored string
 	// path, files and fromImage are those of a volume_path.
 	path, files string
 	fromImage   bool
+}
+
+func (m *mount) readOnly() bool { return m.flags&unix.MS_RDONLY != 0 }
+
+func readOnlyFlag(set bool) int {
+	if set {
+		return unix.MS_RDONLY
+	}
+	return 0
+}
+
+// warnings tell of the options that have no effect.
+func (m *mount) warnings() (texts []string) {
+	if m.relabel {
+		texts = append(texts, fmt.Sprintf("the volume at %s is not relabelled: %s", m.target, noLabels))
+	}
+	if m.ignored != "" {
+		texts = append(texts, fmt.Sprintf("mount %s: %s has no effect on a mount of this type", m.target, m.ignored[1:]))
+	}
+	return texts
 }
 
 func (m *mount) check() error {
@@ -50,7 +78,7 @@ func (m *mount) check() error {
 	return nil
 }
 
-// parseVolume reads "source:target[:options]", or "target" for one of the run's own.
+// parseVolume reads "source:target[:options]", or "target" for an anonymous volume.
 func parseVolume(text string) (mount, error) {
 	parts := strings.Split(text, ":")
 	m := mount{source: parts[0], make: true}
@@ -75,21 +103,73 @@ func parseVolume(text string) (mount, error) {
 	return m, m.check()
 }
 
+// tmpfsFlags are the defaults of a tmpfs, as in Docker.
+const tmpfsFlags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+
+const atimeFlags = unix.MS_NOATIME | unix.MS_RELATIME | unix.MS_STRICTATIME
+
+// flagOptions clear flags of a mount, and then set some. The last option wins.
+var flagOptions = map[string]struct {
+	clear, set int
+	tmpfsOnly  bool
+}{
+	"ro": {set: unix.MS_RDONLY}, "readonly": {set: unix.MS_RDONLY}, "rw": {clear: unix.MS_RDONLY},
+	"noexec": {set: unix.MS_NOEXEC}, "exec": {clear: unix.MS_NOEXEC},
+	"nosuid": {set: unix.MS_NOSUID}, "suid": {unix.MS_NOSUID, 0, true},
+	"nodev": {set: unix.MS_NODEV}, "dev": {unix.MS_NODEV, 0, true},
+	"noatime": {atimeFlags, unix.MS_NOATIME, true}, "atime": {unix.MS_NOATIME, 0, true},
+	"relatime": {atimeFlags, unix.MS_RELATIME, true}, "strictatime": {atimeFlags, unix.MS_STRICTATIME, true},
+	"nodiratime": {0, unix.MS_NODIRATIME, true}, "diratime": {unix.MS_NODIRATIME, 0, true},
+	"sync": {0, unix.MS_SYNCHRONOUS, true}, "async": {unix.MS_SYNCHRONOUS, 0, true},
+}
+
+var propagations = map[string]int{
+	"shared": unix.MS_SHARED, "rshared": unix.MS_SHARED, "slave": unix.MS_SLAVE, "rslave": unix.MS_SLAVE,
+	"private": unix.MS_PRIVATE, "rprivate": unix.MS_PRIVATE,
+}
+
 func (m *mount) option(name string) error {
+	if o, known := flagOptions[name]; known && (!o.tmpfsOnly || m.kind == kindTmpfs) {
+		m.flags = m.flags&^o.clear | o.set
+		return nil
+	}
+	if p, known := propagations[name]; known {
+		m.propagation = p
+		return nil
+	}
 	switch name {
-	case "ro", "readonly":
-		m.readOnly = true
-	case "noexec":
-		m.noExec = true
-	case "shared", "rshared":
-		m.propagation = "shared"
-	case "private", "rprivate":
-		m.propagation = "private"
 	case "z", "Z":
 		m.relabel = true
-	case "", "rw", "slave", "rslave", "cached", "delegated", "consistent", "nocopy", "bind", "rbind", "exec", "nosuid", "nodev":
+	case "nocopy":
+		m.noCopy = true
+	case "bind", "rbind":
+		m.shallow = name == "bind"
+	case "", "defaults", "cached", "delegated", "consistent": // on Linux every mount is consistent
 	default:
 		return fmt.Errorf("unknown option %q", name)
+	}
+	return nil
+}
+
+// tmpfsValue matches the options of a tmpfs that go to the kernel as they are.
+var tmpfsValue = regexp.MustCompile(`^(mode=0*[0-7]{1,4}|[ug]id=\d+|nr_(inodes|blocks)=\d+[kmgKMG]?|size=\d+%)$`)
+
+// tmpfsOption takes an option with a value, or a flag.
+func (m *mount) tmpfsOption(option string) error {
+	name, value, has := strings.Cut(option, "=")
+	switch {
+	case !has:
+		return m.option(option)
+	case tmpfsValue.MatchString(option):
+		m.data += "," + option
+	case name == "size":
+		size, err := parseSize(value)
+		if size > 0 { // the kernel would take 0 for no limit at all
+			m.data += fmt.Sprint(",size=", size)
+		}
+		return err
+	default:
+		return fmt.Errorf("%q is not an option such as size=64m, mode=1777, uid=1000, gid=1000 or nr_inodes=10k", option)
 	}
 	return nil
 }
@@ -97,19 +177,9 @@ func (m *mount) option(name string) error {
 // parseTmpfs reads "target[:size=64m,mode=1777]".
 func parseTmpfs(text string) (mount, error) {
 	target, options, _ := strings.Cut(text, ":")
-	m := mount{kind: kindTmpfs, target: target}
+	m := mount{kind: kindTmpfs, target: target, flags: tmpfsFlags}
 	for option := range strings.SplitSeq(options, ",") {
-		name, value, has := strings.Cut(option, "=")
-		var err error
-		switch {
-		case name == "size" && has:
-			m.sizeBytes, err = parseSize(value)
-		case name == "mode" && has:
-			m.mode, err = strconv.ParseInt(value, 8, 32)
-		default:
-			err = m.option(option)
-		}
-		if err != nil {
+		if err := m.tmpfsOption(option); err != nil {
 			return m, fmt.Errorf("tmpfs %q: %w", text, err)
 		}
 	}
@@ -118,50 +188,72 @@ func parseTmpfs(text string) (mount, error) {
 
 // parseMount reads a mount block.
 func parseMount(b *settings.Block) (mount, error) {
-	m := mount{source: b.String("source"), readOnly: b.Bool("readonly")}
-	m.target = b.String("target")
-	if other := b.String("destination"); m.target == "" {
-		m.target = other
+	m := mount{
+		source: b.String("source"), target: cmp.Or(b.String("target"), b.String("destination")),
+		flags: readOnlyFlag(b.Bool("readonly")),
 	}
-	typ := b.String("type")
-	if o := b.Block("bind_options"); o != nil {
-		if err := m.option(o.String("propagation")); err != nil {
-			return m, fmt.Errorf("mount %s: propagation: %w", m.target, err)
-		}
-	}
-	if o := b.Block("tmpfs_options"); o != nil {
-		var err error
-		if m.sizeBytes, err = parseSize(o.Text("size")); err != nil {
-			return m, fmt.Errorf("mount %s: size: %w", m.target, err)
-		}
-		m.mode = o.Int("mode")
-	}
-	if o := b.Block("volume_options"); o != nil {
-		o.Set("no_copy")
-		o.Set("labels")
-		if c := o.Block("driver_config"); c != nil && (c.Set("name") || c.Set("options")) {
-			return m, fmt.Errorf("mount %s: volume drivers are not supported: use a volume block of the group, and volume_mount", m.target)
-		}
-	}
-	if m.target == "" {
-		return m, errors.New("mount: target must be set")
-	}
-	switch typ {
-	case "bind":
-		if m.source == "" {
-			return m, fmt.Errorf("mount %s: source must be set", m.target)
-		}
-	case "", "volume":
+	typ := cmp.Or(b.String("type"), "volume")
+	switch {
+	case typ == "bind":
+	case typ == "volume" && m.source == "":
+		m.kind = kindOwn
+	case typ == "volume":
 		m.kind = kindVolume
-		if m.source == "" {
-			m.kind = kindOwn
-		}
-	case "tmpfs":
-		m.kind = kindTmpfs
-	default:
+	case typ == "tmpfs":
+		m.kind, m.flags = kindTmpfs, m.flags|tmpfsFlags
+	}
+	err := errors.Join(m.readBindOptions(b.Block("bind_options")), m.readTmpfsOptions(b.Block("tmpfs_options")), m.readVolumeOptions(b.Block("volume_options")))
+	switch {
+	case m.target == "":
+		return m, errors.New("mount: target must be set")
+	case err != nil:
+		return m, fmt.Errorf("mount %s: %w", m.target, err)
+	case m.kind == kindBind && typ != "bind":
 		return m, fmt.Errorf("mount %s: type %q is not bind, volume or tmpfs", m.target, typ)
+	case m.kind == kindBind && m.source == "":
+		return m, fmt.Errorf("mount %s: source must be set", m.target)
 	}
 	return m, m.check()
+}
+
+func (m *mount) readBindOptions(o *settings.Block) error {
+	if o == nil {
+		return nil
+	}
+	if err := m.option(o.String("propagation")); err != nil {
+		return fmt.Errorf("propagation: %w", err)
+	}
+	return nil
+}
+
+func (m *mount) readTmpfsOptions(o *settings.Block) error {
+	if o == nil {
+		return nil
+	}
+	if m.kind != kindTmpfs {
+		m.ignored += ",tmpfs_options"
+	}
+	errs := []error{m.tmpfsOption("size=" + o.Text("size"))}
+	for _, n := range [][2]string{{"mode", "mode=%o"}, {"uid", "uid=%d"}, {"gid", "gid=%d"}} {
+		if value := o.Int(n[0]); value != 0 {
+			errs = append(errs, m.tmpfsOption(fmt.Sprintf(n[1], value)))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (m *mount) readVolumeOptions(o *settings.Block) error {
+	if o == nil {
+		return nil
+	}
+	m.noCopy = o.Bool("no_copy")
+	if o.Set("labels") {
+		m.ignored += ",volume_options.labels"
+	}
+	if c := o.Block("driver_config"); c != nil && (c.Set("name") || c.Set("options")) {
+		return errors.New("volume drivers are not supported: use a volume block of the group, and volume_mount")
+	}
+	return nil
 }
 
 // parseSize reads bytes, also as "64m" or "1gb".

@@ -20,7 +20,7 @@ import (
 func parsePart(b *settings.Block) (mount, error) {
 	m := mount{
 		kind: kindPart, source: b.String("volume"), path: filepath.Clean(b.String("path")), target: b.String("destination"),
-		readOnly: b.Bool("read_only"), files: b.String("files"), fromImage: b.Bool("from_image"),
+		flags: readOnlyFlag(b.Bool("read_only")), files: b.String("files"), fromImage: b.Bool("from_image"),
 	}
 	switch {
 	case m.source == "" || m.target == "":
@@ -57,7 +57,7 @@ func (p *planner) part(m mount) (*configs.Mount, error) {
 		part.Files = p.source(own)
 	}
 	i.Parts = append(i.Parts, part)
-	out := oci.Bind(part.At, m.target, m.readOnly || v.ReadOnly)
+	out := oci.Bind(part.At, m.target, m.readOnly() || v.ReadOnly)
 	out.PropagationFlags = []int{unix.MS_PRIVATE | unix.MS_REC}
 	return out, nil
 }

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -38,6 +36,8 @@ type planner struct {
 	t        *taskConfig
 	image    *image.Image
 	plan     *tasks.Plan
+	// groupShm is the /dev/shm that the task shares with its group, if it does.
+	groupShm string
 	spec     *entry.Spec
 }
 
@@ -103,14 +103,16 @@ func (p *planner) make(d *Driver) error {
 		cfg.Labels = append(cfg.Labels, k+"="+p.t.labels[k])
 	}
 	p.spec = &entry.Spec{
-		Config: cfg, Args: args, Env: p.env(), Cwd: cmp.Or(p.t.workDir, p.image.Config.WorkingDir, "/"), OpenStdin: p.t.interactive,
+		Config: cfg, Args: args, Env: p.env(), Cwd: filepath.Join("/", cmp.Or(p.t.workDir, p.image.Config.WorkingDir)),
+		OpenStdin: p.t.interactive, Terminal: p.t.tty,
 		Image: &entry.Image{
 			Layers: p.image.Layers, Unrecorded: slices.Sorted(maps.Keys(p.c.Env)), Dir: filepath.Join(p.plan.State.Dir, "fs"),
-			User: cmp.Or(p.c.User, p.image.Config.User), Groups: p.t.groups, Volumes: map[string]string{},
+			User: cmp.Or(p.c.User, p.image.Config.User), Groups: p.t.groups,
+			Volumes: map[string]string{}, Anonymous: map[string]entry.Anonymous{},
 		},
 	}
 	oci.Network(cfg, p.network())
-	for _, step := range []func() error{p.secure, p.confine, p.files, p.mount, p.ulimits} {
+	for _, step := range []func() error{p.secure, p.confine, p.files, p.terminationLog, p.joinGroupIPC, p.mount, p.ulimits} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -120,7 +122,7 @@ func (p *planner) make(d *Driver) error {
 	}
 	p.plan.Warnings = append(p.plan.Warnings, p.t.warnings...)
 	p.plan.State.StopSignal = cmp.Or(p.image.Config.StopSignal, defaultSignal)
-	p.plan.Shim.Keeper = !p.t.hostPID && p.wantsKeeper(args[0])
+	p.plan.Shim.Keeper = p.t.init && !p.t.hostPID
 	if p.t.noLogs || p.conf.noLogs {
 		p.plan.Shim.Logs, p.plan.Shim.Stdout, p.plan.Shim.Stderr = nil, "", ""
 	}
@@ -131,7 +133,12 @@ func (p *planner) make(d *Driver) error {
 func (p *planner) args() ([]string, error) {
 	entrypoint, command := p.image.Config.Entrypoint, p.image.Config.Cmd
 	if len(p.t.entrypoint) > 0 {
-		entrypoint, command = p.t.entrypoint, nil
+		entrypoint = p.t.entrypoint
+	}
+	if slices.Equal(entrypoint, []string{""}) { // Docker's way to say none
+		entrypoint = nil
+	} else if len(p.t.entrypoint) > 0 {
+		command = nil
 	}
 	if p.t.command != "" || len(p.t.args) > 0 {
 		command = slices.Clone(p.t.args)
@@ -146,22 +153,15 @@ func (p *planner) args() ([]string, error) {
 	return all, nil
 }
 
-// inits are programs that have to be process 1, or that do its work.
-var inits = []string{"init", "systemd", "s6-svscan", "tini", "tini-static", "dumb-init", "docker-init", "catatonit", "runit-init", "my_init"}
-
-func (p *planner) wantsKeeper(program string) bool {
-	if p.t.init != nil {
-		return *p.t.init
-	}
-	return !slices.Contains(inits, path.Base(program))
-}
-
 // allowed refuses what the agent's operator has not allowed.
 func (p *planner) allowed() error {
 	for _, wish := range []struct {
 		name string
 		set  bool
-	}{{"privileged", p.t.privileged}, {"pid_mode = \"host\"", p.t.hostPID}, {"uts_mode = \"host\"", p.t.hostUTS}, {"cgroupns = \"host\"", p.t.hostCgroups}} {
+	}{
+		{"privileged", p.t.privileged}, {"security_opt writable-cgroups", p.t.writableCgroups},
+		{"pid_mode = \"host\"", p.t.hostPID}, {"uts_mode = \"host\"", p.t.hostUTS}, {"cgroupns = \"host\"", p.t.hostCgroups},
+	} {
 		if wish.set && !p.conf.privileged {
 			return fmt.Errorf("%s is not allowed on this node: its agent's plugin block needs allow_privileged = true", wish.name)
 		}
@@ -174,14 +174,17 @@ func (p *planner) env() []string {
 	own := tasks.Env(p.c)
 	var env []string
 	for _, kv := range p.image.Config.Env {
-		name, _, _ := strings.Cut(kv, "=")
-		if _, set := tasks.Getenv(own, name); !set {
+		name, _, assigns := strings.Cut(kv, "=") // to Docker, a bare name is not set
+		if _, set := tasks.Getenv(own, name); !set && assigns && name != "" {
 			env = append(env, kv)
 		}
 	}
 	env = append(env, own...)
 	if _, set := tasks.Getenv(env, "PATH"); !set {
 		env = append(env, "PATH="+defaultPath)
+	}
+	if p.t.tty {
+		return session.TerminalEnv(env)
 	}
 	return env
 }
@@ -228,11 +231,16 @@ func (p *planner) secure() error {
 		return nil
 	}
 	p.spec.Image.Ambient = granted.Added
-	cfg.MaskPaths, cfg.ReadonlyPaths = oci.MaskedPaths, oci.ReadOnlyPaths
+	if !p.t.unmasked || !p.conf.privileged {
+		cfg.MaskPaths, cfg.ReadonlyPaths = oci.MaskedPaths, oci.ReadOnlyPaths
+	}
+	if p.t.unmasked && !p.conf.privileged {
+		p.warn("security_opt systempaths=unconfined has no effect on this node: its agent's plugin block needs allow_privileged = true")
+	}
 	if p.t.unfiltered {
 		return nil
 	}
-	if cfg.Seccomp, err = oci.Filter(granted.Bound, runs32Bit(p.image)); err != nil {
+	if cfg.Seccomp, err = oci.Filter(granted.Bound); err != nil {
 		return fmt.Errorf("system call filter: %w", err)
 	}
 	return nil
@@ -251,19 +259,6 @@ func (p *planner) confine() error {
 // warn adds an event to the task's start.
 func (p *planner) warn(format string, args ...any) {
 	p.plan.Warnings = append(p.plan.Warnings, fmt.Sprintf(format, args...))
-}
-
-// runs32Bit tells whether the image holds 32-bit programs: each architecture that
-// the filter knows costs every start milliseconds.
-func runs32Bit(img *image.Image) bool {
-	for _, layer := range img.Layers {
-		for _, loader := range []string{"lib/ld-linux.so.2", "lib/ld-musl-i386.so.1", "lib/ld-linux-armhf.so.3", "lib/ld-musl-armhf.so.1"} {
-			if _, err := os.Lstat(filepath.Join(layer, loader)); err == nil {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // inside plans a command in the task's container, as the task's user.

@@ -24,6 +24,7 @@ var attributes = map[string]string{
 	"mac_address": "string", "ipv4_address": "string", "ipv6_address": "string", "network_aliases": "list(string)",
 	"advertise_ipv6_address": "bool", "disable_log_collection": "bool", "apparmor_profile": "string",
 	"memory_swap": "string", "memory_reservation": "string", "memory_swappiness": "number", "socket": "string",
+	"termination_log": "string",
 }
 
 // mountBlock is what mount and mounts hold.
@@ -33,7 +34,7 @@ var mountBlock = map[string]*plugins.Spec{
 	"readonly":     plugins.Attr("readonly", "bool", false),
 	"bind_options": block("bind_options", attrs(map[string]string{"propagation": "string"})),
 	"tmpfs_options": block("tmpfs_options", attrs(map[string]string{
-		"size": "any", "mode": "number",
+		"size": "any", "mode": "number", "uid": "number", "gid": "number",
 	})),
 	"volume_options": block("volume_options", map[string]*plugins.Spec{
 		"no_copy": plugins.Attr("no_copy", "bool", false), "labels": plugins.Attr("labels", "map(string)", false),

@@ -26,6 +26,7 @@ const layerVar = "STEPPE_TEST_LAYER"
 // programs of the test's image, from this machine.
 var programs = []string{
 	"sh", "cat", "sleep", "env", "ls", "id", "touch", "grep", "readlink", "head", "tail", "hostname", "stat", "mkdir", "mount", "setsid", "nproc", "wc",
+	"tr", "tty", "timeout",
 }
 
 // buildLayer makes a file system of this machine's programs and their libraries.

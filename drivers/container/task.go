@@ -34,16 +34,19 @@ type taskConfig struct {
 	apparmor                           string
 	capAdd, capDrop                    []string
 	hostPID, hostIPC, hostUTS          bool
-	hostCgroups                        bool
+	hostCgroups, writableCgroups       bool
+	unmasked                           bool // systempaths=unconfined
+	ipcMode                            string
 	groups                             []string
 
-	init        *bool
-	interactive bool
-	ulimits     map[string]string
-	sysctl      map[string]string
-	limits      limitConfig
-	noLogs      bool
-	pull        pullConfig
+	init, interactive, tty bool
+	terminationLog         string
+
+	ulimits map[string]string
+	sysctl  map[string]string
+	limits  limitConfig
+	noLogs  bool
+	pull    pullConfig
 
 	warnings []string
 }
@@ -67,10 +70,12 @@ type pullConfig struct {
 
 type deviceConfig struct{ host, task, permissions string }
 
-// modeHost and modePrivate are values of pid_mode and its like.
+// Values of pid_mode and its like. Only ipc_mode has modeGroup.
 const (
 	modeHost    = "host"
 	modePrivate = "private"
+	modeGroup   = "group"
+	modeNone    = "none"
 )
 
 func parseTask(msgpack []byte) (*taskConfig, error) {
@@ -98,6 +103,7 @@ func parseTask(msgpack []byte) (*taskConfig, error) {
 	} {
 		errs = append(errs, read(b))
 	}
+	t.warnOfOverruled()
 	errs = append(errs, b.Err(), t.check())
 	return t, errors.Join(errs...)
 }
@@ -110,6 +116,9 @@ func (t *taskConfig) check() error {
 	if t.workDir != "" && !strings.HasPrefix(t.workDir, "/") {
 		errs = append(errs, fmt.Errorf("work_dir %q must be an absolute path", t.workDir))
 	}
+	if t.terminationLog != "" && !strings.HasPrefix(t.terminationLog, "/") {
+		errs = append(errs, fmt.Errorf("termination_log %q must be an absolute path", t.terminationLog))
+	}
 	if t.limits.pids < -1 {
 		errs = append(errs, fmt.Errorf("pids_limit %d must not be negative", t.limits.pids))
 	}
@@ -119,6 +128,23 @@ func (t *taskConfig) check() error {
 	return errors.Join(errs...)
 }
 
+// warnOfOverruled tells of settings that another one takes the effect from.
+func (t *taskConfig) warnOfOverruled() {
+	for _, o := range []struct {
+		holds bool
+		text  string
+	}{
+		{t.init && t.hostPID, `init has no effect with pid_mode = "host"`},
+		{t.hostname != "" && t.hostUTS, `hostname only changes /etc/hostname with uts_mode = "host"`},
+		{t.shmBytes > 0 && (t.hostIPC || t.ipcMode == modeNone), fmt.Sprintf("shm_size has no effect with ipc_mode = %q", t.ipcMode)},
+		{t.limits.cpuPeriod > 0 && !t.limits.cpuHard, "cpu_cfs_period has no effect without cpu_hard_limit"},
+	} {
+		if o.holds {
+			t.warnings = append(t.warnings, o.text)
+		}
+	}
+}
+
 // readModes reads which namespaces are the machine's.
 func (t *taskConfig) readModes(b *settings.Block) error {
 	var errs []error
@@ -126,10 +152,16 @@ func (t *taskConfig) readModes(b *settings.Block) error {
 		name string
 		host *bool
 	}{{"pid_mode", &t.hostPID}, {"ipc_mode", &t.hostIPC}, {"uts_mode", &t.hostUTS}, {"cgroupns", &t.hostCgroups}} {
-		switch mode := b.String(m.name); mode {
-		case "", modePrivate, "shareable", "none":
-		case modeHost:
+		mode, ipc := b.String(m.name), m.host == &t.hostIPC
+		if ipc {
+			t.ipcMode = mode
+		}
+		switch {
+		case slices.Contains([]string{"", modePrivate, "shareable", modeNone}, mode), ipc && mode == modeGroup:
+		case mode == modeHost:
 			*m.host = true
+		case ipc:
+			errs = append(errs, fmt.Errorf("ipc_mode %q: put the tasks into one group and set %q in each, or %q for the machine's", mode, modeGroup, modeHost))
 		default:
 			errs = append(errs, fmt.Errorf("%s %q: a task shares nothing with single other containers; leave it out, or set %q for the machine's", m.name, mode, modeHost))
 		}
@@ -159,9 +191,7 @@ func (t *taskConfig) readStorage(b *settings.Block) error {
 			errs = append(errs, err)
 			return
 		}
-		if m.relabel {
-			t.warnings = append(t.warnings, fmt.Sprintf("the volume at %s is not relabelled: %s", m.target, noLabels))
-		}
+		t.warnings = append(t.warnings, m.warnings()...)
 		t.mounts = append(t.mounts, m)
 	}
 	for _, text := range b.Strings("volumes") {
@@ -214,9 +244,13 @@ func (t *taskConfig) readSecurity(b *settings.Block) error {
 			t.unfiltered = true
 		case name == "apparmor":
 			t.apparmor = value
-		case name == "label" && value == "disable", name == "systempaths", name == "seccomp" && value == "builtin":
+		case name == "systempaths":
+			t.unmasked = value == unconfined
+		case name == "writable-cgroups":
+			t.writableCgroups = value != "false"
+		case name == "label" && value == "disable", name == "seccomp" && value == "builtin":
 		default:
-			errs = append(errs, fmt.Errorf("security_opt %q is not supported; there are no-new-privileges, seccomp=unconfined and apparmor=<profile>", option))
+			errs = append(errs, fmt.Errorf("security_opt %q is not supported; there are no-new-privileges, seccomp=unconfined, apparmor=<profile>, systempaths=unconfined and writable-cgroups=true", option))
 		}
 	}
 	return errors.Join(errs...)
@@ -242,18 +276,15 @@ func (t *taskConfig) readLogging(b *settings.Block) error {
 }
 
 func (t *taskConfig) readRest(b *settings.Block) error {
-	if init, set := b.Maybe("init"); set {
-		t.init = &init
-	}
-	tty := b.Bool("tty")
-	t.interactive = b.Bool("interactive") || tty
-	if tty {
-		t.warnings = append(t.warnings, "tty: the task's input stays open, but it has no terminal; `alloc exec -t` gives one")
-	}
+	t.init, t.interactive, t.tty = b.Bool("init"), b.Bool("interactive"), b.Bool("tty")
+	t.terminationLog = b.String("termination_log")
 	if a := b.Block("auth"); a != nil {
 		t.pull.username, t.pull.password = a.String("username"), a.String("password")
-		for _, name := range []string{"email", "server_address", "tls_verify"} { // the image's name says which registry
+		for _, name := range []string{"email", "server_address"} { // the image's name says which registry
 			a.Set(name)
+		}
+		if verify, set := a.Maybe("tls_verify"); set && !verify {
+			t.warnings = append(t.warnings, "auth.tls_verify has no effect: a registry block of the agent with insecure = true turns the check off")
 		}
 	}
 	if h := b.Block("healthchecks"); h != nil {
@@ -283,7 +314,7 @@ var unsupported = map[string]string{
 // harmless are settings without which a task runs as well.
 var harmless = map[string]string{
 	"advertise_ipv6_address": "the address that the group's network has is advertised",
-	"init_path":              "the driver has its own process 1",
+	"init_path":              "init = true runs the driver's own",
 	"memory_swap":            "tasks do not swap",
 	"memory_swappiness":      "tasks do not swap",
 	"memory_reservation":     "the resources block's memory is reserved",

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/steppe-project/steppe/plugins/host"
 )
 
@@ -36,7 +38,7 @@ func TestForms(t *testing.T) {
 		"entrypoint": l{"/run.sh"}, "labels": m{"a": "1", "b": "2"}, "port_map": m{"http": 80}, "ulimit": m{"nofile": "64"},
 		"devices": m{"host_path": "/dev/null", "container_path": "/dev/x", "cgroup_permissions": "r"}, "shm_size": "1k",
 		"auth": m{"username": "u", "password": "p"}, "image_pull_timeout": "600s",
-		"mounts": l{m{"type": "bind", "source": "local", "destination": "/x"}},
+		"mounts": l{m{"type": "bind", "source": "local", "destination": "/x", "bind_options": m{"propagation": "slave"}}},
 	})
 	if !reflect.DeepEqual(first, second) {
 		t.Errorf("\n%+v\n%+v", first, second)
@@ -57,16 +59,16 @@ func TestParseSize(t *testing.T) {
 func TestParseVolume(t *testing.T) {
 	for text, want := range map[string]mount{
 		"a:/b":           {source: "a", target: "/b", make: true},
-		"/a:/b:ro,z":     {source: "/a", target: "/b", make: true, readOnly: true, relabel: true},
-		"/a:b:rshared":   {source: "/a", target: "/b", make: true, propagation: "shared"},
+		"/a:/b:ro,z":     {source: "/a", target: "/b", make: true, flags: unix.MS_RDONLY, relabel: true},
+		"/a:b:rshared":   {source: "/a", target: "/b", make: true, propagation: unix.MS_SHARED},
 		"/own":           {kind: kindOwn, target: "/own"},
-		"a:/b:noexec,rw": {source: "a", target: "/b", make: true, noExec: true},
+		"a:/b:noexec,rw": {source: "a", target: "/b", make: true, flags: unix.MS_NOEXEC},
 	} {
 		if got, err := parseVolume(text); err != nil || got != want {
 			t.Errorf("%q: %+v %v", text, got, err)
 		}
 	}
-	for _, bad := range []string{"", ":", "a:", ":b", "a:/", "a:/b:fast", "a:b:c:d", "/"} {
+	for _, bad := range []string{"", ":", "a:", ":b", "a:/", "a:/b:fast", "a:/b:noatime", "a:b:c:d", "/"} {
 		if got, err := parseVolume(bad); err == nil {
 			t.Errorf("%q: %+v", bad, got)
 		}

@@ -30,6 +30,7 @@ import (
 	"runtime/debug"
 	"strings"
 	"time"
+	"unsafe"
 
 	"github.com/opencontainers/cgroups"
 	_ "github.com/opencontainers/cgroups/devices" // device rules
@@ -73,6 +74,11 @@ type Spec struct {
 	Image *Image
 	// OpenStdin gives the task an input that never ends instead of one that is empty.
 	OpenStdin bool
+	// Terminal gives the task one as its input and both outputs.
+	Terminal bool
+	// Filter is a compiled system call filter that the launcher loads for itself, and the
+	// container inherits. Config.Seccomp denies what only the start needs.
+	Filter []byte
 }
 
 // Encode is the payload for shim.Config.Launch.
@@ -110,7 +116,7 @@ func launch() int {
 		report.Failed(fmt.Errorf("the container launcher cannot read its task: %w", err))
 		return 1
 	}
-	pid, err := spec.start()
+	pid, err := spec.start(report)
 	if err != nil {
 		report.Failed(spec.InWords(err))
 		return 1
@@ -130,14 +136,15 @@ func (w warner) Write(p []byte) (int, error) {
 }
 
 // start runs the container and returns the process id of its init.
-func (s *Spec) start() (pid int, err error) {
+func (s *Spec) start(report *shim.Report) (pid int, err error) {
 	keeper, err := s.takeKeeper()
 	if err != nil {
 		return 0, err
 	}
-	if err := s.prepareMounts(); err != nil {
+	if err := s.prepareMounts(report.Warn); err != nil {
 		return 0, err
 	}
+	s.inheritFromShim()
 	weigh := s.postponeWeight()
 	container, err := libcontainer.Create(s.Root, s.ID, s.Config)
 	if err != nil {
@@ -152,12 +159,13 @@ func (s *Spec) start() (pid int, err error) {
 			err = errors.Join(err, s.discard())
 		}
 	}()
-	stdin, err := s.stdin()
+	p, err := s.mainProcess(report)
 	if err != nil {
 		return 0, err
 	}
-	p := s.Process()
-	p.Init, p.Stdin, p.Stdout, p.Stderr = true, stdin, os.Stdout, os.Stderr
+	if err := loadFilter(s.Filter); err != nil {
+		return 0, err
+	}
 	if err := container.Start(p); err != nil {
 		return 0, err
 	}
@@ -169,7 +177,7 @@ func (s *Spec) start() (pid int, err error) {
 		return 0, err
 	}
 	if keeper != nil {
-		if err := admit(keeper, state.CgroupPaths, pid); err != nil {
+		if err := s.admit(keeper, state.CgroupPaths, pid); err != nil {
 			return 0, err
 		}
 	}
@@ -192,9 +200,9 @@ func (s *Spec) start() (pid int, err error) {
 }
 
 // prepareMounts makes use of a mount namespace of the launcher's own.
-func (s *Spec) prepareMounts() error {
+func (s *Spec) prepareMounts(warn func(string)) error {
 	if s.Image != nil {
-		if err := s.enter(s.Image); err != nil {
+		if err := s.enter(s.Image, warn); err != nil {
 			return err
 		}
 	} else if !s.OwnMounts {
@@ -203,6 +211,33 @@ func (s *Spec) prepareMounts() error {
 		return os.NewSyscallError("mount", err)
 	}
 	s.premount()
+	return nil
+}
+
+// mainProcess is Process with the task's input and output.
+func (s *Spec) mainProcess(report *shim.Report) (*libcontainer.Process, error) {
+	stdin, err := s.stdin()
+	if err != nil {
+		return nil, err
+	}
+	p := s.Process()
+	p.Init, p.Stdin, p.Stdout, p.Stderr = true, stdin, os.Stdout, os.Stderr
+	if s.Terminal {
+		p.ConsoleSocket = report.Console()
+	}
+	return p, nil
+}
+
+// loadFilter puts all threads of this process under a filter.
+func loadFilter(code []byte) error {
+	if len(code) == 0 {
+		return nil
+	}
+	program := unix.SockFprog{Len: uint16(len(code) / unix.SizeofSockFilter), Filter: (*unix.SockFilter)(unsafe.Pointer(&code[0]))}
+	const flags = unix.SECCOMP_FILTER_FLAG_TSYNC | unix.SECCOMP_FILTER_FLAG_TSYNC_ESRCH
+	if _, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&program))); errno != 0 {
+		return fmt.Errorf("the system call filter cannot be loaded: %w", errno)
+	}
 	return nil
 }
 

@@ -33,13 +33,24 @@ func (s *Spec) takeKeeper() (*shim.Keeper, error) {
 }
 
 // admit lets the keeper into the container that waits to run the task's program.
-func admit(keeper *shim.Keeper, groups map[string]string, pid int) error {
+func (s *Spec) admit(keeper *shim.Keeper, groups map[string]string, pid int) error {
 	for _, dir := range groups {
 		if err := cgroups.WriteCgroupProc(dir, keeper.PID); err != nil {
 			return fmt.Errorf("the container's first process: %w", err)
 		}
 	}
-	return keeper.Follow(pid)
+	return keeper.Follow(shim.Lead{PID: pid, UID: s.UID, GID: s.GID, Env: s.Env, AppArmor: s.Config.AppArmorProfile})
+}
+
+// inheritFromShim writes down what the task inherits from the shim. Later processes of the
+// container are started by the driver, and would otherwise take these from the agent.
+func (s *Spec) inheritFromShim() {
+	umask := uint32(0o022)
+	s.Config.Umask = &umask
+	text, _ := os.ReadFile("/proc/self/oom_score_adj")
+	if adj, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {
+		s.Config.OomScoreAdj = &adj
+	}
 }
 
 // postponeWeight lets the container's own start run with a weight like the machine's

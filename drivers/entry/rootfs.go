@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -32,6 +33,12 @@ type Image struct {
 	// Volumes are directories of the machine that begin with what the image has at a
 	// path: from that path to the directory.
 	Volumes map[string]string
+	// Anonymous are the task's own volumes, by their paths in the container.
+	Anonymous map[string]Anonymous
+	// Local, if set, is a directory that is mounted over one that the image may have too.
+	Local *Merge
+	// Hidden are paths where a mount covers what the image has, which is worth a warning.
+	Hidden []string
 	// Sources are files and directories of the machine that need care before
 	// Config.Mounts shows them.
 	Sources []Source
@@ -44,7 +51,7 @@ type Image struct {
 }
 
 // enter mounts the image and completes s with what only the image knows.
-func (s *Spec) enter(i *Image) error {
+func (s *Spec) enter(i *Image, warn func(string)) error {
 	if err := i.takeSources(); err != nil {
 		return err
 	}
@@ -66,9 +73,12 @@ func (s *Spec) enter(i *Image) error {
 			return fmt.Errorf("give secrets/ to the task's user: %w", err)
 		}
 	}
-	for path, dir := range i.Volumes {
-		if err := fillVolume(fd, path, dir, func(draft string) error { return share(draft, s.UID, i.Groups) }); err != nil {
-			return fmt.Errorf("the image's volume %s: %w", path, err)
+	if err := i.fill(fd, s.UID); err != nil {
+		return err
+	}
+	for _, path := range i.Hidden {
+		if hasFiles(fd, path) {
+			warn(fmt.Sprintf("the image's own %s is hidden by the directory that every task has there", path))
 		}
 	}
 	for _, p := range i.Parts {
@@ -126,6 +136,9 @@ func (s *Spec) become(i *Image, root int) error {
 		return fmt.Errorf("user %q is not in the image's /etc/passwd and /etc/group: an id needs no entry there", i.User)
 	}
 	s.UID, s.GID, s.Groups = who.Uid, who.Gid, who.Sgids
+	if !slices.ContainsFunc(s.Env, func(kv string) bool { return strings.HasPrefix(kv, "HOME=") }) {
+		s.Env = append(s.Env, "HOME="+who.Home) // libcontainer would add it, but not for the keeper
+	}
 	if len(i.Groups) > 0 {
 		if _, err := groups.Seek(0, io.SeekStart); err != nil {
 			return err

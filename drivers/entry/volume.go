@@ -1,6 +1,7 @@
 package entry
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +15,7 @@ import (
 )
 
 // fillVolume makes dir and copies into it what the image has at path, with owners,
-// modes and extended attributes. One that holds something stays as it is.
+// modes, times and extended attributes. One that holds something stays as it is.
 // The copy is made beside dir and moved in when whole, so a later start completes an interrupted one.
 func fillVolume(root int, path, dir string, finish func(draft string) error) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -81,9 +82,28 @@ func share(dir string, uid int, groups []string) error {
 	})
 }
 
-// moveIn empties whole into dir, and replaces nothing there.
+// moveIn empties whole into dir, and gives that its owner, mode and times.
 func moveIn(whole, dir string) error {
-	entries, err := os.ReadDir(whole)
+	var st unix.Stat_t
+	if err := unix.Lstat(whole, &st); err != nil {
+		return &os.PathError{Op: "lstat", Path: whole, Err: err}
+	}
+	err := moveEntries(whole, dir)
+	if errors.Is(err, unix.EXDEV) { // a disk is mounted at dir
+		return errors.Join(copyTree(whole, dir), os.RemoveAll(whole))
+	}
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(copyEntry(whole, dir), setTimes(dir, &st)); err != nil {
+		return err
+	}
+	return os.RemoveAll(whole)
+}
+
+// moveEntries moves the entries of one directory to another, and replaces nothing there.
+func moveEntries(from, dir string) error {
+	entries, err := os.ReadDir(from)
 	if err != nil {
 		return err
 	}
@@ -92,27 +112,44 @@ func moveIn(whole, dir string) error {
 		if _, err := os.Lstat(to); err == nil {
 			continue
 		}
-		err := os.Rename(filepath.Join(whole, e.Name()), to)
-		if errors.Is(err, unix.EXDEV) { // a disk is mounted at dir
-			return errors.Join(copyTree(whole, dir), os.RemoveAll(whole))
-		}
-		if err != nil {
+		if err := os.Rename(filepath.Join(from, e.Name()), to); err != nil {
 			return err
 		}
 	}
-	if err := copyEntry(whole, dir); err != nil {
-		return err
-	}
-	return os.RemoveAll(whole)
+	return nil
 }
 
+// copyTree keeps hard links, and the times by which programs judge their caches.
 func copyTree(base, dir string) error {
-	return filepath.WalkDir(base+"/.", func(at string, e fs.DirEntry, err error) error {
-		if err != nil {
+	type inode struct{ dev, ino uint64 }
+	copies, dirs := map[inode]string{}, map[string]*unix.Stat_t{}
+	err := filepath.WalkDir(base+"/.", func(at string, e fs.DirEntry, err error) error {
+		var st unix.Stat_t
+		if err := cmp.Or(err, unix.Lstat(at, &st)); err != nil {
 			return err
 		}
-		return copyEntry(at, filepath.Join(dir, strings.TrimPrefix(at, base)))
+		to, id := filepath.Join(dir, strings.TrimPrefix(at, base)), inode{uint64(st.Dev), st.Ino}
+		switch {
+		case e.IsDir():
+			dirs[to] = &st
+		case copies[id] != "":
+			return os.Link(copies[id], to)
+		case st.Nlink > 1:
+			copies[id] = to
+		}
+		return copyEntry(at, to)
 	})
+	for to, st := range dirs { // filling a directory has changed its time
+		err = cmp.Or(err, setTimes(to, st))
+	}
+	return err
+}
+
+func setTimes(path string, st *unix.Stat_t) error {
+	if err := unix.UtimesNanoAt(unix.AT_FDCWD, path, []unix.Timespec{st.Atim, st.Mtim}, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return &os.PathError{Op: "utimensat", Path: path, Err: err}
+	}
+	return nil
 }
 
 func copyEntry(from, to string) error {
@@ -143,13 +180,13 @@ func copyEntry(from, to string) error {
 		return err
 	}
 	if st.Mode&unix.S_IFMT == unix.S_IFLNK {
-		return nil
+		return setTimes(to, &st)
 	}
 	if err := unix.Chmod(to, st.Mode&0o7777); err != nil {
 		return &os.PathError{Op: "chmod", Path: to, Err: err}
 	}
 	copyAttributes(from, to)
-	return nil
+	return setTimes(to, &st)
 }
 
 func copyFile(from, to string) error {

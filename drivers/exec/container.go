@@ -43,7 +43,7 @@ func (p *planner) spec() (*entry.Spec, error) {
 	if err != nil {
 		return nil, err
 	}
-	filter, err := oci.Filter(caps.Bound, oci.Runs32Bit())
+	filter, err := oci.Filter(caps.Bound)
 	if err != nil {
 		return nil, fmt.Errorf("system call filter: %w", err)
 	}

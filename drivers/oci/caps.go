@@ -71,7 +71,7 @@ func expand(list []string) []string {
 }
 
 // Caps says what a task is to have: of Default, what the agent allows; plus Add,
-// which must be allowed; minus Drop.
+// which must be allowed; minus Drop, unless Add names it.
 type Caps struct {
 	Default, Allow, Add, Drop []string
 }
@@ -99,7 +99,8 @@ func (c Caps) Grant() (*Granted, error) {
 	g := &Granted{}
 	for _, name := range bounding() {
 		wanted := has(add, name) || slices.Contains(c.Default, name) && slices.Contains(allowed, name)
-		if !wanted || has(drop, name) {
+		// As in Docker, a capability that is added by name stays, also after dropping all.
+		if !wanted || has(drop, name) && !slices.Contains(add, name) {
 			continue
 		}
 		g.Bound = append(g.Bound, known()[name])

@@ -1,6 +1,7 @@
 package oci
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -51,10 +52,15 @@ func Bind(from, to string, readOnly bool) *configs.Mount {
 type Kernel struct {
 	// SharedIPC: /dev/shm is the machine's.
 	SharedIPC bool
+	// Shm, if set, is a directory to mount at /dev/shm; NoShm leaves that out.
+	Shm   string
+	NoShm bool
 	// ShmBytes is the size of its own; 0 = DefaultShmBytes.
 	ShmBytes int64
 	// Cgroups: it sees the limits that it runs under.
 	Cgroups bool
+	// WritableCgroups: it may make groups below its own, as systemd does.
+	WritableCgroups bool
 	// Writable: as privileged containers have them.
 	Writable bool
 }
@@ -71,16 +77,20 @@ func (k Kernel) Mounts() []*configs.Mount {
 		{Device: "devpts", Source: "devpts", Destination: "/dev/pts", Flags: unix.MS_NOSUID | unix.MS_NOEXEC, Data: "newinstance,ptmxmode=0666,mode=0620,gid=5"},
 		{Device: "sysfs", Source: "sysfs", Destination: "/sys", Flags: safe | guard},
 	}
-	if k.SharedIPC {
+	switch {
+	case k.SharedIPC:
 		mounts = append(mounts, Bind("/dev/shm", "/dev/shm", false))
-	} else {
-		size := k.ShmBytes
-		if size <= 0 {
-			size = DefaultShmBytes
-		}
-		mounts = append(mounts,
-			&configs.Mount{Device: "tmpfs", Source: "shm", Destination: "/dev/shm", Flags: safe, Data: fmt.Sprintf("mode=1777,size=%d", size)},
-			&configs.Mount{Device: "mqueue", Source: "mqueue", Destination: "/dev/mqueue", Flags: safe})
+	case k.Shm != "":
+		mounts = append(mounts, Bind(k.Shm, "/dev/shm", false))
+	case !k.NoShm:
+		size := cmp.Or(k.ShmBytes, DefaultShmBytes)
+		mounts = append(mounts, &configs.Mount{Device: "tmpfs", Source: "shm", Destination: "/dev/shm", Flags: safe, Data: fmt.Sprintf("mode=1777,size=%d", size)})
+	}
+	if !k.SharedIPC {
+		mounts = append(mounts, &configs.Mount{Device: "mqueue", Source: "mqueue", Destination: "/dev/mqueue", Flags: safe})
+	}
+	if k.WritableCgroups {
+		guard = 0
 	}
 	if k.Cgroups {
 		mounts = append(mounts, &configs.Mount{Device: "cgroup", Source: "cgroup", Destination: "/sys/fs/cgroup", Flags: safe | guard})

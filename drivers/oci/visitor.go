@@ -27,6 +27,9 @@ func Launch(p *tasks.Plan, spec *entry.Spec) error {
 	spec.Root, spec.ID = p.State.Dir, ContainerID
 	spec.Keeper = p.Shim.Keeper
 	spec.OwnMounts = spec.Image != nil || spec.Config.RootPropagation == 0
+	if err := stageFilter(spec); err != nil {
+		return err
+	}
 	payload, err := spec.Encode()
 	if err != nil {
 		return err
@@ -38,7 +41,7 @@ func Launch(p *tasks.Plan, spec *entry.Spec) error {
 // Inside is a command in a task's container, with the user, environment and directory
 // of spec.
 func Inside(task *tasks.Task, spec *entry.Spec) (session.Command, error) {
-	container, err := libcontainer.Load(task.State.Dir, ContainerID)
+	container, err := loadContainer(task.State.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("the task's container: %w", err)
 	}

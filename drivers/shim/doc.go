@@ -11,7 +11,9 @@
 //   - a task whose shim lives has exactly one exit record after its end, with
 //     the true exit code, on disk before Wait returns;
 //   - when a task's main process ends, its descendants are killed;
-//   - when a shim is killed its task is killed too, and Wait reports it lost;
+//   - when a shim is killed its task is killed too, and Wait reports it lost. The kernel
+//     does that, except for a container's own process 1: the driver kills that, at once
+//     or when it next loads the task;
 //   - process ids are only used together with start times (or as pidfds), so
 //     a reused id is never signalled.
 //

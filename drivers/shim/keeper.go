@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -14,7 +15,7 @@ import (
 // keeperFD is where a launcher reaches the keeper; shim.h: SHIM_KEEPER_FD.
 const keeperFD = 4
 
-// Keeper is process 1 of a container that brings none of its own.
+// Keeper is process 1 of a container that asks for an init.
 type Keeper struct {
 	// PID in the machine's numbering.
 	PID     int
@@ -34,10 +35,26 @@ func TakeKeeper() (*Keeper, error) {
 // PIDNamespace is the path of the namespace that the container joins.
 func (k *Keeper) PIDNamespace() string { return "/proc/" + strconv.Itoa(k.PID) + "/ns/pid" }
 
-// Follow has the keeper enter the namespaces of the container whose process is pid,
+// Lead is the task's process as the keeper imitates it.
+type Lead struct {
+	PID, UID, GID int
+	Env           []string
+	// AppArmor is the name of its profile, if it has one.
+	AppArmor string
+}
+
+// Follow has the keeper enter the namespaces of the task's process, take on its identity
 // and give up all privileges. It must be done before the task's program runs.
-func (k *Keeper) Follow(pid int) error {
-	if _, err := k.control.Write(binary.NativeEndian.AppendUint32(nil, uint32(pid))); err != nil {
+func (k *Keeper) Follow(l Lead) error {
+	env, profile := strings.Join(l.Env, "\x00")+"\x00", ""
+	if l.AppArmor != "" {
+		profile = "changeprofile " + l.AppArmor
+	}
+	var order []byte // shim_keeper.c: struct keeper_order
+	for _, n := range []int{l.PID, l.UID, l.GID, len(env), len(profile)} {
+		order = binary.NativeEndian.AppendUint32(order, uint32(n))
+	}
+	if _, err := k.control.Write(append(order, env+profile...)); err != nil {
 		return fmt.Errorf("the container's first process is gone: %w", err)
 	}
 	errno, err := k.read()
@@ -57,7 +74,7 @@ func (k *Keeper) read() (int32, error) {
 
 // sealedExe is this program on a read-only mount that belongs to no namespace. A
 // keeper is visible in its container, whose processes could otherwise write to the
-// file by /proc/1/exe. Kernels before Linux 5.12 have the program as it is.
+// file by /proc/1/exe. Where that mount cannot be made, the keeper closes /proc/1 instead.
 var sealedExe = sync.OnceValue(func() string {
 	fd, err := unix.OpenTree(unix.AT_FDCWD, selfExe, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 	if err != nil {

@@ -16,13 +16,15 @@ type Process struct {
 	PID, PPID, Session int
 	Name               string // as ps shows it, at most 15 bytes
 	State              byte
+	Threads            int
 	Start              uint64 // ticks since boot; names the process together with PID
 	User, System       time.Duration
 	RSS                int64 // bytes
 }
 
 // Zombie tells whether the process has ended and waits for its parent.
-func (p Process) Zombie() bool { return p.State == 'Z' || p.State == 'X' }
+// One whose first thread has ended looks the same, and lives on in its others.
+func (p Process) Zombie() bool { return (p.State == 'Z' || p.State == 'X') && p.Threads <= 1 }
 
 // ReadProcess reads one process; ok is false when there is none.
 func ReadProcess(pid int) (p Process, ok bool) {
@@ -41,7 +43,7 @@ func ReadProcess(pid int) (p Process, ok bool) {
 		return n
 	}
 	return Process{
-		PID: pid, Name: string(b[open+1 : end]), State: f[0][0], PPID: int(num(4)), Session: int(num(6)),
+		PID: pid, Name: string(b[open+1 : end]), State: f[0][0], PPID: int(num(4)), Session: int(num(6)), Threads: int(num(20)),
 		User:   time.Duration(num(14)) * time.Second / userHZ,
 		System: time.Duration(num(15)) * time.Second / userHZ,
 		Start:  uint64(num(22)), RSS: num(24) * int64(os.Getpagesize()),

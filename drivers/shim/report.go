@@ -28,6 +28,10 @@ func NewReport() *Report {
 	return &Report{os.NewFile(launchFD, "shim")}
 }
 
+// Console is the socket by which the shim takes the master of the task's terminal.
+// What the task writes there is logged as its standard output.
+func (r *Report) Console() *os.File { return r.f }
+
 // Started tells the shim which process is the task; the launcher exits next.
 func (r *Report) Started(pid int) error {
 	_, err := fmt.Fprintf(r.f, "pid %d\n", pid)

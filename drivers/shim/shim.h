@@ -124,6 +124,7 @@ extern char *shim_title; /* the command line, "steppe-shim ..." */
 extern size_t shim_title_len;
 
 /* shim_config.c */
+int read_full(int fd, char *b, size_t n);
 int config_read(struct shim_config *c, int fd);
 void config_release(struct shim_config *c);
 /* For a child that goes on without: unmaps what was received, and nothing else. */
@@ -146,8 +147,19 @@ void child_enter(const struct shim_config *c, int notes);
 void child_refuse(int notes, int stage, int err);
 
 /* shim_keeper.c */
-/* Starts process 1 of a new PID namespace; control is the launcher's end. */
-pid_t keeper_start(int *control);
+/* Starts process 1 of a new PID namespace, with the outputs of fds, and adds the
+ * launcher's way to it there. relay is where it reports the signals that it gets. */
+pid_t keeper_start(int fds[SHIM_CHILD_FDS], int *relay);
+/* Sends those signals to the task. Returns -1 when the keeper is gone. */
+int keeper_relay(int relay, pid_t task);
+
+/* shim_terminal.c */
+/* Reads a message of the launcher like read(2). One that brings the master of the
+ * task's terminal sets *terminal, and fails with EAGAIN. */
+ssize_t terminal_receive(int launch, char *b, size_t cap, int *terminal);
+/* Stores a part of what the terminal holds, or discards it if l is NULL. Returns 1
+ * if there may be more, 0 if there is none, and -1 if none will ever come. */
+int terminal_pump(int terminal, struct shim_log *l);
 
 /* shim_log.c */
 /* stream is "out" or "err". */

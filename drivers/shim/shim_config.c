@@ -15,7 +15,7 @@ static size_t region_len;
 static void *vectors;
 static size_t vectors_len;
 
-static int read_full(int fd, char *b, size_t n)
+int read_full(int fd, char *b, size_t n)
 {
 	for (size_t done = 0; done < n;) {
 		ssize_t r = read(fd, b + done, n - done);

@@ -1,32 +1,43 @@
-/* Process 1 of a container that brings none of its own: it adopts orphans, and
- * has the kernel bury them. The task's program is not process 1, so signals act
- * on it as anywhere, and the shim, which stays its parent, sees its true exit.
+/* Process 1 of a container that asks for an init: it adopts orphans, has the kernel
+ * reap them, and passes the signals that it gets on to the task. The task's program is
+ * not process 1, so signals act on it as anywhere, and the shim, which stays its
+ * parent, sees its true exit.
  *
- * It is a fork of the shim, whose memory it shares. It begins on the machine and
- * is inside before the task's program runs: of the same namespaces, root and
- * control groups, without privileges, descriptors or any way to make a system call
- * but read and write. So nothing is won by a task that traces it. */
+ * It is a fork of the shim, whose memory it shares. It begins on the machine and is
+ * inside before the task's program runs: with the task's namespaces, root, control
+ * groups, user, AppArmor profile, environment and output, so that /proc/1 is as
+ * programs expect it. It has no capabilities and can make no system call but read
+ * and write, so nothing is won by a task that traces it. For that reason it is the
+ * shim that sends the signals. */
 #define _GNU_SOURCE
 #include "shim.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
+#include <linux/capability.h>
 #include <linux/seccomp.h>
 #include <sched.h>
 #include <signal.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-/* Who owns nothing: the kernel's overflow id. */
-enum { nobody = 65534 };
+/* What the launcher sends (keeper.go). The environment follows, and then the command
+ * that sets the AppArmor profile. */
+struct keeper_order {
+	uint32_t pid, uid, gid, env_len, profile_len;
+};
 
-static void close_all_but(int keep)
+static void close_all_but(int one, int other)
 {
-	for (int fd = 0; fd < 64; fd++) /* the shim has closed all that it inherited */
-		if (fd != keep)
+	for (int fd = 3; fd < 64; fd++) /* the shim has closed all that it inherited */
+		if (fd != one && fd != other)
 			close(fd);
 }
 
@@ -54,13 +65,67 @@ static int join(pid_t pid)
 	return chdir("/");
 }
 
-static int drop_privileges(void)
+/* Leaves only pipes as standard streams: a file of the machine, even its /dev/null,
+ * could be changed through /proc/1/fd. */
+static void drop_host_files(void)
 {
+	struct stat st;
+	for (int fd = 0; fd < 3; fd++) {
+		if (fstat(fd, &st) == 0 && S_ISFIFO(st.st_mode))
+			continue;
+		close(fd);
+		open("/dev/null", O_RDWR); /* takes the number that was just freed */
+	}
+}
+
+/* Makes env the content of /proc/1/environ. A kernel that refuses leaves that empty. */
+static void show_environment(char *env, size_t len)
+{
+	extern char __executable_start, etext, edata;
+	uintptr_t heap = (uintptr_t)sbrk(0);
+	struct prctl_mm_map map = {
+		.start_code = (uintptr_t)&__executable_start, .end_code = (uintptr_t)&etext,
+		.start_data = (uintptr_t)&etext, .end_data = (uintptr_t)&edata,
+		.start_brk = heap, .brk = heap, .start_stack = (uintptr_t)&map,
+		.arg_start = (uintptr_t)shim_title, .arg_end = (uintptr_t)shim_title + strlen(shim_title) + 1,
+		.env_start = (uintptr_t)env, .env_end = (uintptr_t)env + len, .exe_fd = (uint32_t)-1,
+	};
+	if (prctl(PR_SET_MM, PR_SET_MM_MAP, &map, sizeof map, 0) == 0)
+		return;
+	/* Without CONFIG_CHECKPOINT_RESTORE; this way needs CAP_SYS_RESOURCE. */
+	prctl(PR_SET_MM, PR_SET_MM_ENV_START, (unsigned long)map.env_start, 0, 0);
+	prctl(PR_SET_MM, PR_SET_MM_ENV_END, (unsigned long)map.env_end, 0, 0);
+}
+
+static int become(uid_t uid, gid_t gid)
+{
+	struct __user_cap_header_struct head = {_LINUX_CAPABILITY_VERSION_3, 0};
+	struct __user_cap_data_struct none[2] = {{0}};
 	for (unsigned long cap = 0; prctl(PR_CAPBSET_DROP, cap, 0, 0, 0) == 0; cap++)
 		;
-	if (setgroups(0, NULL) < 0 || setresgid(nobody, nobody, nobody) < 0 || setresuid(nobody, nobody, nobody) < 0)
+	if (setgroups(0, NULL) < 0 || setresgid(gid, gid, gid) < 0 || setresuid(uid, uid, uid) < 0)
 		return -1;
-	if (prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) < 0 || prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)
+	return (int)syscall(SYS_capset, &head, none);
+}
+
+/* Moves into the container, and gives up all that the task does not have. */
+static int follow(const struct keeper_order *o, char *text)
+{
+	struct statvfs exe;
+	/* /proc/1 opens only if /proc/1/exe cannot be written through it. */
+	int sealed = statvfs("/proc/self/exe", &exe) == 0 && (exe.f_flag & ST_RDONLY);
+	int profile = -1;
+	if (o->profile_len && (profile = open("/proc/self/attr/apparmor/current", O_WRONLY)) < 0)
+		return -1;
+	show_environment(text, o->env_len);
+	if (join((pid_t)o->pid) < 0)
+		return -1;
+	drop_host_files();
+	if (become(o->uid, o->gid) < 0)
+		return -1;
+	if (profile >= 0 && (write_all(profile, text + o->env_len, o->profile_len) < 0 || close(profile) < 0))
+		return -1;
+	if (prctl(PR_SET_DUMPABLE, sealed, 0, 0, 0) < 0 || prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)
 		return -1;
 	return prctl(PR_SET_PDEATHSIG, SIGKILL); /* the change of user has cleared it */
 }
@@ -73,29 +138,40 @@ static void rename_self(void)
 	prctl(PR_SET_NAME, "steppe-init");
 }
 
-static void keep(int control)
+static void keep(int control, int relay)
 {
-	int32_t answer = 0, pid;
-	int block[2];
+	struct keeper_order o;
+	struct signalfd_siginfo info;
+	sigset_t passed; /* all signals are blocked, as in the shim */
+	int32_t answer = 0;
 	rename_self();
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	signal(SIGCHLD, SIG_IGN); /* the kernel reaps at once */
-	if (read(control, &pid, sizeof pid) != (ssize_t)sizeof pid)
+	if (read_full(control, (char *)&o, sizeof o) < 0)
 		_exit(0); /* no container came */
-	if (join(pid) < 0 || drop_privileges() < 0 || pipe(block) < 0)
+	size_t len = (size_t)o.env_len + o.profile_len;
+	char *text = mmap(NULL, len + 1, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	sigfillset(&passed);
+	sigdelset(&passed, SIGCHLD);
+	int signals = signalfd(-1, &passed, 0);
+	if (text == MAP_FAILED || signals < 0 || read_full(control, text, len) < 0 || follow(&o, text) < 0)
 		answer = errno ? errno : EINVAL;
+	else
+		prctl(PR_SET_SECCOMP, SECCOMP_MODE_STRICT);
 	if (write(control, &answer, sizeof answer) != (ssize_t)sizeof answer || answer)
 		_exit(1);
-	close(control);
-	prctl(PR_SET_SECCOMP, SECCOMP_MODE_STRICT);
-	for (char c;;)
-		syscall(SYS_read, block[0], &c, 1); /* nobody writes */
+	for (;;) {
+		if (syscall(SYS_read, signals, &info, sizeof info) != (long)sizeof info)
+			continue;
+		uint8_t number = (uint8_t)info.ssi_signo;
+		syscall(SYS_write, relay, &number, 1);
+	}
 }
 
-pid_t keeper_start(int *control)
+pid_t keeper_start(int fds[SHIM_CHILD_FDS], int *relay)
 {
-	int ends[2];
-	if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) < 0)
+	int ends[2], signals[2];
+	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0 || pipe2(signals, O_CLOEXEC | O_NONBLOCK) < 0)
 		return -1;
 #ifdef __s390x__
 	long pid = syscall(SYS_clone, 0, CLONE_NEWPID | SIGCHLD, 0, 0, 0);
@@ -103,17 +179,30 @@ pid_t keeper_start(int *control)
 	long pid = syscall(SYS_clone, CLONE_NEWPID | SIGCHLD, 0, 0, 0, 0);
 #endif
 	if (pid == 0) {
-		close_all_but(ends[1]);
+		dup2(fds[1], 1);
+		dup2(fds[2], 2);
+		close_all_but(ends[1], signals[1]);
 		config_forget();
-		keep(ends[1]);
+		keep(ends[1], signals[1]);
 	}
 	int32_t name = (int32_t)pid; /* the launcher reads first who it speaks with */
 	if (pid > 0 && write(ends[1], &name, sizeof name) != (ssize_t)sizeof name)
 		pid = -1;
 	int err = errno;
 	close(ends[1]);
-	*control = fcntl(ends[0], F_DUPFD_CLOEXEC, 16);
+	close(signals[1]);
+	*relay = signals[0];
+	fds[SHIM_KEEPER_FD] = fcntl(ends[0], F_DUPFD_CLOEXEC, 16);
 	close(ends[0]);
 	errno = err;
 	return (pid_t)pid;
+}
+
+int keeper_relay(int relay, pid_t task)
+{
+	uint8_t numbers[64];
+	ssize_t n = read(relay, numbers, sizeof numbers);
+	for (ssize_t i = 0; i < n; i++)
+		kill(task, numbers[i]);
+	return n == 0 ? -1 : 0;
 }

@@ -11,6 +11,7 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/signalfd.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -23,6 +24,8 @@ static struct shim_log logs[2];
 
 static struct {
 	int signals, report, launch, status_record, exit_record; /* descriptors, -1 = closed */
+	int relay, terminal;                                     /* likewise */
+	int logging;
 	pid_t task, launcher, keeper;
 	int ended, wait_status, childless, stragglers;
 	int64_t ended_ms, alone_ms;
@@ -136,7 +139,7 @@ static void launcher_line(char *line, size_t n)
 static void launcher_report(void)
 {
 	size_t room = sizeof shim.line - shim.line_len;
-	ssize_t n = read(shim.launch, shim.line + shim.line_len, room);
+	ssize_t n = terminal_receive(shim.launch, shim.line + shim.line_len, room, &shim.terminal);
 	if (n < 0 && (errno == EAGAIN || errno == EINTR))
 		return;
 	if (n <= 0) { /* gone without a word, or a line beyond all bounds */
@@ -177,9 +180,21 @@ static int finished(void)
 	return now - shim.alone_ms > SHIM_DRAIN_MS;
 }
 
+/* Returns whether the terminal may hold more. One that has failed is not closed,
+ * because that would hang the task up. */
+static int read_terminal(void)
+{
+	int more = shim.terminal < 0 ? 0 : terminal_pump(shim.terminal, shim.logging ? &logs[0] : NULL);
+	if (more < 0)
+		shim.terminal = -1;
+	return more > 0;
+}
+
 static void finish(void)
 {
 	int ws = shim.wait_status;
+	for (int64_t end = now_ms() + SHIM_DRAIN_MS; read_terminal() && now_ms() < end;)
+		;
 	uint64_t dropped = logs[0].dropped + logs[1].dropped;
 	if (record_exit(config.dir, shim.exit_record, ws, shim.stragglers, dropped) == 0)
 		_exit(0);
@@ -198,19 +213,25 @@ static int step(void)
 static void loop(void)
 {
 	for (;;) {
-		struct pollfd p[4] = {
+		struct pollfd p[6] = {
 			{shim.signals, POLLIN, 0},
 			{logs[0].pipe, POLLIN, 0},
 			{logs[1].pipe, POLLIN, 0},
 			{shim.launch, POLLIN, 0},
+			{shim.terminal, POLLIN, 0},
+			{shim.task && !shim.ended ? shim.relay : -1, POLLIN, 0},
 		};
-		int n = poll(p, 4, step());
+		int n = poll(p, 6, step());
 		if (n < 0 && errno != EINTR)
 			_exit(1);
 		if (n > 0 && (p[1].revents || p[2].revents))
 			pump(logs);
 		if (n > 0 && p[3].revents && shim.launch >= 0)
 			launcher_report();
+		if (n > 0 && p[4].revents)
+			read_terminal();
+		if (n > 0 && p[5].revents && !shim.ended && keeper_relay(shim.relay, shim.task) < 0)
+			shim.relay = -1;
 		if (n > 0 && p[0].revents)
 			reap();
 		if (shim.ended && finished())
@@ -264,16 +285,17 @@ static void start(void)
 	fds[2] = fds[1] < 0 ? -1 : open_output(config.err_path, &logs[1], "err");
 	if (fds[0] < 0 || fds[1] < 0 || fds[2] < 0)
 		report_failure(STAGE_OUTPUT, errno);
-	if (config.log_dir)
+	shim.logging = config.log_dir != NULL;
+	if (shim.logging)
 		pump_watch(logs);
 	if (config.payload) {
-		if (pipe2(launch, O_CLOEXEC) < 0)
+		if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, launch) < 0)
 			report_failure(STAGE_FORK, errno);
 		fds[3] = fcntl(launch[1], F_DUPFD_CLOEXEC, 16);
 		close(launch[1]);
 		fcntl(launch[0], F_SETFL, O_NONBLOCK);
 	}
-	if (config.keeper && (shim.keeper = keeper_start(&fds[4])) < 0)
+	if (config.keeper && (shim.keeper = keeper_start(fds, &shim.relay)) < 0)
 		report_failure(STAGE_KEEPER, errno);
 	if (child_start(&config, fds, shim.report, &child) < 0)
 		report_failure(child.stage, child.err);
@@ -308,7 +330,7 @@ static void shim_main(void)
 	/* These stay taken, so that no later descriptor lands where the child dup2s. */
 	dup3(0, SHIM_CONTROL_FD, O_CLOEXEC);
 	dup3(0, SHIM_KEEPER_FD, O_CLOEXEC);
-	shim.launch = -1;
+	shim.launch = shim.relay = shim.terminal = -1;
 	setsid();
 	prctl(PR_SET_NAME, "steppe-shim");
 	prctl(PR_SET_CHILD_SUBREAPER, 1);

@@ -2,6 +2,7 @@ package shim
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +72,9 @@ func makeControlDir(c *Config) error {
 		return fmt.Errorf("cannot make the task's control directory: %w", err)
 	}
 	for name, text := range c.Files {
-		if err := os.WriteFile(filepath.Join(c.Dir, name), text, 0o644); err != nil {
+		path := filepath.Join(c.Dir, name)
+		// Every user of the container reads them, whatever the agent's umask is.
+		if err := cmp.Or(os.WriteFile(path, text, 0o644), os.Chmod(path, 0o644)); err != nil {
 			os.RemoveAll(c.Dir)
 			return fmt.Errorf("cannot write the task's %s: %w", name, err)
 		}

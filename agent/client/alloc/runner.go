@@ -265,6 +265,7 @@ func (r *Runner) loop(ctx context.Context) {
 			r.lastWords(ctx)
 			r.give(ctx)
 			r.dropSecrets()
+			r.dir.DropIPC()
 			r.conclude()
 			return
 		}

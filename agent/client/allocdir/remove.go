@@ -23,6 +23,14 @@ func (d *Dir) Remove() error {
 	return os.RemoveAll(d.path)
 }
 
+// DropIPC frees the IPC namespace and the /dev/shm that the allocation's tasks have shared.
+// What it cannot unmount is left to Remove.
+func (d *Dir) DropIPC() {
+	for _, name := range []string{tasks.GroupIPCNamespace, tasks.GroupShm} {
+		_ = unix.Unmount(filepath.Join(d.path, tasks.GroupIPC, name), unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
+	}
+}
+
 // unmount detaches what is mounted below the directory, innermost first.
 func (d *Dir) unmount() error {
 	real, err := filepath.EvalSymlinks(d.path)

@@ -23,8 +23,12 @@ func (s *Set) result(t *Task) *plugins.ExitResult {
 	t.explain.Do(func() {
 		exit, _ := t.Shim.Exited()
 		oomKills, pidHits := t.Scope.OOMKills(), t.Scope.PIDLimitHits()
-		t.exit = explain(exit, oomKills, pidHits, t.Config.Resources)
-		for _, text := range survived(exit, oomKills, pidHits, t.Config.Resources) {
+		limits := t.Config.Resources
+		if t.State.MemoryMB != 0 {
+			limits = &plugins.Resources{MemoryMB: t.State.MemoryMB}
+		}
+		t.exit = explain(exit, oomKills, pidHits, limits)
+		for _, text := range survived(exit, oomKills, pidHits, limits) {
 			s.events.Emit(t.Config, text, nil)
 		}
 		if exit.DroppedLogBytes > 0 {

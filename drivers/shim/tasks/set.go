@@ -1,7 +1,6 @@
 package tasks
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,31 +148,6 @@ func (s *Set) SignalTask(_ context.Context, id, signal string) error {
 		return err
 	}
 	return t.Shim.Signal(sig)
-}
-
-// StopTask implements plugins.TaskRunner. The default signal is that of the task's State.
-func (s *Set) StopTask(ctx context.Context, id string, timeout time.Duration, signal string) error {
-	t, err := s.Get(id)
-	if err != nil {
-		return err
-	}
-	sig, err := ParseSignal(cmp.Or(signal, t.State.StopSignal, "SIGINT"))
-	if err != nil {
-		return err
-	}
-	if err := t.Shim.Signal(sig); err != nil && !errors.Is(err, shim.ErrExited) {
-		return fmt.Errorf("signal the task: %w", err)
-	}
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	select {
-	case <-t.Shim.Done():
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-timer.C:
-		return t.kill(ctx)
-	}
 }
 
 func (t *Task) kill(ctx context.Context) error {

@@ -27,6 +27,8 @@ type State struct {
 	Outside bool `json:"outside,omitempty"`
 	// StopSignal is the default of StopTask; empty = SIGINT.
 	StopSignal string `json:"stop_signal,omitempty"`
+	// MemoryMB is a hard limit that the driver has set instead of the task's resources; -1 = none.
+	MemoryMB int64 `json:"memory_mb,omitempty"`
 }
 
 func (s State) encode() ([]byte, error) { return json.Marshal(s) }
@@ -180,3 +182,11 @@ func Secrets(taskDir string) string {
 	}
 	return filepath.Dir(NestedSecrets)
 }
+
+// GroupIPC is where, in an allocation's directory, the IPC namespace and the /dev/shm are
+// mounted that its tasks share. A directory "private" is closed to the file API.
+const (
+	GroupIPC          = ".ipc/private"
+	GroupIPCNamespace = "namespace"
+	GroupShm          = "shm"
+)

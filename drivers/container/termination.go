@@ -1,0 +1,62 @@
+package container
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/steppe-project/steppe/drivers/oci"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// terminationFile is in the task's private directory.
+	terminationFile = "termination-log"
+	// maxTerminationBytes is as much as Kubernetes keeps.
+	maxTerminationBytes = 4096
+)
+
+// terminationLog gives the task an empty file for its last words.
+func (p *planner) terminationLog() error {
+	if p.t.terminationLog == "" {
+		return nil
+	}
+	file := private(p.c, terminationFile)
+	if err := cmp.Or(os.WriteFile(file, nil, 0o666), os.Chmod(file, 0o666)); err != nil {
+		return fmt.Errorf("termination_log: %w", err)
+	}
+	p.spec.Config.Mounts = append(p.spec.Config.Mounts, oci.Bind(file, filepath.Clean(p.t.terminationLog), false))
+	return nil
+}
+
+// WaitTask implements plugins.TaskObserver. What the task has left in its termination_log becomes an event.
+func (d *Driver) WaitTask(ctx context.Context, id string) (*plugins.ExitResult, error) {
+	exit, err := d.Set.WaitTask(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	if t, err := d.Get(id); err == nil {
+		if text := takeMessage(private(t.Config, terminationFile)); text != "" {
+			d.Emit(t.Config, "Termination message: "+text)
+		}
+	}
+	return exit, nil
+}
+
+// takeMessage reads and removes the file, so that only one of several waiters gets its text.
+func takeMessage(file string) string {
+	f, err := os.Open(file)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, maxTerminationBytes))
+	if err != nil || os.Remove(file) != nil {
+		return ""
+	}
+	return strings.ToValidUTF8(strings.TrimSpace(string(text)), "?")
+}

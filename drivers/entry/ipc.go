@@ -1,0 +1,25 @@
+package entry
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// PinIPCNamespace makes an IPC namespace that lives as long as it is mounted at path.
+// One that is there already stays.
+func PinIPCNamespace(path string) error {
+	var fs unix.Statfs_t
+	if unix.Statfs(path, &fs) == nil && fs.Type == unix.NSFS_MAGIC {
+		return nil
+	}
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		return err
+	}
+	return onDisposableThread(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWIPC); err != nil {
+			return os.NewSyscallError("unshare", err)
+		}
+		return os.NewSyscallError("mount", unix.Mount("/proc/thread-self/ns/ipc", path, "", unix.MS_BIND, ""))
+	})
+}
