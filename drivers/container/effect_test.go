@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/drivers/container/image/registry"
 	"github.com/steppe-project/steppe/drivers/oci"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/plugins"
@@ -149,6 +150,26 @@ func TestForcePullAsksAtEachStart(t *testing.T) {
 		if r := s.pulls[n]; err != nil || r.Fresh != force || (r.Digest == "") != force {
 			t.Errorf("force_pull = %v: %+v %v", force, r, err)
 		}
+	}
+}
+
+// limitedStore has a registry whose rate limit is reached.
+type limitedStore struct{ store }
+
+func (limitedStore) Pull(context.Context, image.Request, func(image.Progress)) (*image.Image, error) {
+	return nil, &registry.Error{Kind: registry.Limited}
+}
+
+func TestRateLimitTakesTheNodesCopy(t *testing.T) {
+	d := newDriver(t, nil)
+	d.images = limitedStore{d.images}
+	events, _ := d.TaskEvents(t.Context())
+	if _, err := d.PullImage(t.Context(), &plugins.ImagePull{Task: task(t, d, sh("", "force_pull", true))}, nil); err != nil {
+		t.Fatal(err)
+	}
+	wantEvent(t, events, "Using the node's copy of test:1")
+	if _, err := d.PullImage(t.Context(), &plugins.ImagePull{Task: task(t, d, sh("", "image", "other:1"))}, nil); !image.RateLimited(err) {
+		t.Errorf("an image that is not here: %v", err)
 	}
 }
 

@@ -82,6 +82,19 @@ func TestWaitingIsSeen(t *testing.T) {
 	eventually(t, "it is seen to wait", func() bool { return held.Shim.Reception(syscall.SIGTERM) == shim.Received })
 }
 
+func TestDroppedSignalIsReported(t *testing.T) {
+	d := newDriver(t, nil)
+	events, _ := d.TaskEvents(t.Context())
+	c := task(t, d, map[string]any{"command": "sleep", "args": []string{"1000"}})
+	start(t, d, c)
+	held, _ := d.Get(c.ID)
+	eventually(t, "it sleeps", func() bool { return held.Shim.Reception(syscall.SIGHUP) == shim.Dropped })
+	if err := d.SignalTask(t.Context(), c.ID, "SIGHUP"); err != nil {
+		t.Fatal(err)
+	}
+	wantEvent(t, events, "SIGHUP has no effect")
+}
+
 func TestIgnoredSignalGetsItsTimeout(t *testing.T) {
 	d := newDriver(t, nil)
 	c := task(t, d, sh(`trap '' TERM; echo ready; exec sleep 1000`))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/shim"
@@ -146,6 +147,9 @@ func (s *Set) SignalTask(_ context.Context, id, signal string) error {
 	sig, err := ParseSignal(signal)
 	if err != nil {
 		return err
+	}
+	if t.Shim.Reception(sig) == shim.Dropped && sig != syscall.SIGSTOP && sig != syscall.SIGCONT {
+		s.Emit(t.Config, fmt.Sprintf("%s has no effect, because process 1 does not handle it; with init = true it would act", signal))
 	}
 	return t.Shim.Signal(sig)
 }
