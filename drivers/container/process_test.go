@@ -111,12 +111,12 @@ func TestIgnoredSignalGetsItsTimeout(t *testing.T) {
 func TestProcessOne(t *testing.T) {
 	d := newDriver(t, nil)
 	const script = `trap 'echo reloaded; exit 0' HUP; echo $$; echo out >/proc/1/fd/1; echo err >/proc/1/fd/2
-		tr '\0' '\n' </proc/1/environ | grep COLOR; sleep 1000 & kill -HUP 1; wait`
+		tr '\0' '\n' </proc/1/environ | grep -e COLOR -e ^HOME= | wc -l; sleep 1000 & kill -HUP 1; wait`
 	for init, pid := range map[bool]string{false: "1", true: "2"} {
 		for _, user := range []string{"root", "app"} {
 			c := task(t, d, sh(script, "init", init))
 			c.User = user
-			want(t, d, c, pid, "out", "COLOR=blue", "reloaded", "err")
+			want(t, d, c, pid, "out", "2", "reloaded", "err")
 		}
 	}
 }

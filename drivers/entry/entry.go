@@ -79,6 +79,8 @@ type Spec struct {
 	// Filter is a compiled system call filter that the launcher loads for itself, and the
 	// container inherits. Config.Seccomp denies what only the start needs.
 	Filter []byte
+
+	home string // of the image's user
 }
 
 // Encode is the payload for shim.Config.Launch.

@@ -39,7 +39,11 @@ func (s *Spec) admit(keeper *shim.Keeper, groups map[string]string, pid int) err
 			return fmt.Errorf("the container's first process: %w", err)
 		}
 	}
-	return keeper.Follow(shim.Lead{PID: pid, UID: s.UID, GID: s.GID, Env: s.Env, AppArmor: s.Config.AppArmorProfile})
+	env := s.Env
+	if !slices.ContainsFunc(env, func(kv string) bool { return strings.HasPrefix(kv, "HOME=") }) {
+		env = append(slices.Clone(env), "HOME="+s.home) // libcontainer adds it for the task
+	}
+	return keeper.Follow(shim.Lead{PID: pid, UID: s.UID, GID: s.GID, Env: env, AppArmor: s.Config.AppArmorProfile})
 }
 
 // inheritFromShim writes down what the task inherits from the shim. Later processes of the

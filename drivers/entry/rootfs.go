@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -136,9 +135,7 @@ func (s *Spec) become(i *Image, root int) error {
 		return fmt.Errorf("user %q is not in the image's /etc/passwd and /etc/group: an id needs no entry there", i.User)
 	}
 	s.UID, s.GID, s.Groups = who.Uid, who.Gid, who.Sgids
-	if !slices.ContainsFunc(s.Env, func(kv string) bool { return strings.HasPrefix(kv, "HOME=") }) {
-		s.Env = append(s.Env, "HOME="+who.Home) // libcontainer would add it, but not for the keeper
-	}
+	s.home = who.Home
 	if len(i.Groups) > 0 {
 		if _, err := groups.Seek(0, io.SeekStart); err != nil {
 			return err
