@@ -79,6 +79,16 @@ func TestFetch(t *testing.T) {
 			<-r.Context().Done()
 		case r.URL.Path == "/flaky" && flaky.Add(1) > 1 && r.URL.RawQuery == "z=%2f&a":
 			fmt.Fprint(w, "hi")
+		case r.URL.EscapedPath() == "/group%2F%2Fproject/a.tar.gz":
+			w.Write(files["/a.tar.gz"])
+		case strings.HasPrefix(r.URL.Path, "/encoded/"):
+			w.Header().Set("Content-Encoding", "gzip")
+			z := gzip.NewWriter(w)
+			z.Write(files[strings.TrimPrefix(r.URL.Path, "/encoded")])
+			z.Close()
+		case r.URL.Path == "/labelled/a.tar.gz":
+			w.Header().Set("Content-Encoding", "gzip")
+			w.Write(files["/a.tar.gz"])
 		case files[r.URL.Path] == nil:
 			http.NotFound(w, r)
 		default:
@@ -98,6 +108,11 @@ func TestFetch(t *testing.T) {
 		{source: "WEB/f?checksum=file:sums", mode: "file", dest: "alloc/new/g", file: "alloc/new/g"},
 		{source: "WEB/f?filename=g", dest: "t/secrets", file: "t/secrets/g"},
 		{source: "WEB/a.tar.gz//v*", file: "t/local/y"},
+		{source: "WEB/group%2F%2Fproject/a.tar.gz//v1", file: "t/local/bin/x"},
+		{source: "WEB/encoded/f?checksum=" + sum, file: "t/local/f"},
+		{source: "WEB/encoded/a.tar.gz//v1", file: "t/local/bin/x"},
+		{source: "WEB/labelled/a.tar.gz//v1", file: "t/local/bin/x"},
+		{source: "WEB/encoded/large", refusal: "http_max_size"},
 		{source: "WEB/w.zip", file: "t/local/d/x"},
 		{source: "WEB/moved?secret", file: "t/local/moved"},
 		{source: "WEB/flaky?z=%2f&archive=false&a", file: "t/local/flaky"},

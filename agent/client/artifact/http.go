@@ -1,6 +1,9 @@
 package artifact
 
 import (
+	"bufio"
+	"bytes"
+	"compress/gzip"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,6 +13,9 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -52,7 +58,44 @@ func (s *source) get(u *url.URL) (io.ReadCloser, error) {
 	if err := s.downloadBudget().spend(resp.ContentLength); err != nil {
 		return nil, errors.Join(err, resp.Body.Close())
 	}
+	if encoding := strings.ToLower(resp.Header.Get("Content-Encoding")); encoding == "gzip" || encoding == "x-gzip" {
+		return decoded(body{resp.Body}, u == s.url && s.isGzipFile())
+	}
 	return body{resp.Body}, nil
+}
+
+// isGzipFile tells whether the artifact itself is said to be compressed with gzip.
+func (s *source) isGzipFile() bool {
+	format, _ := s.format() // unpack reports a wrong one
+	return strings.HasSuffix(format, "gz") || format == "" && slices.Contains([]string{".gz", ".tgz"}, path.Ext(s.name()))
+}
+
+// decoded undoes Content-Encoding: gzip, which object stores send whether or not it was asked for.
+// Some servers also give that header to a gzip file that they send as it is.
+func decoded(in io.ReadCloser, isGzipFile bool) (io.ReadCloser, error) {
+	buffered := bufio.NewReader(in)
+	out := struct {
+		io.Reader
+		io.Closer
+	}{buffered, in}
+	if start, _ := buffered.Peek(buffered.Size()); isGzipFile && !holdsGzip(start) { // the next read reports an error
+		return out, nil
+	}
+	plain, err := gzip.NewReader(buffered)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("the server says Content-Encoding: gzip, but: %w", err), in.Close())
+	}
+	out.Reader = plain
+	return out, nil
+}
+
+// holdsGzip tells whether the start of a gzip stream has another one inside.
+func holdsGzip(start []byte) bool {
+	outer, err := gzip.NewReader(bytes.NewReader(start))
+	if err == nil {
+		_, err = gzip.NewReader(outer)
+	}
+	return err == nil
 }
 
 func (s *source) downloadBudget() *budget {

@@ -60,12 +60,29 @@ func parse(o order) (*source, error) {
 	if s.url.Scheme == "" || s.kind != "http" && s.kind != "git" && s.kind != "file" {
 		return nil, errors.New("a source begins with https://, http://, git:: or file://")
 	}
-	if before, after, ok := strings.Cut(s.url.Path, "//"); ok {
-		if s.url.Path, s.subdir = before, after; after != "" && !filepath.IsLocal(after) {
-			return nil, fmt.Errorf("the subdirectory %q leads out of the source", after)
-		}
+	if err := s.cutSubdir(); err != nil {
+		return nil, err
 	}
 	return s, s.readOptions()
+}
+
+// cutSubdir splits the path as it was written: %2F stays in the request, and two of them begin no subdirectory.
+func (s *source) cutSubdir() (err error) {
+	before, after, ok := strings.Cut(cmp.Or(s.url.RawPath, s.url.EscapedPath()), "//")
+	if !ok {
+		return nil
+	}
+	s.url.RawPath = before
+	if s.url.Path, err = url.PathUnescape(before); err == nil {
+		s.subdir, err = url.PathUnescape(after)
+	}
+	if err != nil {
+		return errors.New("the source is no valid URL")
+	}
+	if s.subdir != "" && !filepath.IsLocal(s.subdir) {
+		return fmt.Errorf("the subdirectory %q leads out of the source", s.subdir)
+	}
+	return nil
 }
 
 // readOptions takes ours out of the query. The rest stays byte for byte, since it may be signed.
