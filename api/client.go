@@ -28,6 +28,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unicode"
 
 	"github.com/steppe-project/steppe/model"
 )
@@ -95,6 +96,11 @@ type Client struct {
 
 // New checks the configuration; nothing is contacted yet.
 func New(cfg Config) (*Client, error) {
+	// A token that was read from a file may have a byte order mark and the end of its line.
+	cfg.Token = strings.TrimSpace(strings.TrimPrefix(cfg.Token, "\ufeff"))
+	if strings.ContainsFunc(cfg.Token, unicode.IsControl) {
+		return nil, model.Errorf(model.CodeInvalid, "the token has a line break or another control character inside: give its secret alone")
+	}
 	if cfg.Address == "" {
 		cfg.Address = DefaultAddress
 	}

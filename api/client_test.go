@@ -1,0 +1,18 @@
+package api
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestTokenFromAFile(t *testing.T) {
+	for _, text := range []string{"secret\n", "secret\r\n", "\ufeffsecret\r\n", " secret "} {
+		c, err := New(Config{Token: text})
+		if err != nil || c.Config().Token != "secret" {
+			t.Errorf("%q is not read as the token: %v", text, err)
+		}
+	}
+	if _, err := New(Config{Token: "secret\nmore"}); err == nil || strings.Contains(err.Error(), "secret\n") {
+		t.Errorf("a token of two lines: %v", err)
+	}
+}
