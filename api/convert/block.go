@@ -13,9 +13,14 @@ import (
 // Block is a block of a job file that is being written. Its attributes come before its blocks.
 type Block struct {
 	head       string
-	attributes [][2]string
+	attributes []attribute
 	blocks     []*Block
+	// recent blocks are missing from Earlier, and former ones are only there.
+	recent, former bool
 }
+
+// attribute has its expression, and the one that version 0.1 wrote. Either may be empty.
+type attribute struct{ name, text, earlier string }
 
 // NewJob begins a job file.
 func NewJob(id string) *Block { return new(Block).Add("job", id) }
@@ -48,10 +53,39 @@ func (b *Block) One(name string) *Block {
 // An empty string, a nil list and an empty map set nothing. Nodes still fill in ${...}: see Literal.
 func (b *Block) Set(name string, value any) *Block {
 	text := expression(value)
-	if i := slices.IndexFunc(b.attributes, func(a [2]string) bool { return a[0] == name }); i >= 0 && text != "" {
-		b.attributes[i][1] = text
-	} else if text != "" {
-		b.attributes = append(b.attributes, [2]string{name, text})
+	return b.set(attribute{name, text, text})
+}
+
+// SetRecent sets an attribute for which version 0.1 wrote the value earlier, or nothing if that is nil.
+// See Job.Earlier.
+func (b *Block) SetRecent(name string, value, earlier any) *Block {
+	a := attribute{name: name, text: expression(value)}
+	if earlier != nil {
+		a.earlier = expression(earlier)
+	}
+	return b.set(a)
+}
+
+// Recent marks a block that version 0.1 did not write. See Job.Earlier.
+func (b *Block) Recent() *Block {
+	b.recent = true
+	return b
+}
+
+// Former marks a block that only version 0.1 wrote. See Job.Earlier.
+func (b *Block) Former() *Block {
+	b.former = true
+	return b
+}
+
+func (b *Block) set(a attribute) *Block {
+	if a.text == "" && a.earlier == "" {
+		return b
+	}
+	if i := slices.IndexFunc(b.attributes, func(o attribute) bool { return o.name == a.name }); i >= 0 {
+		b.attributes[i] = a
+	} else {
+		b.attributes = append(b.attributes, a)
 	}
 	return b
 }
@@ -141,21 +175,44 @@ func (b *Block) Bytes() []byte {
 	return out.Bytes()
 }
 
+// Earlier is the block's text without what is recent.
+func (b *Block) Earlier() []byte { return b.earlier().Bytes() }
+
+func (b *Block) earlier() *Block {
+	old := &Block{head: b.head}
+	for _, a := range b.attributes {
+		old.set(attribute{a.name, a.earlier, a.earlier})
+	}
+	for _, child := range b.blocks {
+		if !child.recent {
+			old.blocks = append(old.blocks, child.earlier())
+		}
+	}
+	return old
+}
+
 func (b *Block) write(out *bytes.Buffer, indent string) {
-	if len(b.attributes)+len(b.blocks) == 0 {
+	width := 0
+	for _, a := range b.attributes {
+		if a.text != "" {
+			width = max(width, len(a.name))
+		}
+	}
+	if width == 0 && len(b.blocks) == 0 {
 		out.WriteString(indent + b.head + " {}\n")
 		return
 	}
 	out.WriteString(indent + b.head + " {\n")
-	width := 0
 	for _, a := range b.attributes {
-		width = max(width, len(a[0]))
-	}
-	for _, a := range b.attributes {
-		fmt.Fprintf(out, "%s  %-*s = %s\n", indent, width, a[0], strings.ReplaceAll(a[1], newLine, "\n  "+indent))
+		if a.text != "" {
+			fmt.Fprintf(out, "%s  %-*s = %s\n", indent, width, a.name, strings.ReplaceAll(a.text, newLine, "\n  "+indent))
+		}
 	}
 	for i, child := range b.blocks {
-		if i+len(b.attributes) > 0 {
+		if child.former {
+			continue
+		}
+		if i > 0 || width > 0 {
 			out.WriteByte('\n')
 		}
 		child.write(out, indent+"  ")

@@ -36,9 +36,13 @@ type Options struct {
 	Namespace string
 	// Exposed, if set, asks for the ports in an image's EXPOSE.
 	Exposed func(image string) (ports []int, known bool)
+	// Volumes, if set, asks for the paths in an image's VOLUME.
+	Volumes func(image string) (paths []string, known bool)
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
 	Env, EnvFiles, Profiles []string
 	Project                 string
+	// EnvDir is where Compose is run, if that is not the project's directory. Its .env goes before the project's.
+	EnvDir string
 }
 
 // usualPorts are those that common images expose.
@@ -73,6 +77,9 @@ type Job struct {
 	Namespace, ID string
 	From          Place
 	HCL           []byte
+	// Earlier, if set, gives the job file without the settings that version 0.1 did not write and
+	// that can wait. A job that still runs so need not be restarted for their sake alone.
+	Earlier func() []byte
 }
 
 // Place is a line of a file, in an object such as "Deployment web".

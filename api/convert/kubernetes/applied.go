@@ -42,6 +42,8 @@ type Applied struct {
 	Records []*model.Variable
 	// Before has the former job file of each job that the sources change and do not hold.
 	Before map[*convert.Job][]byte
+	// BeforeEarlier has the same files as version 0.1 wrote them.
+	BeforeEarlier map[*convert.Job][]byte
 }
 
 // Apply converts sources together with the objects that were applied before, so that applying
@@ -74,17 +76,22 @@ func Apply(sources []convert.Source, o convert.Options, cluster Cluster) (*Appli
 
 // since leaves out the notes and jobs of earlier objects that are as they were.
 func (c *converter) since(before *converter) (*Applied, error) {
-	out, former := &Applied{Result: c.result, Before: map[*convert.Job][]byte{}}, map[[2]string][]byte{}
+	out := &Applied{Result: c.result, Before: map[*convert.Job][]byte{}, BeforeEarlier: map[*convert.Job][]byte{}}
+	former := map[[2]string]*convert.Job{}
 	for _, j := range before.result.Jobs {
-		former[[2]string{j.Namespace, j.From.File}] = j.HCL
+		former[[2]string{j.Namespace, j.From.File}] = j
 	}
 	out.Notes = slices.DeleteFunc(out.Notes, func(n convert.Note) bool { return before.told[n] })
 	out.Jobs = slices.DeleteFunc(out.Jobs, func(j *convert.Job) bool {
 		old := former[[2]string{j.Namespace, j.From.File}]
-		if old != nil && !bytes.Equal(old, j.HCL) {
-			out.Before[j] = old
+		if old == nil {
+			return false
 		}
-		return bytes.Equal(old, j.HCL)
+		if bytes.Equal(old.HCL, j.HCL) {
+			return true
+		}
+		out.Before[j], out.BeforeEarlier[j] = old.HCL, old.Earlier()
+		return false
 	})
 	for _, d := range c.documents {
 		if !d.earlier && d.Kind != "Namespace" {
@@ -218,7 +225,7 @@ func (d *document) imagePorts(image string) (ports []int, guessed bool) {
 // selectsNothing reports a selector without pods. Only a cluster keeps the object for later ones.
 func (d *document) selectsNothing(line int) {
 	if d.all.cluster == nil {
-		d.note(line, refused, "selector: it matches no pod in these files: correct it, or name the workload's file beside %s", d.place.File)
+		d.note(line, differs, "selector: it matches no pod in these files, and has no effect; if it should, name the workload's file beside %s", d.place.File)
 	} else {
 		d.note(line, differs, "selector: it matches no pod yet, and takes effect when a manifest with such pods is run")
 	}

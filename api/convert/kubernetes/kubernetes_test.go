@@ -127,7 +127,15 @@ func TestOutcomes(t *testing.T) {
 		{"{kind: Kustomization, resources: []}", "not mapped"},
 		{"{kind: Kustomization, resources: [../base]}", "refused"},
 		{"{kind: Kustomization, namePrefix: a}", "refused"},
-		{container("imagePullPolicy: Always"), "Always: the node's own image"},
+		{container("imagePullPolicy: Always"), "force_pull = true"},
+		{container("tty: true, terminationMessagePath: /t"), `tty = true termination_log = "/t"`},
+		{container("}, {name: other, image: redis"), `ipc_mode = "group"`},
+		{"kind: RoleBinding", "differs f:1: RoleBinding: there is no Kubernetes API"},
+		{"{kind: NetworkPolicy, spec: {ingress: [{ports: [{port: 1}]}, {from: [{podSelector: {}}]}]}}", "differs"},
+		{"{kind: NetworkPolicy, spec: {ingress: [{ports: [{port: 1}]}, {from: [{ipBlock: {cidr: 10.0.0.0/8}}]}]}}", "refused"},
+		{"{kind: PodDisruptionBudget, metadata: {name: a}, spec: {maxUnavailable: 1, selector: {matchLabels: {a: b}}}}", "differs f:1: PodDisruptionBudget a: selector"},
+		{container("livenessProbe: {tcpSocket: {port: 6379}, initialDelaySeconds: 60}"),
+			`service { name = "web" port = "6379" } service { name = "web-liveness" headless = true on_update = "ignore" check { name = "main-live" type = "tcp" port = "6379"`},
 		{strings.Replace(container("imagePullPolicy: Always"), "redis", "'redis:7'", 1), "force_pull = true"},
 		{service("selector: {app: web}, ports: [{port: 1}], externalTrafficPolicy: Local"), "differs f:8: Service web: externalTrafficPolicy"},
 		{service("selector: {app: web}, ports: [{port: 1}], sessionAffinity: ClientIP"), "differs f:8: Service web: sessionAffinity"},
@@ -161,14 +169,27 @@ func TestOutcomes(t *testing.T) {
 		{volume("secret: {secretName: tls}", ""), "steppe var put secrets/tls KEY=VALUE"},
 		{volume("hostPath: {path: /srv}", ""), `volumes = ["/srv:/v"]`},
 		{volume("emptyDir: {}", "{name: v, mountPath: /w, subPath: ../x}"), "stay inside the volume"},
-		{service("selector: {app: other}, ports: [{port: 1}]"), "refused f:8: Service web: selector: it matches no pod"},
+		{service("selector: {app: other}, ports: [{port: 1}]"), "differs f:8: Service web: selector: it matches no pod"},
 		{service("selector: {app: other}, ports: [{port: 1}]"), `name = "web-pods"`},
-		{service("selector: {app: web}, ports: [{port: 80, targetPort: http}]"), `no container has a port named "http"`},
+		{service("selector: {app: web}, ports: [{port: 80, targetPort: http}]"), `differs f:8: Service web: targetPort: no container has a port named "http"`},
 		{service("selector: {app: web}, type: LoadBalancer, ports: [{port: 80, targetPort: 81}]"), "virtual_port = 80 node_port = 80"},
 	} {
 		if got := outcome(t, c[0]); !strings.Contains(strings.Join(strings.Fields(got), " "), c[1]) {
 			t.Errorf("%s\nwant %s, got:\n%s", c[0], c[1], got)
 		}
+	}
+}
+
+// The pods of StatefulSets under one headless Service keep their own names.
+func TestSharedHeadlessService(t *testing.T) {
+	text := "{kind: Service, metadata: {name: kv}, spec: {clusterIP: None, selector: {app: web}, ports: [{port: 6379}]}}\n---\n"
+	for _, name := range []string{"kv-master", "kv-replica"} {
+		text += strings.Replace(manifest("StatefulSet", "serviceName: kv,", "", ""), "name: web", "name: "+name, 1)
+	}
+	got := outcome(t, text)
+	if strings.Contains(got, "# refused") || strings.Contains(got, "host-kv") || !strings.Contains(got, `"kv-master-${NOMAD_ALLOC_INDEX}.kv"`) ||
+		!strings.Contains(got, `"kv-replica-${NOMAD_ALLOC_INDEX}.kv"`) {
+		t.Error(got)
 	}
 }
 

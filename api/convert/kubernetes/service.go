@@ -19,6 +19,7 @@ type service struct {
 	name      string
 	labels    labels
 	nodePorts map[int][]int // by port
+	sets      int           // StatefulSets that a headless one selects
 }
 
 func (s *service) headless() bool { return s.ClusterIP == "None" }
@@ -71,17 +72,17 @@ func (d *document) readService() {
 	for _, p := range s.Ports {
 		d.route(s, p, found)
 	}
-	sets := 0
+	if !s.headless() {
+		return
+	}
 	for _, w := range found {
-		if s.headless() { // the name stands for the pod, with all of its ports
-			w.announceAll(s)
-		}
-		if w.Kind == "StatefulSet" && s.headless() {
-			sets++
+		w.announceAll(s) // the name stands for the pod, with all of its ports
+		if w.stateful() {
+			s.sets++
 		}
 	}
-	if sets > 1 {
-		d.note(s.line("selector"), refused, "selector: equal ordinals of the StatefulSets would share an address: give each its own headless Service")
+	if s.sets > 1 {
+		d.note(s.line("selector"), differs, "selector: each pod's own name leads to that pod; among the Service's addresses, equal ordinals of the StatefulSets share one")
 	}
 }
 
@@ -134,7 +135,7 @@ func (d *document) route(s *service, p servicePort, to []*workload) {
 		d.publish(s, p)
 	}
 	if !routed {
-		d.note(p.line("targetPort"), refused, "targetPort: no container has a port named %q: write its number", p.TargetPort)
+		d.note(p.line("targetPort"), differs, "targetPort: no container has a port named %q, so port %d leads nowhere, as in Kubernetes; if it should, write the number", p.TargetPort, p.Port)
 	}
 }
 
@@ -312,7 +313,24 @@ func (w *workload) writeServices(g *convert.Block) {
 			}
 		}
 	}
+	w.writePodNames(g)
+	w.writeLiveness(g)
 }
+
+// writePodNames makes each pod's name a service of its own where StatefulSets share a headless Service.
+// The address of an ordinal would lead to that ordinal of every set.
+func (w *workload) writePodNames(g *convert.Block) {
+	for _, e := range w.endpoints {
+		if w.sharesOrdinals(e) && e.name == w.subdomain() {
+			b := g.Add("service").Set("name", w.hostname().text(convert.Literal)+"."+e.name)
+			if e.target > 0 {
+				b.Set("port", strconv.Itoa(e.target))
+			}
+		}
+	}
+}
+
+func (w *workload) sharesOrdinals(e endpoint) bool { return w.stateful() && e.sets > 1 }
 
 func (w *workload) writeService(g *convert.Block, e endpoint, nodePort int) *convert.Block {
 	b := g.Add("service").Set("name", e.name)
@@ -328,88 +346,11 @@ func (w *workload) writeService(g *convert.Block, e endpoint, nodePort int) *con
 	if e.headless() {
 		b.Set("headless", true)
 	}
-	if e.name == w.subdomain() {
+	if e.name == w.subdomain() && !w.sharesOrdinals(e) {
 		b.Set("tags", []string{"host-" + w.hostname().text(convert.Literal)})
 	}
 	if e.InternalTrafficPolicy == "Local" || e.TrafficDistribution != "" {
 		b.Set("prefer_local", true)
 	}
 	return b.Set("meta", literals(e.labels))
-}
-
-// allowance is how many seconds a startup probe gives its container.
-func (p *probe) allowance() int {
-	if p == nil {
-		return 0
-	}
-	return p.InitialDelaySeconds + p.period()*p.failures()
-}
-
-func (p *probe) period() int   { return cmp.Or(p.PeriodSeconds, 10) }
-func (p *probe) failures() int { return cmp.Or(p.FailureThreshold, 3) }
-
-// checks writes the probes. Every service block needs readiness, and one is enough for restarts.
-func (w *workload) checks(service *convert.Block, e endpoint, restarts bool) {
-	for _, c := range w.containers() {
-		if p := c.ReadinessProbe; p != nil {
-			if w.probe(service, e, c, "ready", p); p.InitialDelaySeconds > 0 {
-				w.note(p.line("initialDelaySeconds"), differs, "initialDelaySeconds: the instance is ready as soon as the probe passes")
-			}
-		}
-		if p := c.LivenessProbe; p != nil && restarts {
-			grace := seconds(max(1, p.InitialDelaySeconds, c.StartupProbe.allowance()))
-			w.probe(service, e, c, "live", p).Add("check_restart").Set("limit", 1).Set("grace", grace) // the limit counts once the check is critical
-		}
-		switch p := c.StartupProbe; {
-		case p == nil:
-		case c.ReadinessProbe == nil:
-			w.probe(service, e, c, "started", p)
-			w.note(c.line("startupProbe"), differs, "startupProbe: it goes on as a readiness probe; only a liveness probe restarts, after %s", seconds(p.allowance()))
-		default:
-			w.note(c.line("startupProbe"), differs, "startupProbe: the readiness probe takes its place; only a liveness probe restarts, after %s", seconds(p.allowance()))
-		}
-	}
-}
-
-func (w *workload) probe(service *convert.Block, e endpoint, c container, name string, p *probe) *convert.Block {
-	b, port := service.Add("check").Set("name", c.Name+"-"+name), ""
-	switch {
-	case p.Exec != nil && len(p.Exec.Command) > 0:
-		var args []string
-		for _, arg := range p.Exec.Command[1:] {
-			args = append(args, expand(arg, c.written).text(convert.Literal))
-		}
-		b.Set("type", "script").Set("command", convert.Literal(p.Exec.Command[0])).Set("args", args)
-		service.Set("meta", literals(e.labels, labels{"steppe.warnings": "critical"})) // exit code 1 is a failure
-	case p.HTTPGet != nil:
-		port = p.HTTPGet.Port
-		b.Set("type", "http").Set("path", convert.Literal("/"+strings.TrimPrefix(p.HTTPGet.Path, "/")))
-		if w.oneOf(p.origin, "scheme", p.HTTPGet.Scheme, "HTTP", "HTTPS") == "HTTPS" {
-			b.Set("protocol", "https").Set("tls_skip_verify", true)
-		}
-		headers := map[string][]string{}
-		for _, h := range p.HTTPGet.HTTPHeaders {
-			w.checkName(p.line("httpGet"), "the header's name", h.Name)
-			headers[h.Name] = append(headers[h.Name], convert.Literal(h.Value))
-			b.One("header").Set(h.Name, headers[h.Name])
-		}
-	case p.TCPSocket != nil:
-		port = p.TCPSocket.Port
-		b.Set("type", "tcp")
-	case p.Grpc != nil:
-		port = p.Grpc.Port
-		b.Set("type", "grpc").Set("grpc_service", convert.Literal(p.Grpc.Service))
-	default:
-		w.fail(p.line(""), "a probe needs httpGet, tcpSocket, grpc, or exec with a command")
-	}
-	if n := cmp.Or(portNumber(port, c), portNumber(port, w.containers()...)); n == 0 && p.Exec == nil {
-		w.fail(p.line(""), "the container has no port named %q: write the probe's port as a number", port)
-	} else if n != 0 && n != e.target {
-		b.Set("port", strconv.Itoa(n))
-	}
-	b.Set("task", taskName(c.Name)).Set("interval", seconds(p.period())).Set("timeout", seconds(max(1, p.TimeoutSeconds)))
-	if p.SuccessThreshold > 1 {
-		b.Set("success_before_passing", p.SuccessThreshold)
-	}
-	return b.Set("failures_before_critical", p.failures())
 }

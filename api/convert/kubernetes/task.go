@@ -51,11 +51,14 @@ func (t *task) write(index int, mounts []mount) {
 	t.config.Set("entrypoint", t.arguments("command", c.Command)).Set("args", t.arguments("args", c.Args)).Set("work_dir", convert.Setting(c.WorkingDir))
 	switch t.oneOf(c.origin, "imagePullPolicy", c.ImagePullPolicy, "IfNotPresent", "Always", "Never") {
 	case "Always":
-		// Nodes ask for latest anyway, and a loaded image then runs too.
-		if _, tag, _ := strings.Cut(path.Base(c.Image), ":"); tag != "" && tag != "latest" {
+		_, tag, _ := strings.Cut(path.Base(c.Image), ":")
+		switch {
+		case tag != "" && tag != "latest":
 			t.config.Set("force_pull", true)
-		} else {
-			t.note(c.line("imagePullPolicy"), differs, "Always: the node's own image runs if it was loaded, or if the registry does not answer")
+		case strings.HasPrefix(c.Image, "localhost/"):
+			t.note(c.line("imagePullPolicy"), differs, "Always: no registry has this image, so the one that was loaded runs")
+		default:
+			t.config.SetRecent("force_pull", true, nil)
 		}
 	case "Never":
 		t.note(c.line("imagePullPolicy"), differs, "Never: a node that lacks the image pulls it; load it first: docker save %s | steppe image load -", c.Image)
@@ -64,8 +67,12 @@ func (t *task) write(index int, mounts []mount) {
 		t.config.Set("interactive", true)
 	}
 	if c.Tty {
-		t.note(c.line("tty"), differs, "tty: the program has no terminal; steppe exec -it gives one")
+		t.config.SetRecent("tty", true, nil)
 	}
+	if len(t.containers()) > 1 && !t.pod.HostIPC {
+		t.config.SetRecent("ipc_mode", "group", nil)
+	}
+	t.config.SetRecent("termination_log", convert.Setting(c.TerminationMessagePath), nil)
 	t.names()
 	t.user()
 	t.privileges()

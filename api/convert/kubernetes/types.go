@@ -105,6 +105,8 @@ type container struct {
 	origin
 	Name, Image, ImagePullPolicy, WorkingDir, RestartPolicy string
 
+	TerminationMessagePath string
+
 	Command, Args   []string
 	Stdin, Tty      bool
 	Ports           []containerPort

@@ -61,7 +61,7 @@ var unmappedFields = map[string][]rule{
 		{"setHostnameAsFQDN=false hostnameOverride", refused, "write the name as hostname"},
 	},
 	"container": {
-		{"terminationMessagePath=/dev/termination-log terminationMessagePolicy=File", dropped, "steppe logs shows a task's last output"},
+		{"terminationMessagePolicy=File", dropped, "steppe logs shows a task's last output"},
 		{"resizePolicy", dropped, "a change of resources replaces the instance"},
 		{"stdinOnce=false", dropped, "nothing attaches to a task: use steppe exec"},
 		{"restartPolicyRules", refused, "restarts do not depend on the exit code: delete it"},
@@ -127,7 +127,7 @@ var unmappedFields = map[string][]rule{
 
 var unmappedKinds = []rule{
 	{"ServiceAccount Role ClusterRole", dropped, noAPI},
-	{"RoleBinding ClusterRoleBinding", refused, noAPI + ": delete this object if the application works without it"},
+	{"RoleBinding ClusterRoleBinding", differs, noAPI + ": whatever the application asks it for, such as discovery, does not work"},
 	{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", refused, noAPI + " to extend: run the application without its operator"},
 	{"StorageClass IngressClass PriorityClass RuntimeClass PodSecurityPolicy PodTemplate ControllerRevision Event Node Lease", dropped, "it describes the Kubernetes cluster and runs nothing"},
 	{"Endpoints EndpointSlice", dropped, "a service's instances come from its selector"},
@@ -148,7 +148,7 @@ func (d *document) harmless() bool {
 	case d.Kind == "PersistentVolume" && dir != "":
 		d.note(0, differs, "its claim gets a new directory; to use the files of %s, write client { host_volume \"CLAIM\" { path = %[1]q } } in the agent's file", dir)
 	case d.Kind == "NetworkPolicy" && admitsEveryPeer(spec):
-		d.note(0, differs, "it admits every peer, and ports that it does not list are open too")
+		d.note(0, differs, "it admits every peer, and the pods' other ports are open to all too")
 	case d.Kind == "Kustomization" && d.listsTheSources():
 		d.note(0, dropped, "it only lists the files that are read anyway")
 	default:
@@ -164,7 +164,11 @@ func admitsEveryPeer(spec *yaml.Node) bool {
 		return slices.ContainsFunc(child(spec, key).Content, is)
 	}
 	limitsEgress := has(spec, "egress") || some("policyTypes", func(n *yaml.Node) bool { return resolve(n).Value == "Egress" })
-	return has(spec, "ingress") && !some("ingress", func(n *yaml.Node) bool { return has(n, "from") }) &&
+	// A rule for the ports among the application's own pods leaves it as open as one that does not list these.
+	limitsPeers := func(n *yaml.Node) bool {
+		return slices.ContainsFunc(child(n, "from").Content, func(peer *yaml.Node) bool { return has(peer, "namespaceSelector") || has(peer, "ipBlock") })
+	}
+	return some("ingress", func(n *yaml.Node) bool { return !has(n, "from") }) && !some("ingress", limitsPeers) &&
 		(!limitsEgress || some("egress", func(n *yaml.Node) bool { return !has(n, "to") && !has(n, "ports") }))
 }
 

@@ -151,7 +151,7 @@ func (w *workload) write() {
 	w.placement(job)
 	w.ownPorts()
 	w.group(job.Add("group", w.id), w.count)
-	w.all.result.Jobs = append(w.all.result.Jobs, &convert.Job{Namespace: w.namespace, ID: w.id, From: w.place, HCL: job.Bytes()})
+	w.all.result.Jobs = append(w.all.result.Jobs, &convert.Job{Namespace: w.namespace, ID: w.id, From: w.place, HCL: job.Bytes(), Earlier: job.Earlier})
 }
 
 func (w *workload) group(g *convert.Block, count int) {
