@@ -104,8 +104,11 @@ func (c *cluster) mayUpdate(r *kubernetes.Applied, j *convert.Job) bool {
 		return false
 	}
 	text, _, err := c.client.Jobs().Submission(c.ctx, j.ID, have.Version, q)
-	if c.err = cmp.Or(c.err, unlessAbsent(err)); err == nil && text != nil && (text.Source == string(r.Before[j]) || text.Source == string(j.HCL)) {
-		return true
+	c.err = cmp.Or(c.err, unlessAbsent(err))
+	for _, known := range [][]byte{r.Before[j], r.BeforeEarlier[j], j.HCL, j.Earlier()} {
+		if err == nil && text != nil && text.Source == string(known) {
+			return true
+		}
 	}
 	r.Note(j.From, convert.Refused, "the job %q has changed since its manifest was run: first run that manifest again, with steppe job run FILE", j.ID)
 	return false

@@ -26,7 +26,9 @@ var Apply = &base.Command{
 	Name: "apply", Synopsis: "Make the cluster run what a directory holds", Args: "DIR|FILE|- ...", MinArgs: 1, MaxArgs: -1,
 	Long: `Reads job files, variables (*.nv.hcl, *.nv.json), Kubernetes manifests and Compose files, with subdirectories. Nothing is written unless all of them are valid. It makes missing namespaces, writes variables, registers jobs in the order of their dependencies, and follows those that changed. Applying the same files again changes nothing.
 
-Jobs and variables belong to a set, which is called after the directory. A job has the name in its meta steppe.set; the variable steppe/sets/NAME lists the set's variables. -prune removes those that the files no longer have, after listing them. Volumes and namespaces are never pruned.
+Jobs and variables belong to a set, which is called after the Compose project, or else after the directory. A job has the name in its meta steppe.set; the variable steppe/sets/NAME lists the set's variables. -prune removes those that the files no longer have, after listing them. Volumes and namespaces are never pruned.
+
+Compose projects run side by side. Where another job has the name of a service, the job is called PROJECT-SERVICE, and the project's containers still reach it by the plain name.
 
 Exit codes are those of job run.`,
 	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\nhelm template shop | steppe apply -set shop -",
@@ -40,6 +42,7 @@ type apply struct {
 	keep               keepOptions
 	set                string
 	prune, dryRun, yes bool
+	setGiven           bool // by -set
 	whole              bool // the arguments hold the whole set
 	changed            bool // set by Run
 }
@@ -48,10 +51,10 @@ func (a *apply) Flags(fs *flag.FlagSet) {
 	a.following.Flags(fs)
 	fs.Lookup("detach").Usage = "Return once everything is registered."
 	a.bundleOptions.register(fs)
-	fs.Lookup("force").Usage += " Also take over jobs of another set."
+	fs.Lookup("force").Usage += " Also take over jobs of another set, but none for a Compose project, and replace containers whose data is in no volume."
 	a.file.Register(fs)
 	a.keep.register(fs)
-	fs.StringVar(&a.set, "set", "", "The set's `name`. Default: that of the first argument's directory.")
+	fs.StringVar(&a.set, "set", "", "The set's `name`. Default: that of the Compose project, or of the first argument's directory.")
 	fs.BoolVar(&a.prune, "prune", false, "Remove the set's jobs and variables that the files do not have.")
 	fs.BoolVar(&a.dryRun, "dry-run", false, "Show the difference, and change nothing.")
 	fs.BoolVar(&a.yes, "yes", false, "Prune without asking at a terminal.")
@@ -62,9 +65,14 @@ var notInSetName = regexp.MustCompile(`[^a-zA-Z0-9_-]`)
 // maxSetName leaves room in the path of a variable.
 const maxSetName = 100
 
+func setOfDir(dir string) string {
+	return notInSetName.ReplaceAllStringFunc(filepath.Base(dir), func(c string) string { return fmt.Sprintf("_%x", []rune(c)[0]) })
+}
+
 // nameSet calls the set after the directory of path, unless it has a name.
 func (a *apply) nameSet(path string) error {
-	if a.whole = true; a.set == "" {
+	a.whole, a.setGiven = true, a.set != ""
+	if !a.setGiven {
 		dir, err := filepath.Abs(path)
 		if err != nil {
 			return err
@@ -74,7 +82,7 @@ func (a *apply) nameSet(path string) error {
 				return model.Errorf(model.CodeInvalid, "-prune needs a directory, or -set: it would remove what the files beside %s hold", path)
 			}
 		}
-		a.set = notInSetName.ReplaceAllStringFunc(filepath.Base(dir), func(c string) string { return fmt.Sprintf("_%x", []rune(c)[0]) })
+		a.set = setOfDir(dir)
 	}
 	if notInSetName.MatchString(a.set) || len(a.set) > maxSetName {
 		return model.Errorf(model.CodeInvalid, "%q cannot name a set: give -set up to %d letters, digits, - and _", a.set, maxSetName)
@@ -86,6 +94,7 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := a.nameSet(args[0]); err != nil {
 		return err
 	}
+	o.AwaitAgent(ctx)
 	set := a.openSet(ctx, o)
 	a.pull, a.into = !a.dryRun, set
 	b, err := a.read(ctx, o, a.file.options, args)
@@ -96,6 +105,9 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if err := set.compare(ctx, b); err != nil {
+		return err
+	}
+	if err := set.checkData(); err != nil {
 		return err
 	}
 	a.show(o, set.steps)

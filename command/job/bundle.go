@@ -32,8 +32,8 @@ type bundleOptions struct {
 	force              bool
 	profiles, envFiles base.Strings
 	project            string
-	pull               bool // nodes may pull an image to tell its ports
-	into               *set // if there is one, manifests meet those that its cluster has
+	pull               bool // nodes may pull an image to tell its ports and volumes
+	into               *set // if there is one, the files meet what its cluster has
 }
 
 func (b *bundleOptions) forceFlag(fs *flag.FlagSet) {
@@ -52,6 +52,7 @@ type bundle struct {
 	convert.Result
 	jobs    []*loaded
 	sources map[convert.Format][]convert.Source
+	images  *imageIndex
 }
 
 func hasEnding(path string, endings ...string) bool {
@@ -95,13 +96,16 @@ func composeFiles(dir string) []string {
 
 // filesIn lists what may be read of a directory. Below a Compose project lie its own
 // sources and settings, so only job files and variables count beside it.
-func filesIn(o *base.IO, dir string) ([]string, error) {
-	files := composeFiles(dir)
-	project := len(files) > 0
+func filesIn(o *base.IO, dir string, chosen []string) ([]string, error) {
+	files := chosen
+	if len(files) == 0 {
+		files = composeFiles(dir)
+	}
+	project, ofProject := len(files) > 0, slices.Clone(files)
 	dir += string(filepath.Separator) // it may be a link
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		switch {
-		case err != nil || path == dir || slices.Contains(files[:min(2, len(files))], path):
+		case err != nil || path == dir || slices.Contains(ofProject, path):
 			return err
 		case d.IsDir() && (project || d.Name()[0] == '.'):
 			return fs.SkipDir
@@ -110,6 +114,8 @@ func filesIn(o *base.IO, dir string) ([]string, error) {
 		case d.IsDir() || d.Name()[0] == '.':
 		case hasEnding(path, ".hcl", ".nomad", ".nv.json"), !project && hasEnding(path, ".yaml", ".yml", ".json"):
 			files = append(files, path)
+		case hasEnding(path, ".yaml", ".yml") && len(chosen) > 0:
+			o.Say("%s: skipped, because COMPOSE_FILE does not name it", base.Clean(path))
 		case hasEnding(path, ".yaml", ".yml"):
 			o.Say("%s: skipped beside a Compose file; name it to have it read", base.Clean(path))
 		}
@@ -118,33 +124,64 @@ func filesIn(o *base.IO, dir string) ([]string, error) {
 	return files, err
 }
 
+// addDir reads a directory.
+func (b *bundle) addDir(o *base.IO, files *fileOptions, dir string, options *convert.Options) error {
+	chosen, err := compose.Files(dir, *options)
+	if err != nil && len(composeFiles(dir)) > 0 { // otherwise the .env may be of any other program
+		return err
+	}
+	for _, file := range chosen {
+		data, err := o.ReadFile(file, convert.MaxSourceBytes)
+		if err != nil {
+			return model.Errorf(model.CodeInvalid, "COMPOSE_FILE: %w; correct it in the shell or in %s", err, filepath.Join(dir, ".env"))
+		}
+		b.sources[convert.Compose] = append(b.sources[convert.Compose], convert.Source{Name: file, Data: textfile.Decode(data)})
+		options.EnvDir = dir
+	}
+	found, err := filesIn(o, dir, chosen)
+	if err != nil {
+		return err
+	}
+	for _, file := range found[len(chosen):] {
+		if err := b.add(o, files, file, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // read reads files and directories, and converts what needs it.
 func (b *bundleOptions) read(ctx context.Context, o *base.IO, files fileOptions, paths []string) (*bundle, error) {
-	all := &bundle{sources: map[convert.Format][]convert.Source{}}
+	all := &bundle{sources: map[convert.Format][]convert.Source{}, images: &imageIndex{ctx: ctx, o: o, pull: b.pull}}
+	options := convert.Options{
+		Namespace: namespaceOf(o), Exposed: all.images.ports, Volumes: all.images.volumes,
+		Env: os.Environ(), EnvFiles: b.envFiles, Profiles: b.profiles, Project: b.project,
+	}
 	files.strict = false // a -var is for some of the files
 	for _, path := range paths {
-		found := []string{path}
-		if info, err := os.Stat(path); err == nil && info.IsDir() {
-			if found, err = filesIn(o, path); err != nil {
-				return nil, err
-			}
+		info, err := os.Stat(path)
+		if err == nil && info.IsDir() {
+			err = all.addDir(o, &files, path, &options)
+		} else {
+			err = all.add(o, &files, path, true)
 		}
-		for _, file := range found {
-			if err := all.add(o, &files, file, file == path); err != nil {
-				return nil, err
-			}
+		if err != nil {
+			return nil, err
 		}
 	}
-	options := convert.Options{
-		Namespace: namespaceOf(o), Exposed: exposedPorts(ctx, o, b.pull), Env: os.Environ(), EnvFiles: b.envFiles, Profiles: b.profiles, Project: b.project,
-	}
-	manifests := kubernetes.Convert
+	project, manifests := compose.Convert, kubernetes.Convert
 	if b.into != nil {
+		project = func(sources []convert.Source, o convert.Options) (*convert.Result, error) {
+			return b.into.project(ctx, sources, o, all.jobs)
+		}
 		manifests = func(sources []convert.Source, o convert.Options) (*convert.Result, error) {
 			return b.into.manifests(ctx, sources, o)
 		}
 	}
-	if err := cmp.Or(all.convert(convert.Kubernetes, manifests, options), all.convert(convert.Compose, compose.Convert, options), all.parse(o)); err != nil {
+	if err := all.convert(convert.Compose, project, options); err != nil { // first: the project names the set
+		return nil, err
+	}
+	if err := cmp.Or(all.convert(convert.Kubernetes, manifests, options), all.parse(o)); err != nil {
 		return nil, err
 	}
 	if len(all.jobs)+len(all.Variables)+len(all.Notes) == 0 {
@@ -226,7 +263,7 @@ func (b *bundle) parse(o *base.IO) error {
 				return model.Errorf(model.CodeInvalid, "%s: its job file is not valid: %w", j.From, err)
 			}
 			l.inNamespace(o)
-			l.from, l.converted, parsed[i] = j.From.String(), true, l
+			l.from, l.converted, l.earlier, parsed[i] = j.From.String(), true, j.Earlier, l
 			problems[i], _ = l.problems(nil)
 			return nil
 		})

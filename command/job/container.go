@@ -24,16 +24,18 @@ type container struct {
 	image   string
 	command []string
 
-	name, memory, user, workDir, entrypoint, network, hostname string
-	ports, env, envFiles, volumes                              base.Strings
-	cpu, count                                                 int
-	privileged, once                                           bool
+	name, memory, user, workDir, network, hostname string
+	ports, env, envFiles, volumes                  base.Strings
+	cpu, count                                     int
+	privileged, once, init                         bool
+	entrypoint                                     *string // nil: the image's
 }
 
 // port is one of -p.
 type port struct {
 	label        string
-	host, inside int // host 0: any
+	host, inside int    // host 0: any
+	network      string // "" for the node's address
 }
 
 // notName is what the name of a job is made without.
@@ -90,6 +92,9 @@ func (c *container) hcl(name string) ([]byte, error) {
 				b.SetAttributeValue("static", cty.NumberIntVal(int64(p.host)))
 			}
 			b.SetAttributeValue("to", cty.NumberIntVal(int64(p.inside)))
+			if p.network != "" {
+				b.SetAttributeValue("host_network", cty.StringVal(p.network))
+			}
 		}
 	}
 	group.AppendNewline()
@@ -130,8 +135,15 @@ func (c *container) config(task *hclwrite.Body, ports []port) error {
 		}
 	}
 	set("ports", labels)
-	if c.entrypoint != "" {
-		set("entrypoint", strings.Fields(c.entrypoint))
+	if c.entrypoint != nil {
+		words := strings.Fields(*c.entrypoint)
+		if len(words) == 0 && len(c.command) == 0 {
+			return model.Errorf(model.CodeInvalid, `-entrypoint "" switches the image's program off: give a command after the image`)
+		}
+		if len(words) == 0 {
+			words = []string{""}
+		}
+		set("entrypoint", words)
 	}
 	if len(c.command) > 0 {
 		body.SetAttributeValue("command", setting(c.command[0]))
@@ -147,6 +159,9 @@ func (c *container) config(task *hclwrite.Body, ports []port) error {
 		if s[1] != "" {
 			body.SetAttributeValue(s[0], setting(s[1]))
 		}
+	}
+	if c.init {
+		body.SetAttributeValue("init", cty.True)
 	}
 	if c.privileged {
 		body.SetAttributeValue("privileged", cty.True)
@@ -200,32 +215,74 @@ func texts(list []string) cty.Value {
 	return cty.ListVal(out)
 }
 
-// readPorts reads -p: [ADDRESS:][HOST:]CONTAINER[/PROTOCOL].
+// publishForm is [[ADDRESS:]HOST:]CONTAINER[/PROTOCOL], where both ports may be ranges.
+var publishForm = regexp.MustCompile(`^(?:(?:(\[[^]]*\]|[^:]*):)?([\d-]*):)?([\d-]+)(?i:/tcp|/udp)?$`)
+
+// hostNetworks are those of the addresses at which a port can be published.
+var hostNetworks = map[string]string{"": "", "0.0.0.0": "", "[::]": "", "127.0.0.1": "loopback", "localhost": "loopback"}
+
+// portRange reads 80 or 80-82; n is 0 for anything else.
+func portRange(text string) (first, n int) {
+	from, to, isRange := strings.Cut(text, "-")
+	if !isRange {
+		to = from
+	}
+	first, err := strconv.Atoi(from)
+	last, lastErr := strconv.Atoi(to)
+	if err != nil || lastErr != nil || first < 1 || last < first || last > model.MaxPort {
+		return 0, 0
+	}
+	return first, last - first + 1
+}
+
+// readPort reads one -p.
+func readPort(text string) ([]port, error) {
+	malformed := model.Errorf(model.CodeInvalid, "-p %q: write HOST:CONTAINER, such as 8080:80 or 8000-8002:80-82, or the container's port alone", text)
+	m := publishForm.FindStringSubmatch(text)
+	if m == nil {
+		return nil, malformed
+	}
+	network, known := hostNetworks[m[1]]
+	host, hosts := portRange(m[2])
+	inside, n := portRange(m[3])
+	switch {
+	case n == 0, hosts == 0 && strings.Trim(m[2], "0") != "":
+		return nil, malformed
+	case hosts > 0 && hosts != n:
+		return nil, model.Errorf(model.CodeInvalid, "-p %q: the two ranges need the same length; the container's port alone takes any free one", text)
+	case !known:
+		return nil, model.Errorf(model.CodeInvalid, "-p %q: only 127.0.0.1 can be chosen here; for another address write the job with -o FILE, and add host_network", text)
+	}
+	ports := make([]port, n)
+	for i := range ports {
+		ports[i] = port{label: "p" + strconv.Itoa(inside+i), inside: inside + i, network: network}
+		if hosts > 0 {
+			ports[i].host = host + i
+		}
+	}
+	return ports, nil
+}
+
+// readPorts reads all -p, and gives each port a label of its own.
 func (c *container) readPorts() ([]port, error) {
 	var out []port
+	seen, labels := map[port]bool{}, map[string]bool{}
 	for _, text := range c.ports {
-		p := port{}
-		rest, protocol, _ := strings.Cut(text, "/")
-		parts := strings.Split(rest, ":")
-		inside, err := strconv.Atoi(parts[len(parts)-1])
-		if err == nil && len(parts) > 1 && parts[len(parts)-2] != "" {
-			p.host, err = strconv.Atoi(parts[len(parts)-2])
+		ports, err := readPort(text)
+		if err != nil {
+			return nil, err
 		}
-		switch {
-		case err != nil || inside < 1 || inside > model.MaxPort || p.host < 0 || p.host > model.MaxPort || len(parts) > 3 ||
-			!slices.Contains([]string{"", "tcp", "udp"}, strings.ToLower(protocol)):
-			return nil, model.Errorf(model.CodeInvalid, "-p %q: write HOST:CONTAINER, such as 8080:80, or the container's port alone", text)
-		case len(parts) == 3:
-			return nil, model.Errorf(model.CodeInvalid, "-p %q: the machine's address is chosen with host_network in a job file: write it with -o FILE and add it there", text)
+		for _, p := range ports {
+			if seen[p] { // once for tcp and once for udp: a port is both
+				continue
+			}
+			seen[p] = true
+			for labels[p.label] {
+				p.label += "_" + strconv.Itoa(p.host)
+			}
+			labels[p.label] = true
+			out = append(out, p)
 		}
-		p.inside, p.label = inside, "p"+strconv.Itoa(inside)
-		if slices.ContainsFunc(out, func(q port) bool { return q.host == p.host && q.inside == p.inside }) {
-			continue // once for tcp and once for udp: a port is both
-		}
-		if slices.ContainsFunc(out, func(q port) bool { return q.label == p.label }) {
-			p.label += "_" + strconv.Itoa(p.host)
-		}
-		out = append(out, p)
 	}
 	return out, nil
 }

@@ -58,11 +58,33 @@ func TestContainerJob(t *testing.T) {
 	}
 }
 
+func TestContainerPortsAndProcess(t *testing.T) {
+	c := container{
+		image: "web", command: []string{"sh"}, count: 1, init: true, entrypoint: new(string),
+		ports: []string{"127.0.0.1:8080:80", "0.0.0.0:9000-9001:90-91/udp", "127.0.0.1::70"},
+	}
+	text, err := c.hcl("web")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		`port "p80" { static = 8080 to = 80 host_network = "loopback" }`, `port "p90" { static = 9000 to = 90 }`, `port "p91" { static = 9001 to = 91 }`,
+		`port "p70" { to = 70 host_network = "loopback" }`, `entrypoint = [""] command = "sh" init = true`,
+	} {
+		if !strings.Contains(strings.Join(strings.Fields(string(text)), " "), want) {
+			t.Errorf("no %s in:\n%s", want, text)
+		}
+	}
+}
+
 func TestContainerRefusals(t *testing.T) {
 	for want, c := range map[string]container{
 		`-p "80:x"`:       {ports: []string{"80:x"}},
 		`-p "70000"`:      {ports: []string{"70000"}},
-		`host_network`:    {ports: []string{"127.0.0.1:80:80"}},
+		`host_network`:    {ports: []string{"192.0.2.1:80:80"}},
+		`same length`:     {ports: []string{"80-82:80-81"}},
+		`-p "82-80"`:      {ports: []string{"82-80"}},
+		`give a command`:  {entrypoint: new(string)},
 		`-v "/data"`:      {volumes: []string{"/data"}},
 		`-m "much"`:       {memory: "much"},
 		`"1A" is no name`: {env: []string{"1A=secret"}},

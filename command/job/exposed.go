@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
@@ -15,50 +14,78 @@ import (
 // askedNodes bounds the nodes whose images are listed.
 const askedNodes = 5
 
-// exposedPorts asks nodes for the ports of images, when the first is needed. Without an
-// agent, or without the right to ask, they are not known.
-func exposedPorts(ctx context.Context, o *base.IO, pull bool) func(string) ([]int, bool) {
-	if o.Client == nil {
-		return nil
+// imageIndex asks nodes about images, when the first is needed. Without an agent, or without the
+// right to ask, nothing is known.
+type imageIndex struct {
+	ctx  context.Context
+	o    *base.IO
+	pull bool // a node may pull an image that none has
+
+	listed bool
+	nodes  []string
+	images []*api.Image
+	found  map[string]*api.Image
+}
+
+func (x *imageIndex) list() {
+	x.listed, x.found = true, map[string]*api.Image{}
+	if x.o.Client == nil {
+		return
 	}
-	list := sync.OnceValues(func() (nodes []string, images []*api.Image) {
-		ctx, cancel := context.WithTimeout(ctx, nodesPatience)
-		defer cancel()
-		all, _, err := o.Client.Nodes().List(ctx, nil)
-		if model.CodeOf(err) == model.CodeDenied {
-			o.Say("The images' ports cannot be read, so only those in the files count: %v", err)
-		}
-		for _, n := range all {
-			if d := n.Drivers["docker"]; n.Status == model.NodeStatusReady && d != nil && d.Healthy && len(nodes) < askedNodes {
-				if more, err := o.Client.Images().List(ctx, n.ID); err == nil {
-					nodes, images = append(nodes, n.ID), append(images, more...)
-				}
+	ctx, cancel := context.WithTimeout(x.ctx, nodesPatience)
+	defer cancel()
+	all, _, err := x.o.Client.Nodes().List(ctx, nil)
+	if model.CodeOf(err) == model.CodeDenied {
+		x.o.Say("The images' ports and volumes cannot be read, so only those in the files count: %v", err)
+	}
+	for _, n := range all {
+		if d := n.Drivers["docker"]; n.Status == model.NodeStatusReady && d != nil && d.Healthy && len(x.nodes) < askedNodes {
+			if more, err := x.o.Client.Images().List(ctx, n.ID); err == nil {
+				x.nodes, x.images = append(x.nodes, n.ID), append(x.images, more...)
 			}
 		}
-		return nodes, images
-	})
-	found := map[string]*api.Image{}
-	return func(ref string) ([]int, bool) {
-		nodes, images := list()
-		if i := slices.IndexFunc(images, func(i *api.Image) bool { return isCalled(i, ref) }); i >= 0 {
-			found[ref] = images[i]
-		} else if _, tried := found[ref]; !tried && pull && len(nodes) > 0 {
-			o.Say("Pulling %s to read its ports", base.Clean(ref))
-			found[ref], _ = o.Client.Images().Pull(ctx, nodes[0], ref, nil) // its task says why this fails
-		}
-		if found[ref] == nil {
-			return nil, false
-		}
-		var ports []int
-		for _, text := range found[ref].Ports {
-			number, _, _ := strings.Cut(text, "/")
-			if port, err := strconv.Atoi(number); err == nil {
-				ports = append(ports, port)
-			}
-		}
-		slices.Sort(ports)
-		return slices.Compact(ports), true
 	}
+}
+
+// find returns nil for an image that is not known.
+func (x *imageIndex) find(ref string) *api.Image {
+	if !x.listed {
+		x.list()
+	}
+	if image, tried := x.found[ref]; tried {
+		return image
+	}
+	x.found[ref] = nil
+	if i := slices.IndexFunc(x.images, func(i *api.Image) bool { return isCalled(i, ref) }); i >= 0 {
+		x.found[ref] = x.images[i]
+	} else if x.pull && len(x.nodes) > 0 {
+		x.o.Say("Pulling %s to read its ports and volumes", base.Clean(ref))
+		x.found[ref], _ = x.o.Client.Images().Pull(x.ctx, x.nodes[0], ref, nil) // its task says why this fails
+	}
+	return x.found[ref]
+}
+
+func (x *imageIndex) ports(ref string) (ports []int, known bool) {
+	image := x.find(ref)
+	if image == nil {
+		return nil, false
+	}
+	for _, text := range image.Ports {
+		number, _, _ := strings.Cut(text, "/")
+		if port, err := strconv.Atoi(number); err == nil {
+			ports = append(ports, port)
+		}
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports), true
+}
+
+func (x *imageIndex) volumes(ref string) (paths []string, known bool) {
+	image := x.find(ref)
+	if image == nil {
+		return nil, false
+	}
+	return image.Volumes, image.VolumesKnown
 }
 
 // isCalled compares a name as people write it with an image's full ones.

@@ -58,9 +58,10 @@ type loaded struct {
 	file       *jobspec.File // nil for API JSON
 	submission *model.JobSubmission
 	warnings   []string
-	region     string // that the file names; "" for none
-	from       string // its place in a bundle
-	converted  bool   // the report of its bundle has its problems
+	region     string        // that the file names; "" for none
+	from       string        // its place in a bundle
+	converted  bool          // the report of its bundle has its problems
+	earlier    func() []byte // see convert.Job
 }
 
 // load reads the job of a file. One that names no namespace, or the default one, is for the

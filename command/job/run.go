@@ -70,6 +70,7 @@ func (r *run) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := l.check(o); err != nil {
 		return err
 	}
+	o.AwaitAgent(ctx)
 	if l.region != "" {
 		o.Client = o.Client.WithRegion(l.region)
 	}

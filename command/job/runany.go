@@ -39,7 +39,7 @@ type runAny struct {
 func (r *runAny) Flags(fs *flag.FlagSet) {
 	r.run.Flags(fs)
 	c := &r.container
-	fs.Var(&c.ports, "p", "Publish a `port`: HOST:CONTAINER, or the container's alone for any free one of the machine. May be given many times.")
+	fs.Var(&c.ports, "p", "Publish a `port`: HOST:CONTAINER, 127.0.0.1:HOST:CONTAINER for the machine alone, or the container's for any free one of the machine. Ports may be ranges, as in 8000-8002:80-82. May be given many times.")
 	fs.Var(&c.env, "e", "A `variable` KEY=value, or KEY for the value it has here. May be given many times.")
 	fs.Var(&c.envFiles, "env-file", "A `file` of KEY=value lines.")
 	fs.Var(&c.volumes, "v", "A `volume` NAME:/path/inside, which is made on first use and outlives the job, or /path/of/the/machine:/path/inside where the agent allows it.")
@@ -49,7 +49,11 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 	fs.IntVar(&c.count, "count", 1, "How many `instances`.")
 	fs.StringVar(&c.user, "u", "", "The `user` in the container.")
 	fs.StringVar(&c.workDir, "w", "", "The working `directory` in the container.")
-	fs.StringVar(&c.entrypoint, "entrypoint", "", "A `command` instead of the image's entrypoint.")
+	fs.Func("entrypoint", "A `command` instead of the image's entrypoint; \"\" for none.", func(text string) error {
+		c.entrypoint = &text
+		return nil
+	})
+	fs.BoolVar(&c.init, "init", false, "Run the program below a process 1 that passes signals on and reaps zombies.")
 	fs.StringVar(&c.network, "network", "", "The `network`: host is the machine's, none has none.")
 	fs.StringVar(&c.hostname, "hostname", "", "What the container is `called` from inside.")
 	fs.BoolVar(&c.privileged, "privileged", false, "Nearly all rights of the machine, where the agent allows it.")
@@ -83,6 +87,7 @@ func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
 	if r.write != "" {
 		return r.save(o)
 	}
+	o.AwaitAgent(ctx)
 	return r.start(ctx, o)
 }
 
@@ -157,7 +162,7 @@ func (r *runAny) register(ctx context.Context, o *base.IO, l *loaded) (*api.Regi
 	q := &api.Query{Namespace: l.job.Namespace}
 	have, _, err := o.Client.Jobs().Get(ctx, l.job.ID, q)
 	known := err == nil
-	if err != nil && model.CodeOf(err) != model.CodeNotFound {
+	if err != nil && !notFound(err) && !(r.detach && model.CodeOf(err) == model.CodeDenied) { // -d needs submit-job alone
 		return nil, err
 	}
 	if known && r.once && have.Type == model.JobTypeBatch && have.Status == model.JobStatusDead {
@@ -191,7 +196,11 @@ func overtaken(ctx context.Context, o *base.IO, job *model.Job, req *api.Registe
 	if job.Namespace != model.DefaultNamespace {
 		q.Namespace = job.Namespace
 	}
+	refusal := err.Error()
 	now, _, err := o.Client.Jobs().Get(ctx, job.ID, q)
+	if model.CodeOf(err) == model.CodeDenied {
+		return strings.Contains(refusal, "modify index")
+	}
 	return model.CodeOf(err) == model.CodeNotFound && req.JobModifyIndex != 0 || err == nil && now.JobModifyIndex != req.JobModifyIndex
 }
 

@@ -17,7 +17,7 @@ import (
 
 const (
 	// setMeta names a job's set.
-	setMeta = "steppe.set"
+	setMeta = base.SetMeta
 	// setLists is where each set lists its variables, since these have no labels.
 	setLists = "steppe/sets/"
 )
@@ -38,8 +38,9 @@ type step struct {
 	verb       verb
 	what, diff string
 	do         func(context.Context) error
-	listed     bool // it needs the set's list written first
-	record     bool // of a Kubernetes object
+	first      func(context.Context) error // done before do
+	listed     bool                        // it needs the set's list written first
+	record     bool                        // of a Kubernetes object
 	hidden     bool
 
 	io         *base.IO // for the job's region
@@ -59,6 +60,10 @@ type set struct {
 	records  []*model.Variable            // of the Kubernetes objects in the files
 	recorded map[string]map[string]string // the items that the cluster has of them
 	reached  map[string]bool              // jobs of other files that these objects change
+
+	images     *imageIndex
+	place      *projectPlace // of the Compose project, if the files have one
+	endangered []string      // where an update would lose data
 }
 
 func notFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }
@@ -72,13 +77,18 @@ func (s *set) add(v verb, kind, namespace, name string, do func(context.Context)
 }
 
 func (a *apply) openSet(ctx context.Context, o *base.IO) *set {
-	s := &set{options: a, o: o, listed: map[string]string{}, wanted: map[string]string{}, reached: map[string]bool{}}
-	if list, _, err := o.Client.Variables().Get(ctx, setLists+a.set, &api.Query{Namespace: namespaceOf(o)}); err == nil {
+	s := &set{options: a, o: o, wanted: map[string]string{}, reached: map[string]bool{}}
+	s.readList(ctx)
+	return s
+}
+
+func (s *set) readList(ctx context.Context) {
+	s.listed, s.unlisted = map[string]string{}, nil
+	if list, _, err := s.o.Client.Variables().Get(ctx, setLists+s.options.set, &api.Query{Namespace: namespaceOf(s.o)}); err == nil {
 		s.listed = list.Items
 	} else if !notFound(err) {
 		s.unlisted = err
 	}
-	return s
 }
 
 // compare finds the steps, and changes nothing.
@@ -86,6 +96,8 @@ func (s *set) compare(ctx context.Context, b *bundle) error {
 	if err := s.namespaces(ctx, b); err != nil {
 		return err
 	}
+	s.images = b.images
+	s.recordProject(b)
 	if s.unlisted != nil && len(b.Variables) > 0 { // a token for jobs alone applies jobs
 		return s.unlisted
 	}
@@ -188,9 +200,19 @@ func (s *set) job(ctx context.Context, l *loaded) error {
 		} else if other != "" && other != s.name() && !have.Stop && !a.force {
 			return model.Errorf(model.CodeConflict, "the job %q belongs to the set %q, not %q: -namespace NAME runs both, steppe apply -set %[2]s updates it, and -force takes it over", job.ID, path.Base(other), a.set)
 		}
+		if isProjectJob(have) && !isProjectJob(job) && s.place == nil && !have.Stop && !a.force && !a.setGiven {
+			return model.Errorf(model.CodeConflict, "the job %q belongs to the Compose project %q: -namespace NAME runs both, and -force takes it over", job.ID, a.set)
+		}
 		plan, err := jobs.PlanWith(ctx, job, req, true, nil)
 		if err != nil {
 			return err
+		}
+		if l.converted && plan.Diff.Type != jobdiff.None {
+			u := &upgrade{set: s, step: st, have: have, request: req}
+			if l, plan, err = u.choose(ctx, l, plan); err != nil {
+				return err
+			}
+			job = l.job
 		}
 		if plan.Diff.Type == jobdiff.None && !have.Stop {
 			return unchanged(ctx, &o, st, have)
@@ -198,6 +220,9 @@ func (s *set) job(ctx context.Context, l *loaded) error {
 		st.verb, st.diff, req.JobModifyIndex = verbUpdate, diffText(s.o, plan.Diff, false), plan.JobModifyIndex
 	}
 	req.EnforceIndex, req.Submission, st.job = true, l.submission, job
+	if st.verb == verbCreate {
+		s.reserveNames(st, req)
+	}
 	st.do = func(ctx context.Context) (err error) {
 		if st.registered, err = jobs.Register(ctx, job, req); err == nil {
 			warn(s.o, st.registered.Warnings)
@@ -245,7 +270,7 @@ func (s *set) leftJobs(ctx context.Context, b *bundle) error {
 	}
 	all, _, err := s.o.Client.Jobs().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"meta": "true"}})
 	for _, j := range all {
-		if j.Meta[setMeta] == s.name() && j.ParentID == "" && !wanted[keyOf(j.Namespace, j.ID)] {
+		if j.Meta[setMeta] == s.name() && j.ParentID == "" && !wanted[keyOf(j.Namespace, j.ID)] && !s.place.isNeighbour(j.ID) {
 			s.left("job", j.Namespace, j.ID, true, func(ctx context.Context) error {
 				_, err := s.o.Client.Jobs().Deregister(ctx, j.ID, true, false, &api.Query{Namespace: j.Namespace})
 				return err
@@ -256,14 +281,16 @@ func (s *set) leftJobs(ctx context.Context, b *bundle) error {
 }
 
 // name has the command's namespace, so that one directory is a set of its own in each.
-func (s *set) name() string {
-	return strings.TrimPrefix(keyOf(namespaceOf(s.o), s.options.set), model.DefaultNamespace+"/")
+func (s *set) name() string { return setLabel(namespaceOf(s.o), s.options.set) }
+
+func setLabel(namespace, set string) string {
+	return strings.TrimPrefix(keyOf(namespace, set), model.DefaultNamespace+"/")
 }
 
 // unwanted are the listed variables that no file is known to have, and no other set lists.
 func (s *set) unwanted(ctx context.Context) (map[string]string, error) {
 	vars, gone := s.o.Client.Variables(), maps.Clone(s.listed)
-	if maps.DeleteFunc(gone, func(key, _ string) bool { return s.wanted[key] != "" }); len(gone) == 0 {
+	if maps.DeleteFunc(gone, func(key, _ string) bool { return s.wanted[key] != "" || s.place.isNeighbours(key) }); len(gone) == 0 {
 		return nil, nil
 	}
 	lists, _, err := vars.List(ctx, &api.Query{Namespace: model.AllNamespaces, Prefix: setLists})
@@ -302,6 +329,9 @@ func (s *set) carryOut(ctx context.Context) error {
 		var err error
 		if st.listed {
 			err = s.list(ctx, both)
+		}
+		if err == nil && st.first != nil {
+			err = st.first(ctx)
 		}
 		if err == nil && st.do != nil {
 			err = st.do(ctx)

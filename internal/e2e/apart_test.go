@@ -78,6 +78,6 @@ func nothingLeft() error {
 
 // cmdArchive writes an image with the program guest, as docker save does.
 func cmdArchive(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 2, "archive FILE NAME")
-	ts.Check(faults.WriteImage(ts.MkAbs(args[0]), args[1], filepath.Join(filepath.Dir(binary), "guest")))
+	usage(ts, neg, args, 2, "archive FILE NAME [VOLUME...]")
+	ts.Check(faults.WriteImage(ts.MkAbs(args[0]), args[1], filepath.Join(filepath.Dir(binary), "guest"), args[2:]...))
 }

@@ -8,11 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 )
 
 // WriteImage writes an image with one static program in /bin, as docker save does. Each name
 // gets a digest of its own, because tests share an agent.
-func WriteImage(file, name, program string) error {
+func WriteImage(file, name, program string, volumes ...string) error {
 	content, err := os.ReadFile(program)
 	if err != nil {
 		return err
@@ -21,9 +22,13 @@ func WriteImage(file, name, program string) error {
 	if err != nil {
 		return err
 	}
-	const config = `{"architecture": %q, "os": "linux", "config": {"Env": ["PATH=/bin"], "Labels": {"name": %q}}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`
+	declared := make([]string, len(volumes))
+	for i, path := range volumes {
+		declared[i] = fmt.Sprintf("%q: {}", path)
+	}
+	const config = `{"architecture": %q, "os": "linux", "config": {"Env": ["PATH=/bin"], "Labels": {"name": %q}, "Volumes": {%s}}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%x"]}}`
 	archive, err := tarOf(map[string][]byte{
-		"config.json":   fmt.Appendf(nil, config, runtime.GOARCH, name, sha256.Sum256(layer)),
+		"config.json":   fmt.Appendf(nil, config, runtime.GOARCH, name, strings.Join(declared, ", "), sha256.Sum256(layer)),
 		"manifest.json": fmt.Appendf(nil, `[{"Config": "config.json", "RepoTags": [%q], "Layers": ["layer.tar"]}]`, name),
 		"layer.tar":     layer,
 	})

@@ -86,14 +86,19 @@ func (b *bindMount) lasts() bool {
 	return b.built || b.err == nil && !b.ReadOnly && (len(b.files) == 0 || !configPath.MatchString(path.Clean(b.Target)))
 }
 
+// inVolume tells whether a mount overlaps one that needs the project's volume.
+func (p *project) inVolume(b *bindMount) bool {
+	return slices.ContainsFunc(p.binds, func(o *bindMount) bool {
+		return o.lasts() && (within(b.Source, o.Source) || within(o.Source, b.Source))
+	})
+}
+
 func (s *service) bind(b *bindMount) {
 	note := func(v convert.Verdict, format string, args ...any) {
 		s.p.note(b.at, v, "volumes: %s", fmt.Sprintf(format, args...))
 	}
 	shown := s.p.shown(b.Source)
-	lasts := slices.ContainsFunc(s.p.binds, func(o *bindMount) bool {
-		return o.lasts() && (within(b.Source, o.Source) || within(o.Source, b.Source))
-	})
+	lasts := s.p.inVolume(b)
 	built := slices.ContainsFunc(s.p.binds, func(o *bindMount) bool { return o.built && o.Source == b.Source })
 	switch {
 	case strings.HasSuffix(b.Source, "docker.sock") || strings.HasSuffix(b.Source, "podman.sock"):
@@ -103,7 +108,7 @@ func (s *service) bind(b *bindMount) {
 	case b.ofNode:
 		options := access(b.ReadOnly) + "," + cmp.Or(b.Bind, &types.ServiceVolumeBind{}).Propagation
 		s.mounts = append(s.mounts, b.Source+":"+b.Target+":"+strings.TrimSuffix(options, ","))
-		note(differs, "%s is a path of whichever node runs it, whose agent needs %s; a path that begins with ./ needs nothing", b.Source, allowsPaths)
+		note(differs, "%s %s needs %s; a path that begins with ./ needs nothing", b.Source, s.whereabouts(b), allowsPaths)
 	case b.missing && isTimeZone(b.Source):
 		note(dropped, "%s does not exist on this machine", b.Source)
 	case built:
@@ -132,9 +137,9 @@ func (p *project) volumeName() string { return p.Name + "_" + projectVolume }
 
 // mountPart mounts a source's place in the project's volume.
 func (s *service) mountPart(b *bindMount) *convert.Block {
-	if !s.hasProjectVolume {
-		s.hasProjectVolume = true
-		s.group.AddBefore(s.task, "volume", projectVolume).Set("type", "host").Set("source", s.p.volumeName()).Set("create", true)
+	if !s.host.declared[projectVolume] {
+		s.host.declared[projectVolume] = true
+		s.group.AddBefore(s.host.task, "volume", projectVolume).Set("type", "host").Set("source", s.p.volumeName()).Set("create", true)
 		s.p.note(s.p.at("services"), differs, "written bind mounts live on one node: steppe volume status %s shows where. A dev agent deletes them when it ends", s.p.volumeName())
 	}
 	rel, _ := filepath.Rel(s.p.WorkingDir, b.Source) // both are absolute

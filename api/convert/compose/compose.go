@@ -2,7 +2,9 @@
 //
 // Contract and invariants:
 //
-//   - A service becomes a job of its name, with one group and one task.
+//   - A service becomes a job of its name, with one group and one task. Services that share
+//     a network namespace are tasks of one job.
+//   - Beside other projects, only the jobs and names that are taken change: see Site.
 //   - compose-go merges, interpolates and validates. Only local files are read.
 //   - A field that fields.go does not list is refused, so a newer library drops nothing silently.
 //   - The library warns through logrus' standard logger, which Convert takes over while it runs.
@@ -39,6 +41,16 @@ type project struct {
 	result  convert.Result
 	noted   map[convert.Note]bool
 
+	site         Site
+	taken        map[string][]string // service names of other jobs, with the search domains of those
+	takenJobs    map[string]bool
+	ownJobs      map[string]*model.Job // by the name of their group, which is a service's
+	ownNames     map[string]bool       // service names that these jobs have
+	networkNames []string              // of the networks in use, without the project's domain
+	needsSearch  bool                  // a name would lead astray without the search domains
+	unasked      []string              // services whose image could not be asked for its volumes
+
+	named     bool   // the name is not just the directory's
 	dir       string // as the user named it
 	documents []document
 	tree      map[string]any    // the merged files, in the long syntax
@@ -52,6 +64,7 @@ type project struct {
 	texts    []string     // settings and files, which may name addresses
 
 	awaited map[string]bool     // services that others wait to complete
+	listed  map[string]bool     // names that are mentioned as tasks.NAME
 	links   map[string][]string // further names of a service
 	called  map[string][]int    // ports at which a name is mentioned
 	built   map[string]string   // local names of built images
@@ -64,60 +77,113 @@ type service struct {
 	types.ServiceConfig
 	p                        *project
 	job, group, task, config *convert.Block
-	kind                     string
+	id, kind                 string
+	host                     *service            // whose job it is a task of; often itself
+	guests                   []*service          // the other tasks of its job
+	declared                 map[string]bool     // labels of the group's volumes
+	anonymous                []string            // paths whose data outlives the container
+	markers                  []string            // volumes that tie the group to a node
+	catalog                  map[string][]string // for each of its names, those in the catalogue
 	stage                    *stage
 	binds                    map[string]*bindMount // by target
-	hasProjectVolume         bool
 	mounts, copies           []string
 	nodePorts                []nodePort
 	hidden                   map[string]string // environment that goes into a variable
 }
 
-// Convert converts one project. Later sources override earlier ones.
+// Convert converts one project, as if it were alone in its namespace. Later sources override earlier ones.
 func Convert(sources []convert.Source, o convert.Options) (*convert.Result, error) {
+	return Apply(sources, o, func(outline Outline) (Site, error) { return Site{Name: outline.Name}, nil })
+}
+
+// Apply converts one project for the place in a cluster that locate gives it.
+func Apply(sources []convert.Source, o convert.Options, locate func(Outline) (Site, error)) (*convert.Result, error) {
+	if len(sources) == 0 {
+		return &convert.Result{}, nil
+	}
 	o.Namespace = cmp.Or(o.Namespace, model.DefaultNamespace)
+	p, err := open(sources, o)
+	if err != nil {
+		return nil, err
+	}
+	site, err := locate(p.outline())
+	if err != nil {
+		return nil, err
+	}
+	if site.Name != p.Name { // the name is in those of volumes and networks, and the files may interpolate it
+		o.Project = site.Name
+		if p, err = open(sources, o); err != nil {
+			return nil, err
+		}
+	}
+	p.settle(site)
+	return p.convert()
+}
+
+// open loads a project.
+func open(sources []convert.Source, o convert.Options) (*project, error) {
 	p := &project{
 		options: o, noted: map[convert.Note]bool{}, outside: map[string]bool{}, passwords: map[string]string{}, awaited: map[string]bool{},
 		links: map[string][]string{}, called: map[string][]int{}, built: map[string]string{}, writers: map[string]int{}, stored: map[string]bool{},
-		services: map[string]*service{}, above: map[string]bool{},
-	}
-	if len(sources) == 0 {
-		return &p.result, nil
+		services: map[string]*service{}, above: map[string]bool{}, listed: map[string]bool{},
 	}
 	defer p.catchWarnings()()
 	if err := p.load(sources); err != nil {
 		return nil, err
 	}
+	for name, config := range p.Services {
+		s := &service{ServiceConfig: config, p: p, hidden: map[string]string{}, declared: map[string]bool{}}
+		s.Deploy = cmp.Or(s.Deploy, &types.DeployConfig{})
+		s.host = s
+		p.services[name] = s
+	}
+	return p, nil
+}
+
+func (p *project) convert() (*convert.Result, error) {
+	defer p.catchWarnings()() // of env files
 	p.review(nil, "", p.tree)
 	p.reviewNetworks()
 	var services []*service
-	for _, name := range keys(p.Services) {
-		s := &service{ServiceConfig: p.Services[name], p: p, hidden: map[string]string{}}
-		s.Deploy = cmp.Or(s.Deploy, &types.DeployConfig{})
-		s.stage = readDockerfile(s.Build)
-		s.inheritHealth()
-		services, p.services[name] = append(services, s), s
+	for _, name := range keys(p.services) {
+		services = append(services, p.services[name])
 	}
-	for _, s := range services {
-		s.gatherMounts()
-	}
-	for _, s := range services {
-		s.announce()
-	}
-	for _, s := range services {
-		if err := s.write(); err != nil {
-			return nil, err
+	// Each step needs the one before it done for all services.
+	for _, step := range []func(*service){(*service).readBuild, (*service).join, (*service).gatherMounts, (*service).announce, (*service).findAnonymous} {
+		for _, s := range services {
+			step(s)
 		}
 	}
-	for _, s := range services { // the ports depend on the files and settings of all
+	p.noteUnasked()
+	hosts := slices.DeleteFunc(slices.Clone(services), (*service).isGuest)
+	p.nameJobs(hosts)
+	p.pin(services)
+	for _, host := range hosts {
+		for _, s := range host.members() {
+			if err := s.write(); err != nil {
+				return nil, err
+			}
+		}
+	}
+	for _, s := range services { // the names and ports depend on the files and settings of all
+		s.claimNames()
+	}
+	for _, s := range services {
 		s.register()
 		s.fixedAddresses()
-		p.result.Jobs = append(p.result.Jobs, &convert.Job{Namespace: o.Namespace, ID: s.Name, From: s.at(""), HCL: s.job.Bytes()})
+	}
+	for _, s := range hosts {
+		p.result.Jobs = append(p.result.Jobs, s.finish())
 	}
 	slices.SortStableFunc(p.result.Notes, func(a, b convert.Note) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Text, b.Text))
 	})
 	return &p.result, nil
+}
+
+func (s *service) readBuild() {
+	s.stage = readDockerfile(s.Build)
+	s.inheritHealth()
 }
 
 // announce records what a service means for the others.
@@ -141,11 +207,25 @@ func (s *service) announce() {
 }
 
 func (s *service) write() error {
-	s.job = convert.NewJob(s.Name)
-	s.schedule()
-	ports := s.publish()
-	s.declareVolumes()
+	var ports []string
+	if s.isGuest() {
+		s.job, s.group = s.host.job, s.host.group
+		s.placement()
+	} else {
+		s.job = convert.NewJob(s.id)
+		s.schedule()
+		ports = s.publish()
+		s.declareMarkers()
+		for _, member := range s.members() {
+			member.declareVolumes()
+			member.declareAnonymous()
+		}
+	}
 	s.task = s.group.Add("task", s.Name).Set("driver", "docker")
+	if s.isGuest() {
+		s.task.Add("lifecycle").Set("hook", "poststart").Set("sidecar", !s.ends())
+		s.restart(s.task)
+	}
 	s.config = s.task.Add("config").Set("image", s.image()).Set("ports", ports)
 	s.build()
 	s.process()

@@ -137,11 +137,22 @@ func TestFields(t *testing.T) {
 		{"expose: ['1-600']", "first 511 ports"},
 		{"environment: {X_HOST: a.b, X_PORT: 81, Y: 'http://a.b/', Z: 'x://a.b:1234@c'}", "at port 80, 81 "},
 		{"volumes: ['./data:/d:ro']", `map["rows":"1"]`},
-		{"volumes: ['/srv/x:/d']", notes + "volumes: /srv/x is a path of whichever node"},
+		{"volumes: ['/srv/x:/d']", notes + "volumes: /srv/x is a path of the node where it first runs"},
 		{"volumes: ['/run/docker.sock:/s']", "no Docker API"},
 		{"volumes: ['vol:/v']\nvolumes: {vol: {external: true}}", `source = "vol" }`},
 		{"secrets: [s]\nsecrets: {s: {external: true}}", "steppe var put compose/secrets/s"},
 		{"secrets: [s]\nsecrets: {s: {environment: PW}}", `map["value":"hunter2"]`},
+		{"tty: true\n    init: true\n    ipc: none", `init = true interactive = true tty = true`},
+		{"ipc: none", `ipc_mode = "none"`},
+		{"stop_signal: SIGRTMIN+3", `kill_signal = "SIGRTMIN+3"`},
+		{"tmpfs: ['/t:uid=1000,gid=1000,noatime']", `tmpfs = ["/t:uid=1000,gid=1000,noatime"]`},
+		{"volumes: ['vol:/v:nocopy']\nvolumes: {vol: }", `volume_path { volume = "vol" path = "." destination = "/v" } } resources { memory = 64 } service`},
+		{"pull_policy: never", notes + "pull_policy: a node that lacks the image pulls it"},
+		{"ports: ['5353:53/udp', '5353:80/tcp']", `port "p53" { to = 53 } port "p80" { to = 80 static = 5353 }`},
+		{"command: ['$$${DB_PASSWORD}']", `map["COMPOSE_DOLLAR_DB_PASSWORD":"$hunter2"]`},
+		{"labels: {traefik.enable: 'true'}", notes + "labels: Traefik's labels do nothing"},
+		{"command: 'p-a.b-1:81'", "at port 81 "},
+		{"\n  web: {image: z, command: 'tasks.web:80'}", `service { name = "tasks.web" port = "80" virtual_port = 80 tags = ["all-ports"] headless = true }`},
 		{"cgroup_parent: x", refuses + "cgroup_parent"},
 		{"deploy: {mode: global}", `type = "system"`},
 		{"deploy: {mode: global-job}", `type = "sysbatch"`},
@@ -151,7 +162,7 @@ func TestFields(t *testing.T) {
 		{"build: .\n  other: {image: 'app:2'}", `task "other" { driver = "docker" kill_timeout = "10s" config { image = "localhost/p-a.b:2"`},
 	} {
 		must(t, os.WriteFile("c.yaml", []byte("services:\n  a.b:\n    image: app:2\n    "+c[0]+"\n"), 0o600))
-		contains(t, outcome(t, convert.Options{Env: []string{"PW=hunter2"}}, "c.yaml"), c[1])
+		contains(t, outcome(t, convert.Options{Env: []string{"PW=hunter2", "DB_PASSWORD=hunter2"}}, "c.yaml"), c[1])
 	}
 }
 
@@ -194,9 +205,9 @@ func TestMounts(t *testing.T) {
 func TestOverridesAndOptions(t *testing.T) {
 	inProject(t, map[string]string{
 		"a.yaml":   "services:\n  a: {image: '$I:$T', profiles: [x], ports: ['127.0.0.1:1:1'], volumes: ['vol:/v']}\nvolumes: {vol: }\n",
-		"b.yaml":   "services:\n  a:\n    ports: !override ['2:2']\n    tty: true\n",
+		"b.yaml":   "services:\n  a:\n    ports: !override ['2:2']\n    cpus: 1\n",
 		"prod.env": "I=file\nT=file\n",
 	})
 	o := convert.Options{Env: []string{"T=shell"}, EnvFiles: []string{"prod.env"}, Profiles: []string{"x"}, Project: "named", Namespace: "prod"}
-	contains(t, outcome(t, o, "a.yaml", "b.yaml"), `"file:shell"`, "at port 2 ", "b.yaml:4: service a: tty", `"named_vol"`, `namespace = "prod"`)
+	contains(t, outcome(t, o, "a.yaml", "b.yaml"), `"file:shell"`, "at port 2 ", "b.yaml:4: service a: cpus", `"named_vol"`, `namespace = "prod"`)
 }

@@ -19,7 +19,7 @@ import (
 var (
 	notInImage = regexp.MustCompile(`[^a-z0-9]{2,}`)
 	shellWord  = regexp.MustCompile(`^[\w./:=@,+-]+$`)
-	security   = regexp.MustCompile(`^(no-new-privileges([:=].*)?|seccomp[:=](unconfined|builtin)|apparmor[:=].+|label[:=]disable)$`)
+	security   = regexp.MustCompile(`^(no-new-privileges([:=].*)?|seccomp[:=](unconfined|builtin)|apparmor[:=].+|label[:=]disable|systempaths[:=]unconfined|writable-cgroups[:=]true)$`)
 )
 
 // image puts built images below localhost, where no public registry can answer for them.
@@ -90,6 +90,9 @@ func (s *service) process() {
 		s.config.Set("init", *s.Init)
 	}
 	given(s.config, "interactive", s.StdinOpen || s.Tty)
+	if s.Tty {
+		s.config.SetRecent("tty", true, nil)
+	}
 }
 
 func (s *service) container() {
@@ -98,21 +101,16 @@ func (s *service) container() {
 		limits[name] = fmt.Sprintf("%d:%d", cmp.Or(u.Single, u.Soft), cmp.Or(u.Single, u.Hard))
 	}
 	c.Set("labels", eachValue(s.Labels, s.setting("labels"))).Set("sysctl", eachValue(s.Sysctls, convert.Setting)).Set("ulimit", limits)
-	c.Set("hostname", convert.Setting(s.hostname())).Set("extra_hosts", slices.Sorted(slices.Values(s.ExtraHosts.AsList(":"))))
-	c.Set("dns_servers", s.nameServers()).Set("dns_search_domains", []string(s.DNSSearch)).Set("dns_options", s.DNSOpts)
-	if strings.Contains(s.NetworkMode, ":") {
-		s.note("network_mode", refused, `only tasks of one group share a network: use the other service's name, or join the job files under network { mode = "bridge" }`)
-	} else {
-		c.Set("network_mode", s.oneOf("network_mode", s.NetworkMode, "bridge", "host", "none", "default"))
-	}
+	s.resolver()
+	s.noteProxyLabels()
 	given(c, "readonly_rootfs", s.ReadOnly)
 	given(c, "shm_size", int64(s.ShmSize))
 	given(c, "oom_score_adj", s.OomScoreAdj)
 	given(c, "force_pull", s.PullPolicy == "always" && s.image() == s.Image)
 	if s.image() == s.Image && !slices.Contains([]string{"", "always", "missing", "if_not_present"}, s.PullPolicy) {
 		if s.PullPolicy == "never" && !strings.HasPrefix(s.Image, "localhost/") {
-			s.note("pull_policy", refused, "a node pulls an image that it lacks: call it localhost/%s, and bring it with steppe image load", path.Base(s.Image))
-		} else {
+			s.note("pull_policy", differs, "a node that lacks the image pulls it; load it first: docker save %s | steppe image load -", shellQuote(s.Image))
+		} else if s.PullPolicy != "never" {
 			s.note("pull_policy", differs, "a node pulls an image when it lacks it")
 		}
 	}
@@ -124,7 +122,52 @@ func (s *service) container() {
 	s.oneOf("runtime", s.Runtime, "runc", "crun", "io.containerd.runc.v2")
 }
 
+// resolver writes the settings that belong to the network, which a guest has from its host.
+func (s *service) resolver() {
+	c, h := s.config, s.host
+	c.Set("hostname", convert.Setting(h.hostname())).Set("extra_hosts", slices.Sorted(slices.Values(h.ExtraHosts.AsList(":"))))
+	c.Set("dns_servers", h.nameServers()).Set("dns_search_domains", []string(h.DNSSearch)).Set("dns_options", h.DNSOpts)
+	if strings.Contains(h.NetworkMode, ":") { // join has refused it
+		return
+	}
+	switch mode := h.oneOf("network_mode", h.NetworkMode, "bridge", "host", "none", "default"); {
+	case len(h.guests) == 0 || mode == "host":
+		c.Set("network_mode", mode)
+	case mode == "none":
+		s.group.One("network").Set("mode", mode)
+	default:
+		s.group.One("network").Set("mode", "bridge")
+	}
+}
+
+// noteProxyLabels reports the labels of proxies that find containers through Docker's API.
+func (s *service) noteProxyLabels() {
+	for field, labels := range map[string]types.Labels{"labels": s.Labels, "deploy.labels": s.Deploy.Labels} {
+		routed := slices.ContainsFunc(keys(labels), func(key string) bool { return strings.HasPrefix(key, "traefik.") })
+		if routed && !strings.EqualFold(labels["traefik.enable"], "false") {
+			s.note(field, differs, "Traefik's labels do nothing, and no route leads here: publish a port, or name the service in Traefik's file provider")
+		}
+	}
+}
+
 const usualCaps = "audit_write chown dac_override fowner fsetid kill mknod net_bind_service net_raw setfcap setgid setpcap setuid sys_chroot"
+
+// ipc writes the modes that need no privileges, and tells whether it has dealt with the field.
+func (s *service) ipc() bool {
+	switch {
+	case s.Ipc == "host":
+		return false
+	case s.sharesIPC():
+		s.config.Set("ipc_mode", "group")
+	case s.Ipc == "none":
+		s.config.Set("ipc_mode", "none")
+	case strings.Contains(s.Ipc, ":"):
+		s.note("ipc", refused, "only the tasks of one job share it: also write network_mode: %s", s.Ipc)
+	default:
+		return false
+	}
+	return true
+}
 
 func (s *service) privileges() {
 	const needs = `the nodes' agents need plugin "docker" { config { %s } }`
@@ -133,6 +176,9 @@ func (s *service) privileges() {
 		s.note("privileged", differs, needs, "allow_privileged = true")
 	}
 	for _, m := range [][3]string{{"pid", "pid_mode", s.Pid}, {"ipc", "ipc_mode", s.Ipc}, {"uts", "uts_mode", s.Uts}, {"cgroup", "cgroupns", s.Cgroup}} {
+		if m[0] == "ipc" && s.ipc() {
+			continue
+		}
 		if s.oneOf(m[0], m[2], "host", "private", "shareable") == "host" {
 			s.config.Set(m[1], "host")
 			s.note(m[0], differs, needs, "allow_privileged = true")
@@ -148,6 +194,9 @@ func (s *service) privileges() {
 	for _, option := range s.SecurityOpt {
 		if security.MatchString(option) {
 			options = append(options, option)
+			if strings.HasPrefix(option, "systempaths") || strings.HasPrefix(option, "writable-cgroups") {
+				s.note("security_opt", differs, needs, "allow_privileged = true")
+			}
 		} else {
 			s.oneOf("security_opt", option, "no-new-privileges", "seccomp=unconfined", "apparmor=PROFILE")
 		}

@@ -39,8 +39,12 @@ func (p *project) hasPassword(text string) bool {
 // readDotEnv reads the values for interpolation. The shell's go first.
 func (p *project) readDotEnv() error {
 	shell, files := types.NewMapping(p.options.Env), p.options.EnvFiles
-	if info, err := os.Stat(filepath.Join(p.dir, ".env")); len(files) == 0 && err == nil && !info.IsDir() {
-		files = []string{filepath.Join(p.dir, ".env")}
+	if len(files) == 0 {
+		for _, dir := range slices.Compact([]string{filepath.Clean(p.dir), filepath.Clean(cmp.Or(p.options.EnvDir, p.dir))}) {
+			if info, err := os.Stat(filepath.Join(dir, ".env")); err == nil && !info.IsDir() {
+				files = append(files, filepath.Join(dir, ".env"))
+			}
+		}
 	}
 	p.env = shell.Clone()
 	for _, name := range files {
@@ -56,6 +60,27 @@ func (p *project) readDotEnv() error {
 		maps.Copy(p.env, shell)
 	}
 	return nil
+}
+
+// Files are those that COMPOSE_FILE names for a directory, in the shell or in its env files; nil if it is not set.
+// Relative paths count from the directory, as for docker compose when it is run there.
+func Files(dir string, o convert.Options) ([]string, error) {
+	p := &project{options: o, dir: dir, noted: map[convert.Note]bool{}}
+	defer p.catchWarnings()()
+	if err := p.readDotEnv(); err != nil {
+		return nil, err
+	}
+	var files []string
+	for name := range strings.SplitSeq(p.env["COMPOSE_FILE"], cmp.Or(p.env["COMPOSE_PATH_SEPARATOR"], string(os.PathListSeparator))) {
+		if name == "" {
+			continue
+		}
+		if !filepath.IsAbs(name) {
+			name = filepath.Join(dir, name)
+		}
+		files = append(files, name)
+	}
+	return files, nil
 }
 
 // parseEnv parses an env file. Its messages quote nothing, unlike the library's.
@@ -144,7 +169,10 @@ func (s *service) writeHidden() {
 	if len(s.hidden) == 0 {
 		return
 	}
-	path := "nomad/jobs/" + s.Name
+	path := "nomad/jobs/" + s.host.id
+	if s.isGuest() {
+		path += "/" + s.host.Name + "/" + s.Name
+	}
 	lines := each(keys(s.hidden), func(name string) string {
 		if plainName.MatchString(name) {
 			return name + "={{ ." + name + " | toJSON }}\n"
@@ -172,12 +200,17 @@ func (s *service) conceal(text string, names []string, reference string, escape 
 	if len(names) == 0 {
 		return escape(text)
 	}
-	name, value := "COMPOSE_"+names[0], s.p.passwords[names[0]]
-	parts := each(strings.Split(text, value), func(part string) string { return s.conceal(part, names[1:], reference, escape) })
-	if len(parts) > 1 {
-		s.hidden[name] = value
+	value := s.p.passwords[names[0]]
+	parts := strings.Split(text, value)
+	var out strings.Builder
+	for _, part := range parts[:len(parts)-1] {
+		// A dollar sign in front of a reference would escape it, so it becomes part of the value.
+		before := strings.TrimRight(part, "$")
+		name := "COMPOSE_" + strings.Repeat("DOLLAR_", len(part)-len(before)) + names[0]
+		s.hidden[name] = part[len(before):] + value
+		out.WriteString(s.conceal(before, names[1:], reference, escape) + fmt.Sprintf(reference, name))
 	}
-	return strings.Join(parts, fmt.Sprintf(reference, name))
+	return out.String() + s.conceal(parts[len(parts)-1], names[1:], reference, escape)
 }
 
 // setting prepares the texts of a field for the driver's config.

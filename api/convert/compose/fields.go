@@ -23,11 +23,11 @@ var rules = []rule{
 		name annotations cap_add cap_drop cgroup command configs container_name cpu_shares cpuset devices dns dns_opt dns_search entrypoint env_file
 		environment expose extends extra_hosts group_add hostname image init ipc label_file labels links logging.driver mem_limit mem_reservation
 		network_mode networks.*.aliases oom_score_adj pid pids_limit platform ports privileged profiles pull_policy read_only restart runtime scale
-		secrets security_opt shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs ulimits user userns_mode uts working_dir
+		secrets security_opt shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs tty ulimits user userns_mode uts working_dir
 		build.context build.dockerfile build.target build.args depends_on.*.condition depends_on.*.required
 		healthcheck.test healthcheck.interval healthcheck.timeout healthcheck.retries healthcheck.start_period healthcheck.disable
 		volumes.*.type volumes.*.source volumes.*.target volumes.*.read_only volumes.*.tmpfs volumes.*.bind.create_host_path volumes.*.bind.propagation
-		volumes_from volumes.*.volume.subpath .volumes.*.driver_opts networks.*.ipv4_address networks.*.ipv6_address
+		volumes_from volumes.*.volume.subpath volumes.*.volume.nocopy .volumes.*.driver_opts networks.*.ipv4_address networks.*.ipv6_address
 		deploy.mode deploy.replicas deploy.labels deploy.endpoint_mode deploy.placement deploy.resources.limits.memory deploy.resources.limits.pids
 		deploy.resources.reservations.cpus deploy.resources.reservations.memory
 		deploy.restart_policy.condition deploy.restart_policy.delay deploy.restart_policy.max_attempts
@@ -36,14 +36,12 @@ var rules = []rule{
 	{differs, "build.*", "the printed build command lacks it: add its flag"},
 	{differs, "cpus cpu_count cpu_percent cpu_quota cpu_period deploy.resources.limits.cpus", "the container has its share, and may use idle processor time beyond it"},
 	{differs, "memswap_limit mem_swappiness", "containers do not swap"},
-	{differs, "tty", "the input stays open, without a terminal: steppe exec -t gives one"},
 	{differs, "depends_on.*.restart", "an update of the dependency does not restart this service; its address stays"},
 	{differs, "healthcheck.start_interval", "the node probes at its own short intervals until the first success"},
 	{differs, "deploy.rollback_config", "a rollback goes as update_config says"},
 	{differs, "deploy.update_config.max_failure_ratio", "the first failure holds an update"},
 	{differs, "deploy.restart_policy.window", "restarts are counted by the day"},
 	{differs, "logging.options", "logs rotate as the job's logs block says"},
-	{differs, "volumes.*.volume.nocopy", "an empty volume gets the image's files"},
 	{differs, "volumes.*.bind.selinux", "nothing is relabelled: use chcon on nodes with SELinux"},
 	{differs, "external_links", "services of the namespace resolve by their own names only"},
 	{differs, ".networks.*.ipam .networks.*.driver_opts .networks.*.enable_ipv4 .networks.*.enable_ipv6", "containers get IPv4 addresses of the node's bridge"},

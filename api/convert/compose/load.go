@@ -39,6 +39,7 @@ func (p *project) load(sources []convert.Source) error {
 	if err := p.readDotEnv(); err != nil {
 		return err
 	}
+	p.named = p.options.Project != "" || p.env["COMPOSE_PROJECT_NAME"] != ""
 	details, seen := types.ConfigDetails{WorkingDir: dir, Environment: p.env}, map[string]bool{}
 	for _, source := range sources {
 		docs, err := p.inspect(source, p.dir, seen)
@@ -46,6 +47,9 @@ func (p *project) load(sources []convert.Source) error {
 			return err
 		}
 		for _, doc := range docs { // the library fails on empty documents and some JSON
+			if _, name := child(doc, "name"); name != nil && name.Value != "" {
+				p.named = true
+			}
 			text, err := textfile.Decode(source.Data), error(nil)
 			if len(docs) > 1 || textfile.IsJSON(text) || separator.Match(text) {
 				text, err = yaml.Marshal(doc)

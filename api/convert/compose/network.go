@@ -19,6 +19,10 @@ import (
 const (
 	// maxServices is what an allocation may have.
 	maxServices = 512
+	// maxLabel is the longest label of a DNS name.
+	maxLabel = 63
+	// tasksPrefix and a service's name give an address for each of its instances, as in Swarm.
+	tasksPrefix = "tasks."
 	// usualProbe is Docker's interval and timeout of a health check.
 	usualProbe = 30 * time.Second
 )
@@ -27,6 +31,7 @@ var (
 	dnsLabel    = regexp.MustCompile(`^[a-z][a-z0-9-]{0,62}$`)
 	ownAddress  = regexp.MustCompile(`ipv[46]_address:\s*\S+`)
 	hostAndPort = regexp.MustCompile(`([\w.-]+):(\d+)\b`)
+	tasksName   = regexp.MustCompile(`\btasks\.[\w-]+`)
 	webAddress  = regexp.MustCompile(`\b(https?)://([\w.-]+)(?:[^\w.:@-]|$)`)
 )
 
@@ -36,6 +41,11 @@ func (p *project) listen(text string) {
 	for _, m := range hostAndPort.FindAllStringSubmatchIndex(text, -1) {
 		if name := strings.ToLower(text[m[2]:m[3]]); !strings.HasPrefix(text[m[1]:], "@") { // else it is user:password
 			p.called[name] = append(p.called[name], portRange(text[m[4]:m[5]])...)
+		}
+	}
+	if strings.Contains(text, "tasks.") {
+		for _, name := range tasksName.FindAllString(text, -1) {
+			p.listed[strings.ToLower(name)] = true
 		}
 	}
 	for _, m := range webAddress.FindAllStringSubmatch(text, -1) {
@@ -68,7 +78,7 @@ func (p *project) reviewNetworks() {
 		if !slices.Contains([]string{"", "bridge", "overlay"}, n.Driver) {
 			p.note(p.at("networks", name, "driver"), refused, "driver: containers are on the node's bridge: publish ports, or write network_mode: host")
 		} else if n.External {
-			p.note(p.at("networks", name, "external"), differs, "external: the services reach the cluster's jobs, and no containers of Docker")
+			p.note(p.at("networks", name, "external"), differs, "external: it leads to the cluster's other projects and jobs, and to no containers of Docker")
 		}
 	}
 }
@@ -117,6 +127,14 @@ func (s *service) isPublic(published string) bool {
 	return published != "" && slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool { return p.Published == published && hostNetworks[p.HostIP] == "" })
 }
 
+// yieldsToTCP tells whether a UDP port's number is also published for TCP, with another target.
+func (s *service) yieldsToTCP(udp types.ServicePortConfig) bool {
+	isUDP := func(p types.ServicePortConfig) bool { return strings.EqualFold(p.Protocol, "udp") }
+	return isUDP(udp) && slices.ContainsFunc(s.Ports, func(p types.ServicePortConfig) bool {
+		return !isUDP(p) && p.Published == udp.Published && p.Target != udp.Target && hostNetworks[p.HostIP] == hostNetworks[udp.HostIP]
+	})
+}
+
 // nodePort is a port of every node that leads to the replicas' port target.
 type nodePort struct{ number, target int }
 
@@ -153,6 +171,8 @@ func (s *service) publish() (labels []string) {
 			continue
 		case choice == nil:
 			s.oneOf("ports", strings.TrimLeft(port.Published, "0"), "a number up to 65535")
+		case s.yieldsToTCP(port):
+			s.p.note(at, differs, "ports: a port of the node takes TCP and UDP to one target, so UDP port %d gets a free one instead of %s: steppe ps shows it", port.Target, port.Published)
 		case len(choice) > 1 && s.GetScale() > 1:
 			s.p.note(at, differs, "ports: each replica gets a free port outside %s: steppe ps shows it", port.Published)
 		case len(choice) > 1:
@@ -177,17 +197,24 @@ func (s *service) publish() (labels []string) {
 	return labels
 }
 
-// names are the service's own, and then its aliases.
+// names are the service's own, and then its aliases. A guest has none, as with Docker.
 func (s *service) names() []string {
+	if s.isGuest() {
+		return nil
+	}
+	own := strings.ToLower(s.Name)
 	names := append([]string{s.ContainerName, s.Hostname}, s.p.links[s.Name]...)
 	for _, n := range s.Networks {
 		if n != nil {
 			names = append(names, n.Aliases...)
 		}
 	}
-	names = slices.DeleteFunc(each(names, strings.ToLower), func(name string) bool { return name == "" || strings.EqualFold(name, s.Name) })
+	if s.p.listed[tasksPrefix+own] {
+		names = append(names, tasksPrefix+own)
+	}
+	names = slices.DeleteFunc(each(names, strings.ToLower), func(name string) bool { return name == "" || name == own })
 	slices.Sort(names)
-	return append([]string{strings.ToLower(s.Name)}, slices.Compact(names)...)
+	return append([]string{own}, slices.Compact(names)...)
 }
 
 // hostname lets a single container listen at its own name, which it cannot at a virtual address.
@@ -198,84 +225,134 @@ func (s *service) hostname() string {
 	return s.Hostname
 }
 
-// inside are the ports that the container is known to listen at.
+// inside are the ports that the service and its guests are known to listen at.
 func (s *service) inside(names []string) []int {
-	ports, _ := s.p.options.Ports(s.image())
-	ports = slices.Clone(ports)
+	var ports []int
+	for _, member := range s.members() {
+		exposed, _ := s.p.options.Ports(member.image())
+		ports = append(ports, exposed...)
+		for _, text := range member.Expose {
+			if portRange(text) == nil {
+				member.oneOf("expose", text, "a port", "a range")
+			}
+			ports = append(ports, portRange(text)...)
+		}
+	}
 	for _, port := range s.Ports {
 		ports = append(ports, int(port.Target))
 	}
-	for _, text := range s.Expose {
-		if ports = append(ports, portRange(text)...); portRange(text) == nil {
-			s.oneOf("expose", text, "a port", "a range")
-		}
-	}
+	blocks := 0
 	for _, name := range names {
 		ports = append(ports, s.p.called[name]...)
+		blocks += len(s.catalog[name])
+	}
+	for _, separator := range []string{"-", "_"} {
+		ports = append(ports, s.p.called[s.p.Name+separator+names[0]+separator+"1"]...)
 	}
 	slices.Sort(ports)
-	if ports = slices.Compact(ports); len(ports)*len(names) >= maxServices {
-		ports = ports[:(maxServices-1)/len(names)] // the health check is one more
+	ports = slices.Compact(ports)
+	if room := (maxServices - len(s.members())) / blocks; len(ports) > room { // each health check is one more
+		ports = ports[:room]
 		s.note("ports", differs, "from other nodes, its name leads to the first %d ports only", len(ports))
 	}
 	return ports
 }
 
-// writeService writes the block of a name and port, once for each of its node ports.
-func (s *service) writeService(name string, port int, tags []string) {
-	var numbers []int
-	for _, p := range s.nodePorts {
-		if p.target == port && strings.EqualFold(name, s.Name) {
-			numbers = append(numbers, p.number)
+// writeServices writes the blocks for one name in the catalogue: one for each port and node port.
+// The node ports belong to the first name.
+func (s *service) writeServices(name string, first bool, ports []int) (blocks []*convert.Block) {
+	headless := s.oneOf("deploy.endpoint_mode", s.Deploy.EndpointMode, "vip", "dnsrr") == "dnsrr" || strings.HasPrefix(name, tasksPrefix)
+	if len(ports) == 0 && s.hasAddress() && !s.ends() {
+		blocks = append(blocks, s.tag(s.task.Add("service").Set("name", name), first))
+		given(blocks[0], "headless", strings.HasPrefix(name, tasksPrefix))
+	}
+	for i, port := range ports {
+		var numbers []int
+		for _, p := range s.nodePorts {
+			if p.target == port && first {
+				numbers = append(numbers, p.number)
+			}
+		}
+		if numbers == nil {
+			numbers = []int{0}
+		}
+		for _, number := range numbers {
+			b := s.task.Add("service").Set("name", name).Set("port", strconv.Itoa(port)).Set("virtual_port", port)
+			if i == 0 && s.hasAddress() {
+				s.tag(b, first)
+			}
+			given(b, "node_port", number)
+			given(b, "headless", headless)
+			blocks = append(blocks, b)
 		}
 	}
-	if numbers == nil {
-		numbers = []int{0}
-	}
-	for _, number := range numbers {
-		b := s.task.Add("service").Set("name", name).Set("port", strconv.Itoa(port)).Set("virtual_port", port).Set("tags", tags)
-		given(b, "node_port", number)
-		given(b, "headless", s.oneOf("deploy.endpoint_mode", s.Deploy.EndpointMode, "vip", "dnsrr") == "dnsrr")
-	}
+	return blocks
 }
 
-// register writes a service block for each name and port.
+// tag opens all ports on the instance's own node. The first name also says whose it is, for Compose's container names.
+func (s *service) tag(b *convert.Block, first bool) *convert.Block {
+	tags := []string{"all-ports"}
+	if first {
+		return b.SetRecent("tags", []string{tags[0], projectTag + s.p.site.Prefix}, tags)
+	}
+	return b.Set("tags", tags)
+}
+
+func (s *service) hasAddress() bool { return s.NetworkMode != "none" && s.NetworkMode != "host" }
+
+// register writes the service blocks for all names.
 func (s *service) register() {
-	var ports []int
-	names, what := s.names(), strings.TrimSpace(s.kind+" job "+s.Name)
-	if s.NetworkMode != "none" {
-		ports = s.inside(names)
+	if s.isGuest() {
+		s.p.note(s.at(""), mapped, "task %s of job %s", s.Name, s.host.id)
+	} else {
+		s.registerNames()
 	}
-	for _, name := range names {
-		var tags []string
-		if s.NetworkMode != "none" && s.NetworkMode != "host" {
-			tags = []string{"all-ports"}
-		}
-		if len(ports) == 0 && tags != nil && !s.ends() {
-			s.task.Add("service").Set("name", name).Set("tags", tags)
-		}
-		for _, port := range ports {
-			s.writeService(name, port, tags)
-			tags = nil
-		}
-	}
-	if len(ports) > 0 {
-		what += ", reached as " + strings.Join(names, ", ") + " at port " + strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", ")
-	} else if !s.ends() && s.NetworkMode != "none" && s.NetworkMode != "host" {
-		s.p.note(s.at(""), differs, `no port is known, so its name works on its own node only: for other nodes add expose: ["PORT"]`)
-		if cmp.Or(s.Restart, "no") == "no" && s.Deploy.RestartPolicy == nil {
-			s.note("restart", differs, "even exit code 0 counts as a failure: if it is meant to end, write deploy: {mode: replicated-job}")
-		}
-	}
-	s.p.note(s.at(""), mapped, "%s", what)
 	if h := s.HealthCheck; probe(h) != nil {
+		name := s.host.id
+		if s.isGuest() {
+			name += "-" + s.Name
+		}
 		// Compose's names work whatever the health, and peers need them to become healthy.
-		b := s.task.Add("service").Set("name", names[0]+"-healthcheck").Set("headless", true).Set("meta", map[string]string{"steppe.warnings": "critical"})
+		b := s.task.Add("service").Set("name", strings.ToLower(name)+"-healthcheck").Set("headless", true).Set("meta", map[string]string{"steppe.warnings": "critical"})
 		s.check(b.Add("check"))
 	} else if h != nil && !h.Disable && len(h.Test) == 0 {
 		s.note("healthcheck", differs, "an image's own HEALTHCHECK is not run: write its command in test")
 	}
 	s.writeHidden()
+}
+
+func (s *service) registerNames() {
+	var ports []int
+	names, what := s.names(), strings.TrimSpace(s.kind+" job "+s.id)
+	if s.NetworkMode != "none" {
+		ports = s.inside(names)
+	}
+	var moved []string
+	for i, name := range names {
+		plain := s.catalog[name][0] == name
+		if !plain {
+			moved = append(moved, s.catalog[name][0])
+		}
+		for k, announced := range s.catalog[name] {
+			for _, b := range s.writeServices(announced, i+k == 0, ports) {
+				if plain && k > 0 || strings.HasPrefix(name, tasksPrefix) {
+					b.Recent()
+				}
+			}
+		}
+	}
+	if len(ports) > 0 {
+		what += ", reached as " + strings.Join(names, ", ") + " at port " + strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", ")
+	} else if !s.ends() && s.hasAddress() {
+		s.p.note(s.at(""), differs, `no port is known, so its name works on its own node only: for other nodes add expose: ["PORT"]`)
+		if cmp.Or(s.Restart, "no") == "no" && s.Deploy.RestartPolicy == nil {
+			s.note("restart", differs, "even exit code 0 counts as a failure: if it is meant to end, write deploy: {mode: replicated-job}")
+		}
+	}
+	if len(moved) > 0 {
+		what += "; another job had a name first, so outside the project it is " + strings.Join(moved, ", ")
+	}
+	s.p.note(s.at(""), mapped, "%s", what)
 }
 
 // probe is the command of a health check; nil if there is none.

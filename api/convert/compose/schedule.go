@@ -16,6 +16,12 @@ import (
 func (s *service) ends() bool       { return s.p.awaited[s.Name] || strings.HasSuffix(s.Deploy.Mode, "-job") }
 func (s *service) everywhere() bool { return strings.HasPrefix(s.Deploy.Mode, "global") }
 
+// startsFirst tells whether new instances start beside the old ones.
+func (s *service) startsFirst() bool {
+	u := s.Deploy.UpdateConfig
+	return u != nil && u.Order == "start-first" && !s.ends() && !s.everywhere() && !s.hasStaticPort()
+}
+
 func duration(d *types.Duration, otherwise time.Duration) time.Duration {
 	if d == nil || *d == 0 {
 		return otherwise
@@ -37,13 +43,17 @@ func (s *service) schedule() {
 	if s.p.options.Namespace != model.DefaultNamespace {
 		s.job.Set("namespace", s.p.options.Namespace)
 	}
-	s.job.Set("type", s.kind).Set("meta", eachValue(s.Deploy.Labels, convert.Literal))
-	s.dependencies()
+	s.job.Set("type", s.kind)
+	for _, member := range s.members() {
+		member.dependencies()
+	}
 	if s.group = s.job.Add("group", s.Name); s.GetScale() != 1 {
 		s.group.Set("count", s.GetScale())
 	}
 	s.placement()
-	s.restart()
+	if s.restart(s.group) >= 0 && !s.everywhere() {
+		s.group.Add("reschedule").Set("attempts", 0).Set("unlimited", false)
+	}
 	if !s.ends() {
 		s.update()
 	} else if s.Deploy.UpdateConfig != nil {
@@ -70,6 +80,17 @@ func (s *service) dependencies() {
 		case !enabled:
 			s.note("depends_on."+name, dropped, "it is optional, and its profile is off")
 			continue
+		case d.Condition == types.ServiceConditionCompletedSuccessfully && other.isGuest() && !other.host.ends():
+			s.note("depends_on."+name, refused, "it is a task in the job of %s, which does not end: give it a network of its own", other.host.Name)
+			continue
+		case other.host == s.host:
+			if d.Condition != types.ServiceConditionStarted || other.isGuest() {
+				s.note("depends_on."+name, differs, "both are tasks of one job, and it starts as soon as %s runs", s.host.Name)
+			}
+			continue
+		case s.isGuest() && other.waitsFor(s.host, map[*service]bool{}):
+			s.note("depends_on."+name, differs, "it starts with %s, which %s waits for", s.host.Name, name)
+			continue
 		case d.Condition == types.ServiceConditionCompletedSuccessfully:
 			condition = "completed"
 		case d.Condition != types.ServiceConditionHealthy:
@@ -83,11 +104,15 @@ func (s *service) dependencies() {
 		if !d.Required {
 			s.note("depends_on."+name+".required", differs, "the service waits for it, even if it fails")
 		}
-		s.job.Add("depends_on", name).Set("job", name).Set("condition", condition)
+		if s.isGuest() {
+			name = s.Name + "-" + name
+		}
+		s.host.job.Add("depends_on", name).Set("job", other.host.id).Set("condition", condition)
 	}
 }
 
-func (s *service) restart() {
+// restart writes the restart policy into a group or task, and returns its attempts.
+func (s *service) restart(into *convert.Block) int {
 	field, delay, attempts := "restart", 2*time.Second, model.UnlimitedAttempts
 	policy := s.Restart
 	if n, err := strconv.ParseUint(strings.TrimPrefix(policy, "on-failure:"), 10, 16); err == nil {
@@ -111,7 +136,7 @@ func (s *service) restart() {
 			s.note(field, differs, "a batch job restarts only after a failure")
 		}
 	}
-	b := s.group.Add("restart").Set("attempts", attempts)
+	b := into.Add("restart").Set("attempts", attempts)
 	if attempts != 0 {
 		b.Set("delay", delay)
 	}
@@ -120,9 +145,7 @@ func (s *service) restart() {
 	} else if attempts > 0 {
 		b.Set("interval", max(24*time.Hour, time.Duration(attempts)*delay))
 	}
-	if attempts >= 0 && !s.everywhere() {
-		s.group.Add("reschedule").Set("attempts", 0).Set("unlimited", false)
-	}
+	return attempts
 }
 
 // usualDeadline is the default healthy_deadline.

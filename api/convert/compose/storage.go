@@ -25,7 +25,7 @@ const (
 
 var (
 	notInPath   = regexp.MustCompile(`[^\w.-]+`)
-	tmpfsOption = regexp.MustCompile(`^(size=\d+\w*|mode=\d+|r[ow]|(no)?exec|nosuid|nodev)$`)
+	tmpfsOption = regexp.MustCompile(`^(size=\d+[\w%]*|nr_inodes=\d+\w*|(mode|uid|gid)=\d+|r[ow]|(no)?(exec|suid|dev)|(no|nodir|rel|strict)atime|sync)$`)
 )
 
 // gatherMounts reads the bind mounts, and adds those of volumes_from. The library has refused cycles.
@@ -81,16 +81,16 @@ func (s *service) takeMounts(from *service, readOnly bool) {
 }
 
 func (s *service) declareVolumes() {
-	seen := map[string]bool{"": true}
+	seen := s.host.declared
 	for _, mount := range s.Volumes {
-		if mount.Type != types.VolumeTypeVolume || seen[mount.Source] {
+		if mount.Type != types.VolumeTypeVolume || mount.Source == "" || seen[mount.Source] {
 			continue
 		}
 		seen[mount.Source] = true
 		v, at := s.p.Volumes[mount.Source], s.p.at("volumes", mount.Source)
-		b := s.group.Add("volume", mount.Source).Set("type", "host").Set("source", v.Name)
+		b := s.host.group.Add("volume", mount.Source).Set("type", "host").Set("source", v.Name)
 		given(b, "create", !bool(v.External))
-		switch u := s.Deploy.UpdateConfig; {
+		switch u := s.host.Deploy.UpdateConfig; {
 		case bool(v.External):
 			s.p.note(at, differs, "Docker's volumes are not seen, and jobs wait for this one: steppe volume create %s", v.Name)
 		case len(v.DriverOpts) > 0:
@@ -120,11 +120,12 @@ func (s *service) storage() {
 		case !path.IsAbs(v.Target):
 			s.note("volumes", refused, "%q is no absolute path: write NAME:/PATH, with a name of two letters or more", v.Target)
 		case v.Source == "":
-			at, _ := s.entry("volumes", v.Target)
-			s.p.note(at, differs, "volumes: %s starts afresh with each container: give it a name to keep its data", v.Target)
 			s.mounts = append(s.mounts, v.Target)
 		case v.Volume != nil && v.Volume.Subpath != "":
 			s.volumePath(v.Source, v.Volume.Subpath, v)
+		case v.Volume != nil && v.Volume.NoCopy: // a path inside a volume gets none of the image's files
+			s.volumePath(v.Source, ".", v).Recent()
+			given(s.task.Add("volume_mount").Former().Set("volume", v.Source).Set("destination", v.Target), "read_only", v.ReadOnly)
 		default:
 			given(s.task.Add("volume_mount").Set("volume", v.Source).Set("destination", v.Target), "read_only", v.ReadOnly)
 		}
@@ -135,14 +136,23 @@ func (s *service) storage() {
 	for _, ref := range s.Configs {
 		s.object("configs", "/", types.FileReferenceConfig(ref), types.FileObjectConfig(s.p.Configs[ref.Source]))
 	}
-	s.config.Set("volumes", each(s.mounts, convert.Setting)).Set("tmpfs", each(tmpfs, convert.Setting))
+	for _, dir := range s.anonymous {
+		s.task.Add("volume_mount").Recent().Set("volume", s.anonymousLabel(dir)).Set("destination", dir)
+	}
+	var mounts []string
+	for _, text := range s.mounts {
+		if !slices.Contains(s.anonymous, path.Clean(text)) {
+			mounts = append(mounts, text)
+		}
+	}
+	s.config.SetRecent("volumes", each(mounts, convert.Setting), each(s.mounts, convert.Setting)).Set("tmpfs", each(tmpfs, convert.Setting))
 }
 
 func (s *service) tmpfs(text string) string {
 	target, options, ok := strings.Cut(text, ":")
 	for option := range strings.SplitSeq(options, ",") {
 		if ok && !tmpfsOption.MatchString(option) {
-			s.oneOf("tmpfs", option, "size=BYTES", "mode=1777", "noexec", "ro")
+			s.oneOf("tmpfs", option, "size=BYTES", "mode=1777", "uid=NUMBER", "gid=NUMBER", "noexec", "ro")
 			return target
 		}
 	}

@@ -34,6 +34,8 @@ func run(verb string, args []string) error {
 		data, err := os.ReadFile(args[1])
 		fmt.Print(string(data))
 		return err
+	case "write": // FILE TEXT
+		return os.WriteFile(args[0], []byte(args[1]), 0o600)
 	case "exit": // CODE
 		code, err := strconv.Atoi(args[0])
 		if err == nil {

@@ -1,0 +1,127 @@
+package compose
+
+import (
+	"fmt"
+	"hash/crc32"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// anonymousLabel stands between the service and the path in the label of an anonymous volume.
+	anonymousLabel = ".anonymous"
+	// maxPathName leaves room for the names of project and service in that of a volume.
+	maxPathName = 48
+)
+
+var (
+	plainPath = regexp.MustCompile(`^[a-zA-Z0-9/.-]*$`)
+	notInName = regexp.MustCompile(`[^a-zA-Z0-9.-]`)
+)
+
+// pathName spells a path for a volume's name. A checksum keeps apart the paths that would be spelled alike.
+func pathName(dir string) string {
+	name := notInName.ReplaceAllString(dir, "_")
+	if plainPath.MatchString(dir) && len(name) <= maxPathName {
+		return name
+	}
+	return fmt.Sprintf("%.*s_%08x", maxPathName, name, crc32.ChecksumIEEE([]byte(dir)))
+}
+
+// AnonymousPaths are the paths at which a converted task keeps anonymous volumes and its image's own.
+func AnonymousPaths(t *model.Task) []string {
+	var paths []string
+	for _, m := range t.VolumeMounts {
+		if strings.HasPrefix(m.Volume, t.Name+anonymousLabel) {
+			paths = append(paths, m.Destination)
+		}
+	}
+	return paths
+}
+
+// imageVolumes are the paths of the image's VOLUME. If the image cannot be asked, the service keeps
+// those that its job has, so that an outage of the registry detaches no data.
+func (s *service) imageVolumes() []string {
+	if ask := s.p.options.Volumes; ask != nil {
+		if paths, known := ask(s.image()); known {
+			return paths
+		}
+	}
+	s.p.unasked = append(s.p.unasked, s.Name)
+	if job := s.p.ownJobs[s.host.Name]; job != nil {
+		for _, t := range job.Group(s.host.Name).Tasks {
+			if t.Name == s.Name {
+				return AnonymousPaths(t)
+			}
+		}
+	}
+	return nil
+}
+
+func (p *project) noteUnasked() {
+	const most = 8
+	if len(p.unasked) == 0 {
+		return
+	}
+	names := strings.Join(p.unasked[:min(most, len(p.unasked))], ", ")
+	if len(p.unasked) > most {
+		names += fmt.Sprintf(" and %d more", len(p.unasked)-most)
+	}
+	p.note(p.at("services"), differs, "no node could be asked for the image of %s: data in a VOLUME of it is lost at an update, "+
+		"unless an earlier apply could ask or volumes lists the path", names)
+}
+
+// findAnonymous finds the paths whose volumes Compose hands from a container to its successor.
+func (s *service) findAnonymous() {
+	mounted, listed := map[string]bool{}, map[string]bool{}
+	for _, text := range s.Tmpfs {
+		target, _, _ := strings.Cut(text, ":")
+		mounted[path.Clean(target)] = true
+	}
+	for _, v := range s.Volumes {
+		mounted[path.Clean(v.Target)] = true
+		if v.Type == types.VolumeTypeVolume && v.Source == "" && path.IsAbs(v.Target) {
+			listed[path.Clean(v.Target)] = true
+		}
+	}
+	paths := keys(listed)
+	for _, dir := range s.imageVolumes() {
+		if dir = path.Join("/", dir); !mounted[dir] && !slices.Contains(paths, dir) {
+			paths = append(paths, dir)
+		}
+	}
+	slices.Sort(paths)
+	for _, dir := range paths {
+		at, what := s.at("image"), "the image's VOLUME "+dir
+		if listed[dir] {
+			at, _ = s.entry("volumes", dir)
+			what = "volumes: " + dir
+		}
+		if s.host.startsFirst() {
+			s.p.note(at, differs, "%s starts afresh at each update, because the new container starts beside the old one: give it a name to keep its data", what)
+			continue
+		}
+		s.anonymous = append(s.anonymous, dir)
+		s.p.note(at, mapped, "%s is kept in the volume %s, one for each replica, which stays on its node", what, s.anonymousVolume(dir))
+	}
+}
+
+func (s *service) anonymousLabel(dir string) string { return s.Name + anonymousLabel + pathName(dir) }
+
+func (s *service) anonymousVolume(dir string) string { return s.p.Name + "_" + s.anonymousLabel(dir) }
+
+// declareAnonymous gives each instance its own volumes. A single one has an index too, so that it
+// keeps its data when the service is scaled.
+func (s *service) declareAnonymous() {
+	for _, dir := range s.anonymous {
+		b := s.host.group.Add("volume", s.anonymousLabel(dir)).Recent().Set("type", "host").Set("source", s.anonymousVolume(dir))
+		b.Set("create", true).Set("access_mode", model.AccessSingleWriter)
+		given(b, "per_alloc", !s.host.everywhere())
+	}
+}

@@ -1,0 +1,79 @@
+package compose
+
+import (
+	"slices"
+	"strings"
+)
+
+func (s *service) isGuest() bool { return s.host != s }
+
+// members are the tasks of a host's job, the host first.
+func (s *service) members() []*service { return append([]*service{s}, s.guests...) }
+
+// referred is the service that a value such as service:vpn or container:vpn names; nil if the project has none.
+func (p *project) referred(text string) *service {
+	kind, name, _ := strings.Cut(text, ":")
+	switch kind {
+	case "service":
+		return p.services[name]
+	case "container":
+		for _, s := range p.services {
+			if s.ContainerName == name || s.ContainerName == "" && name == p.Name+"-"+s.Name+"-1" {
+				return s
+			}
+		}
+	}
+	return nil
+}
+
+// join makes a service a task of the job whose network it uses.
+func (s *service) join() {
+	if !strings.Contains(s.NetworkMode, ":") {
+		return
+	}
+	host := s
+	for range len(s.p.services) { // container names can form a cycle
+		if host == nil || !strings.Contains(host.NetworkMode, ":") {
+			break
+		}
+		host = s.p.referred(host.NetworkMode)
+	}
+	switch {
+	case host == nil || strings.Contains(host.NetworkMode, ":"):
+		s.note("network_mode", refused, "%s is no service of the project with a network of its own: move both into one project, or use the other's name", s.NetworkMode)
+		return
+	case s.GetScale() != host.GetScale():
+		s.note("network_mode", refused, "each replica of %s runs with one of %s: give both the same number", host.Name, s.Name)
+	case len(s.Ports) > 0:
+		s.note("ports", refused, "it has the network of %s: list the ports there", host.Name)
+	}
+	s.host, host.guests = host, append(host.guests, s)
+	s.note("network_mode", differs, "it is a task in the job of %s: a change to either restarts both, and if one fails for good, both stop", host.Name)
+}
+
+// sharesIPC tells whether the service uses the IPC namespace of another task of its job, or lends its own.
+func (s *service) sharesIPC() bool {
+	return slices.ContainsFunc(s.host.members(), func(member *service) bool {
+		lender := s.p.referred(member.Ipc)
+		return lender != nil && lender.host == s.host && (member == s || lender == s)
+	})
+}
+
+// waitsFor tells whether the job of a service waits for that of host, directly or over others.
+func (s *service) waitsFor(host *service, seen map[*service]bool) bool {
+	if s.host == host {
+		return true
+	}
+	if seen[s.host] {
+		return false
+	}
+	seen[s.host] = true
+	for _, member := range s.host.members() {
+		for name := range member.DependsOn {
+			if other := s.p.services[name]; other != nil && other.waitsFor(host, seen) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,193 @@
+package compose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+)
+
+// The name server knows these, as plugins.ProjectTag and plugins.ProjectDomain.
+const projectTag, projectDomain = "project-", "_default"
+
+// Outline is what tells a project from others.
+type Outline struct {
+	// Name is the project's name. Named is false if it only comes from the directory.
+	Name  string
+	Named bool
+	// Dir is the absolute path of the project's directory.
+	Dir      string
+	Services map[string]Container
+	// Volumes are the names of the project's volumes.
+	Volumes []string
+}
+
+// Container is what a service runs.
+type Container struct {
+	Image   string
+	Command []string
+}
+
+// Site is a project's place among the jobs of its namespace.
+//
+// A job is called after its service, and a service is announced under its own names, unless other
+// jobs have these. Then the job is PREFIX-SERVICE, and the name is announced as NAME.PREFIX_default
+// and NAME.NETWORK. Every job searches these domains first, so its containers still ask for NAME.
+type Site struct {
+	// Name is the project's name, which may be another than that of its Outline.
+	Name string
+	// Prefix is unique among the projects of the namespace. The default is Name.
+	Prefix string
+	// Own are the jobs that the project has already, and Others the rest of the namespace.
+	Own, Others []*model.Job
+}
+
+// Domain is the first search domain of a project's jobs.
+func Domain(prefix string) string { return strings.ToLower(prefix) + projectDomain }
+
+func (p *project) outline() Outline {
+	o := Outline{Name: p.Name, Named: p.named, Dir: p.WorkingDir, Services: map[string]Container{}, Volumes: []string{p.volumeName()}}
+	for name, s := range p.services {
+		o.Services[name] = Container{s.image(), s.Command}
+	}
+	for _, v := range p.Volumes {
+		o.Volumes = append(o.Volumes, v.Name)
+	}
+	return o
+}
+
+// settle indexes the jobs and names of the site.
+func (p *project) settle(site Site) {
+	site.Prefix = cmp.Or(site.Prefix, site.Name)
+	p.site = site
+	p.taken, p.takenJobs = map[string][]string{}, map[string]bool{}
+	for _, job := range site.Others {
+		p.takenJobs[job.ID] = true
+		for _, name := range job.ServiceNames() {
+			p.taken[strings.ToLower(name)] = job.SearchDomains()
+		}
+	}
+	p.ownJobs, p.ownNames = map[string]*model.Job{}, map[string]bool{}
+	for _, job := range site.Own {
+		for _, g := range job.TaskGroups {
+			p.ownJobs[g.Name] = job
+		}
+		for _, name := range job.ServiceNames() {
+			p.ownNames[name] = true
+		}
+	}
+	used := map[string]bool{}
+	for _, s := range p.services {
+		for _, name := range s.networks() {
+			used[name] = true
+		}
+	}
+	p.networkNames = keys(used)
+	p.needsSearch = p.searches()
+}
+
+// nameJobs chooses the ids. A job keeps the one that it has, also when the plain name is free again.
+func (p *project) nameJobs(hosts []*service) {
+	used := maps.Clone(p.takenJobs)
+	for _, job := range p.site.Own {
+		used[job.ID] = true
+	}
+	for _, s := range hosts {
+		if job := p.ownJobs[s.Name]; job != nil {
+			s.id = job.ID
+		} else if !used[s.Name] {
+			s.id, used[s.Name] = s.Name, true
+		}
+	}
+	for _, s := range hosts {
+		for n := 1; s.id == ""; n++ {
+			id := p.site.Prefix + "-" + s.Name
+			if n > 1 {
+				id += fmt.Sprint("-", n)
+			}
+			if !used[id] {
+				s.id, used[id] = id, true
+			}
+		}
+	}
+}
+
+// networks are the names that Docker would give the service's networks, but for the project's default one.
+func (s *service) networks() []string {
+	var names []string
+	for _, key := range keys(s.Networks) {
+		if name := strings.ToLower(s.p.Networks[key].Name); name != Domain(s.p.Name) && model.PlainName(name, maxLabel, "._-") {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// claimNames decides under which names the catalogue has the service.
+func (s *service) claimNames() {
+	p, networks := s.p, s.networks()
+	s.catalog = map[string][]string{}
+	for _, name := range s.names() {
+		own := name + "." + Domain(p.site.Prefix)
+		holder, taken := p.taken[name]
+		isTakenIn := func(network string) bool {
+			_, taken := p.taken[name+"."+network]
+			return taken
+		}
+		if !taken && (p.ownNames[name] || !p.ownNames[own]) {
+			s.catalog[name] = []string{name}
+			// Another project may announce this name on a network that only our other services are on.
+			if len(networks) < len(p.networkNames) || slices.ContainsFunc(networks, isTakenIn) {
+				s.catalog[name] = append(s.catalog[name], own)
+			}
+			continue
+		}
+		p.needsSearch = true
+		s.catalog[name] = []string{own}
+		for _, network := range networks {
+			// On a network the first holder keeps a name. One without search domains may be on any that is meant to be shared.
+			mayBeThere := holder == nil && !strings.HasPrefix(network, strings.ToLower(p.Name)+"_")
+			if isTakenIn(network) || taken && (mayBeThere || slices.Contains(holder, network)) {
+				p.note(s.at("networks"), differs, "networks: on %s the name %s stays another job's; other projects reach this one as %s", network, name, own)
+			} else {
+				s.catalog[name] = append(s.catalog[name], name+"."+network)
+			}
+		}
+	}
+}
+
+// searches tells whether other projects announce names on the project's networks.
+func (p *project) searches() bool {
+	for name := range p.taken {
+		if slices.ContainsFunc(p.networkNames, func(network string) bool { return strings.HasSuffix(name, "."+network) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// finish writes the job's meta, and returns the job.
+func (s *service) finish() *convert.Job {
+	p, labels := s.p, eachValue(s.Deploy.Labels, convert.Literal)
+	meta := maps.Clone(labels)
+	meta[model.MetaSearch] = strings.Join(append([]string{Domain(p.site.Prefix)}, s.networks()...), ",")
+	if s.id != s.Name || len(s.guests) > 0 {
+		var names []string
+		for _, member := range s.members() {
+			names = append(names, member.Name)
+		}
+		meta[model.MetaServices] = strings.Join(names, ",")
+	}
+	s.job.SetRecent("meta", meta, labels)
+	job := &convert.Job{Namespace: p.options.Namespace, ID: s.id, From: s.at(""), Earlier: s.job.Earlier}
+	if p.needsSearch { // an older node would answer with the other project's address
+		s.job.AddBefore(s.group, "constraint").Set("attribute", "${attr."+model.AttrServicesSearch+"}").Set("operator", "is_set")
+		job.Earlier = nil
+	}
+	job.HCL = s.job.Bytes()
+	return job
+}

@@ -1,0 +1,95 @@
+package base
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net/url"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// startingFor is the age up to which an agent's process counts as starting.
+	startingFor = 15 * time.Second
+	// nodePatience bounds the wait for the node of an agent that answers.
+	nodePatience = 5 * time.Second
+	// execPatience is the time that a shell needs to start a command that it was given just before ours.
+	execPatience = 100 * time.Millisecond
+	awaitPace    = 25 * time.Millisecond
+	// clockTicks is the unit of times in /proc, on every architecture that Steppe runs on.
+	clockTicks = time.Second / 100
+)
+
+// AwaitAgent waits for an agent of this machine that is just starting, and for a dev agent's node.
+// Without such a process it returns at once. The request that follows reports what is still wrong.
+func (o *IO) AwaitAgent(ctx context.Context) { o.awaitAgent(ctx, os.DirFS("/proc")) }
+
+func (o *IO) awaitAgent(ctx context.Context, proc fs.FS) {
+	u, err := url.Parse(addressKey(o.Client.Config().Address))
+	if err != nil || u.Hostname() != "127.0.0.1" && u.Hostname() != "::1" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, startingFor)
+	defer cancel()
+	began := time.Now()
+	lastSilent := began
+	for ; ctx.Err() == nil; Sleep(ctx, awaitPace) {
+		ready, _, err := o.Client.Nodes().List(ctx, &api.Query{Filter: `Status == "ready"`, PerPage: 1, Stale: true})
+		silent := errors.Is(err, api.ErrNoAgent)
+		if len(ready) > 0 || err != nil && model.CodeOf(err) != model.CodeUnavailable {
+			return
+		}
+		starting, dev := startingAgent(proc)
+		if silent {
+			lastSilent = time.Now()
+		}
+		if silent && !starting && time.Since(began) > execPatience || !silent && (!dev || time.Since(lastSilent) > nodePatience) {
+			return
+		}
+	}
+}
+
+// startingAgent tells whether a young process runs steppe agent, also through sudo, and whether one has -dev.
+// It finds none where there is no /proc.
+func startingAgent(proc fs.FS) (starting, dev bool) {
+	text, _ := fs.ReadFile(proc, "uptime")
+	seconds, _, _ := strings.Cut(string(text), " ")
+	uptime, err := time.ParseDuration(seconds + "s")
+	if err != nil {
+		return false, false
+	}
+	processes, _ := fs.Glob(proc, "[1-9]*")
+	for _, pid := range processes {
+		line, _ := fs.ReadFile(proc, pid+"/cmdline")
+		args := strings.Split(string(line), "\x00")
+		i := slices.Index(args, "agent")
+		if i < 1 || !strings.HasPrefix(path.Base(args[i-1]), "steppe") {
+			continue
+		}
+		if at, ok := startTime(proc, pid); ok && uptime-at < startingFor {
+			starting = true
+			dev = dev || slices.Contains(args, "-dev") || slices.Contains(args, "--dev")
+		}
+	}
+	return starting, dev
+}
+
+// startTime is when a process started, counted from the boot. See proc_pid_stat(5).
+func startTime(proc fs.FS, pid string) (time.Duration, bool) {
+	const field = 22 - 3 // the fields after the name begin with the third
+	stat, _ := fs.ReadFile(proc, pid+"/stat")
+	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
+	if len(fields) <= field {
+		return 0, false
+	}
+	ticks, err := strconv.ParseInt(fields[field], 10, 64)
+	return time.Duration(ticks) * clockTicks, err == nil
+}

@@ -1,0 +1,108 @@
+package job
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/model"
+)
+
+// jobOfSet is a job of a set, written as SERVICE=IMAGE or SERVICE=IMAGE=VOLUME.
+func jobOfSet(set, text string) *model.Job {
+	parts := strings.Split(text, "=")
+	g := &model.TaskGroup{Name: parts[0], Tasks: []*model.Task{{Name: parts[0], Config: map[string]any{"image": parts[1]}}}}
+	if len(parts) > 2 {
+		g.Volumes = map[string]*model.VolumeRequest{"data": {Source: parts[2], Create: true}}
+	}
+	return &model.Job{ID: parts[0], Meta: map[string]string{setMeta: set}, TaskGroups: []*model.TaskGroup{g}}
+}
+
+func TestWhichProject(t *testing.T) {
+	present := filepath.Join(t.TempDir(), "docker")
+	if err := os.Mkdir(present, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(present, "compose.yaml"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	// The files are in /wiki/docker, and have db=postgres:17 and app=wiki. The jobs are of the set docker.
+	for _, c := range []struct{ why, name, flag, jobs, recordedIn, want string }{
+		{why: "the first project", want: "docker in docker []"},
+		{why: "the first with a name", name: "wiki", want: "wiki in wiki []"},
+		{why: "applied from here", jobs: "db=mysql", recordedIn: "/wiki/docker", want: "docker in docker [db]"},
+		{why: "an equal one beside it", jobs: "db=postgres app=wiki", recordedIn: present, want: "wiki-docker in wiki-docker []"},
+		{why: "its name claims it", name: "docker", jobs: "db=mysql", recordedIn: present, want: "docker in docker [db]"},
+		{why: "moved", jobs: "db=postgres:16 app=wiki", recordedIn: "/gone/docker", want: "docker in docker [db app]"},
+		{why: "another from elsewhere", jobs: "web=nginx", recordedIn: "/gone/docker", want: "wiki-docker in wiki-docker []"},
+		{why: "perhaps another", jobs: "db=postgres app=blog", recordedIn: "/gone/docker", want: "Say which"},
+		{why: "the user says it is", flag: "docker", jobs: "db=postgres app=blog", recordedIn: "/gone/docker", want: "docker in docker [db app]"},
+		{why: "the user says it is not", flag: "Wiki", jobs: "db=postgres app=blog", want: "wiki in Wiki []"},
+		{why: "released", name: "wiki", jobs: "db=postgres app=wiki old=busybox", want: "wiki in docker [db app old]"},
+		{why: "released, known by its volume", name: "wiki", jobs: "db=mysql=wiki_data", want: "wiki in docker [db]"},
+		{why: "released, another's volume", name: "wiki", jobs: "db=postgres=blog_data", want: "wiki in wiki []"},
+		{why: "released, in one set with another", name: "wiki", jobs: "app=wiki pg=postgres=blog_data", want: "wiki in docker [app]"},
+		{why: "released, perhaps another", name: "wiki", jobs: "db=postgres blog=blog", want: "Say which"},
+	} {
+		census := &census{namespace: model.DefaultNamespace, set: c.flag, outline: compose.Outline{
+			Name: "docker", Dir: "/wiki/docker", Services: map[string]compose.Container{"db": {Image: "postgres:17"}, "app": {Image: "wiki"}},
+		}}
+		if c.name != "" {
+			census.outline.Name, census.outline.Named = c.name, true
+		}
+		record := &projectRecord{prefix: "docker", set: "docker", name: "docker", declared: "docker", dir: c.recordedIn, jobs: map[string]string{}}
+		for text := range strings.FieldsSeq(c.jobs) {
+			job := jobOfSet("docker", text)
+			census.jobs, record.jobs[job.ID] = append(census.jobs, job), "docker_default"
+		}
+		if c.recordedIn != "" {
+			census.records = []*projectRecord{record}
+		}
+		p, err := census.locate()
+		got := fmt.Sprint(err)
+		if err == nil {
+			var own []string
+			for _, job := range p.own {
+				own = append(own, job.ID)
+			}
+			got = fmt.Sprint(p.name, " in ", p.set, " ", own)
+		}
+		if got != c.want && (err == nil || !strings.Contains(got, c.want)) {
+			t.Errorf("%s: %s, want %s", c.why, got, c.want)
+		}
+	}
+}
+
+func TestComposeFileVariable(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for name, text := range map[string]string{
+		"compose.yaml":          "services: {web: {image: 'nginx:${TAG}', hostname: base}}",
+		"compose.override.yaml": "services: {web: {hostname: dev}}",
+		"prod.yaml":             "services: {web: {hostname: prod}}",
+		"sub/other.yaml":        "services: {web: {image: 'other:${TAG}'}}",
+		".env":                  "COMPOSE_FILE=compose.yaml:prod.yaml\nTAG=7",
+	} {
+		os.Mkdir(filepath.Dir(name), 0o700)
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range []struct{ files, separator, want string }{
+		{"", "", `"prod"`}, {"compose.yaml", "", `"base"`}, {"prod.yaml,compose.yaml", ",", `"base"`},
+		{"sub/other.yaml", "", `"other:7"`}, {"absent.yaml", "", "COMPOSE_FILE: "},
+	} {
+		t.Setenv("COMPOSE_PATH_SEPARATOR", c.separator)
+		t.Setenv("COMPOSE_FILE", c.files)
+		if c.files == "" {
+			os.Unsetenv("COMPOSE_FILE")
+		}
+		var out strings.Builder
+		Convert.Run([]string{"-address", "unix:///nonexistent", "."}, strings.NewReader(""), &out, &out)
+		if !strings.Contains(out.String(), c.want) {
+			t.Errorf("COMPOSE_FILE=%s: no %s in:\n%s", c.files, c.want, &out)
+		}
+	}
+}

@@ -1,0 +1,223 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// projectRecords is where a namespace keeps a variable for each Compose project, called after its prefix.
+	projectRecords = "steppe/projects/"
+	// parallelReads bounds the jobs that are read at once.
+	parallelReads = 8
+)
+
+// projectRecord is what the cluster remembers of a Compose project. It is no part of the jobs,
+// because a change of their meta would restart them.
+type projectRecord struct {
+	prefix   string // see compose.Site
+	set      string
+	name     string // in its volumes' names
+	declared string // the name by Compose's rules, which other projects may have too
+	host     string // with dir: from where it was last applied
+	dir      string
+	// jobs has the search domains of each job. One that still runs as version 0.1 applied it has none in its meta.
+	jobs map[string]string
+}
+
+// jobItem and a job's id are the key of its item in a record.
+const jobItem = "job."
+
+func (r *projectRecord) items() map[string]string {
+	items := map[string]string{"set": r.set, "name": r.name, "declared": r.declared, "host": r.host, "directory": r.dir}
+	for id, domains := range r.jobs {
+		items[jobItem+id] = domains
+	}
+	return items
+}
+
+func readProjectRecord(v *model.Variable) *projectRecord {
+	r := &projectRecord{
+		prefix: path.Base(v.Path), set: v.Items["set"], name: v.Items["name"], declared: v.Items["declared"],
+		host: v.Items["host"], dir: v.Items["directory"], jobs: map[string]string{},
+	}
+	for key, domains := range v.Items {
+		if id, ok := strings.CutPrefix(key, jobItem); ok {
+			r.jobs[id] = domains
+		}
+	}
+	return r
+}
+
+// projectPlace is where the files' project stands in the cluster.
+type projectPlace struct {
+	projectRecord
+	before map[string]string // the items of its record in the cluster
+	own    []*model.Job
+	// neighbours are jobs of other projects in the same set. Version 0.1 made one set of all
+	// directories of a name.
+	neighbours map[string]bool
+	remark     string
+}
+
+func (p *projectPlace) isNeighbour(job string) bool { return p != nil && p.neighbours[job] }
+
+// isNeighbours tells whether the key of a variable is that of a neighbour.
+func (p *projectPlace) isNeighbours(key string) bool {
+	parts := strings.Split(key, "/")
+	if p == nil || len(p.neighbours) == 0 || len(parts) < 4 {
+		return false
+	}
+	return parts[1] == "compose" && parts[2] != p.name || parts[1] == "nomad" && p.neighbours[parts[3]]
+}
+
+// project converts a Compose project beside the namespace's jobs, and calls the set after it.
+// others are the job files that come with it.
+func (s *set) project(ctx context.Context, sources []convert.Source, o convert.Options, others []*loaded) (*convert.Result, error) {
+	c := &census{namespace: namespaceOf(s.o), files: map[string]bool{}}
+	for _, l := range others {
+		c.files[l.job.ID] = true
+	}
+	if s.options.setGiven {
+		c.set = s.options.set
+	}
+	c.host, _ = os.Hostname() // without a name, the directory alone tells where the files are
+	r, err := compose.Apply(sources, o, func(outline compose.Outline) (site compose.Site, err error) {
+		c.outline = outline
+		if err := cmp.Or(c.readRecords(ctx, s.o.Client), c.readJobs(ctx, s.o.Client)); err != nil {
+			return site, err
+		}
+		if s.place, err = c.locate(); err != nil {
+			return site, err
+		}
+		return c.site(s.place), nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if s.place.remark != "" {
+		s.o.Say("%s", s.place.remark)
+	}
+	s.options.set = s.place.set
+	s.readList(ctx)
+	return r, nil
+}
+
+// site describes the namespace to the converter.
+func (c *census) site(p *projectPlace) compose.Site {
+	site := compose.Site{Name: p.name, Prefix: p.prefix, Own: p.own}
+	for _, job := range c.jobs {
+		if slices.Contains(p.own, job) {
+			continue
+		}
+		if r := c.owner(job); r != nil && !isProjectJob(job) {
+			job.Meta[model.MetaSearch] = r.jobs[job.ID]
+		}
+		site.Others = append(site.Others, job)
+	}
+	return site
+}
+
+// reserveNames adds a step, before those of all jobs, that registers a new job as stopped. Its services
+// then have their addresses. Otherwise a container that starts first would get another project's for the name.
+func (s *set) reserveNames(st *step, req *api.Register) {
+	searches := slices.ContainsFunc(st.job.Constraints, func(c *model.Constraint) bool { return strings.Contains(c.LTarget, model.AttrServicesSearch) })
+	first := slices.IndexFunc(s.steps, func(other *step) bool { return other.io != nil })
+	if s.place == nil || !searches || s.steps[first] == st {
+		return
+	}
+	domain := "." + compose.Domain(s.place.prefix)
+	if !slices.ContainsFunc(st.job.ServiceNames(), func(name string) bool { return strings.HasSuffix(name, domain) }) {
+		return
+	}
+	reserve := func(ctx context.Context) error {
+		stopped := *st.job
+		stopped.Stop = true
+		out, err := st.io.Client.Jobs().Register(ctx, &stopped, &api.Register{EnforceIndex: true})
+		if err == nil {
+			req.JobModifyIndex = out.JobModifyIndex
+		}
+		return err
+	}
+	s.steps = slices.Insert(s.steps, first, &step{verb: verbCreate, what: st.what, hidden: true, do: reserve})
+}
+
+// recordProject adds the step that writes the project's record. It comes before the jobs, so that
+// a second try finds the project where the first one put it.
+func (s *set) recordProject(b *bundle) {
+	if s.place == nil {
+		return
+	}
+	jobs := map[string]string{}
+	for _, job := range s.place.own { // no file may have it any more
+		if domains, listed := s.place.jobs[job.ID]; listed {
+			jobs[job.ID] = domains
+		}
+	}
+	for _, l := range b.jobs {
+		if l.converted && isProjectJob(l.job) {
+			jobs[l.job.ID] = l.job.Meta[model.MetaSearch]
+		}
+	}
+	s.place.jobs = jobs
+	if maps.Equal(s.place.before, s.place.items()) {
+		return
+	}
+	v := &model.Variable{Path: projectRecords + s.place.prefix, Items: s.place.items()}
+	st := s.add(verbUpdate, "project", "", s.place.name, func(ctx context.Context) error {
+		_, _, err := s.o.Client.Variables().Put(ctx, v, nil, &api.Query{Namespace: namespaceOf(s.o)})
+		return unlessAbsent(err) // a token for jobs alone applies jobs
+	})
+	st.hidden = true
+}
+
+func (c *census) readRecords(ctx context.Context, client *api.Client) error {
+	q := &api.Query{Namespace: c.namespace}
+	list, _, err := client.Variables().List(ctx, &api.Query{Namespace: c.namespace, Prefix: projectRecords})
+	c.denied = model.CodeOf(err) == model.CodeDenied
+	for _, stub := range list {
+		v, _, err := client.Variables().Get(ctx, stub.Path, q)
+		if err == nil {
+			c.records = append(c.records, readProjectRecord(v))
+		} else if unlessAbsent(err) != nil {
+			return err
+		}
+	}
+	return unlessAbsent(err)
+}
+
+func (c *census) readJobs(ctx context.Context, client *api.Client) error {
+	q := &api.Query{Namespace: c.namespace}
+	stubs, _, err := client.Jobs().List(ctx, q)
+	if err != nil {
+		return err
+	}
+	stubs = slices.DeleteFunc(stubs, func(j *model.JobListStub) bool { return j.ParentID != "" })
+	c.jobs = make([]*model.Job, len(stubs))
+	var group errgroup.Group
+	group.SetLimit(parallelReads)
+	for i, stub := range stubs {
+		group.Go(func() (err error) {
+			c.jobs[i], _, err = client.Jobs().Get(ctx, stub.ID, q)
+			if notFound(err) {
+				c.jobs[i], err = nil, nil
+			}
+			return err
+		})
+	}
+	err = group.Wait()
+	c.jobs = slices.DeleteFunc(c.jobs, func(j *model.Job) bool { return j == nil })
+	return err
+}

@@ -1,0 +1,36 @@
+package job
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// A token with submit-job alone starts a container, also where the first name is taken.
+func TestDetachedRunOnlySubmits(t *testing.T) {
+	var ids []string
+	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var in struct{ Job struct{ ID string } }
+		if r.Method == http.MethodGet || json.NewDecoder(r.Body).Decode(&in) != nil {
+			http.Error(w, "Permission denied", http.StatusForbidden)
+			return
+		}
+		ids = append(ids, in.Job.ID)
+		if in.Job.ID == "nginx" {
+			http.Error(w, new(model.Job).CheckModifyIndex(0).Error(), http.StatusConflict)
+			return
+		}
+		w.Write([]byte(`{"EvalID": "e"}`))
+	}))
+	defer agent.Close()
+	var out strings.Builder
+	code := RunAny.Run([]string{"-address", agent.URL, "-d", "nginx"}, strings.NewReader(""), &out, &out)
+	if code != 0 || !slices.Equal(ids, []string{"nginx", "nginx-2"}) {
+		t.Errorf("exit code %d after registering %v: %s", code, ids, &out)
+	}
+}

@@ -1,0 +1,179 @@
+package job
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/jobdiff"
+)
+
+// upgrade is the update of a converted job that may run as version 0.1 converted it.
+type upgrade struct {
+	set     *set
+	step    *step
+	have    *model.Job
+	request *api.Register
+
+	// nodes are those of the instances that run, or else the node of the last one.
+	nodes []string
+	runs  bool
+}
+
+// choose returns the job to register, and its plan. A job keeps its earlier form while that spares
+// it a restart, and gets the new one with the first change that replaces its instances anyway.
+func (u *upgrade) choose(ctx context.Context, l *loaded, plan *api.JobPlan) (*loaded, *api.JobPlan, error) {
+	if err := u.findNodes(ctx); err != nil {
+		return nil, nil, err
+	}
+	if u.have.Meta[model.MetaSearch] == "" {
+		u.placeMarkers(l.job)
+		if old, oldPlan, err := u.earlier(ctx, l, plan); err != nil || old != nil {
+			return old, oldPlan, err
+		}
+	}
+	if u.runs {
+		u.set.endangered = append(u.set.endangered, u.unkept(l.job)...)
+	}
+	return l, plan, nil
+}
+
+func (u *upgrade) findNodes(ctx context.Context) error {
+	allocs, _, err := u.step.io.Client.Jobs().Allocations(ctx, u.have.ID, false, &api.Query{Namespace: u.have.Namespace})
+	if len(allocs) == 0 {
+		return err
+	}
+	last := slices.MaxFunc(allocs, func(a, b *model.AllocListStub) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	for _, a := range allocs {
+		if base.Live(a) {
+			u.nodes = append(u.nodes, a.NodeID)
+			u.runs = u.runs || a.ClientStatus == model.ClientRunning
+		}
+	}
+	if len(u.nodes) == 0 {
+		u.nodes = []string{last.NodeID}
+	}
+	slices.Sort(u.nodes)
+	u.nodes = slices.Compact(u.nodes)
+	return nil
+}
+
+// earlier returns the earlier form of a job if that leaves the instances alone, and else nil.
+func (u *upgrade) earlier(ctx context.Context, l *loaded, plan *api.JobPlan) (*loaded, *api.JobPlan, error) {
+	if l.earlier == nil || u.have.Stop || !u.runs && !batch(u.have) {
+		return nil, nil, nil
+	}
+	old, err := new(fileOptions).parse(l.job.ID+".hcl", l.earlier())
+	if err != nil || old.submission.Source == l.submission.Source {
+		return nil, nil, err
+	}
+	old.inNamespace(u.set.o)
+	if old.job.Meta == nil {
+		old.job.Meta = map[string]string{}
+	}
+	old.job.Meta[setMeta] = l.job.Meta[setMeta]
+	if len(markers(l.job)) > 0 && !batch(u.have) { // unlike a volume, a constraint needs no restart
+		here := &model.Constraint{LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: strings.Join(u.nodes, ",")}
+		old.job.Constraints = append(old.job.Constraints, here)
+	}
+	oldPlan, err := u.step.io.Client.Jobs().PlanWith(ctx, old.job, u.request, true, nil)
+	if err != nil || oldPlan.Diff.Type != jobdiff.None && (len(oldPlan.Replaced) > 0 || len(plan.Replaced) == 0) {
+		return nil, nil, err
+	}
+	if u.runs {
+		u.step.what += ": it is not restarted, and gets this version's settings with its next change"
+		for _, where := range u.unkept(l.job) {
+			warn(u.set.o, where+" is in no volume yet, and ends with the container: make a backup before the service changes")
+		}
+	}
+	return old, oldPlan, nil
+}
+
+func markers(job *model.Job) []*model.VolumeRequest {
+	return slices.DeleteFunc(job.TaskGroups[0].VolumeRequests(), func(v *model.VolumeRequest) bool { return !compose.IsMarker(v) || v.PerAlloc })
+}
+
+// placeMarkers makes the job's markers where it has written so far. Made on first use, they could be anywhere.
+func (u *upgrade) placeMarkers(job *model.Job) {
+	if len(markers(job)) == 0 {
+		return
+	}
+	u.step.first = func(ctx context.Context) error {
+		volumes := u.step.io.Client.Volumes()
+		all, _, err := volumes.List(ctx, &api.Query{Namespace: job.Namespace})
+		if err != nil {
+			return err
+		}
+		for _, marker := range markers(job) {
+			for _, node := range u.nodes {
+				if slices.ContainsFunc(all, func(v *model.HostVolume) bool { return v.Name == marker.Source && v.NodeID == node }) {
+					continue
+				}
+				if _, err := volumes.Create(ctx, &model.HostVolume{Namespace: job.Namespace, Name: marker.Source, NodeID: node}); err != nil {
+					return fmt.Errorf("marking the node that has its data: %w", err)
+				}
+			}
+		}
+		return nil
+	}
+}
+
+// unkept names the paths that job keeps in volumes, and whose data so far lives only as long as the container.
+func (u *upgrade) unkept(job *model.Job) []string {
+	var found []string
+	for _, t := range job.TaskGroups[0].Tasks {
+		i := slices.IndexFunc(u.have.TaskGroups[0].Tasks, func(o *model.Task) bool { return o.Name == t.Name })
+		for _, dir := range compose.AnonymousPaths(t) {
+			if i >= 0 && u.isEphemeral(u.have.TaskGroups[0].Tasks[i], dir) {
+				found = append(found, fmt.Sprintf("%s of job %s", base.Clean(dir), base.Clean(job.ID)))
+			}
+		}
+	}
+	return found
+}
+
+// isEphemeral tells whether a running task has an anonymous volume of its allocation at dir.
+func (u *upgrade) isEphemeral(t *model.Task, dir string) bool {
+	same := func(other string) bool { return path.Join("/", other) == dir }
+	if slices.ContainsFunc(t.VolumeMounts, func(m *model.VolumeMount) bool { return same(m.Destination) }) {
+		return false
+	}
+	for _, text := range configTexts(t, "volumes") {
+		if parts := strings.Split(text, ":"); same(parts[min(1, len(parts)-1)]) {
+			return len(parts) == 1
+		}
+	}
+	paths, known := u.set.images.volumes(fmt.Sprint(t.Config["image"]))
+	return !known || slices.ContainsFunc(paths, same)
+}
+
+// configTexts reads a list of a driver's config.
+func configTexts(t *model.Task, key string) []string {
+	list, _ := t.Config[key].([]any)
+	var texts []string
+	for _, item := range list {
+		texts = append(texts, fmt.Sprint(item))
+	}
+	return texts
+}
+
+// checkData refuses updates that would lose the data of running containers.
+func (s *set) checkData() error {
+	if len(s.endangered) == 0 {
+		return nil
+	}
+	text := "the update loses the data in " + strings.Join(s.endangered, ", ") + ", because the running container has no lasting volume there"
+	if s.options.force || s.options.dryRun {
+		warn(s.o, text)
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "%s. Nothing was changed. Save what you need, as with steppe exec JOB tar -C PATH -c . >backup.tar, "+
+		"and apply with -force. The new container gets a volume that later updates keep", text)
+}
