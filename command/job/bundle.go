@@ -169,6 +169,7 @@ func (b *bundleOptions) read(ctx context.Context, o *base.IO, files fileOptions,
 			return nil, err
 		}
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing YAML and HCL makes mostly garbage
 	project, manifests := compose.Convert, kubernetes.Convert
 	if b.into != nil {
 		project = func(sources []convert.Source, o convert.Options) (*convert.Result, error) {
@@ -253,7 +254,6 @@ func (b *bundle) convert(format convert.Format, by func([]convert.Source, conver
 // parse reads the converted jobs. One that the servers would refuse becomes a note at its origin.
 func (b *bundle) parse(o *base.IO) error {
 	parsed, problems := make([]*loaded, len(b.Jobs)), make([][]model.Problem, len(b.Jobs))
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing HCL makes mostly garbage
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))
 	for i, j := range b.Jobs {

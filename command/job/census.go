@@ -27,7 +27,6 @@ type census struct {
 	files           map[string]bool // ids of the job files that come with the project
 
 	records []*projectRecord
-	denied  bool // the token may not read records
 	jobs    []*model.Job
 }
 
@@ -133,7 +132,7 @@ func (c *census) bySet() (*projectPlace, error) {
 				return p, nil
 			}
 		}
-		return c.unrecorded(name, c.set), nil
+		return c.unrecorded(c.nameIn(c.set), c.set), nil
 	}
 	if r := c.record(c.isHere); r != nil { // set.job refuses its jobs, or takes them over for -force
 		p := c.known(r)
@@ -169,7 +168,7 @@ func (c *census) byName() (*projectPlace, error) {
 	for _, set := range c.candidates() {
 		jobs := c.ofRecord(set, nil)
 		switch verdict := c.compare(jobs); {
-		case verdict == same, verdict == unsure && c.denied, o.Named && set == o.Name && c.isNamesake(jobs):
+		case verdict == same, o.Named && set == o.Name && c.isNamesake(jobs):
 			return c.adopt(set), nil
 		case verdict == unsure:
 			doubted = set
@@ -177,7 +176,7 @@ func (c *census) byName() (*projectPlace, error) {
 	}
 	if doubted != "" {
 		return nil, model.Errorf(model.CodeConflict, "the set %q runs some of these services, and may be this project or another one. "+
-			"Say which, once: -set %[1]s updates it, and -set with a new name runs this one beside it", doubted)
+			"Say which: -set %[1]s updates it, and -set with a new name runs this one beside it", doubted)
 	}
 	return c.fresh(), nil
 }
@@ -199,13 +198,21 @@ func (c *census) candidates() []string {
 
 // adopt is the place of a project that runs in a set without a record. The set keeps its name.
 func (c *census) adopt(set string) *projectPlace {
-	name := c.outline.Name
-	if set == c.besideName() && !c.outline.Named && slices.ContainsFunc(c.inSet(set), isProjectJob) {
-		name = set
-	}
-	p := c.unrecorded(name, set)
+	p := c.unrecorded(c.nameIn(set), set)
 	p.remark = fmt.Sprintf("This updates the set %q, which runs these services.", set)
 	return p
+}
+
+// nameIn is the project's name in a set that has no record, as when the token may not write variables.
+// If the jobs show that it was called after the set, it stays so.
+func (c *census) nameIn(set string) string {
+	name := projectName(set)
+	for _, job := range c.ofRecord(set, nil) {
+		if domains := job.SearchDomains(); len(domains) > 0 && domains[0] == compose.Domain(name) {
+			return name
+		}
+	}
+	return c.outline.Name
 }
 
 // fresh is the place of a new project.

@@ -76,6 +76,16 @@ func TestWhichProject(t *testing.T) {
 	}
 }
 
+// A token that may not write variables leaves no record. The jobs then tell the name of the volumes.
+func TestProjectWithoutRecord(t *testing.T) {
+	job := jobOfSet("other", "db=postgres=other_data")
+	job.Meta[model.MetaSearch] = "other_default"
+	c := &census{namespace: model.DefaultNamespace, set: "other", jobs: []*model.Job{job}, outline: compose.Outline{Name: "docker", Dir: "/wiki/docker"}}
+	if p, err := c.locate(); err != nil || p.name != "other" || len(p.own) != 1 {
+		t.Errorf("%+v, %v", p, err)
+	}
+}
+
 func TestComposeFileVariable(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{

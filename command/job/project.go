@@ -186,7 +186,6 @@ func (s *set) recordProject(b *bundle) {
 func (c *census) readRecords(ctx context.Context, client *api.Client) error {
 	q := &api.Query{Namespace: c.namespace}
 	list, _, err := client.Variables().List(ctx, &api.Query{Namespace: c.namespace, Prefix: projectRecords})
-	c.denied = model.CodeOf(err) == model.CodeDenied
 	for _, stub := range list {
 		v, _, err := client.Variables().Get(ctx, stub.Path, q)
 		if err == nil {

@@ -42,7 +42,7 @@ var List = &base.Command{
 // Status is "volume status".
 var Status = &base.Command{
 	Name: "volume status", Synopsis: "Show a volume and who uses it", Args: "[VOLUME]", MaxArgs: 1,
-	Long:    "Takes a name or the beginning of an id. Without one it lists all.",
+	Long:    "Takes a name, also as a Compose file has it, or the beginning of an id. Without one it lists all.",
 	Example: "steppe volume status pgdata",
 	New:     func() base.Runner { return &status{} },
 }
@@ -163,14 +163,18 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 	return nil
 }
 
-// find takes a name, or else at least minID characters of an id.
-func find(ctx context.Context, o *base.IO, text string, minID int) (*model.HostVolume, error) {
+// find takes a name, or else the beginning of an id. Unless exact is set, it also takes a short
+// beginning, and the name in a Compose file without the project's.
+func find(ctx context.Context, o *base.IO, text string, exact bool) (*model.HostVolume, error) {
 	all, _, err := o.Client.Volumes().List(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	found := slices.DeleteFunc(slices.Clone(all), func(v *model.HostVolume) bool { return v.Name != text })
-	if len(found) == 0 && len(text) >= minID {
+	if len(found) == 0 && !exact {
+		found = slices.DeleteFunc(slices.Clone(all), func(v *model.HostVolume) bool { return !strings.HasSuffix(v.Name, "_"+text) })
+	}
+	if len(found) == 0 && (len(text) >= 8 || !exact && text != "") {
 		found = slices.DeleteFunc(all, func(v *model.HostVolume) bool { return !strings.HasPrefix(v.ID, text) })
 	}
 	switch len(found) {
@@ -229,7 +233,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if len(args) == 0 {
 		return s.list(ctx, o)
 	}
-	v, err := find(ctx, o, args[0], 1)
+	v, err := find(ctx, o, args[0], false)
 	if err == nil {
 		v, _, err = o.Client.Volumes().Get(ctx, v.ID, nil)
 	}
@@ -260,7 +264,7 @@ func (r *remove) Flags(fs *flag.FlagSet) {
 }
 
 func (r *remove) Run(ctx context.Context, o *base.IO, args []string) error {
-	v, err := find(ctx, o, args[0], 8) // a name such as "db" must not hit another volume's id
+	v, err := find(ctx, o, args[0], true) // a name such as "db" must not hit another volume's id
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func (s *service) imageVolumes() []string {
 		}
 	}
 	s.p.unasked = append(s.p.unasked, s.Name)
-	if job := s.p.ownJobs[s.host.Name]; job != nil {
+	if job := s.p.ownJobs[s.host.Name]; job != nil && job.Group(s.host.Name) != nil {
 		for _, t := range job.Group(s.host.Name).Tasks {
 			if t.Name == s.Name {
 				return AnonymousPaths(t)

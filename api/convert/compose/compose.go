@@ -44,7 +44,7 @@ type project struct {
 	site         Site
 	taken        map[string][]string // service names of other jobs, with the search domains of those
 	takenJobs    map[string]bool
-	ownJobs      map[string]*model.Job // by the name of their group, which is a service's
+	ownJobs      map[string]*model.Job // by the name of their first service
 	ownNames     map[string]bool       // service names that these jobs have
 	networkNames []string              // of the networks in use, without the project's domain
 	needsSearch  bool                  // a name would lead astray without the search domains

@@ -73,9 +73,8 @@ func (p *project) settle(site Site) {
 	}
 	p.ownJobs, p.ownNames = map[string]*model.Job{}, map[string]bool{}
 	for _, job := range site.Own {
-		for _, g := range job.TaskGroups {
-			p.ownJobs[g.Name] = job
-		}
+		host, _, _ := strings.Cut(job.Meta[model.MetaServices], ",")
+		p.ownJobs[cmp.Or(host, job.ID)] = job
 		for _, name := range job.ServiceNames() {
 			p.ownNames[name] = true
 		}

@@ -79,6 +79,10 @@ networks: {back: {name: back, external: true}}`
 	wantEach(t, again, names, "app[app] db[database database.blog_default db db.blog_default]")
 	wantEach(t, applied(t, Site{Name: "wiki", Own: listOf(wiki)}, none, fmt.Sprintf(text, "back")), names, strings.Replace(moved, "[app.", "[app.back app.", 1))
 
+	// A job file of the same set is no service's job, whatever its groups are called.
+	backup := &model.Job{ID: "backup", TaskGroups: []*model.TaskGroup{{Name: "db"}}}
+	wantEach(t, applied(t, Site{Name: "p", Own: []*model.Job{backup}}, none, "services: {db: {image: db}}"), names, "db[db]")
+
 	// An alias can collide without a job.
 	shop := applied(t, Site{Name: "shop", Others: listOf(blog)}, none, "services: {pg: {image: db, container_name: database}}")
 	wantEach(t, shop, names, "pg[database.shop_default pg]")
