@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"net/url"
 	"os"
 	"path"
 	"slices"
@@ -28,13 +27,13 @@ const (
 	clockTicks = time.Second / 100
 )
 
-// AwaitAgent waits for an agent of this machine that is just starting, and for a dev agent's node.
+// AwaitAgent waits for an agent at the default address that is just starting, and for a dev agent's node.
 // Without such a process it returns at once. The request that follows reports what is still wrong.
 func (o *IO) AwaitAgent(ctx context.Context) { o.awaitAgent(ctx, os.DirFS("/proc")) }
 
 func (o *IO) awaitAgent(ctx context.Context, proc fs.FS) {
-	u, err := url.Parse(addressKey(o.Client.Config().Address))
-	if err != nil || u.Hostname() != "127.0.0.1" && u.Hostname() != "::1" {
+	// At another address, a process that starts here is probably not the agent that is meant.
+	if address := addressKey(o.Client.Config().Address); strings.Replace(address, "https:", "http:", 1) != api.DefaultAddress {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, startingFor)

@@ -42,11 +42,11 @@ func TestAwaitAgent(t *testing.T) {
 				fmt.Fprint(w, `[{"Status": "ready"}]`)
 			}
 		}))
-		client, err := api.New(api.Config{Address: agent.URL, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+		client, err := api.New(api.Config{Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			if dials.Add(1) <= refusals {
 				return nil, syscall.ECONNREFUSED
 			}
-			return new(net.Dialer).DialContext(ctx, network, address)
+			return new(net.Dialer).DialContext(ctx, network, agent.Listener.Addr().String())
 		}})
 		if err != nil {
 			t.Fatal(err)
