@@ -53,6 +53,9 @@ type NetworkRequest struct {
 	// Search lists domains of the namespace's services. For a name that is asked from inside,
 	// the service NAME.DOMAIN of the first domain that has one goes before the service NAME.
 	Search []string
+	// Forwarders are the addresses of the servers that are asked, from inside the network, for
+	// names that are no service's. Without any, the machine's are.
+	Forwarders []string
 }
 
 // Upstream leads from a local port inside a network to a service.
@@ -83,6 +86,10 @@ type PublishedPort struct {
 
 // LabelGateway is the label of a NetworkIsolation with the machine's address from inside.
 const LabelGateway = "gateway"
+
+// LabelForwarded is set on the NetworkIsolation of a task whose own name servers the node asks
+// for it. Its driver then keeps the servers of TaskConfig.DNS.
+const LabelForwarded = "dns_forwarded"
 
 // NetworkStatus is a network that is there.
 type NetworkStatus struct {

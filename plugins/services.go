@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
+	"strings"
 )
 
 const (
@@ -12,6 +14,8 @@ const (
 	HostResolver = "127.0.0.153"
 	// BridgeResolver is where tasks with a network of their own ask.
 	BridgeResolver = "169.254.53.53"
+	// DockerResolver is where Docker's containers ask. It leads to BridgeResolver.
+	DockerResolver = "127.0.0.11"
 	// ServiceDomain ends the full name of a service: web.default.svc.steppe.
 	ServiceDomain = "svc.steppe"
 	// ProjectTag and the name of a Compose project are a tag of its services. The name and ProjectDomain
@@ -34,6 +38,15 @@ func ParseForwarder(text string) (netip.AddrPort, error) {
 		return server, fmt.Errorf("%s is the node's own name server, so questions would loop: name another", text)
 	}
 	return server, nil
+}
+
+// SearchAlso returns the search domains with more: after the domain of services, before the others.
+func (c *DNSConfig) SearchAlso(more []string) []string {
+	first := 0
+	if len(c.Searches) > 0 && strings.HasSuffix(c.Searches[0], "."+ServiceDomain) {
+		first = 1
+	}
+	return slices.Concat(c.Searches[:first], more, c.Searches[first:])
 }
 
 // ServiceBalancer makes the cluster's services reachable on a machine, by virtual address

@@ -83,10 +83,10 @@ func (p *planner) dns(ownNetwork bool) *plugins.DNSConfig {
 	if p.c.DNS != nil {
 		d = *p.c.DNS
 	}
-	if len(p.t.dnsServers) > 0 {
+	if n := p.network(); len(p.t.dnsServers) > 0 && (n == nil || n.Labels[plugins.LabelForwarded] == "") {
 		d.Servers = p.t.dnsServers
 	}
-	d.Searches = slices.Concat(p.t.dnsSearch, d.Searches)
+	d.Searches = d.SearchAlso(p.t.dnsSearch)
 	d.Options = slices.Concat(d.Options, p.t.dnsOption)
 	if len(d.Servers) > 0 {
 		return &d

@@ -2,9 +2,10 @@ package oci
 
 import (
 	"net/netip"
-	"os"
+	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/drivers/network/resolvconf"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -35,27 +36,10 @@ func ResolvFile(d *plugins.DNSConfig) string {
 // MachineDNS reads a resolv.conf. From a network of a task's own, name servers of the
 // machine's loopback cannot be reached, and are left out.
 func MachineDNS(path string, ownNetwork bool) *plugins.DNSConfig {
-	d := &plugins.DNSConfig{}
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return d
-	}
-	for line := range strings.Lines(string(b)) {
-		f := strings.Fields(line)
-		if len(f) < 2 {
-			continue
-		}
-		switch f[0] {
-		case "nameserver":
-			addr, err := netip.ParseAddr(f[1])
-			if err == nil && !(ownNetwork && addr.IsLoopback()) {
-				d.Servers = append(d.Servers, f[1])
-			}
-		case "search", "domain":
-			d.Searches = f[1:]
-		case "options":
-			d.Options = append(d.Options, f[1:]...)
-		}
-	}
+	d := resolvconf.Read(path)
+	d.Servers = slices.DeleteFunc(d.Servers, func(text string) bool {
+		addr, err := netip.ParseAddr(text)
+		return err != nil || ownNetwork && addr.IsLoopback()
+	})
 	return d
 }

@@ -12,7 +12,7 @@ func ToNetworkRequest(r *plugins.NetworkRequest) *network.AttachRequest {
 	}
 	return &network.AttachRequest{
 		Id: r.ID, Isolated: r.Isolated, Ports: each(r.Ports, toPublished),
-		Namespace: r.Namespace, Upstreams: each(r.Upstreams, toUpstream), HostDns: r.HostDNS, Search: r.Search,
+		Namespace: r.Namespace, Upstreams: each(r.Upstreams, toUpstream), HostDns: r.HostDNS, Search: r.Search, Forwarders: r.Forwarders,
 	}
 }
 
@@ -23,7 +23,7 @@ func FromNetworkRequest(p *network.AttachRequest) *plugins.NetworkRequest {
 	}
 	return &plugins.NetworkRequest{
 		ID: p.Id, Isolated: p.Isolated, Ports: each(p.Ports, fromPublished),
-		Namespace: p.Namespace, Upstreams: each(p.Upstreams, fromUpstream), HostDNS: p.HostDns, Search: p.Search,
+		Namespace: p.Namespace, Upstreams: each(p.Upstreams, fromUpstream), HostDNS: p.HostDns, Search: p.Search, Forwarders: p.Forwarders,
 	}
 }
 

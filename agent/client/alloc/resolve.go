@@ -49,7 +49,7 @@ type resolver struct {
 // holdAlloc describes the allocation to its holds.
 func (r *Runner) holdAlloc(b build) hold.Alloc {
 	a := hold.Alloc{Alloc: b.alloc, Job: b.job, Group: b.group}
-	if a.HasServices() {
+	if a.HasServices() || network.NamesServers(b.group) {
 		a.Expand = r.resolver(a, nil).expand
 	}
 	return a

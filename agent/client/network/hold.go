@@ -138,24 +138,20 @@ func (h *Hold) hostDNS(ctx context.Context, a hold.Alloc, given *hold.Given, con
 	return nil
 }
 
-// mergeDNS gives the job's settings if they name servers, and else adds them to the node's.
-func mergeDNS(job, node *plugins.DNSConfig) *plugins.DNSConfig {
-	if job == nil {
-		return node
-	}
-	if node == nil || len(job.Servers) > 0 {
-		return job
-	}
-	return &plugins.DNSConfig{Servers: node.Servers, Searches: slices.Concat(job.Searches, node.Searches), Options: slices.Concat(node.Options, job.Options)}
-}
-
 // give has the tasks of a network join it.
 func give(given *hold.Given, a hold.Alloc, n *Net, got *plugins.NetworkStatus, dns *plugins.DNSConfig) {
 	address, _, _ := strings.Cut(got.Address, "/")
+	forwarded := len(n.Request.Forwarders) > 0 && got.DNS != nil
+	if forwarded && dns != nil {
+		dns = &plugins.DNSConfig{Searches: dns.Searches, Options: dns.Options}
+	}
 	dns = mergeDNS(dns, got.DNS)
 	for _, name := range n.Tasks {
 		t := given.Tasks[name]
 		t.Network = &plugins.NetworkIsolation{Mode: n.Mode, Path: got.Path, Hostname: hostname(a), Address: address, Labels: map[string]string{plugins.LabelGateway: got.Gateway}}
+		if forwarded && slices.Equal(ownServers(a, name), n.Request.Forwarders) {
+			t.Network.Labels[plugins.LabelForwarded] = "true"
+		}
 		t.DNS, t.Ports, t.Host = dns, n.Inside, got.Gateway
 		t.Env = map[string]string{"NOMAD_ALLOC_IP": address}
 		maps.Copy(t.Env, upstreamEnv(n.Request.Upstreams))

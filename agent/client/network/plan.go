@@ -60,6 +60,7 @@ func Plan(a hold.Alloc, contained func(driver string) bool) ([]*Net, error) {
 	}
 	for _, n := range nets {
 		n.Request.Namespace = a.Alloc.Namespace
+		n.Request.Forwarders = forwarders(a, n)
 		n.Request.Search = a.Job.SearchDomains()
 	}
 	if len(nets) > 0 {

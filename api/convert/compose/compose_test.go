@@ -131,7 +131,7 @@ func TestFields(t *testing.T) {
 		{"ports: ['192.0.2.1:80:80']", refuses + "ports: 192.0.2.1 cannot be chosen"},
 		{"networks: {default: {ipv4_address: 10.0.0.2}}\n    command: 10.0.0.20", notes + "ipv4_address"},
 		{"networks: {default: {ipv4_address: 10.0.0.2}}\n  z: {image: z, dns: 10.0.0.2}", refuses + "ipv4_address"},
-		{"dns: 192.0.2.1\n  z: {image: z}", notes + "dns: the node answers"},
+		{"dns: 192.0.2.1\n  z: {image: z}", `dns_servers = ["192.0.2.1"]`},
 		{"container_name: cc", `service { name = "cc" tags = ["all-ports"] }`},
 		{"ports: ['80:80']\n    scale: 2", "ports: port 80 of every node"},
 		{"expose: ['1-600']", "first 511 ports"},

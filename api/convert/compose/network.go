@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -101,21 +100,9 @@ func (s *service) fixedAddresses() {
 	}
 }
 
-// nameServers are those of dns. Docker answers the services' names before it asks them.
+// nameServers are those of dns. The node answers the services' names before it asks them, as Docker does.
 func (s *service) nameServers() []string {
 	s.p.texts = append(append(s.p.texts, s.DNS...), s.ExtraHosts.AsList(" ")...)
-	if len(s.DNS) == 0 || len(s.p.services) == 1 || s.NetworkMode != "" {
-		return s.DNS
-	}
-	public := !slices.ContainsFunc(s.DNS, func(text string) bool {
-		addr, _ := netip.ParseAddr(text)
-		return !addr.IsGlobalUnicast() || addr.IsPrivate()
-	})
-	if public || len(s.DependsOn) > 0 {
-		s.note("dns", differs, "the node answers instead, because these servers do not know the services' names: list them in the agent's dns_forwarders")
-		return nil
-	}
-	s.note("dns", differs, "these servers do not know the services' names: if it needs those, delete it and set the agent's dns_forwarders")
 	return s.DNS
 }
 

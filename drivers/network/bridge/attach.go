@@ -134,6 +134,11 @@ func (d *Driver) check(r *plugins.NetworkRequest) error {
 		}
 		seen[key] = p.Label
 	}
+	for _, text := range r.Forwarders {
+		if _, err := netip.ParseAddr(text); err != nil {
+			return fmt.Errorf("its name server %q is no IP address", text)
+		}
+	}
 	return checkUpstreams(r)
 }
 
@@ -141,6 +146,7 @@ func (d *Driver) check(r *plugins.NetworkRequest) error {
 func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 	next := &record{Isolated: r.Isolated, Ports: slices.Clone(r.Ports), Namespace: r.Namespace, Upstreams: slices.Clone(r.Upstreams), HostDNS: r.HostDNS}
 	next.Search = slices.Clone(r.Search)
+	next.Forwarders, next.forwarder = slices.Clone(r.Forwarders), d.newForwarder(n.id, r.Forwarders)
 	if n.record != nil {
 		if n.record.Isolated != r.Isolated {
 			return errors.New("it is there already, and of the other kind: isolated or not")
@@ -220,6 +226,9 @@ func (d *Driver) connect(id string, addr netip.Addr, b bridge) error {
 	return apart(func() error {
 		if err := enterOrMake(path); err != nil {
 			return err
+		}
+		if err := firewall.LeadDockerResolver(addr); err != nil {
+			return fmt.Errorf("rules for %s: %w", plugins.DockerResolver, err)
 		}
 		return h.join(id, addr, b)
 	})

@@ -3,11 +3,12 @@ package bridge
 import (
 	"cmp"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/drivers/network/dns"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/drivers/network/resolvconf"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -24,7 +25,7 @@ const (
 // at once and believes the first denial. The namespace's domain is searched first, so that
 // the name of a service waits for no forwarder.
 func taskDNS(server, namespace string) *plugins.DNSConfig {
-	c := readResolvConf(resolvConf)
+	c := resolvconf.Read(resolvConf)
 	const zone = "." + plugins.ServiceDomain
 	others := slices.DeleteFunc(c.Searches, func(domain string) bool { return strings.HasSuffix(domain, zone) })
 	c.Servers, c.Searches = []string{server}, slices.Insert(others, 0, cmp.Or(namespace, defaultNamespace)+zone)
@@ -78,9 +79,9 @@ func (d *Driver) forwarders() ([]netip.AddrPort, []string) {
 // machineServers lists the machine's name servers but ours. Those behind systemd-resolved
 // come last: they serve when it sends our questions back.
 func machineServers(path, resolvedPath string) (servers []netip.AddrPort, searches []string) {
-	c := readResolvConf(path)
+	c := resolvconf.Read(path)
 	if slices.Contains(c.Servers, resolvedStub) {
-		c.Servers = append(c.Servers, readResolvConf(resolvedPath).Servers...)
+		c.Servers = append(c.Servers, resolvconf.Read(resolvedPath).Servers...)
 	}
 	for _, text := range c.Servers {
 		if server, err := plugins.ParseForwarder(text); err == nil && !slices.Contains(servers, server) {
@@ -90,23 +91,35 @@ func machineServers(path, resolvedPath string) (servers []netip.AddrPort, search
 	return servers, c.Searches
 }
 
-// readResolvConf reads a resolv.conf(5); a missing file is an empty one.
-func readResolvConf(path string) *plugins.DNSConfig {
-	c := &plugins.DNSConfig{}
-	text, _ := os.ReadFile(path)
-	for line := range strings.Lines(string(text)) {
-		words := strings.Fields(line)
-		if len(words) < 2 {
-			continue
-		}
-		switch words[0] {
-		case "nameserver":
-			c.Servers = append(c.Servers, words[1])
-		case "search", "domain": // the last one counts
-			c.Searches = words[1:]
-		case "options":
-			c.Options = append(c.Options, words[1:]...)
+// ownForwarder finds the servers that a container's job has named; nil if it has not.
+func (d *Driver) ownForwarder(addr netip.Addr) *dns.Forwarder {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if r := d.byAddress[addr]; r != nil {
+		return r.forwarder
+	}
+	return nil
+}
+
+// newForwarder asks a network's own servers from inside it, where they may be on the loopback or
+// behind a tunnel. It is nil if there are none but the node's.
+func (d *Driver) newForwarder(id string, addrs []string) *dns.Forwarder {
+	var servers []netip.AddrPort
+	for _, text := range addrs {
+		if server, err := plugins.ParseForwarder(text); err == nil && text != plugins.DockerResolver {
+			servers = append(servers, server)
 		}
 	}
-	return c
+	if len(servers) == 0 {
+		return nil
+	}
+	return dns.NewForwarder(servers, d.log.With("network", id), func(dial func() error) error { return within(d.files.namespace(id), dial) })
+}
+
+// ranges are the addresses of containers and services.
+func (d *Driver) ranges() []netip.Prefix {
+	if r := d.services.ranges.Load(); r != nil {
+		return *r
+	}
+	return nil
 }

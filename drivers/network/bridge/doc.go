@@ -33,7 +33,7 @@
 //   - With the last network everything goes: bridge, table, settings, records.
 //   - The balancer (package vip) and the name server (package dns) run while there is a
 //     service or a network that needs names. The next process serves the last catalogue.
-//   - Upstreams and loopback ports are rules inside the network's own namespace.
+//   - Docker's 127.0.0.11, upstreams and loopback ports are rules inside the network's own namespace.
 //
 // Where another firewall would cut containers off, the bridge is let through by rules in
 // its chains (package firewall). The fingerprint rests on a trial: a real network, from

@@ -129,6 +129,7 @@ func (d *Driver) load() error {
 			// Without a record a namespace is all that there can be.
 			r = &record{Isolated: true}
 		}
+		r.forwarder = d.newForwarder(id, r.Forwarders)
 		found[id] = r
 	}
 	d.files.read(d.files.common(), &d.common)

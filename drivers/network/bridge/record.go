@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/steppe-project/steppe/drivers/network/dns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -23,7 +24,10 @@ type record struct {
 	Namespace string             `json:"namespace,omitempty"`
 	Upstreams []plugins.Upstream `json:"upstreams,omitempty"`
 	HostDNS   bool               `json:"host_dns,omitempty"`
-	Search    []string           `json:"search,omitempty"`
+	// Forwarders are the network's own name servers, and forwarder asks them.
+	Forwarders []string `json:"forwarders,omitempty"`
+	forwarder  *dns.Forwarder
+	Search     []string `json:"search,omitempty"`
 }
 
 // common is what is kept of the machine as long as there is a network.

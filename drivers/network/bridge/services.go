@@ -25,6 +25,8 @@ type services struct {
 	names    *dns.Names
 	unsaved  chan struct{}
 	saving   sync.Mutex // taken before mu
+	// ranges is read by the name server, which must not wait for mu.
+	ranges atomic.Pointer[[]netip.Prefix]
 
 	// mu is taken after network.mu and before Driver.base.
 	mu        sync.Mutex
@@ -139,12 +141,15 @@ func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceNa
 		if err := s.balancer.Prepare(uplinkMTU()); err != nil {
 			return err
 		}
-		server, err := dns.Listen(firewall.Resolver, dns.Config{Names: s.names, Asker: d.asker, Search: d.search, Forwarders: d.forwarders, Log: d.log})
+		server, err := dns.Listen(firewall.Resolver, dns.Config{
+			Names: s.names, Asker: d.asker, Search: d.search, Forwarders: d.forwarders, Own: d.ownForwarder, Ranges: d.ranges, Log: d.log,
+		})
 		if err != nil {
 			return err
 		}
 		s.server, changed = server, slices.Collect(maps.Values(s.all))
 	}
+	s.ranges.Store(&[]netip.Prefix{d.used().Subnet, s.addresses})
 	rules := firewall.ServicesConfig{
 		Bridge: cmp.Or(d.used().Bridge, d.settings().bridge), Range: s.addresses, ResolverUDP: s.server.UDP, ResolverTCP: s.server.TCP,
 		BridgeOnly: idle,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
@@ -33,8 +34,8 @@ const (
 	askerShare = 4
 )
 
-// forwarder is a server for the names of others; forwarding.mu guards it.
-type forwarder struct {
+// remote is a server for the names of others; Forwarder.mu guards it.
+type remote struct {
 	addr   netip.AddrPort
 	failed time.Time
 	loops  bool
@@ -44,7 +45,10 @@ type forwarder struct {
 	known  chan struct{} // closed when the first probe has had its time
 }
 
-type forwarding struct {
+// Forwarder asks other name servers.
+type Forwarder struct {
+	// within runs a function in the network namespace that the servers are dialled from.
+	within             func(func() error) error
 	config             Config
 	ctx                context.Context
 	cancel             func()
@@ -54,30 +58,37 @@ type forwarding struct {
 
 	mu       sync.Mutex
 	read     time.Time
-	servers  []*forwarder
+	servers  []*remote
 	searches []string
 }
 
-func newForwarding(c Config) *forwarding {
-	f := &forwarding{config: c, waiting: limit{max: maxWaiting}, exchanges: limit{max: maxExchanges}}
+func newForwarder(c Config) *Forwarder {
+	f := &Forwarder{config: c, within: func(dial func() error) error { return dial() }, waiting: limit{max: maxWaiting}, exchanges: limit{max: maxExchanges}}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
 }
 
+// NewForwarder is for the servers of one container, which are dialled inside a call of within.
+func NewForwarder(servers []netip.AddrPort, log *slog.Logger, within func(dial func() error) error) *Forwarder {
+	f := newForwarder(Config{Log: log, Forwarders: func() ([]netip.AddrPort, []string) { return servers, nil }})
+	f.within = within
+	return f
+}
+
 // current gives the forwarders and search domains, at most a second old.
-func (f *forwarding) current() ([]*forwarder, []string) {
+func (f *Forwarder) current() ([]*remote, []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if time.Since(f.read) < time.Second {
 		return f.servers, f.searches
 	}
 	addrs, searches := f.config.Forwarders()
-	var servers []*forwarder
+	var servers []*remote
 	for _, addr := range addrs {
-		if i := slices.IndexFunc(f.servers, func(s *forwarder) bool { return s.addr == addr }); i >= 0 {
+		if i := slices.IndexFunc(f.servers, func(s *remote) bool { return s.addr == addr }); i >= 0 {
 			servers = append(servers, f.servers[i])
 		} else {
-			servers = append(servers, &forwarder{addr: addr})
+			servers = append(servers, &remote{addr: addr})
 		}
 	}
 	f.read, f.servers, f.searches = time.Now(), servers, searches
@@ -85,7 +96,7 @@ func (f *forwarding) current() ([]*forwarder, []string) {
 }
 
 // ask forwards a question. The answer is the caller's own.
-func (f *forwarding) ask(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
+func (f *Forwarder) ask(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
 	if !f.waiting.take(from) {
 		return reply(q, dns.RcodeServerFailure)
 	}
@@ -110,11 +121,11 @@ func (f *forwarding) ask(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
 }
 
 // ordered puts the forwarders last that have failed lately.
-func (f *forwarding) ordered() []*forwarder {
+func (f *Forwarder) ordered() []*remote {
 	servers, _ := f.current()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var good, bad []*forwarder
+	var good, bad []*remote
 	for _, s := range servers {
 		if time.Since(s.failed) < retryAfter {
 			bad = append(bad, s)
@@ -125,7 +136,7 @@ func (f *forwarding) ordered() []*forwarder {
 	return append(good, bad...)
 }
 
-func (f *forwarding) tryAll(q *dns.Msg, network string) *dns.Msg {
+func (f *Forwarder) tryAll(q *dns.Msg, network string) *dns.Msg {
 	end := time.Now().Add(forwardTimeout)
 	answer := reply(q, dns.RcodeServerFailure)
 	servers := f.ordered()
@@ -149,7 +160,7 @@ func (f *forwarding) tryAll(q *dns.Msg, network string) *dns.Msg {
 	return answer
 }
 
-func (f *forwarding) fail(s *forwarder, err error) {
+func (f *Forwarder) fail(s *remote, err error) {
 	f.mu.Lock()
 	again := time.Since(s.failed) < retryAfter
 	s.failed = time.Now()
@@ -159,11 +170,15 @@ func (f *forwarding) fail(s *forwarder, err error) {
 	}
 }
 
-func (f *forwarding) exchange(q *dns.Msg, network string, to netip.AddrPort, timeout time.Duration) (*dns.Msg, error) {
+func (f *Forwarder) exchange(q *dns.Msg, network string, to netip.AddrPort, timeout time.Duration) (*dns.Msg, error) {
 	ctx, cancel := context.WithTimeout(f.ctx, timeout)
 	defer cancel()
 	client := &dns.Client{Net: network, Timeout: timeout, UDPSize: maxDatagram}
-	conn, err := client.DialContext(ctx, to.String())
+	var conn *dns.Conn
+	err := f.within(func() (err error) {
+		conn, err = client.DialContext(ctx, to.String())
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +190,7 @@ func (f *forwarding) exchange(q *dns.Msg, network string, to netip.AddrPort, tim
 }
 
 // loops tells whether a forwarder sends questions back here. It is probed only while it is needed.
-func (f *forwarding) loops(s *forwarder) bool {
+func (f *Forwarder) loops(s *remote) bool {
 	f.mu.Lock()
 	if time.Since(s.probed) > retryAfter {
 		f.probe(s)
@@ -189,7 +204,7 @@ func (f *forwarding) loops(s *forwarder) bool {
 }
 
 // probe asks a forwarder for a name that nobody else knows. mu is held.
-func (f *forwarding) probe(s *forwarder) {
+func (f *Forwarder) probe(s *remote) {
 	s.probe, s.probed = strings.ToLower(rand.Text())+probeZone, time.Now()
 	q := new(dns.Msg).SetQuestion(s.probe+".", dns.TypeA)
 	known := make(chan struct{})
@@ -208,7 +223,7 @@ func (f *forwarding) probe(s *forwarder) {
 }
 
 // returned tells whether a name is a probe, and marks the forwarder that it went to.
-func (f *forwarding) returned(name string) bool {
+func (f *Forwarder) returned(name string) bool {
 	if !strings.HasSuffix(name, probeZone) {
 		return false
 	}

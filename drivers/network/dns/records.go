@@ -127,7 +127,11 @@ func (m *match) answer(q *dns.Msg, zone string) *dns.Msg {
 		}
 	}
 	if len(out.Answer) == 0 { // caches take the life of a denial from this record
-		out.Ns = []dns.RR{&dns.SOA{Hdr: header(zone+".", dns.TypeSOA, changingTTL), Ns: "ns.steppe.", Mbox: "hostmaster.steppe.", Serial: 1, Minttl: changingTTL}}
+		out.Ns = []dns.RR{soa(zone)}
 	}
 	return out
+}
+
+func soa(zone string) dns.RR {
+	return &dns.SOA{Hdr: header(zone+".", dns.TypeSOA, changingTTL), Ns: serverName + ".", Mbox: "hostmaster.steppe.", Serial: 1, Minttl: changingTTL}
 }

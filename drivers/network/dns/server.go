@@ -6,7 +6,8 @@
 //
 // Invariants:
 //
-//   - The zones steppe, svc, default, cluster.local and consul are never forwarded.
+//   - The zones steppe, svc, default, cluster.local and consul are never forwarded to the machine's servers.
+//     Neither are localhost and the reverse names of containers and services.
 //   - A service hides no public name from the machine or from another namespace. A short name
 //     that ends like a public one is a service's only after a forwarder has denied it.
 //   - No other name of a service waits for a forwarder.
@@ -14,6 +15,7 @@
 package dns
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -45,7 +47,11 @@ type Config struct {
 	// Forwarders gives the servers for other names, and the machine's search domains.
 	// It is called at most once a second.
 	Forwarders func() (servers []netip.AddrPort, searches []string)
-	Log        *slog.Logger
+	// Own, if set, gives the forwarder of a container that has servers of its own, else nil.
+	Own func(netip.Addr) *Forwarder
+	// Ranges, if set, gives the addresses of containers and services, whose reverse names are not forwarded.
+	Ranges func() []netip.Prefix
+	Log    *slog.Logger
 }
 
 // Server answers over UDP and TCP.
@@ -54,7 +60,7 @@ type Server struct {
 	UDP, TCP uint16
 
 	config  Config
-	forward *forwarding
+	forward *Forwarder
 	servers []*dns.Server
 	serving sync.WaitGroup
 }
@@ -71,7 +77,7 @@ func Listen(addr netip.Addr, c Config) (*Server, error) {
 	}
 	_ = udp.SetReadBuffer(readBuffer) // a smaller one works, too
 	s := &Server{
-		UDP: addrOf(udp.LocalAddr()).Port(), TCP: addrOf(tcp.Addr()).Port(), config: c, forward: newForwarding(c),
+		UDP: addrOf(udp.LocalAddr()).Port(), TCP: addrOf(tcp.Addr()).Port(), config: c, forward: newForwarder(c),
 		servers: []*dns.Server{{PacketConn: udp, UDPSize: maxDatagram}, {Listener: netutil.LimitListener(timedListener{tcp}, maxConnections), MaxTCPQueries: -1}},
 	}
 	for _, server := range s.servers {
@@ -132,38 +138,54 @@ func (s *Server) answer(q *dns.Msg, from netip.Addr, network string) *dns.Msg {
 	switch {
 	case !known:
 		return reply(q, dns.RcodeRefused)
+	case q.IsEdns0() != nil && q.IsEdns0().Version() != 0:
+		return reply(q, dns.RcodeBadVers)
 	case len(q.Question) != 1:
 		return reply(q, dns.RcodeFormatError)
 	case q.Opcode != dns.OpcodeQuery, q.Question[0].Qtype == dns.TypeAXFR, q.Question[0].Qtype == dns.TypeIXFR:
 		return reply(q, dns.RcodeNotImplemented)
 	}
 	name := strings.ToLower(strings.TrimSuffix(q.Question[0].Name, "."))
+	forward := s.forward
+	if s.config.Own != nil {
+		forward = cmp.Or(s.config.Own(from), forward)
+	}
 	if s.forward.returned(name) {
+		forward.returned(name)
 		return reply(q, dns.RcodeNameError)
+	}
+	if m := s.local(q, name); m != nil {
+		return m
 	}
 	var search []string
 	if s.config.Search != nil {
 		search = s.config.Search(from)
 	}
 	found, zone := s.config.Names.find(name, namespace, search...)
-	if zone != "" {
+	switch {
+	case zone != "" && found == nil && forward != s.forward && !strings.HasSuffix(zone, "steppe"):
+		return forward.ask(q, from, network) // its own server may be a Consul's or a Kubernetes cluster's
+	case zone != "" && zone == name && asksForZone(q.Question[0].Qtype):
+		return apex(q, zone)
+	case zone != "":
 		return found.answer(q, zone)
 	}
 	if found == nil || asksForZone(q.Question[0].Qtype) {
-		return s.forward.ask(q, from, network)
+		return forward.ask(q, from, network)
 	}
 	if !strings.Contains(name, ".") || found.service.Namespace == namespace {
 		return found.answer(q, name)
 	}
-	servers, searches := s.forward.current()
+	servers, _ := forward.current()
+	_, searches := s.forward.current()
 	for _, domain := range searches {
 		// Resolvers try these names for every short one, so even a free one is not a service's.
 		if _, ok := below(name, strings.ToLower(strings.TrimSuffix(domain, "."))); ok {
-			return s.forward.ask(q, from, network)
+			return forward.ask(q, from, network)
 		}
 	}
 	if len(servers) > 0 && mayBePublic(name) {
-		if m := s.forward.ask(q, from, network); m.Rcode != dns.RcodeNameError || len(m.Answer) > 0 {
+		if m := forward.ask(q, from, network); m.Rcode != dns.RcodeNameError || len(m.Answer) > 0 {
 			return m
 		}
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // Inside are the rules within a network's own namespace. They do what a sidecar proxy would.
@@ -46,6 +48,33 @@ func (in Inside) Install() error {
 		chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, incoming...)
 		chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
 			rule{ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, "lo"), address(sourceAddr, loopback), {&expr.Masq{}}})
+		return nil
+	})
+	return errors.Join(err, s.hangUp())
+}
+
+var (
+	dockerResolver = netip.MustParseAddr(plugins.DockerResolver)
+	// dockerAlias stands for dockerResolver on the bridge, so that its answers can be told from others.
+	dockerAlias = Resolver.Next()
+)
+
+// LeadDockerResolver has 127.0.0.11 lead to the node's name server, in the network namespace of
+// the calling thread, whose address is own. The rules rewrite each packet by itself: NAT would
+// switch connection tracking on, which slows the start of a container and all of its traffic.
+func LeadDockerResolver(own netip.Addr) error {
+	var s socket
+	err := s.run(func(c *nftables.Conn) error {
+		t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: "steppe-dns"}
+		if _, err := c.ListTableOfFamily(t.Name, t.Family); err == nil {
+			return nil
+		}
+		c.AddTable(t)
+		chain := chainsOf(c, t)
+		chain("questions", nftables.ChainTypeRoute, nftables.ChainHookOutput, nftables.ChainPriorityRaw,
+			rule{single(destAddr, dockerResolver), toPort(DNSPort), rewrite(sourceAddr, own), rewrite(destAddr, dockerAlias)})
+		chain("answers", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPrioritySELinuxLast,
+			rule{single(sourceAddr, dockerAlias), rewrite(sourceAddr, dockerResolver), rewrite(destAddr, localhost)})
 		return nil
 	})
 	return errors.Join(err, s.hangUp())

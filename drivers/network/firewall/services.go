@@ -203,7 +203,7 @@ func (s *Services) addRules(c *nftables.Conn) {
 			port = s.config.ResolverTCP
 		}
 		balance = append(balance, rule{protocol(proto), destination(), lookup})
-		for _, addr := range []netip.Addr{Resolver, HostResolver} {
+		for _, addr := range []netip.Addr{Resolver, HostResolver, dockerAlias} {
 			balance = append(balance, rule{single(destAddr, addr), protocol(proto), toPort(DNSPort), dnat(netip.AddrPortFrom(Resolver, port))})
 		}
 	}

@@ -69,6 +69,7 @@ type AttachRequest struct {
 	Upstreams     []*Upstream            `protobuf:"bytes,5,rep,name=upstreams,proto3" json:"upstreams,omitempty"`
 	HostDns       bool                   `protobuf:"varint,6,opt,name=host_dns,json=hostDns,proto3" json:"host_dns,omitempty"`
 	Search        []string               `protobuf:"bytes,7,rep,name=search,proto3" json:"search,omitempty"`
+	Forwarders    []string               `protobuf:"bytes,8,rep,name=forwarders,proto3" json:"forwarders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,6 +149,13 @@ func (x *AttachRequest) GetHostDns() bool {
 func (x *AttachRequest) GetSearch() []string {
 	if x != nil {
 		return x.Search
+	}
+	return nil
+}
+
+func (x *AttachRequest) GetForwarders() []string {
+	if x != nil {
+		return x.Forwarders
 	}
 	return nil
 }
@@ -1007,7 +1015,7 @@ var File_plugins_wire_network_network_proto protoreflect.FileDescriptor
 const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\n" +
 	"\"plugins/wire/network/network.proto\x12\x19steppe.plugins.network.v1\x1a plugins/wire/driver/driver.proto\"\x14\n" +
-	"\x12FingerprintRequest\"\x8f\x02\n" +
+	"\x12FingerprintRequest\"\xaf\x02\n" +
 	"\rAttachRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bisolated\x18\x02 \x01(\bR\bisolated\x12>\n" +
@@ -1015,7 +1023,10 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\tnamespace\x18\x04 \x01(\tR\tnamespace\x12A\n" +
 	"\tupstreams\x18\x05 \x03(\v2#.steppe.plugins.network.v1.UpstreamR\tupstreams\x12\x19\n" +
 	"\bhost_dns\x18\x06 \x01(\bR\ahostDns\x12\x16\n" +
-	"\x06search\x18\a \x03(\tR\x06search\"p\n" +
+	"\x06search\x18\a \x03(\tR\x06search\x12\x1e\n" +
+	"\n" +
+	"forwarders\x18\b \x03(\tR\n" +
+	"forwarders\"p\n" +
 	"\bUpstream\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04port\x18\x02 \x01(\x05R\x04port\x12\x1c\n" +

@@ -1,0 +1,68 @@
+package network
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/client/hold"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// ownServers are the name servers that a task's own settings name.
+func ownServers(a hold.Alloc, task string) []string {
+	var servers []string
+	for _, t := range a.Group.Tasks {
+		if t.Name != task {
+			continue
+		}
+		list, _ := elements(t.Config["dns_servers"]) // the driver refuses what is no list
+		for _, v := range list {
+			text := fmt.Sprint(v)
+			if a.Expand != nil {
+				text = a.Expand(task, text)
+			}
+			servers = append(servers, text)
+		}
+	}
+	return servers
+}
+
+// NamesServers tells whether a task of the group has name servers of its own, which may need hold.Alloc.Expand.
+func NamesServers(g *model.TaskGroup) bool {
+	return slices.ContainsFunc(g.Tasks, func(t *model.Task) bool { return t.Config["dns_servers"] != nil })
+}
+
+// forwarders are the servers that the node asks for a network, for names that are no service's:
+// the group's, else those that all of its tasks name. The node cannot tell the tasks of one
+// network apart, so one that names others asks those itself.
+func forwarders(a hold.Alloc, n *Net) []string {
+	if n.Request.Isolated || len(n.Tasks) == 0 {
+		return nil
+	}
+	servers := ownServers(a, n.Tasks[0])
+	agree := !slices.ContainsFunc(n.Tasks, func(task string) bool { return !slices.Equal(ownServers(a, task), servers) })
+	if !agree || len(servers) == 0 {
+		servers = nil
+		if dns := groupDNS(a.Group); dns != nil {
+			servers = dns.Servers
+		}
+	}
+	if slices.ContainsFunc(servers, func(text string) bool { _, err := netip.ParseAddr(text); return err != nil }) {
+		return nil // the task gets them as they are written
+	}
+	return servers
+}
+
+// mergeDNS gives the job's settings if they name servers, and else adds them to the node's. The
+// domain of services stays first, so that no other domain hides or delays their names.
+func mergeDNS(job, node *plugins.DNSConfig) *plugins.DNSConfig {
+	if job == nil {
+		return node
+	}
+	if node == nil || len(job.Servers) > 0 {
+		return job
+	}
+	return &plugins.DNSConfig{Servers: node.Servers, Searches: node.SearchAlso(job.Searches), Options: slices.Concat(node.Options, job.Options)}
+}
