@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +25,10 @@ const (
 type Exec struct {
 	Task    string // "" = the only one
 	Command []string
+	// User ("name" or "uid", with or without ":group") and WorkDir replace the task's, and Env
+	// is added to its variables. Agents and drivers that cannot do so refuse the command.
+	User, WorkDir string
+	Env           map[string]string
 	// TTY gives the command a terminal. All that it writes goes to Stdout then.
 	TTY bool
 	// Stdin is the command's input, nil for none. A Read that is under way when the
@@ -61,11 +66,7 @@ type (
 
 // Exec runs a command beside a task and returns its exit code. The end of ctx kills it.
 func (a Allocations) Exec(ctx context.Context, id string, e Exec) (exitCode int, err error) {
-	command, err := json.Marshal(e.Command)
-	if err != nil {
-		return 0, model.Errorf(model.CodeInvalid, "command: %w", err)
-	}
-	conn, err := a.c.socket(ctx, "/v1/client/allocation/"+esc(id)+"/exec", params("task", e.Task, "command", string(command), "tty", boolText(e.TTY)))
+	conn, err := a.execSocket(ctx, id, &e)
 	if err != nil {
 		return 0, err
 	}
@@ -77,6 +78,28 @@ func (a Allocations) Exec(ctx context.Context, id string, e Exec) (exitCode int,
 	go s.input(e.Stdin)
 	go s.keep(over, e.Sizes)
 	return s.output(ctx, &e)
+}
+
+// execSocket opens the websocket of a command. With another user, directory or environment the
+// command is not in the URL, so that an agent that knows none of these refuses it.
+func (a Allocations) execSocket(ctx context.Context, id string, e *Exec) (*websocket.Conn, error) {
+	path := "/v1/client/allocation/" + esc(id) + "/exec"
+	if e.User == "" && e.WorkDir == "" && len(e.Env) == 0 {
+		command, err := json.Marshal(e.Command)
+		if err != nil {
+			return nil, model.Errorf(model.CodeInvalid, "command: %w", err)
+		}
+		return a.c.socket(ctx, path, params("task", e.Task, "command", string(command), "tty", boolText(e.TTY)))
+	}
+	conn, err := a.c.socket(ctx, path, params("task", e.Task, "setup", "true", "tty", boolText(e.TTY)))
+	if err != nil && strings.Contains(err.Error(), "command is a JSON list") {
+		return nil, model.Errorf(model.CodeInvalid, "the agent is too old to run a command with another user, directory or environment: upgrade it")
+	}
+	if err != nil {
+		return nil, err
+	}
+	_ = conn.WriteJSON(map[string]any{"command": e.Command, "user": e.User, "work_dir": e.WorkDir, "env": e.Env}) // the reader reports a failure
+	return conn, nil
 }
 
 // execSession is one command. What it sends may fail only when the websocket has ended,

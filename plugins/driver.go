@@ -202,6 +202,8 @@ type Capabilities struct {
 	RotatesLogs bool
 	// Images: the driver is an ImageKeeper. An extension field as well.
 	Images bool
+	// ExecOverrides: the driver honours User, WorkDir and Env of ExecOptions. An extension field as well.
+	ExecOverrides bool
 }
 
 // Health of a driver on this machine.
@@ -443,6 +445,10 @@ type ExecOptions struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Resize         <-chan TermSize
+	// User and WorkDir replace the task's, and Env is added to its variables. They are set only
+	// for a driver with Capabilities.ExecOverrides.
+	User, WorkDir string
+	Env           map[string]string
 }
 
 // TermSize in character cells.

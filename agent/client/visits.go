@@ -42,8 +42,8 @@ func (c *Client) exec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.Ex
 		return err
 	}
 	start := first.Start
-	if start == nil || len(start.Command) == 0 {
-		return model.Errorf(model.CodeInvalid, "no command is named")
+	if start == nil || len(visit.SetupOf(start).Command) == 0 {
+		return model.Errorf(model.CodeInvalid, msg.NoCommand)
 	}
 	done, err := c.visit()
 	if err != nil {
@@ -62,7 +62,11 @@ func (c *Client) exec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.Ex
 	if err != nil {
 		return err
 	}
-	if err := mayEnter(ctx, r.Assigned(), live.Task, d.Caps.FSIsolation); err != nil {
+	isolation := d.Caps.FSIsolation
+	if visit.SetupOf(start).User != "" && isolation != plugins.FSImage {
+		isolation = plugins.FSNone // the user is one of the machine, and may be root
+	}
+	if err := mayEnter(ctx, r.Assigned(), live.Task, isolation); err != nil {
 		return err
 	}
 	c.log.Debug("a command runs beside a task", "alloc_id", start.AllocID, "task", live.Task, "tty", start.TTY)

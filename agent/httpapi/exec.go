@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"path"
+	"strings"
 
 	"github.com/gorilla/websocket"
 
@@ -43,11 +45,16 @@ func (q *request) execStart() (start *msg.ExecStart, handshake bool, err error) 
 		return nil, false, err
 	}
 	start = &msg.ExecStart{QueryOptions: q.query, AllocID: id, Task: q.param("task")}
-	if err := json.Unmarshal([]byte(q.param("command")), &start.Command); err != nil {
-		return nil, false, bad("command is a JSON list of texts: %v", err)
+	setup, err := q.flag("setup")
+	if err != nil {
+		return nil, false, err
 	}
-	if len(start.Command) == 0 || start.Command[0] == "" {
-		return nil, false, bad("no command is named")
+	if setup {
+		start.Setup = &msg.ExecSetup{} // it comes as a message, because proxies log URLs and variables may be secrets
+	} else if err := json.Unmarshal([]byte(q.param("command")), &start.Command); err != nil {
+		return nil, false, bad("command is a JSON list of texts: %v", err)
+	} else if err := checkSetup(&msg.ExecSetup{Command: start.Command}); err != nil {
+		return nil, false, err
 	}
 	if start.TTY, err = q.flag("tty"); err != nil {
 		return nil, false, err
@@ -56,6 +63,21 @@ func (q *request) execStart() (start *msg.ExecStart, handshake bool, err error) 
 		return nil, false, err
 	}
 	return start, handshake, q.wantsSocket()
+}
+
+func checkSetup(s *msg.ExecSetup) error {
+	if len(s.Command) == 0 || s.Command[0] == "" {
+		return bad(msg.NoCommand)
+	}
+	if s.WorkDir != "" && !path.IsAbs(s.WorkDir) {
+		return bad("the working directory %q is not an absolute path", s.WorkDir)
+	}
+	for name, value := range s.Env {
+		if name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(value, "\x00") {
+			return bad("the variable %q cannot be set: a name is not empty and has no =, and nothing has a null byte", name)
+		}
+	}
+	return nil
 }
 
 // allocExec runs a command beside a task. From the websocket on, errors are close frames.
@@ -87,6 +109,14 @@ func (k *socket) exec(q *request, start *msg.ExecStart, handshake bool) error {
 		}
 		start.AuthToken = cmp.Or(first.AuthToken, start.AuthToken)
 	}
+	if start.Setup != nil {
+		if err := k.firstMessage(start.Setup); err != nil {
+			return bad(`with setup=true a message {"command": [...], "user": "", "work_dir": "", "env": {}} comes first: %v`, err)
+		}
+		if err := checkSetup(start.Setup); err != nil {
+			return err
+		}
+	}
 	st, err := msg.ClientExec.Open(q.credit(k.ctx, start.AuthToken), q.callerFor(start.AllocID))
 	if err != nil {
 		return err
@@ -103,7 +133,11 @@ func (k *socket) exec(q *request, start *msg.ExecStart, handshake bool) error {
 		hand(st, &in)
 		return nil
 	})
-	return k.execOutput(st, start.TTY)
+	err = k.execOutput(st, start.TTY)
+	if err != nil && start.Setup != nil && strings.Contains(err.Error(), msg.NoCommand) {
+		return bad("the allocation's node, or a server, is too old for -u, -w and -env: upgrade it, or leave them out")
+	}
+	return err
 }
 
 // hand passes a client's message on; heartbeats end here.

@@ -25,6 +25,9 @@ const (
 	maxCloseReason = 123
 	// farewell is how long the last messages may take to reach a client.
 	farewell = 2 * time.Second
+	// slowReader replaces farewell after a good end. A heartbeat to a closed connection draws a
+	// reset, which discards the output that the client has not read yet.
+	slowReader = 24 * time.Hour
 	// socketBuffer holds a message of output in one piece.
 	socketBuffer = 4 << 10
 )
@@ -101,7 +104,11 @@ func (k *socket) end(err error) {
 	code, reason, patience := websocket.CloseNormalClosure, "", farewell
 	if k.ctx.Err() != nil {
 		patience = lastAnswers
+	} else if err == nil {
+		patience = slowReader
 	}
+	// The deadlines below may replace the one that the end of ctx sets.
+	defer context.AfterFunc(k.ctx, func() { time.AfterFunc(2*lastAnswers, func() { _ = k.conn.Close() }) })()
 	if err != nil {
 		code, reason = websocket.CloseInternalServerErr, err.Error()
 		if cause := context.Cause(k.ctx); cause != nil && !errors.Is(cause, context.Canceled) {

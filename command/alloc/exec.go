@@ -9,6 +9,7 @@ import (
 	"os"
 	ossignal "os/signal"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/term"
@@ -21,9 +22,9 @@ import (
 // Exec is "alloc exec".
 var Exec = &base.Command{
 	Name: "alloc exec", Synopsis: "Run a command beside a task, such as a shell", Args: "ALLOC COMMAND [ARG...]", MinArgs: 2, MaxArgs: -1, Verbatim: 2,
-	Long: "Runs a command where a task runs: in its container, as its user, with its environment. ALLOC is the id of an allocation, or a job's name: of its allocations one is chosen, of those that run the newest. Options stand before COMMAND; what follows it is its own.\n\n" +
+	Long: "Runs a command where a task runs: in its container, as its user, with its environment; -u, -w and -env change that. ALLOC is the id of an allocation, or a job's name: of its allocations one is chosen, of those that run the newest. Options stand before COMMAND; what follows it is its own.\n\n" +
 		"Where both ends are terminals, the command gets one, too; ~. at the beginning of a line leaves it. Otherwise it reads what is piped in. Its exit code is that of this command.",
-	Example: "steppe exec web /bin/sh\nsteppe exec -task db 8f3a psql -U postgres\nsteppe exec web tar -c /data > data.tar\nsteppe exec web sh -c 'cat > /tmp/file' < file",
+	Example: "steppe exec web /bin/sh\nsteppe exec -u root -w /etc -e DEBUG=1 web sh\nsteppe exec -task db 8f3a psql -U postgres\nsteppe exec web tar -c /data > data.tar\nsteppe exec web sh -c 'cat > /tmp/file' < file",
 	New:     func() base.Runner { return &execCmd{} },
 }
 
@@ -32,6 +33,8 @@ type execCmd struct {
 	tty          auto
 	task, escape string
 	group        string
+	user, dir    string
+	env          map[string]string
 }
 
 // auto is an option that finds its own value unless it is given.
@@ -53,14 +56,44 @@ func (a *auto) IsBoolFlag() bool { return true }
 func (e *execCmd) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&e.stdin, "i", true, "Hand standard input on.")
 	fs.Var(&e.tty, "t", "Give the command a terminal. Without this option it gets one where standard input and output are terminals.")
-	fs.BoolFunc("it", "The same as -i -t.", func(s string) error {
-		e.stdin = true
-		return e.tty.Set(s)
-	})
+	for _, name := range []string{"it", "ti"} {
+		fs.BoolFunc(name, "The same as -i -t.", func(s string) error {
+			e.stdin = true
+			return e.tty.Set(s)
+		})
+	}
+	fs.StringVar(&e.user, "u", "", "Run as this `user`: a name or id, with or without :group. Default: the task's.")
+	fs.StringVar(&e.user, "user", "", "The same as -u `user`.")
+	fs.StringVar(&e.dir, "w", "", "Run in this `directory`, an absolute path. Default: the task's.")
+	fs.StringVar(&e.dir, "workdir", "", "The same as -w `directory`.")
+	fs.Func("env", "Set a variable: `NAME=value`, or NAME for the value that it has here. May be repeated.", e.setVariable)
 	fs.StringVar(&e.task, "task", "", "The `task`. It may be left out when there is only one.")
 	fs.StringVar(&e.group, "group", "", "Of a job, choose an allocation of this `group`.")
 	fs.BoolVar(&e.job, "job", false, "The first argument is a job, not an allocation.")
-	fs.StringVar(&e.escape, "e", "~", "The `character` that, at the beginning of a line and followed by a dot, leaves the command's terminal; none for none.")
+	e.escape = "~"
+	fs.Func("e", "With NAME=value the same as -env. Otherwise the `character` that, at the beginning of a line and followed by a dot, leaves the command's terminal; none for none. Default: ~.", func(s string) error {
+		if len(s) > 1 && strings.Contains(s, "=") {
+			return e.setVariable(s)
+		}
+		e.escape = s
+		return nil
+	})
+}
+
+// setVariable takes NAME=value, or NAME for one of this process.
+func (e *execCmd) setVariable(text string) error {
+	name, value, given := strings.Cut(text, "=")
+	if !given {
+		value, given = os.LookupEnv(name)
+	}
+	if !given || name == "" {
+		return errors.New("write NAME=value, or the name of a variable that is set here")
+	}
+	if e.env == nil {
+		e.env = map[string]string{}
+	}
+	e.env[name] = value
+	return nil
 }
 
 // errLeft is why a session ends that its user has left.
@@ -68,7 +101,7 @@ var errLeft = errors.New("left: the command was ended")
 
 func (e *execCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if e.escape != "none" && len(e.escape) != 1 {
-		return model.Errorf(model.CodeInvalid, "-e takes one character, or none")
+		return model.Errorf(model.CodeInvalid, "-e takes one character, or none, or NAME=value; -env NAME passes a variable on")
 	}
 	a, err := allocOf(ctx, o, args[0], e.group, e.job)
 	if err != nil {
@@ -82,7 +115,7 @@ func (e *execCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if !e.tty.given {
 		e.tty.on = e.stdin && in != nil && out != nil
 	}
-	x := api.Exec{Task: task, Command: args[1:], TTY: e.tty.on, Stdout: o.Out, Stderr: o.Err}
+	x := api.Exec{Task: task, Command: args[1:], User: e.user, WorkDir: e.dir, Env: e.env, TTY: e.tty.on, Stdout: o.Out, Stderr: o.Err}
 	if e.stdin {
 		x.Stdin = o.In
 	}

@@ -261,12 +261,12 @@ func (p *planner) warn(format string, args ...any) {
 	p.plan.Warnings = append(p.plan.Warnings, fmt.Sprintf(format, args...))
 }
 
-// inside plans a command in the task's container, as the task's user.
-func (d *Driver) inside(task *tasks.Task, command []string) (session.Command, error) {
-	spec := &entry.Spec{Root: task.State.Dir, Args: command}
+// inside plans a command in the task's container.
+func (d *Driver) inside(task *tasks.Task, v *tasks.Visit) (session.Command, error) {
+	spec := &entry.Spec{Root: task.State.Dir, Args: v.Command}
 	if err := spec.Recall(); err != nil {
 		return nil, err
 	}
-	spec.Env = append(spec.Env, tasks.Env(task.Config)...)
-	return oci.Inside(task, spec)
+	spec.Env, spec.Cwd = append(spec.Env, tasks.Env(v.Config)...), cmp.Or(v.WorkDir, spec.Cwd)
+	return oci.Inside(task, spec, v.User)
 }

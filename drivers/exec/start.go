@@ -90,20 +90,20 @@ func (d *Driver) plan(c *plugins.TaskConfig) (*tasks.Plan, error) {
 	return plan, oci.Launch(plan, spec)
 }
 
-// inside plans a command in the task's container, as the task's user.
-func (d *Driver) inside(task *tasks.Task, command []string) (session.Command, error) {
+// inside plans a command in the task's container.
+func (d *Driver) inside(task *tasks.Task, v *tasks.Visit) (session.Command, error) {
 	conf := d.settings()
 	t, err := parseTask(conf, task.Config.Msgpack)
 	if err != nil {
 		return nil, err
 	}
-	t.command, t.args = command[0], command[1:]
-	p := &planner{conf: conf, c: task.Config, t: t, tree: d.Tree(), scope: task.Scope, dir: task.State.Dir}
+	t.command, t.args, t.workDir = v.Command[0], v.Command[1:], or(v.WorkDir, t.workDir)
+	p := &planner{conf: conf, c: v.Config, t: t, tree: d.Tree(), scope: task.Scope, dir: task.State.Dir}
 	spec, err := p.spec()
 	if err != nil {
 		return nil, err
 	}
-	return oci.Inside(task, spec)
+	return oci.Inside(task, spec, "")
 }
 
 // resolveUser finds the task's user on the machine, whose user database the task

@@ -39,13 +39,26 @@ func Launch(p *tasks.Plan, spec *entry.Spec) error {
 }
 
 // Inside is a command in a task's container, with the user, environment and directory
-// of spec.
-func Inside(task *tasks.Task, spec *entry.Spec) (session.Command, error) {
+// of spec. imageUser, if set, replaces the user by one of the container's own database.
+func Inside(task *tasks.Task, spec *entry.Spec, imageUser string) (session.Command, error) {
 	container, err := loadContainer(task.State.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("the task's container: %w", err)
 	}
-	return &visitor{container: container, spec: spec, process: spec.Process()}, nil
+	if imageUser != "" {
+		state, err := container.State()
+		if err != nil {
+			return nil, fmt.Errorf("the task's container: %w", err)
+		}
+		if err := spec.Become(imageUser, state.InitProcessPid); err != nil {
+			return nil, err
+		}
+	}
+	process := spec.Process()
+	if caps := container.Config().Capabilities; caps != nil && spec.UID == 0 { // the task's own user may have none
+		process.Capabilities = (&Granted{Bound: caps.Bounding}).For(true)
+	}
+	return &visitor{container: container, spec: spec, process: process}, nil
 }
 
 // visitor implements session.Command with a process in the task's container.
@@ -132,6 +145,12 @@ func (v *visitor) Wait() (plugins.ExitResult, error) {
 		return plugins.ExitResult{ExitCode: 128 + int(ws.Signal()), Signal: int(ws.Signal())}, nil
 	}
 	return plugins.ExitResult{ExitCode: state.ExitCode()}, nil
+}
+
+// Pid implements session.Leader.
+func (v *visitor) Pid() int {
+	pid, _ := v.process.Pid() // it has started
+	return pid
 }
 
 func (v *visitor) Kill() error {

@@ -100,7 +100,7 @@ func (d *Driver) TaskConfigSchema(context.Context) (*plugins.Spec, error) {
 // Capabilities implements plugins.Driver.
 func (d *Driver) Capabilities(context.Context) (*plugins.Capabilities, error) {
 	return &plugins.Capabilities{
-		SendSignals: true, Exec: true, FSIsolation: plugins.FSNone,
+		SendSignals: true, Exec: true, ExecOverrides: true, FSIsolation: plugins.FSNone,
 		NetModes: []plugins.NetMode{plugins.NetHost, plugins.NetGroup}, NoMounts: true, RotatesLogs: true,
 	}, nil
 }

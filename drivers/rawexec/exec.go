@@ -1,6 +1,7 @@
 package rawexec
 
 import (
+	"cmp"
 	"context"
 	"os"
 
@@ -12,13 +13,13 @@ import (
 
 // beside plans a command with the task's user, environment, directory and
 // control groups.
-func (d *Driver) beside(t *tasks.Task, command []string) (session.Command, error) {
+func (d *Driver) beside(t *tasks.Task, v *tasks.Visit) (session.Command, error) {
 	conf, err := parseTask(t.Config.Msgpack)
 	if err != nil {
 		return nil, err
 	}
-	conf.command, conf.args = command[0], command[1:]
-	p, err := d.plan(d.settings(), t.Config, conf)
+	conf.command, conf.args, conf.workDir = v.Command[0], v.Command[1:], cmp.Or(v.WorkDir, conf.workDir)
+	p, err := d.plan(d.settings(), v.Config, conf)
 	if err != nil {
 		return nil, err
 	}
@@ -60,3 +61,6 @@ func (v *visitor) Wait() (plugins.ExitResult, error) {
 }
 
 func (v *visitor) Kill() error { return v.running.Kill() }
+
+// Pid implements session.Leader.
+func (v *visitor) Pid() int { return v.running.Pid() }

@@ -109,6 +109,9 @@ func (v *Visitor) Wait() (code, signal int, err error) {
 	return v.cmd.ProcessState.ExitCode(), 0, nil
 }
 
+// Pid is that of the program, which leads a session.
+func (v *Visitor) Pid() int { return v.cmd.Process.Pid }
+
 // Kill ends the program and its session's process group.
 func (v *Visitor) Kill() error {
 	err := unix.Kill(-v.cmd.Process.Pid, unix.SIGKILL)

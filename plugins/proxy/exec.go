@@ -40,7 +40,7 @@ func (d *Driver) ExecTaskStreaming(ctx context.Context, id string, opts *plugins
 		return nil, wire.FromError(err)
 	}
 	in := &execInput{stream: stream}
-	setup := &driver.ExecTaskStreamingRequest_Setup{TaskId: id, Command: opts.Command, Tty: opts.TTY}
+	setup := &driver.ExecTaskStreamingRequest_Setup{TaskId: id, Command: opts.Command, Tty: opts.TTY, User: opts.User, WorkDir: opts.WorkDir, Env: opts.Env}
 	if err := in.send(&driver.ExecTaskStreamingRequest{Setup: setup}); err != nil && !errors.Is(err, io.EOF) {
 		return nil, wire.FromError(err)
 	}

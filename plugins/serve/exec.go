@@ -59,6 +59,9 @@ func (s *driverServer) ExecTaskStreaming(stream execStream) error {
 		Stdout:  execWriter{send, false},
 		Stderr:  execWriter{send, true},
 		Resize:  resize,
+		User:    setup.User,
+		WorkDir: setup.WorkDir,
+		Env:     setup.Env,
 	})
 	// Input that nobody reads any more must not hold the receiver.
 	stdin.CloseWithError(io.ErrClosedPipe)

@@ -22,6 +22,7 @@ func ToCapabilities(c *plugins.Capabilities) *driver.DriverCapabilities {
 		DynamicWorkloadUsers:  c.DynamicWorkloadUsers,
 		RotatesLogs:           c.RotatesLogs,
 		Images:                c.Images,
+		ExecOverrides:         c.ExecOverrides,
 	}
 	if c.NoMounts {
 		out.MountConfigs = driver.DriverCapabilities_NO_MOUNTS
@@ -45,6 +46,7 @@ func FromCapabilities(p *driver.DriverCapabilities) *plugins.Capabilities {
 		DynamicWorkloadUsers: p.DynamicWorkloadUsers,
 		RotatesLogs:          p.RotatesLogs,
 		Images:               p.Images,
+		ExecOverrides:        p.ExecOverrides,
 	}
 }
 

@@ -16,6 +16,7 @@ package visit
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -41,6 +42,10 @@ func Run(
 	if !ok || !d.Caps.Exec {
 		return model.Errorf(model.CodeInvalid, "the driver %s cannot run commands beside its tasks", d.Name)
 	}
+	setup := SetupOf(start)
+	if start.Setup != nil && !d.Caps.ExecOverrides {
+		return model.Errorf(model.CodeInvalid, "the driver %s cannot run a command with another user, directory or environment: leave out -u, -w and -env", d.Name)
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	out := &output{send: send}
@@ -49,16 +54,21 @@ func Run(
 	sizes := make(chan plugins.TermSize, 1)
 	go receive(recv, feed, sizes, cancel)
 	exit, err := x.ExecTaskStreaming(ctx, id, &plugins.ExecOptions{
-		Command: start.Command, TTY: start.TTY, Stdin: stdin, Resize: sizes,
+		Command: setup.Command, User: setup.User, WorkDir: setup.WorkDir, Env: setup.Env, TTY: start.TTY, Stdin: stdin, Resize: sizes,
 		Stdout: writer{out, false}, Stderr: writer{out, true},
 	})
-	if err != nil && !out.began() && unsupported(err) {
+	if err != nil && start.Setup == nil && !out.began() && unsupported(err) {
 		exit, err = plain(ctx, x, id, start, out)
 	}
 	if err != nil {
 		return explain(err)
 	}
 	return out.put(&msg.ExecOutput{Exited: true, ExitCode: exit.ExitCode})
+}
+
+// SetupOf returns what is to run, in whichever way the caller has said it.
+func SetupOf(start *msg.ExecStart) *msg.ExecSetup {
+	return cmp.Or(start.Setup, &msg.ExecSetup{Command: start.Command})
 }
 
 // unsupported tells whether a plugin of somebody else only knows the plain exec: its

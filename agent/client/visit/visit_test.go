@@ -126,3 +126,11 @@ func TestWords(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestDriverWithoutOverrides(t *testing.T) {
+	d, c := &driverset.Driver{Driver: &fake{}, Name: "fake", Caps: &plugins.Capabilities{Exec: true}}, &caller{}
+	err := Run(t.Context(), d, "id", &msg.ExecStart{Setup: &msg.ExecSetup{Command: []string{"x"}, User: "root"}}, c.recv, c.send)
+	if err == nil || !strings.Contains(err.Error(), "leave out -u") {
+		t.Error(err)
+	}
+}

@@ -11,7 +11,21 @@ type ExecStart struct {
 	Task    string // "" = the only one
 	Command []string
 	TTY     bool
+	// Setup stands in place of Command. An agent that does not know it finds no command and
+	// refuses, instead of running one as the wrong user.
+	Setup *ExecSetup `msg:",omitempty"`
 }
+
+// ExecSetup is a command with another user, directory or environment than its task's.
+type ExecSetup struct {
+	Command []string          `json:"command"`
+	User    string            `json:"user"`
+	WorkDir string            `json:"work_dir"`
+	Env     map[string]string `json:"env"`
+}
+
+// NoCommand is how every version refuses an ExecStart without a command.
+const NoCommand = "no command is named"
 
 // TerminalSize in character cells.
 type TerminalSize struct{ Height, Width int }

@@ -311,31 +311,188 @@ func (z *ExecOutput) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *ExecStart) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *ExecSetup) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 5
-	// string "QueryOptions"
-	o = append(o, 0x85, 0xac, 0x51, 0x75, 0x65, 0x72, 0x79, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
-	o, err = z.QueryOptions.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "QueryOptions")
-		return
-	}
-	// string "AllocID"
-	o = append(o, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
-	o = msgp.AppendString(o, z.AllocID)
-	// string "Task"
-	o = append(o, 0xa4, 0x54, 0x61, 0x73, 0x6b)
-	o = msgp.AppendString(o, z.Task)
+	// map header, size 4
 	// string "Command"
-	o = append(o, 0xa7, 0x43, 0x6f, 0x6d, 0x6d, 0x61, 0x6e, 0x64)
+	o = append(o, 0x84, 0xa7, 0x43, 0x6f, 0x6d, 0x6d, 0x61, 0x6e, 0x64)
 	o = msgp.AppendArrayHeader(o, uint32(len(z.Command)))
 	for za0001 := range z.Command {
 		o = msgp.AppendString(o, z.Command[za0001])
 	}
-	// string "TTY"
-	o = append(o, 0xa3, 0x54, 0x54, 0x59)
-	o = msgp.AppendBool(o, z.TTY)
+	// string "User"
+	o = append(o, 0xa4, 0x55, 0x73, 0x65, 0x72)
+	o = msgp.AppendString(o, z.User)
+	// string "WorkDir"
+	o = append(o, 0xa7, 0x57, 0x6f, 0x72, 0x6b, 0x44, 0x69, 0x72)
+	o = msgp.AppendString(o, z.WorkDir)
+	// string "Env"
+	o = append(o, 0xa3, 0x45, 0x6e, 0x76)
+	o = msgp.AppendMapHeader(o, uint32(len(z.Env)))
+	for za0002, za0003 := range z.Env {
+		o = msgp.AppendString(o, za0002)
+		o = msgp.AppendString(o, za0003)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ExecSetup) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Command":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Command")
+				return
+			}
+			if cap(z.Command) >= int(zb0002) {
+				z.Command = (z.Command)[:zb0002]
+			} else {
+				z.Command = make([]string, zb0002)
+			}
+			for za0001 := range z.Command {
+				z.Command[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Command", za0001)
+					return
+				}
+			}
+		case "User":
+			z.User, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "User")
+				return
+			}
+		case "WorkDir":
+			z.WorkDir, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "WorkDir")
+				return
+			}
+		case "Env":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Env")
+				return
+			}
+			if z.Env == nil {
+				z.Env = make(map[string]string, zb0003)
+			} else if len(z.Env) > 0 {
+				clear(z.Env)
+			}
+			for zb0003 > 0 {
+				var za0003 string
+				zb0003--
+				var za0002 string
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Env")
+					return
+				}
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Env", za0002)
+					return
+				}
+				z.Env[za0002] = za0003
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ExecSetup) Msgsize() (s int) {
+	s = 1 + 8 + msgp.ArrayHeaderSize
+	for za0001 := range z.Command {
+		s += msgp.StringPrefixSize + len(z.Command[za0001])
+	}
+	s += 5 + msgp.StringPrefixSize + len(z.User) + 8 + msgp.StringPrefixSize + len(z.WorkDir) + 4 + msgp.MapHeaderSize
+	if z.Env != nil {
+		for za0002, za0003 := range z.Env {
+			_ = za0003
+			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ExecStart) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.Setup == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "QueryOptions"
+		o = append(o, 0xac, 0x51, 0x75, 0x65, 0x72, 0x79, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+		o, err = z.QueryOptions.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "QueryOptions")
+			return
+		}
+		// string "AllocID"
+		o = append(o, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
+		o = msgp.AppendString(o, z.AllocID)
+		// string "Task"
+		o = append(o, 0xa4, 0x54, 0x61, 0x73, 0x6b)
+		o = msgp.AppendString(o, z.Task)
+		// string "Command"
+		o = append(o, 0xa7, 0x43, 0x6f, 0x6d, 0x6d, 0x61, 0x6e, 0x64)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Command)))
+		for za0001 := range z.Command {
+			o = msgp.AppendString(o, z.Command[za0001])
+		}
+		// string "TTY"
+		o = append(o, 0xa3, 0x54, 0x54, 0x59)
+		o = msgp.AppendBool(o, z.TTY)
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Setup"
+			o = append(o, 0xa5, 0x53, 0x65, 0x74, 0x75, 0x70)
+			if z.Setup == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Setup.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Setup")
+					return
+				}
+			}
+		}
+	}
 	return
 }
 
@@ -400,6 +557,23 @@ func (z *ExecStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "TTY")
 				return
 			}
+		case "Setup":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Setup = nil
+			} else {
+				if z.Setup == nil {
+					z.Setup = new(ExecSetup)
+				}
+				bts, err = z.Setup.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Setup")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -418,7 +592,12 @@ func (z *ExecStart) Msgsize() (s int) {
 	for za0001 := range z.Command {
 		s += msgp.StringPrefixSize + len(z.Command[za0001])
 	}
-	s += 4 + msgp.BoolSize
+	s += 4 + msgp.BoolSize + 6
+	if z.Setup == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Setup.Msgsize()
+	}
 	return
 }
 

@@ -4,7 +4,7 @@
 // Contract: a driver says how to start its kind of command (Command); Stream
 // and Capture do the rest of plugins.ExecTasker. The command is killed when the
 // context ends. Invariants: all output that the command wrote before its exit
-// is delivered; a background process that keeps the output open holds nothing
+// is delivered, however slow the receiver; a background process that keeps the output open holds nothing
 // up for longer than drainWait; the copier of standard input, which may hang in
 // a reader that never ends, is not waited for: it ends with the reader.
 package session
@@ -42,6 +42,11 @@ type Command interface {
 
 // Stream runs cmd with the streams of opts.
 func Stream(ctx context.Context, cmd Command, opts *plugins.ExecOptions) (*plugins.ExitResult, error) {
+	return run(ctx, cmd, opts, false)
+}
+
+// run passes reaped on to kill.
+func run(ctx context.Context, cmd Command, opts *plugins.ExecOptions, reaped bool) (*plugins.ExitResult, error) {
 	start := startPipes
 	if opts.TTY {
 		start = startTerminal
@@ -50,9 +55,15 @@ func Stream(ctx context.Context, cmd Command, opts *plugins.ExecOptions) (*plugi
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = cmd.Kill() })
+	killed := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(killed)
+		kill(cmd, reaped)
+	})
 	exit, err := cmd.Wait()
-	stop()
+	if !stop() {
+		<-killed
+	}
 	streams.finish()
 	if err != nil {
 		return nil, fmt.Errorf("wait for the command: %w", err)
@@ -79,10 +90,43 @@ func (a *attached) copyOut(to io.Writer, from *os.File) {
 	a.copiers.Go(func() {
 		// The end of a terminal is an I/O error; of a pipe, end of file. A
 		// reader that is gone must not stop the command: drain what it ignores.
-		if _, err := io.Copy(to, from); err != nil {
+		_, err := io.Copy(to, from)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			_, _ = io.CopyN(to, buffered{from}, capacity(from)) // it ends early when all is read
+		} else if err != nil {
 			_, _ = io.Copy(io.Discard, from)
 		}
 	})
+}
+
+// buffered reads what a pipe or terminal holds, whatever its deadline. With a slow receiver,
+// drainWait is over while the command's own last output is still there.
+type buffered struct{ file *os.File }
+
+func (b buffered) Read(p []byte) (n int, err error) {
+	control(b.file, func(fd int) { n, _ = unix.Read(fd, p) })
+	if n <= 0 {
+		return 0, io.EOF
+	}
+	return n, nil
+}
+
+// capacity bounds what a pipe or terminal can hold, so that a background process cannot go on for ever.
+func capacity(f *os.File) int64 {
+	const ofTerminal = 1 << 20 // the kernel's buffers are smaller
+	size := -1
+	control(f, func(fd int) { size, _ = unix.FcntlInt(uintptr(fd), unix.F_GETPIPE_SZ, 0) })
+	if size <= 0 {
+		return ofTerminal
+	}
+	return int64(size)
+}
+
+// control calls use with the descriptor of a file, unless that is closed.
+func control(f *os.File, use func(fd int)) {
+	if conn, err := f.SyscallConn(); err == nil {
+		_ = conn.Control(func(fd uintptr) { use(int(fd)) })
+	}
 }
 
 // resize applies terminal sizes, and takes those that mean nothing.
@@ -109,12 +153,8 @@ func (a *attached) resize(sizes <-chan plugins.TermSize, terminal *os.File) {
 }
 
 func setSize(terminal *os.File, s plugins.TermSize) {
-	conn, err := terminal.SyscallConn()
-	if err != nil {
-		return
-	}
-	_ = conn.Control(func(fd uintptr) {
-		_ = unix.IoctlSetWinsize(int(fd), unix.TIOCSWINSZ, &unix.Winsize{Row: uint16(s.Height), Col: uint16(s.Width)})
+	control(terminal, func(fd int) {
+		_ = unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: uint16(s.Height), Col: uint16(s.Width)})
 	})
 }
 
@@ -238,7 +278,7 @@ func Capture(ctx context.Context, cmd Command, timeout time.Duration) (*plugins.
 		defer cancel()
 	}
 	var stdout, stderr bounded
-	exit, err := Stream(ctx, cmd, &plugins.ExecOptions{Stdout: &stdout, Stderr: &stderr})
+	exit, err := run(ctx, cmd, &plugins.ExecOptions{Stdout: &stdout, Stderr: &stderr}, true)
 	if err != nil {
 		return nil, err
 	}

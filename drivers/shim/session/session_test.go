@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	osexec "os/exec"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -120,5 +122,42 @@ func TestCaptureTimeout(t *testing.T) {
 	broken.err = errors.New("broken")
 	if _, err := Capture(t.Context(), broken, 0); !errors.Is(err, broken.err) {
 		t.Error(err)
+	}
+}
+
+// stalled takes nothing until the command has ended and drainWait is over.
+type stalled struct {
+	ended <-chan struct{}
+	once  sync.Once
+	taken int
+}
+
+func (s *stalled) Write(p []byte) (int, error) {
+	s.once.Do(func() {
+		<-s.ended
+		time.Sleep(drainWait + 100*time.Millisecond)
+	})
+	s.taken += len(p)
+	return len(p), nil
+}
+
+// watched closes ended with the command's exit.
+type watched struct {
+	*plain
+	ended chan struct{}
+}
+
+func (w watched) Wait() (plugins.ExitResult, error) {
+	defer close(w.ended)
+	return w.plain.Wait()
+}
+
+func TestSlowReceiver(t *testing.T) {
+	for tty, size := range map[bool]int{false: 60_000, true: 6000} {
+		cmd := watched{script(fmt.Sprint("head -c ", size, " /dev/zero")), make(chan struct{})}
+		out := &stalled{ended: cmd.ended}
+		if _, err := Stream(t.Context(), cmd, &plugins.ExecOptions{Stdout: out, TTY: tty}); err != nil || out.taken != size {
+			t.Errorf("tty %v: %d of %d bytes, %v", tty, out.taken, size, err)
+		}
 	}
 }

@@ -1,8 +1,10 @@
 package tasks
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/shim/session"
@@ -13,13 +15,23 @@ import (
 // beside a task of its Set.
 type Visits struct {
 	Set *Set
-	// Beside plans command for a task that runs; command has at least one word.
-	Beside func(t *Task, command []string) (session.Command, error)
+	// Beside plans a command for a task that runs.
+	Beside func(t *Task, v *Visit) (session.Command, error)
+}
+
+// Visit is a command to run beside a task.
+type Visit struct {
+	// Command has at least one word.
+	Command []string
+	// Config is the task's, with the user and variables that the caller has asked for.
+	Config *plugins.TaskConfig
+	// User and WorkDir are "" unless the caller has asked for others than the task's.
+	User, WorkDir string
 }
 
 // ExecTask implements plugins.ExecTasker.
 func (v Visits) ExecTask(ctx context.Context, id string, command []string, timeout time.Duration) (*plugins.ExecResult, error) {
-	cmd, err := v.plan(id, command)
+	cmd, err := v.plan(id, &plugins.ExecOptions{Command: command})
 	if err != nil {
 		return nil, err
 	}
@@ -28,14 +40,14 @@ func (v Visits) ExecTask(ctx context.Context, id string, command []string, timeo
 
 // ExecTaskStreaming implements plugins.ExecTasker.
 func (v Visits) ExecTaskStreaming(ctx context.Context, id string, opts *plugins.ExecOptions) (*plugins.ExitResult, error) {
-	cmd, err := v.plan(id, opts.Command)
+	cmd, err := v.plan(id, opts)
 	if err != nil {
 		return nil, err
 	}
 	return session.Stream(ctx, cmd, opts)
 }
 
-func (v Visits) plan(id string, command []string) (session.Command, error) {
+func (v Visits) plan(id string, opts *plugins.ExecOptions) (session.Command, error) {
 	t, err := v.Set.Get(id)
 	if err != nil {
 		return nil, err
@@ -43,8 +55,13 @@ func (v Visits) plan(id string, command []string) (session.Command, error) {
 	if _, over := t.Shim.Exited(); over {
 		return nil, errors.New("the task is not running")
 	}
-	if len(command) == 0 {
+	if len(opts.Command) == 0 {
 		return nil, errors.New("no command to run")
 	}
-	return v.Beside(t, command)
+	config := *t.Config
+	config.User = cmp.Or(opts.User, config.User)
+	config.Env = map[string]string{}
+	maps.Copy(config.Env, t.Config.Env)
+	maps.Copy(config.Env, opts.Env)
+	return v.Beside(t, &Visit{Command: opts.Command, Config: &config, User: opts.User, WorkDir: opts.WorkDir})
 }

@@ -2248,7 +2248,9 @@ type DriverCapabilities struct {
 	// The driver writes and rotates the files of TaskConfig.log_rotation itself.
 	RotatesLogs bool `protobuf:"varint,100,opt,name=rotates_logs,json=rotatesLogs,proto3" json:"rotates_logs,omitempty"`
 	// The driver answers steppe.plugins.image.v1.Images, too.
-	Images        bool `protobuf:"varint,101,opt,name=images,proto3" json:"images,omitempty"`
+	Images bool `protobuf:"varint,101,opt,name=images,proto3" json:"images,omitempty"`
+	// The driver honours user, work_dir and env of a streaming exec.
+	ExecOverrides bool `protobuf:"varint,102,opt,name=exec_overrides,json=execOverrides,proto3" json:"exec_overrides,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2349,6 +2351,13 @@ func (x *DriverCapabilities) GetRotatesLogs() bool {
 func (x *DriverCapabilities) GetImages() bool {
 	if x != nil {
 		return x.Images
+	}
+	return false
+}
+
+func (x *DriverCapabilities) GetExecOverrides() bool {
+	if x != nil {
+		return x.ExecOverrides
 	}
 	return false
 }
@@ -4150,10 +4159,14 @@ func (x *MemoryUsage) GetSwap() uint64 {
 }
 
 type ExecTaskStreamingRequest_Setup struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TaskId        string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
-	Command       []string               `protobuf:"bytes,2,rep,name=command,proto3" json:"command,omitempty"`
-	Tty           bool                   `protobuf:"varint,3,opt,name=tty,proto3" json:"tty,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TaskId  string                 `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Command []string               `protobuf:"bytes,2,rep,name=command,proto3" json:"command,omitempty"`
+	Tty     bool                   `protobuf:"varint,3,opt,name=tty,proto3" json:"tty,omitempty"`
+	// Only for drivers with exec_overrides.
+	User          string            `protobuf:"bytes,100,opt,name=user,proto3" json:"user,omitempty"`
+	WorkDir       string            `protobuf:"bytes,101,opt,name=work_dir,json=workDir,proto3" json:"work_dir,omitempty"`
+	Env           map[string]string `protobuf:"bytes,102,rep,name=env,proto3" json:"env,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4207,6 +4220,27 @@ func (x *ExecTaskStreamingRequest_Setup) GetTty() bool {
 		return x.Tty
 	}
 	return false
+}
+
+func (x *ExecTaskStreamingRequest_Setup) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ExecTaskStreamingRequest_Setup) GetWorkDir() string {
+	if x != nil {
+		return x.WorkDir
+	}
+	return ""
+}
+
+func (x *ExecTaskStreamingRequest_Setup) GetEnv() map[string]string {
+	if x != nil {
+		return x.Env
+	}
+	return nil
 }
 
 type ExecTaskStreamingRequest_TerminalSize struct {
@@ -4357,15 +4391,21 @@ const file_plugins_wire_driver_driver_proto_rawDesc = "" +
 	"\x06result\x18\x03 \x01(\v21.hashicorp.nomad.plugins.drivers.proto.ExitResultR\x06result\"H\n" +
 	"\x1cExecTaskStreamingIOOperation\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x14\n" +
-	"\x05close\x18\x02 \x01(\bR\x05close\"\xc7\x03\n" +
+	"\x05close\x18\x02 \x01(\bR\x05close\"\x91\x05\n" +
 	"\x18ExecTaskStreamingRequest\x12[\n" +
 	"\x05setup\x18\x01 \x01(\v2E.hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.SetupR\x05setup\x12g\n" +
 	"\btty_size\x18\x02 \x01(\v2L.hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.TerminalSizeR\attySize\x12Y\n" +
-	"\x05stdin\x18\x03 \x01(\v2C.hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingIOOperationR\x05stdin\x1aL\n" +
+	"\x05stdin\x18\x03 \x01(\v2C.hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingIOOperationR\x05stdin\x1a\x95\x02\n" +
 	"\x05Setup\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x10\n" +
-	"\x03tty\x18\x03 \x01(\bR\x03tty\x1a<\n" +
+	"\x03tty\x18\x03 \x01(\bR\x03tty\x12\x12\n" +
+	"\x04user\x18d \x01(\tR\x04user\x12\x19\n" +
+	"\bwork_dir\x18e \x01(\tR\aworkDir\x12`\n" +
+	"\x03env\x18f \x03(\v2N.hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.Setup.EnvEntryR\x03env\x1a6\n" +
+	"\bEnvEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\fTerminalSize\x12\x16\n" +
 	"\x06height\x18\x01 \x01(\x05R\x06height\x12\x14\n" +
 	"\x05width\x18\x02 \x01(\x05R\x05width\"\xb8\x02\n" +
@@ -4383,7 +4423,7 @@ const file_plugins_wire_driver_driver_proto_rawDesc = "" +
 	"\x15DestroyNetworkRequest\x12\x19\n" +
 	"\balloc_id\x18\x01 \x01(\tR\aallocId\x12b\n" +
 	"\x0eisolation_spec\x18\x02 \x01(\v2;.hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpecR\risolationSpec\"\x18\n" +
-	"\x16DestroyNetworkResponse\"\x9b\x06\n" +
+	"\x16DestroyNetworkResponse\"\xc2\x06\n" +
 	"\x12DriverCapabilities\x12!\n" +
 	"\fsend_signals\x18\x01 \x01(\bR\vsendSignals\x12\x12\n" +
 	"\x04exec\x18\x02 \x01(\bR\x04exec\x12h\n" +
@@ -4394,7 +4434,8 @@ const file_plugins_wire_driver_driver_proto_rawDesc = "" +
 	"\x16disable_log_collection\x18\b \x01(\bR\x14disableLogCollection\x124\n" +
 	"\x16dynamic_workload_users\x18\t \x01(\bR\x14dynamicWorkloadUsers\x12!\n" +
 	"\frotates_logs\x18d \x01(\bR\vrotatesLogs\x12\x16\n" +
-	"\x06images\x18e \x01(\bR\x06images\":\n" +
+	"\x06images\x18e \x01(\bR\x06images\x12%\n" +
+	"\x0eexec_overrides\x18f \x01(\bR\rexecOverrides\":\n" +
 	"\vFSIsolation\x12\b\n" +
 	"\x04NONE\x10\x00\x12\n" +
 	"\n" +
@@ -4643,7 +4684,7 @@ func file_plugins_wire_driver_driver_proto_rawDescGZIP() []byte {
 }
 
 var file_plugins_wire_driver_driver_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_plugins_wire_driver_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_plugins_wire_driver_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_plugins_wire_driver_driver_proto_goTypes = []any{
 	(TaskState)(0),                                 // 0: hashicorp.nomad.plugins.drivers.proto.TaskState
 	(FingerprintResponse_HealthState)(0),           // 1: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse.HealthState
@@ -4719,19 +4760,20 @@ var file_plugins_wire_driver_driver_proto_goTypes = []any{
 	nil,                                            // 71: hashicorp.nomad.plugins.drivers.proto.DriverTaskEvent.AnnotationsEntry
 	(*ExecTaskStreamingRequest_Setup)(nil),         // 72: hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.Setup
 	(*ExecTaskStreamingRequest_TerminalSize)(nil),  // 73: hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.TerminalSize
-	nil,                           // 74: hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.LabelsEntry
-	nil,                           // 75: hashicorp.nomad.plugins.drivers.proto.TaskConfig.EnvEntry
-	nil,                           // 76: hashicorp.nomad.plugins.drivers.proto.TaskConfig.DeviceEnvEntry
-	nil,                           // 77: hashicorp.nomad.plugins.drivers.proto.NetworkOverride.PortMapEntry
-	nil,                           // 78: hashicorp.nomad.plugins.drivers.proto.TaskDriverStatus.AttributesEntry
-	nil,                           // 79: hashicorp.nomad.plugins.drivers.proto.TaskStats.ResourceUsageByPidEntry
-	(*hclspec.Spec)(nil),          // 80: hashicorp.nomad.plugins.shared.hclspec.Spec
-	(*durationpb.Duration)(nil),   // 81: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 82: google.protobuf.Timestamp
-	(*shared.Attribute)(nil),      // 83: hashicorp.nomad.plugins.shared.structs.Attribute
+	nil,                           // 74: hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.Setup.EnvEntry
+	nil,                           // 75: hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.LabelsEntry
+	nil,                           // 76: hashicorp.nomad.plugins.drivers.proto.TaskConfig.EnvEntry
+	nil,                           // 77: hashicorp.nomad.plugins.drivers.proto.TaskConfig.DeviceEnvEntry
+	nil,                           // 78: hashicorp.nomad.plugins.drivers.proto.NetworkOverride.PortMapEntry
+	nil,                           // 79: hashicorp.nomad.plugins.drivers.proto.TaskDriverStatus.AttributesEntry
+	nil,                           // 80: hashicorp.nomad.plugins.drivers.proto.TaskStats.ResourceUsageByPidEntry
+	(*hclspec.Spec)(nil),          // 81: hashicorp.nomad.plugins.shared.hclspec.Spec
+	(*durationpb.Duration)(nil),   // 82: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 83: google.protobuf.Timestamp
+	(*shared.Attribute)(nil),      // 84: hashicorp.nomad.plugins.shared.structs.Attribute
 }
 var file_plugins_wire_driver_driver_proto_depIdxs = []int32{
-	80, // 0: hashicorp.nomad.plugins.drivers.proto.TaskConfigSchemaResponse.spec:type_name -> hashicorp.nomad.plugins.shared.hclspec.Spec
+	81, // 0: hashicorp.nomad.plugins.drivers.proto.TaskConfigSchemaResponse.spec:type_name -> hashicorp.nomad.plugins.shared.hclspec.Spec
 	45, // 1: hashicorp.nomad.plugins.drivers.proto.CapabilitiesResponse.capabilities:type_name -> hashicorp.nomad.plugins.drivers.proto.DriverCapabilities
 	70, // 2: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse.attributes:type_name -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse.AttributesEntry
 	1,  // 3: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse.health:type_name -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse.HealthState
@@ -4741,15 +4783,15 @@ var file_plugins_wire_driver_driver_proto_depIdxs = []int32{
 	61, // 7: hashicorp.nomad.plugins.drivers.proto.StartTaskResponse.handle:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskHandle
 	62, // 8: hashicorp.nomad.plugins.drivers.proto.StartTaskResponse.network_override:type_name -> hashicorp.nomad.plugins.drivers.proto.NetworkOverride
 	63, // 9: hashicorp.nomad.plugins.drivers.proto.WaitTaskResponse.result:type_name -> hashicorp.nomad.plugins.drivers.proto.ExitResult
-	81, // 10: hashicorp.nomad.plugins.drivers.proto.StopTaskRequest.timeout:type_name -> google.protobuf.Duration
+	82, // 10: hashicorp.nomad.plugins.drivers.proto.StopTaskRequest.timeout:type_name -> google.protobuf.Duration
 	64, // 11: hashicorp.nomad.plugins.drivers.proto.InspectTaskResponse.task:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskStatus
 	65, // 12: hashicorp.nomad.plugins.drivers.proto.InspectTaskResponse.driver:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskDriverStatus
 	62, // 13: hashicorp.nomad.plugins.drivers.proto.InspectTaskResponse.network_override:type_name -> hashicorp.nomad.plugins.drivers.proto.NetworkOverride
-	81, // 14: hashicorp.nomad.plugins.drivers.proto.TaskStatsRequest.collection_interval:type_name -> google.protobuf.Duration
+	82, // 14: hashicorp.nomad.plugins.drivers.proto.TaskStatsRequest.collection_interval:type_name -> google.protobuf.Duration
 	66, // 15: hashicorp.nomad.plugins.drivers.proto.TaskStatsResponse.stats:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskStats
-	82, // 16: hashicorp.nomad.plugins.drivers.proto.DriverTaskEvent.timestamp:type_name -> google.protobuf.Timestamp
+	83, // 16: hashicorp.nomad.plugins.drivers.proto.DriverTaskEvent.timestamp:type_name -> google.protobuf.Timestamp
 	71, // 17: hashicorp.nomad.plugins.drivers.proto.DriverTaskEvent.annotations:type_name -> hashicorp.nomad.plugins.drivers.proto.DriverTaskEvent.AnnotationsEntry
-	81, // 18: hashicorp.nomad.plugins.drivers.proto.ExecTaskRequest.timeout:type_name -> google.protobuf.Duration
+	82, // 18: hashicorp.nomad.plugins.drivers.proto.ExecTaskRequest.timeout:type_name -> google.protobuf.Duration
 	63, // 19: hashicorp.nomad.plugins.drivers.proto.ExecTaskResponse.result:type_name -> hashicorp.nomad.plugins.drivers.proto.ExitResult
 	72, // 20: hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.setup:type_name -> hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.Setup
 	73, // 21: hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.tty_size:type_name -> hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.TerminalSize
@@ -4763,10 +4805,10 @@ var file_plugins_wire_driver_driver_proto_depIdxs = []int32{
 	5,  // 29: hashicorp.nomad.plugins.drivers.proto.DriverCapabilities.network_isolation_modes:type_name -> hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.NetworkIsolationMode
 	4,  // 30: hashicorp.nomad.plugins.drivers.proto.DriverCapabilities.mount_configs:type_name -> hashicorp.nomad.plugins.drivers.proto.DriverCapabilities.MountConfigs
 	5,  // 31: hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.mode:type_name -> hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.NetworkIsolationMode
-	74, // 32: hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.labels:type_name -> hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.LabelsEntry
+	75, // 32: hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.labels:type_name -> hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.LabelsEntry
 	47, // 33: hashicorp.nomad.plugins.drivers.proto.NetworkIsolationSpec.hostsConfig:type_name -> hashicorp.nomad.plugins.drivers.proto.HostsConfig
-	75, // 34: hashicorp.nomad.plugins.drivers.proto.TaskConfig.env:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskConfig.EnvEntry
-	76, // 35: hashicorp.nomad.plugins.drivers.proto.TaskConfig.device_env:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskConfig.DeviceEnvEntry
+	76, // 34: hashicorp.nomad.plugins.drivers.proto.TaskConfig.env:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskConfig.EnvEntry
+	77, // 35: hashicorp.nomad.plugins.drivers.proto.TaskConfig.device_env:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskConfig.DeviceEnvEntry
 	51, // 36: hashicorp.nomad.plugins.drivers.proto.TaskConfig.resources:type_name -> hashicorp.nomad.plugins.drivers.proto.Resources
 	59, // 37: hashicorp.nomad.plugins.drivers.proto.TaskConfig.mounts:type_name -> hashicorp.nomad.plugins.drivers.proto.Mount
 	60, // 38: hashicorp.nomad.plugins.drivers.proto.TaskConfig.devices:type_name -> hashicorp.nomad.plugins.drivers.proto.Device
@@ -4783,62 +4825,63 @@ var file_plugins_wire_driver_driver_proto_depIdxs = []int32{
 	56, // 49: hashicorp.nomad.plugins.drivers.proto.NetworkResource.dynamic_ports:type_name -> hashicorp.nomad.plugins.drivers.proto.NetworkPort
 	49, // 50: hashicorp.nomad.plugins.drivers.proto.TaskHandle.config:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskConfig
 	0,  // 51: hashicorp.nomad.plugins.drivers.proto.TaskHandle.state:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskState
-	77, // 52: hashicorp.nomad.plugins.drivers.proto.NetworkOverride.port_map:type_name -> hashicorp.nomad.plugins.drivers.proto.NetworkOverride.PortMapEntry
+	78, // 52: hashicorp.nomad.plugins.drivers.proto.NetworkOverride.port_map:type_name -> hashicorp.nomad.plugins.drivers.proto.NetworkOverride.PortMapEntry
 	0,  // 53: hashicorp.nomad.plugins.drivers.proto.TaskStatus.state:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskState
-	82, // 54: hashicorp.nomad.plugins.drivers.proto.TaskStatus.started_at:type_name -> google.protobuf.Timestamp
-	82, // 55: hashicorp.nomad.plugins.drivers.proto.TaskStatus.completed_at:type_name -> google.protobuf.Timestamp
+	83, // 54: hashicorp.nomad.plugins.drivers.proto.TaskStatus.started_at:type_name -> google.protobuf.Timestamp
+	83, // 55: hashicorp.nomad.plugins.drivers.proto.TaskStatus.completed_at:type_name -> google.protobuf.Timestamp
 	63, // 56: hashicorp.nomad.plugins.drivers.proto.TaskStatus.result:type_name -> hashicorp.nomad.plugins.drivers.proto.ExitResult
-	78, // 57: hashicorp.nomad.plugins.drivers.proto.TaskDriverStatus.attributes:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskDriverStatus.AttributesEntry
-	82, // 58: hashicorp.nomad.plugins.drivers.proto.TaskStats.timestamp:type_name -> google.protobuf.Timestamp
+	79, // 57: hashicorp.nomad.plugins.drivers.proto.TaskDriverStatus.attributes:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskDriverStatus.AttributesEntry
+	83, // 58: hashicorp.nomad.plugins.drivers.proto.TaskStats.timestamp:type_name -> google.protobuf.Timestamp
 	67, // 59: hashicorp.nomad.plugins.drivers.proto.TaskStats.agg_resource_usage:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskResourceUsage
-	79, // 60: hashicorp.nomad.plugins.drivers.proto.TaskStats.resource_usage_by_pid:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskStats.ResourceUsageByPidEntry
+	80, // 60: hashicorp.nomad.plugins.drivers.proto.TaskStats.resource_usage_by_pid:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskStats.ResourceUsageByPidEntry
 	68, // 61: hashicorp.nomad.plugins.drivers.proto.TaskResourceUsage.cpu:type_name -> hashicorp.nomad.plugins.drivers.proto.CPUUsage
 	69, // 62: hashicorp.nomad.plugins.drivers.proto.TaskResourceUsage.memory:type_name -> hashicorp.nomad.plugins.drivers.proto.MemoryUsage
 	6,  // 63: hashicorp.nomad.plugins.drivers.proto.CPUUsage.measured_fields:type_name -> hashicorp.nomad.plugins.drivers.proto.CPUUsage.Fields
 	7,  // 64: hashicorp.nomad.plugins.drivers.proto.MemoryUsage.measured_fields:type_name -> hashicorp.nomad.plugins.drivers.proto.MemoryUsage.Fields
-	83, // 65: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse.AttributesEntry.value:type_name -> hashicorp.nomad.plugins.shared.structs.Attribute
-	67, // 66: hashicorp.nomad.plugins.drivers.proto.TaskStats.ResourceUsageByPidEntry.value:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskResourceUsage
-	8,  // 67: hashicorp.nomad.plugins.drivers.proto.Driver.Init:input_type -> hashicorp.nomad.plugins.drivers.proto.InitRequest
-	12, // 68: hashicorp.nomad.plugins.drivers.proto.Driver.TaskConfigSchema:input_type -> hashicorp.nomad.plugins.drivers.proto.TaskConfigSchemaRequest
-	14, // 69: hashicorp.nomad.plugins.drivers.proto.Driver.Capabilities:input_type -> hashicorp.nomad.plugins.drivers.proto.CapabilitiesRequest
-	16, // 70: hashicorp.nomad.plugins.drivers.proto.Driver.Fingerprint:input_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintRequest
-	18, // 71: hashicorp.nomad.plugins.drivers.proto.Driver.RecoverTask:input_type -> hashicorp.nomad.plugins.drivers.proto.RecoverTaskRequest
-	20, // 72: hashicorp.nomad.plugins.drivers.proto.Driver.StartTask:input_type -> hashicorp.nomad.plugins.drivers.proto.StartTaskRequest
-	22, // 73: hashicorp.nomad.plugins.drivers.proto.Driver.WaitTask:input_type -> hashicorp.nomad.plugins.drivers.proto.WaitTaskRequest
-	24, // 74: hashicorp.nomad.plugins.drivers.proto.Driver.StopTask:input_type -> hashicorp.nomad.plugins.drivers.proto.StopTaskRequest
-	26, // 75: hashicorp.nomad.plugins.drivers.proto.Driver.DestroyTask:input_type -> hashicorp.nomad.plugins.drivers.proto.DestroyTaskRequest
-	28, // 76: hashicorp.nomad.plugins.drivers.proto.Driver.InspectTask:input_type -> hashicorp.nomad.plugins.drivers.proto.InspectTaskRequest
-	30, // 77: hashicorp.nomad.plugins.drivers.proto.Driver.TaskStats:input_type -> hashicorp.nomad.plugins.drivers.proto.TaskStatsRequest
-	32, // 78: hashicorp.nomad.plugins.drivers.proto.Driver.TaskEvents:input_type -> hashicorp.nomad.plugins.drivers.proto.TaskEventsRequest
-	10, // 79: hashicorp.nomad.plugins.drivers.proto.Driver.Shutdown:input_type -> hashicorp.nomad.plugins.drivers.proto.ShutdownRequest
-	34, // 80: hashicorp.nomad.plugins.drivers.proto.Driver.SignalTask:input_type -> hashicorp.nomad.plugins.drivers.proto.SignalTaskRequest
-	36, // 81: hashicorp.nomad.plugins.drivers.proto.Driver.ExecTask:input_type -> hashicorp.nomad.plugins.drivers.proto.ExecTaskRequest
-	39, // 82: hashicorp.nomad.plugins.drivers.proto.Driver.ExecTaskStreaming:input_type -> hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest
-	41, // 83: hashicorp.nomad.plugins.drivers.proto.Driver.CreateNetwork:input_type -> hashicorp.nomad.plugins.drivers.proto.CreateNetworkRequest
-	43, // 84: hashicorp.nomad.plugins.drivers.proto.Driver.DestroyNetwork:input_type -> hashicorp.nomad.plugins.drivers.proto.DestroyNetworkRequest
-	9,  // 85: hashicorp.nomad.plugins.drivers.proto.Driver.Init:output_type -> hashicorp.nomad.plugins.drivers.proto.InitResponse
-	13, // 86: hashicorp.nomad.plugins.drivers.proto.Driver.TaskConfigSchema:output_type -> hashicorp.nomad.plugins.drivers.proto.TaskConfigSchemaResponse
-	15, // 87: hashicorp.nomad.plugins.drivers.proto.Driver.Capabilities:output_type -> hashicorp.nomad.plugins.drivers.proto.CapabilitiesResponse
-	17, // 88: hashicorp.nomad.plugins.drivers.proto.Driver.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
-	19, // 89: hashicorp.nomad.plugins.drivers.proto.Driver.RecoverTask:output_type -> hashicorp.nomad.plugins.drivers.proto.RecoverTaskResponse
-	21, // 90: hashicorp.nomad.plugins.drivers.proto.Driver.StartTask:output_type -> hashicorp.nomad.plugins.drivers.proto.StartTaskResponse
-	23, // 91: hashicorp.nomad.plugins.drivers.proto.Driver.WaitTask:output_type -> hashicorp.nomad.plugins.drivers.proto.WaitTaskResponse
-	25, // 92: hashicorp.nomad.plugins.drivers.proto.Driver.StopTask:output_type -> hashicorp.nomad.plugins.drivers.proto.StopTaskResponse
-	27, // 93: hashicorp.nomad.plugins.drivers.proto.Driver.DestroyTask:output_type -> hashicorp.nomad.plugins.drivers.proto.DestroyTaskResponse
-	29, // 94: hashicorp.nomad.plugins.drivers.proto.Driver.InspectTask:output_type -> hashicorp.nomad.plugins.drivers.proto.InspectTaskResponse
-	31, // 95: hashicorp.nomad.plugins.drivers.proto.Driver.TaskStats:output_type -> hashicorp.nomad.plugins.drivers.proto.TaskStatsResponse
-	33, // 96: hashicorp.nomad.plugins.drivers.proto.Driver.TaskEvents:output_type -> hashicorp.nomad.plugins.drivers.proto.DriverTaskEvent
-	11, // 97: hashicorp.nomad.plugins.drivers.proto.Driver.Shutdown:output_type -> hashicorp.nomad.plugins.drivers.proto.ShutdownResponse
-	35, // 98: hashicorp.nomad.plugins.drivers.proto.Driver.SignalTask:output_type -> hashicorp.nomad.plugins.drivers.proto.SignalTaskResponse
-	37, // 99: hashicorp.nomad.plugins.drivers.proto.Driver.ExecTask:output_type -> hashicorp.nomad.plugins.drivers.proto.ExecTaskResponse
-	40, // 100: hashicorp.nomad.plugins.drivers.proto.Driver.ExecTaskStreaming:output_type -> hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingResponse
-	42, // 101: hashicorp.nomad.plugins.drivers.proto.Driver.CreateNetwork:output_type -> hashicorp.nomad.plugins.drivers.proto.CreateNetworkResponse
-	44, // 102: hashicorp.nomad.plugins.drivers.proto.Driver.DestroyNetwork:output_type -> hashicorp.nomad.plugins.drivers.proto.DestroyNetworkResponse
-	85, // [85:103] is the sub-list for method output_type
-	67, // [67:85] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	84, // 65: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse.AttributesEntry.value:type_name -> hashicorp.nomad.plugins.shared.structs.Attribute
+	74, // 66: hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.Setup.env:type_name -> hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest.Setup.EnvEntry
+	67, // 67: hashicorp.nomad.plugins.drivers.proto.TaskStats.ResourceUsageByPidEntry.value:type_name -> hashicorp.nomad.plugins.drivers.proto.TaskResourceUsage
+	8,  // 68: hashicorp.nomad.plugins.drivers.proto.Driver.Init:input_type -> hashicorp.nomad.plugins.drivers.proto.InitRequest
+	12, // 69: hashicorp.nomad.plugins.drivers.proto.Driver.TaskConfigSchema:input_type -> hashicorp.nomad.plugins.drivers.proto.TaskConfigSchemaRequest
+	14, // 70: hashicorp.nomad.plugins.drivers.proto.Driver.Capabilities:input_type -> hashicorp.nomad.plugins.drivers.proto.CapabilitiesRequest
+	16, // 71: hashicorp.nomad.plugins.drivers.proto.Driver.Fingerprint:input_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintRequest
+	18, // 72: hashicorp.nomad.plugins.drivers.proto.Driver.RecoverTask:input_type -> hashicorp.nomad.plugins.drivers.proto.RecoverTaskRequest
+	20, // 73: hashicorp.nomad.plugins.drivers.proto.Driver.StartTask:input_type -> hashicorp.nomad.plugins.drivers.proto.StartTaskRequest
+	22, // 74: hashicorp.nomad.plugins.drivers.proto.Driver.WaitTask:input_type -> hashicorp.nomad.plugins.drivers.proto.WaitTaskRequest
+	24, // 75: hashicorp.nomad.plugins.drivers.proto.Driver.StopTask:input_type -> hashicorp.nomad.plugins.drivers.proto.StopTaskRequest
+	26, // 76: hashicorp.nomad.plugins.drivers.proto.Driver.DestroyTask:input_type -> hashicorp.nomad.plugins.drivers.proto.DestroyTaskRequest
+	28, // 77: hashicorp.nomad.plugins.drivers.proto.Driver.InspectTask:input_type -> hashicorp.nomad.plugins.drivers.proto.InspectTaskRequest
+	30, // 78: hashicorp.nomad.plugins.drivers.proto.Driver.TaskStats:input_type -> hashicorp.nomad.plugins.drivers.proto.TaskStatsRequest
+	32, // 79: hashicorp.nomad.plugins.drivers.proto.Driver.TaskEvents:input_type -> hashicorp.nomad.plugins.drivers.proto.TaskEventsRequest
+	10, // 80: hashicorp.nomad.plugins.drivers.proto.Driver.Shutdown:input_type -> hashicorp.nomad.plugins.drivers.proto.ShutdownRequest
+	34, // 81: hashicorp.nomad.plugins.drivers.proto.Driver.SignalTask:input_type -> hashicorp.nomad.plugins.drivers.proto.SignalTaskRequest
+	36, // 82: hashicorp.nomad.plugins.drivers.proto.Driver.ExecTask:input_type -> hashicorp.nomad.plugins.drivers.proto.ExecTaskRequest
+	39, // 83: hashicorp.nomad.plugins.drivers.proto.Driver.ExecTaskStreaming:input_type -> hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingRequest
+	41, // 84: hashicorp.nomad.plugins.drivers.proto.Driver.CreateNetwork:input_type -> hashicorp.nomad.plugins.drivers.proto.CreateNetworkRequest
+	43, // 85: hashicorp.nomad.plugins.drivers.proto.Driver.DestroyNetwork:input_type -> hashicorp.nomad.plugins.drivers.proto.DestroyNetworkRequest
+	9,  // 86: hashicorp.nomad.plugins.drivers.proto.Driver.Init:output_type -> hashicorp.nomad.plugins.drivers.proto.InitResponse
+	13, // 87: hashicorp.nomad.plugins.drivers.proto.Driver.TaskConfigSchema:output_type -> hashicorp.nomad.plugins.drivers.proto.TaskConfigSchemaResponse
+	15, // 88: hashicorp.nomad.plugins.drivers.proto.Driver.Capabilities:output_type -> hashicorp.nomad.plugins.drivers.proto.CapabilitiesResponse
+	17, // 89: hashicorp.nomad.plugins.drivers.proto.Driver.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
+	19, // 90: hashicorp.nomad.plugins.drivers.proto.Driver.RecoverTask:output_type -> hashicorp.nomad.plugins.drivers.proto.RecoverTaskResponse
+	21, // 91: hashicorp.nomad.plugins.drivers.proto.Driver.StartTask:output_type -> hashicorp.nomad.plugins.drivers.proto.StartTaskResponse
+	23, // 92: hashicorp.nomad.plugins.drivers.proto.Driver.WaitTask:output_type -> hashicorp.nomad.plugins.drivers.proto.WaitTaskResponse
+	25, // 93: hashicorp.nomad.plugins.drivers.proto.Driver.StopTask:output_type -> hashicorp.nomad.plugins.drivers.proto.StopTaskResponse
+	27, // 94: hashicorp.nomad.plugins.drivers.proto.Driver.DestroyTask:output_type -> hashicorp.nomad.plugins.drivers.proto.DestroyTaskResponse
+	29, // 95: hashicorp.nomad.plugins.drivers.proto.Driver.InspectTask:output_type -> hashicorp.nomad.plugins.drivers.proto.InspectTaskResponse
+	31, // 96: hashicorp.nomad.plugins.drivers.proto.Driver.TaskStats:output_type -> hashicorp.nomad.plugins.drivers.proto.TaskStatsResponse
+	33, // 97: hashicorp.nomad.plugins.drivers.proto.Driver.TaskEvents:output_type -> hashicorp.nomad.plugins.drivers.proto.DriverTaskEvent
+	11, // 98: hashicorp.nomad.plugins.drivers.proto.Driver.Shutdown:output_type -> hashicorp.nomad.plugins.drivers.proto.ShutdownResponse
+	35, // 99: hashicorp.nomad.plugins.drivers.proto.Driver.SignalTask:output_type -> hashicorp.nomad.plugins.drivers.proto.SignalTaskResponse
+	37, // 100: hashicorp.nomad.plugins.drivers.proto.Driver.ExecTask:output_type -> hashicorp.nomad.plugins.drivers.proto.ExecTaskResponse
+	40, // 101: hashicorp.nomad.plugins.drivers.proto.Driver.ExecTaskStreaming:output_type -> hashicorp.nomad.plugins.drivers.proto.ExecTaskStreamingResponse
+	42, // 102: hashicorp.nomad.plugins.drivers.proto.Driver.CreateNetwork:output_type -> hashicorp.nomad.plugins.drivers.proto.CreateNetworkResponse
+	44, // 103: hashicorp.nomad.plugins.drivers.proto.Driver.DestroyNetwork:output_type -> hashicorp.nomad.plugins.drivers.proto.DestroyNetworkResponse
+	86, // [86:104] is the sub-list for method output_type
+	68, // [68:86] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_plugins_wire_driver_driver_proto_init() }
@@ -4852,7 +4895,7 @@ func file_plugins_wire_driver_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_wire_driver_driver_proto_rawDesc), len(file_plugins_wire_driver_driver_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   72,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,48 @@
+package container
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+func TestExecOverrides(t *testing.T) {
+	d := newDriver(t, func(c *image.Config) { c.User = "app" })
+	c := task(t, d, sh("exec sleep 1000", "security_opt", []string{"no-new-privileges"}))
+	start(t, d, c)
+	exec := func(o plugins.ExecOptions, script string) (string, error) {
+		var out strings.Builder
+		o.Command, o.Stdout = []string{"sh", "-c", script}, &out
+		_, err := d.ExecTaskStreaming(t.Context(), c.ID, &o)
+		return out.String(), err
+	}
+	got, err := exec(plugins.ExecOptions{User: "root", WorkDir: "/etc", Env: map[string]string{"COLOR": "red"}},
+		`echo $(id -u) $HOME $PWD $COLOR; grep -c 'CapEff:.0*$' /proc/self/status`)
+	if want := "0 /root /etc red\n0\n"; err != nil || got != want {
+		t.Errorf("%q, %v; want %q", got, err, want)
+	}
+	if got, err := exec(plugins.ExecOptions{User: "77:88"}, "echo $(id -u) $(id -g) $COLOR"); err != nil || got != "77 88 blue\n" {
+		t.Errorf("%q, %v", got, err)
+	}
+	if _, err := exec(plugins.ExecOptions{User: "absent"}, "true"); err == nil || !strings.Contains(err.Error(), `"absent"`) {
+		t.Errorf("an unknown user: %v", err)
+	}
+}
+
+// TestTimeoutEndsChildren: none stays, not even as a zombie below a process 1 that reaps nothing.
+func TestTimeoutEndsChildren(t *testing.T) {
+	d := newDriver(t, nil)
+	c := task(t, d, sh("exec sleep 1000"))
+	start(t, d, c)
+	_, err := d.ExecTask(t.Context(), c.ID, []string{"sh", "-c", "(sleep 777; true) | grep ok || exit 1"}, 300*time.Millisecond)
+	if err == nil {
+		t.Fatal("it has not timed out")
+	}
+	r, err := d.ExecTask(t.Context(), c.ID, []string{"sh", "-c", "set -- /proc/[0-9]*; echo $#"}, patience)
+	if err != nil || string(r.Stdout) != "2\n" {
+		t.Errorf("processes: %+v, %v", r, err)
+	}
+}

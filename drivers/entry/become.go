@@ -1,0 +1,48 @@
+package entry
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+
+	"github.com/opencontainers/runc/libcontainer/configs"
+	"golang.org/x/sys/unix"
+)
+
+// Become changes a recalled Spec to another user, as the container of the process pid knows
+// that user now. The groups of group_add stay, and so does a HOME that the image has set.
+func (s *Spec) Become(user string, pid int) error {
+	root, err := unix.Open(fmt.Sprintf("/proc/%d/root", pid), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("the container's files: %w", err)
+	}
+	defer unix.Close(root)
+	for _, path := range []string{"/etc/passwd", "/etc/group"} {
+		if !isRegularOrAbsent(root, path) {
+			return fmt.Errorf("the container's %s is not a regular file", path)
+		}
+	}
+	was, next := &Spec{Config: &configs.Config{}}, &Spec{Config: &configs.Config{}}
+	if err := was.become(&Image{User: strconv.Itoa(s.UID)}, root); err != nil {
+		return err
+	}
+	next.Env = slices.DeleteFunc(s.Env, func(kv string) bool { return slices.Contains(was.Env, kv) })
+	if err := next.become(&Image{User: user}, root); err != nil {
+		return err
+	}
+	added := slices.DeleteFunc(s.Groups, func(gid int) bool { return slices.Contains(was.Groups, gid) })
+	s.UID, s.GID, s.Groups, s.Env = next.UID, next.GID, append(next.Groups, added...), next.Env
+	return nil
+}
+
+// isRegularOrAbsent keeps the driver from reading a pipe or device that the container has put there.
+func isRegularOrAbsent(root int, path string) bool {
+	f, err := inImage(root, path, unix.O_PATH)
+	if err != nil {
+		return os.IsNotExist(err)
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	return err == nil && info.Mode().IsRegular()
+}

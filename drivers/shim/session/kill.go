@@ -1,0 +1,118 @@
+package session
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// reapWait is how long a parent is given to reap its killed children.
+	reapWait = 50 * time.Millisecond
+	// maxRounds bounds the searches for processes that keep forking.
+	maxRounds = 16
+)
+
+// Leader is a Command whose process leads a session. It is killed with all that it has started.
+type Leader interface {
+	// Pid is that of the running process.
+	Pid() int
+}
+
+// kill ends a command. With reaped, children go first: an orphan would stay as a zombie in a
+// container whose process 1 reaps nothing, and a check that times out does so again and again.
+// But their parents may then run on for a moment, which a command that a user aborts must not.
+func kill(cmd Command, reaped bool) {
+	if leader, ok := cmd.(Leader); ok {
+		family := map[int]int{leader.Pid(): 0}
+		if reaped {
+			killLeaves(leader.Pid(), family)
+		}
+		killFamily(leader.Pid(), family)
+	}
+	_ = cmd.Kill() // it may have ended
+}
+
+// killLeaves kills the processes without children, generation by generation.
+func killLeaves(leader int, family map[int]int) {
+	for range maxRounds / 4 {
+		findFamily(leader, family)
+		isParent := map[int]bool{leader: true}
+		for _, parent := range family {
+			isParent[parent] = true
+		}
+		var leaves []int
+		for pid := range family {
+			if !isParent[pid] && unix.Kill(pid, unix.SIGKILL) == nil {
+				leaves = append(leaves, pid)
+			}
+		}
+		if len(leaves) == 0 {
+			return
+		}
+		end := time.Now().Add(reapWait)
+		for _, pid := range leaves {
+			for unix.Kill(pid, 0) == nil && time.Now().Before(end) {
+				time.Sleep(time.Millisecond)
+			}
+		}
+	}
+}
+
+// killFamily stops all processes before it kills any, so that none forks or loses its parent unseen.
+func killFamily(leader int, family map[int]int) {
+	stopped := map[int]bool{}
+	for round, more := 0, true; more && round < maxRounds; round++ {
+		findFamily(leader, family)
+		more = false
+		for pid := range family {
+			if !stopped[pid] {
+				stopped[pid], more = true, true
+				_ = unix.Kill(pid, unix.SIGSTOP) // it may have ended
+			}
+		}
+	}
+	for pid := range stopped {
+		_ = unix.Kill(pid, unix.SIGKILL)
+	}
+}
+
+// findFamily updates the parents, by process id, of the leader's session and of all its descendants.
+func findFamily(leader int, family map[int]int) {
+	parents := map[int]int{}
+	entries, _ := os.ReadDir("/proc") // without it only the leader is killed
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue
+		}
+		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
+		var state string
+		var parent, group, session int
+		if _, err := fmt.Sscan(string(stat[bytes.LastIndexByte(stat, ')')+1:]), &state, &parent, &group, &session); err != nil {
+			continue // it has ended
+		}
+		parents[pid] = parent
+		if session == leader {
+			family[pid] = parent
+		}
+	}
+	for pid := range family {
+		if _, lives := parents[pid]; !lives {
+			delete(family, pid)
+		}
+	}
+	for grown := true; grown; {
+		grown = false
+		for pid, parent := range parents {
+			_, known := family[pid]
+			if _, related := family[parent]; related && !known {
+				family[pid], grown = parent, true
+			}
+		}
+	}
+}
