@@ -135,6 +135,9 @@ func (a *Agent) checkPeer(ctx context.Context, m gossip.Member, request msg.Prob
 	if m.Meta.Client {
 		request.NodeID = m.ID
 		faults, err = a.exchangeProbes(ctx, m, &request, &clock)
+		if err != nil && strings.Contains(err.Error(), "unknown call") {
+			err = errors.New("it, or a server, runs an older version")
+		}
 		faults = append(faults, untried(m.Meta.Name, err)...)
 	}
 	if m.Meta.Server && clock.sent.IsZero() {
