@@ -42,6 +42,14 @@ func startReady(t *testing.T, d *Driver, c *plugins.TaskConfig) *plugins.TaskHan
 	return h
 }
 
+// needSyscallFile skips where a sleeping process 1 is always in doubt.
+func needSyscallFile(t *testing.T) {
+	t.Helper()
+	if _, err := os.Stat("/proc/self/syscall"); err != nil {
+		t.Skip("this kernel does not show what a process waits for")
+	}
+}
+
 // TestStop gives each program an hour, so a stop that waits for the timeout fails the test.
 func TestStop(t *testing.T) {
 	d := newDriver(t, nil)
@@ -63,6 +71,9 @@ func TestStop(t *testing.T) {
 		c := task(t, d, tc.conf)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if tc.code == 137 || name == "handler comes late" {
+				needSyscallFile(t)
+			}
 			startReady(t, d, c)
 			go d.StopTask(t.Context(), c.ID, time.Hour, tc.signal)
 			if e := wait(t, d, c.ID); e.ExitCode != tc.code {
@@ -83,6 +94,7 @@ func TestWaitingIsSeen(t *testing.T) {
 }
 
 func TestDroppedSignalIsReported(t *testing.T) {
+	needSyscallFile(t)
 	d := newDriver(t, nil)
 	events, _ := d.TaskEvents(t.Context())
 	c := task(t, d, map[string]any{"command": "sleep", "args": []string{"1000"}})
@@ -161,8 +173,8 @@ func TestFilter(t *testing.T) {
 	d := newDriver(t, nil)
 	const rules = "unshare EPERM\nkeyctl EPERM\nclone3 ENOSYS\nadd_key EPERM\npersonality EPERM\nfuture ENOSYS\n"
 	script, expected := "probe calls", rules
-	if exec.Command(withProbe(t), "calls32").Run() == nil {
-		script, expected = script+"; probe calls32 | grep -o 'unshare.*'", rules+"unshare -1\n"
+	if out, _ := exec.Command(withProbe(t), "calls32").Output(); string(out) == "getpid 1 unshare 0\n" { // this kernel runs them
+		script, expected = script+"; probe calls32", rules+"getpid 1 unshare -1\n"
 	}
 	c := task(t, d, sh(script+"; echo ready; exec sleep 1000"))
 	startReady(t, d, c)

@@ -66,19 +66,13 @@ func threadReception(dir string, sig syscall.Signal) Reception {
 	if !strings.HasPrefix(status["State"], "S") && !strings.HasPrefix(status["State"], "Z") {
 		return DroppedBusy
 	}
-	if call, err := os.ReadFile(dir + "/syscall"); err == nil {
-		switch number, _, _ := strings.Cut(strings.TrimSpace(string(call)), " "); {
-		case number == "running":
-			return DroppedBusy
-		case slices.Contains(signalWaits, number):
-			return Received
-		}
-		return Dropped
-	}
-	// That file needs the right to trace. This one names the kernel's function, if it can.
-	place, _ := os.ReadFile(dir + "/wchan")
-	if len(place) <= 1 || strings.Contains(string(place), "sigtimedwait") {
+	call, err := os.ReadFile(dir + "/syscall")
+	number, _, _ := strings.Cut(strings.TrimSpace(string(call)), " ")
+	switch {
+	case err != nil, slices.Contains(signalWaits, number): // the file needs the right to trace, and some kernels lack it
 		return Received
+	case number == "running":
+		return DroppedBusy
 	}
 	return Dropped
 }

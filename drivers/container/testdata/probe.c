@@ -51,7 +51,7 @@ static int calls32(void)
 	int pid, refusal;
 	__asm__ volatile("int $0x80" : "=a"(pid) : "a"(20) : "r8", "r9", "r10", "r11");
 	__asm__ volatile("int $0x80" : "=a"(refusal) : "a"(310), "b"(CLONE_FILES) : "r8", "r9", "r10", "r11");
-	printf("getpid %d unshare %d\n", pid, refusal);
+	printf("getpid %d unshare %d\n", pid == getpid(), refusal);
 	return 0;
 #endif
 	return 1;
