@@ -126,7 +126,8 @@ func (s *service) container() {
 func (s *service) resolver() {
 	c, h := s.config, s.host
 	c.Set("hostname", convert.Setting(h.hostname())).Set("extra_hosts", slices.Sorted(slices.Values(h.ExtraHosts.AsList(":"))))
-	c.Set("dns_servers", h.nameServers()).Set("dns_search_domains", []string(h.DNSSearch)).Set("dns_options", h.DNSOpts)
+	servers, earlier := h.nameServers()
+	c.SetRecent("dns_servers", servers, earlier).Set("dns_search_domains", []string(h.DNSSearch)).Set("dns_options", h.DNSOpts)
 	if strings.Contains(h.NetworkMode, ":") { // join has refused it
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -100,10 +101,18 @@ func (s *service) fixedAddresses() {
 	}
 }
 
-// nameServers are those of dns. The node answers the services' names before it asks them, as Docker does.
-func (s *service) nameServers() []string {
+// nameServers are those of dns, and what version 0.1 wrote for them. That left them out where they
+// would have hidden the services' names; now the node answers those first, as Docker does.
+func (s *service) nameServers() (now []string, earlier any) {
 	s.p.texts = append(append(s.p.texts, s.DNS...), s.ExtraHosts.AsList(" ")...)
-	return s.DNS
+	public := !slices.ContainsFunc(s.DNS, func(text string) bool {
+		addr, _ := netip.ParseAddr(text)
+		return !addr.IsGlobalUnicast() || addr.IsPrivate()
+	})
+	if len(s.p.services) > 1 && s.NetworkMode == "" && (public || len(s.DependsOn) > 0) {
+		return s.DNS, nil
+	}
+	return s.DNS, []string(s.DNS)
 }
 
 // hostNetworks are those of the addresses at which a port can be published.
