@@ -296,7 +296,8 @@ func (c *Client) noAnswer(ctx context.Context, err error) error {
 	if errors.As(err, &cause) {
 		err = cause.Err // without the method and the URL
 	}
-	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) { // the latter: no such socket
+	const windowsRefused = syscall.Errno(10061)                                                                   // WSAECONNREFUSED
+	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, windowsRefused) || errors.Is(err, fs.ErrNotExist) { // the latter: no such socket
 		return model.Errorf(model.CodeUnavailable, "%w at %s: %v", ErrNoAgent, c.cfg.Address, err)
 	}
 	return model.Errorf(model.CodeUnavailable, "no answer from %s: %v", c.cfg.Address, explainTLS(err))

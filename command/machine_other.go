@@ -3,7 +3,6 @@
 package command
 
 import (
-	"context"
 	"flag"
 
 	"github.com/steppe-project/steppe/command/base"
@@ -15,7 +14,7 @@ func machineCommands() []*base.Command {
 	for _, name := range []string{"agent", "doctor", "init", "join", "operator raft recover"} {
 		list = append(list, &base.Command{
 			Name: name, Synopsis: "Only on Linux", Long: needsLinux, Example: "ssh SERVER sudo steppe " + name,
-			MaxArgs: -1, Offline: true, New: func() base.Runner { return linuxOnly{} },
+			Unavailable: needsLinux, Offline: true, New: func() base.Runner { return linuxOnly{} },
 		})
 	}
 	return list
@@ -24,10 +23,7 @@ func machineCommands() []*base.Command {
 const needsLinux = "Agents run on Linux: run this command on the server. " +
 	"To operate a cluster from here, set STEPPE_ADDR and STEPPE_TOKEN. For an example job: steppe job init"
 
-type linuxOnly struct{}
+// linuxOnly has no options, and is never run.
+type linuxOnly struct{ base.Runner }
 
 func (linuxOnly) Flags(*flag.FlagSet) {}
-
-func (linuxOnly) Run(context.Context, *base.IO, []string) error {
-	return &base.Exit{Code: base.ExitError, Text: needsLinux}
-}

@@ -69,6 +69,8 @@ type Command struct {
 	Verbatim int
 	// Offline commands need no agent: they have no options of the client.
 	Offline bool
+	// Unavailable says why the command cannot run on this system. It is printed whatever the options are.
+	Unavailable string
 	// Alias is the name of the command that this one is a shorter form of.
 	Alias string
 	// Fault is the exit code of errors; 0 means ExitError.
@@ -98,6 +100,8 @@ func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(out, c.Help())
 		return ExitOK
+	case c.Unavailable != "":
+		return c.report(o, &Exit{Code: ExitError, Text: c.Unavailable})
 	case err != nil:
 		return c.usage(o, optionError(fs, err))
 	case len(rest) < c.MinArgs:

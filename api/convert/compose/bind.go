@@ -50,7 +50,15 @@ type bindMount struct {
 }
 
 func within(name, dir string) bool {
-	return strings.HasPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
+	return strings.HasPrefix(filepath.ToSlash(name)+"/", strings.TrimSuffix(filepath.ToSlash(dir), "/")+"/")
+}
+
+// cleanSource keeps the slashes of a node's path also when the files are converted on Windows.
+func cleanSource(source string) string {
+	if path.IsAbs(source) {
+		return path.Clean(source)
+	}
+	return filepath.Clean(source)
 }
 
 func isTimeZone(name string) bool { return name == "/etc/localtime" || name == "/etc/timezone" }
@@ -63,7 +71,7 @@ func (s *service) readBind(v types.ServiceVolumeConfig) *bindMount {
 			return n.Value != v.Target && strings.HasPrefix(n.Value, prefix)
 		})
 	}
-	v.Source, v.ReadOnly = filepath.Clean(v.Source), v.ReadOnly || isTimeZone(v.Source)
+	v.Source, v.ReadOnly = cleanSource(v.Source), v.ReadOnly || isTimeZone(v.Source)
 	b := &bindMount{ServiceVolumeConfig: v, at: at}
 	ofProject := written(".") || s.p.above[v.Source] || within(v.Source, s.p.WorkingDir)
 	if b.ofNode = !isTimeZone(v.Source) && (written(v.Source) || !ofProject); b.ofNode {
@@ -103,7 +111,7 @@ func (s *service) bind(b *bindMount) {
 	switch {
 	case strings.HasSuffix(b.Source, "docker.sock") || strings.HasSuffix(b.Source, "podman.sock"):
 		note(refused, "%s: %s", b.Source, noDockerAPI)
-	case !path.IsAbs(b.Source):
+	case !path.IsAbs(b.Source) && (b.ofNode || !filepath.IsAbs(b.Source)):
 		note(refused, "%s is no path of a Linux node: write %q", b.Source, "./"+path.Base(b.Target)+":"+b.Target)
 	case b.ofNode:
 		options := access(b.ReadOnly) + "," + cmp.Or(b.Bind, &types.ServiceVolumeBind{}).Propagation
@@ -173,7 +181,7 @@ func (s *service) carry(b *bindMount, source string, written bool) {
 			Set("data", fmt.Sprintf("{{ with nomadVar %q }}{{ index . %q%s }}{{ end }}", variable, key, decode))
 		info, _ := os.Stat(local)
 		if h, err := tar.FileInfoHeader(info, ""); err == nil && written { // tar knows the owner on every system
-			t.Set("perms", fmt.Sprintf("%04o", info.Mode().Perm()))
+			t.Set("perms", fmt.Sprintf("%04o", linuxPerm(info)))
 			given(t, "uid", h.Uid)
 			given(t, "gid", h.Gid)
 		}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -239,8 +240,17 @@ func (s *service) object(kind, dir string, ref types.FileReferenceConfig, o type
 
 // permsOf keeps a program executable. Other files get the default, which every user of the image reads.
 func permsOf(file string) string {
-	if info, err := os.Stat(file); err == nil && info.Mode()&0o100 != 0 {
+	if info, err := os.Stat(file); err == nil && linuxPerm(info)&0o100 != 0 {
 		return "0755"
 	}
 	return ""
+}
+
+// linuxPerm is the mode that a file gets in a container. Windows has no bit for executables, so all
+// its files are executable, as under Docker Desktop.
+func linuxPerm(info os.FileInfo) os.FileMode {
+	if runtime.GOOS == "windows" {
+		return info.Mode().Perm() | 0o111
+	}
+	return info.Mode().Perm()
 }
