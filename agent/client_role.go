@@ -137,7 +137,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.Region, conf.Datacenter, conf.Name, conf.NodeID = a.cfg.Region, a.cfg.Datacenter, a.name, a.id
 	conf.NodePool, conf.NodeClass, conf.Meta, conf.Options = cl.NodePool, cl.NodeClass, cl.NodeMeta(), cl.OptionsMap
 	conf.StateDir = orDefault(cl.StateDir, filepath.Join(a.cfg.DataDir, "client"))
-	conf.AllocDir = orDefault(cl.AllocDir, filepath.Join(a.cfg.DataDir, "alloc"))
+	conf.AllocDir = withoutLinks(orDefault(cl.AllocDir, filepath.Join(a.cfg.DataDir, "alloc")))
 	conf.VolumesDir = orDefault(cl.HostVolumesDir, filepath.Join(a.cfg.DataDir, "host_volumes"))
 	conf.ImageDir = filepath.Join(a.cfg.DataDir, "images")
 	conf.PluginDir = orDefault(a.cfg.PluginDir, filepath.Join(a.cfg.DataDir, "plugins"))
@@ -198,4 +198,16 @@ func artifactConfig(a *config.Artifact) artifact.Config {
 		MaxBytes: config.Bytes(a.HTTPMaxSize), MaxUnpacked: config.Bytes(a.MaxUnpacked), MaxFiles: a.MaxFiles,
 		LocalPaths: a.LocalPaths, Env: strings.Fields(strings.ReplaceAll(a.Env, ",", " ")), Unconfined: a.Unconfined,
 	}
+}
+
+// withoutLinks resolves the symbolic links in as much of a path as exists. Operators link the data
+// directory to a larger disk, and the path of a container's root must have no link in it.
+func withoutLinks(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(withoutLinks(parent), filepath.Base(path))
+	}
+	return path
 }

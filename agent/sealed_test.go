@@ -140,7 +140,7 @@ func TestRS256(t *testing.T) {
 	for _, algorithm := range []string{"RS256", ""} {
 		key := must(g.api().Cluster().RotateSigningKey(t.Context(), algorithm))
 		token := g.identity(a)
-		parsed := must(jose.ParseSigned(token, []jose.SignatureAlgorithm{jose.RS256}))
+		parsed := must(jose.ParseSignedCompact(token, []jose.SignatureAlgorithm{jose.RS256}))
 		var published jose.JSONWebKeySet
 		must(0, json.Unmarshal([]byte(g.want(200, "", "GET /.well-known/jwks.json", "")), &published))
 		says(t, string(must(parsed.Verify(published.Key(key.KeyID)[0]))), a.ID)
