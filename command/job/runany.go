@@ -57,7 +57,7 @@ func (r *runAny) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&c.network, "network", "", "The `network`: host is the machine's, none has none.")
 	fs.StringVar(&c.hostname, "hostname", "", "What the container is `called` from inside.")
 	fs.BoolVar(&c.privileged, "privileged", false, "Nearly all rights of the machine, where the agent allows it.")
-	fs.BoolVar(&c.once, "once", false, "Run it to its end, once, and print what it wrote. Without the option it is a service, which is started again.")
+	fs.BoolVar(&c.once, "once", false, "Run it to its end, once, and print what it wrote. Without the option it is started again when it ends.")
 	fs.BoolVar(&c.once, "rm", false, "The same as -once.")
 	fs.BoolVar(&r.detach, "d", false, "The same as -detach.")
 	fs.StringVar(&r.write, "o", "", "Write the job `file` instead of running it; - is standard output.")

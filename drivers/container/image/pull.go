@@ -173,6 +173,7 @@ func (s *Store) pull(ctx context.Context, n Name, auth *registry.Credentials, p 
 func (s *Store) pullFrom(ctx context.Context, src *registry.Client, n Name, p *pull) (*Image, error) {
 	c, err := s.resolve(ctx, src, n)
 	if err != nil {
+		s.rereadCertificates()
 		return nil, err
 	}
 	img, err := s.install(ctx, c, []string{n.String()}, p)

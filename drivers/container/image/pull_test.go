@@ -4,9 +4,11 @@ import (
 	"archive/tar"
 	"context"
 	"encoding/base64"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -382,5 +384,39 @@ func TestPullQuota(t *testing.T) {
 	limited.Store(1)
 	if _, err := s.Pull(t.Context(), request, nil); !RateLimited(err) || limited.Load() != 2 {
 		t.Errorf("after %d requests: %v", limited.Load()-1, err)
+	}
+}
+
+// TestPublicImageNeedsNoCredentials: a config.json copied from a desktop names a helper that servers lack.
+func TestPublicImageNeedsNoCredentials(t *testing.T) {
+	ref := newHub(t, nil).push(t, "web", "1", simple(t, "one"))
+	for _, config := range []string{`{"credsStore": "missing"}`, `{"auths": `} {
+		path := filepath.Join(t.TempDir(), "config.json")
+		if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := open(t, Options{DockerConfig: path}).Pull(t.Context(), Request{Ref: ref}, nil); err != nil {
+			t.Errorf("%s: %v", config, err)
+		}
+	}
+}
+
+// TestCertificatesAreReadAgain: after a failed pull a new file of authorities counts without a restart.
+func TestCertificatesAreReadAgain(t *testing.T) {
+	h := newHub(t, nil)
+	server := httptest.NewTLSServer(nil)
+	defer server.Close()
+	file := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := open(t, Options{Registries: map[string]Registry{h.host: {CAFile: file}}})
+	for _, want := range []string{"no such image", "no certificate in PEM form"} {
+		if _, err := s.Pull(t.Context(), Request{Ref: h.host + "/none:1"}, nil); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+		if err := os.WriteFile(file, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

@@ -27,8 +27,9 @@ func (s *Store) client(ctx context.Context, o registry.Options) (*registry.Clien
 	}
 	if o.Credentials == nil {
 		keys := registry.Keychain{Config: s.o.DockerConfig, Helper: s.o.CredentialHelper}
-		if o.Credentials, err = keys.Find(ctx, o.Host, o.Repository); err != nil {
-			return nil, err
+		o.Credentials, o.CredentialsErr = keys.Find(ctx, o.Host, o.Repository)
+		if o.CredentialsErr != nil { // public images need none
+			s.o.Log.Warn("a registry is asked without credentials", "registry", o.Host, "error", o.CredentialsErr)
 		}
 	}
 	return registry.New(o), nil
@@ -69,6 +70,17 @@ func (s *Store) transport(host string) (http.RoundTripper, error) {
 	}
 	s.transports[host] = t
 	return t, nil
+}
+
+// rereadCertificates has the next pulls read their certificates again. It follows a failed pull,
+// which the operator may answer by adding one.
+func (s *Store) rereadCertificates() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.transports {
+		t.CloseIdleConnections()
+	}
+	clear(s.transports)
 }
 
 // isLoopback tells whether a registry is on this machine.

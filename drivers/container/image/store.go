@@ -67,7 +67,7 @@ type Store struct {
 	layers     map[string]*layer  // by key
 	pulls      map[string]*pull
 	fetching   map[string]chan struct{} // layers, by the hash of their tar
-	transports map[string]http.RoundTripper
+	transports map[string]*http.Transport
 	background sync.WaitGroup
 }
 
@@ -90,7 +90,7 @@ func Open(o Options) (*Store, error) {
 		o: o, boot: strings.TrimSpace(string(boot)), machine: runnable(), slots: make(chan struct{}, o.Parallel),
 		room:   &room{disk: func() (disk, error) { return diskOf(o.Dir) }},
 		images: map[string]*record{}, names: map[string]string{}, users: map[string]string{}, layers: map[string]*layer{},
-		pulls: map[string]*pull{}, fetching: map[string]chan struct{}{}, transports: map[string]http.RoundTripper{},
+		pulls: map[string]*pull{}, fetching: map[string]chan struct{}{}, transports: map[string]*http.Transport{},
 	}
 	for _, step := range []func() error{s.makeDirs, s.cleanTmp, s.loadImages, s.loadLayers, s.loadUsers} {
 		if err := step(); err != nil {

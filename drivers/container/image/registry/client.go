@@ -25,6 +25,8 @@ type Options struct {
 	Host, Repository string
 	// Credentials to show where the registry asks for some; nil = none.
 	Credentials *Credentials
+	// CredentialsErr is why there are none. It is told if the registry wants some.
+	CredentialsErr error
 	// Transport is that of NewTransport for this host.
 	Transport http.RoundTripper
 	// Plain allows HTTP without TLS, tried when TLS does not work.

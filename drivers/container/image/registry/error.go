@@ -142,8 +142,11 @@ func (c *Client) setting(line string) string {
 
 // refused names the source of credentials, never the secret.
 func (c *Client) refused(text string) string {
+	if c.o.CredentialsErr != nil {
+		return fmt.Sprintf("it wants credentials, or has no such image (%s); %v", text, c.o.CredentialsErr)
+	}
 	if c.o.Credentials == nil {
-		return "it wants credentials, or has no such image (" + text + ")"
+		return "it wants credentials, or has no such image (" + text + "); to give it some: steppe registry login " + c.o.Host
 	}
 	return fmt.Sprintf("it refuses the credentials of %s (%s)", c.o.Credentials.Source, text)
 }

@@ -155,7 +155,7 @@ func ask(ctx context.Context, helper, host string) (*Credentials, error) {
 		return nil, nil
 	}
 	if err != nil { // without its output, which could have anything in it
-		return nil, fmt.Errorf("registry credentials: %s get: %w", program, err)
+		return nil, fmt.Errorf("registry credentials: %s get: %w; install or repair it, or take it out of credsStore and credHelpers in Docker's config.json", program, err)
 	}
 	var answer struct{ Username, Secret string }
 	if err := json.Unmarshal(out, &answer); err != nil {

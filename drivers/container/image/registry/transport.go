@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -48,11 +49,20 @@ func NewTransport(o TransportOptions) (*http.Transport, error) {
 		o.Dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
 	}
 	return &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DialContext: o.Dial, TLSClientConfig: conf, ForceAttemptHTTP2: true,
+		Proxy: http.ProxyFromEnvironment, OnProxyConnectResponse: proxyRefusal,
+		DialContext: o.Dial, TLSClientConfig: conf, ForceAttemptHTTP2: true,
 		TLSHandshakeTimeout: dialTimeout, IdleConnTimeout: idleTimeout, MaxIdleConnsPerHost: 16,
 		DisableCompression: true, // blobs are as they are
 		ReadBufferSize:     64 << 10,
 	}, nil
+}
+
+// proxyRefusal names the proxy in its refusals, which net/http reports by their status alone.
+func proxyRefusal(_ context.Context, proxy *url.URL, _ *http.Request, r *http.Response) error {
+	if r.StatusCode == http.StatusOK {
+		return nil
+	}
+	return fmt.Errorf("the proxy %s answers %d %s; check HTTPS_PROXY and NO_PROXY of the agent", proxy.Host, r.StatusCode, http.StatusText(r.StatusCode))
 }
 
 // trust adds the authorities of a PEM file to those of the machine.
