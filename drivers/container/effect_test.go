@@ -60,6 +60,7 @@ func effects() []effect {
 		{sh("echo pid $$", "init", true), "pid 2", ""},
 		{sh("timeout 0.05 cat; echo $?", "interactive", true), "124", ""},
 		{sh("tty; echo $TERM >/dev/tty; echo last >&2", "tty", true, "init", true), "/dev/pts/0\r\nxterm\r\nlast\r\n", ""},
+		{sh("echo $(grep Groups: /proc/self/status)", "group_add", []string{"more"}), "Groups: 0 78", ""},
 		{sh("id -G", "group_add", []string{"more"}), "0 78", ""},
 		{sh("ulimit -n", "ulimit", block{"nofile": "99"}), "99", ""},
 		{sh("cat /proc/sys/kernel/msgmax", "sysctl", block{"kernel.msgmax": "4321"}), "4321", ""},

@@ -28,6 +28,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 	"unsafe"
@@ -285,7 +286,7 @@ func comm(pid int) string {
 // Process is the task's main process, or with other Args one like it.
 func (s *Spec) Process() *libcontainer.Process {
 	return &libcontainer.Process{
-		Args: s.Args, Env: s.Env, Cwd: s.Cwd, UID: s.UID, GID: s.GID, AdditionalGroups: s.Groups,
+		Args: s.Args, Env: s.Env, Cwd: s.Cwd, UID: s.UID, GID: s.GID, AdditionalGroups: s.allGroups(),
 	}
 }
 
@@ -301,3 +302,12 @@ func (s *Spec) outOfMemory() bool {
 
 // discard removes the state directory of a container that did not start.
 func (s *Spec) discard() error { return os.RemoveAll(filepath.Join(s.Root, s.ID)) }
+
+// allGroups lists the primary group among the supplementary ones, as a login and Docker do.
+// Otherwise a setgid program could shed it, and read files that are closed to that group (CVE-2022-36109).
+func (s *Spec) allGroups() []int {
+	if slices.Contains(s.Groups, s.GID) {
+		return s.Groups
+	}
+	return append([]int{s.GID}, s.Groups...)
+}
