@@ -206,5 +206,5 @@ func (d *Driver) reserve(n *network) (netip.Addr, error) {
 			return addr, nil
 		}
 	}
-	return netip.Addr{}, plugins.Recoverable(fmt.Errorf("all addresses of %s are taken: set a larger bridge_network_subnet", subnet))
+	return netip.Addr{}, plugins.Recoverable(fmt.Errorf("all addresses of %s are taken: set a larger client { bridge_network_subnet }", subnet))
 }

@@ -605,7 +605,7 @@ func TestOverlap(t *testing.T) {
 	d := started(t, nil)
 	machine(t, "172.26.65.1/24", "172.26.65.2/24")
 	_, err := d.Attach(t.Context(), &plugins.NetworkRequest{ID: "a"})
-	const want = `overlaps this machine's route to 172.26.65.0/24 over lan0: set bridge_network_subnet = "172.16.0.0/20", which is free`
+	const want = `overlaps this machine's route to 172.26.65.0/24 over lan0: set client { bridge_network_subnet = "172.16.0.0/20" }, which is free`
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("Attach: %v", err)
 	}

@@ -9,7 +9,7 @@
 //	another machine ──── 192.0.2.1:8080 ─┐   chains of nftables' table steppe-steppe0
 //	a container ──── any address:8080 ───┼─► incoming ┐
 //	this machine ──── 127.0.0.1:8080 ────┴─► local ───┴─► publish: map ports
-//	                                                     tcp . 0.0.0.0 . 8080 → 172.26.64.2 . 80
+//	                                                     0.0.0.0 . tcp . 8080 → 172.26.64.2 . 80
 //	┌─ namespace ────────────┐                            │
 //	│ eth0 172.26.64.2:80 ◄──┼── st… ◄── bridge steppe0 ◄─┘ outgoing: masquerades what comes
 //	└────────────────────────┘           172.26.64.1        from containers and from 127.0.0.0/8

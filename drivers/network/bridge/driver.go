@@ -57,7 +57,8 @@ type Driver struct {
 	changed   chan struct{} // closed and replaced when a fingerprint may change
 	stop      func()        // nil before the first SetConfig
 
-	watching sync.WaitGroup
+	watching       sync.WaitGroup
+	staleComplaint string // the last error of removeStale, which only watch calls
 
 	handsOver bool     // see Serve
 	turn      *os.File // locked while this process keeps the networks; mu guards it

@@ -216,7 +216,7 @@ func alias(owner string) string { return ownerPrefix + owner[max(0, len(owner)-m
 func mayUse(link netlink.Link, owner string) error {
 	a := link.Attrs()
 	if link.Type() != "bridge" {
-		return fmt.Errorf("link %s is there and is no bridge: set another bridge_network_name", a.Name)
+		return fmt.Errorf("link %s is there and is no bridge: set another client { bridge_network_name }", a.Name)
 	}
 	other, made := strings.CutPrefix(a.Alias, ownerPrefix)
 	if !made || a.Alias == alias(owner) {
@@ -228,7 +228,7 @@ func mayUse(link netlink.Link, owner string) error {
 	}
 	for _, l := range links {
 		if l.Attrs().MasterIndex == a.Index {
-			return fmt.Errorf("bridge %s is in use by another agent, whose folder is %s: set another bridge_network_name and bridge_network_subnet", a.Name, other)
+			return fmt.Errorf("bridge %s is in use by another agent, whose folder is %s: set another bridge_network_name and bridge_network_subnet in client { }", a.Name, other)
 		}
 	}
 	if err := netlink.LinkSetAlias(link, alias(owner)); err != nil {

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"strings"
 	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
 )
 
 const (
@@ -24,10 +27,13 @@ const (
 func (d *Driver) watch(ctx context.Context) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
+	var janitor firewall.Janitor
+	defer janitor.Close()
 	for n := 0; ; n++ {
 		repaired := d.repairServices()
 		if len(repaired) > 0 || n%perCompare == 0 {
 			repaired = append(repaired, d.reconcile()...)
+			d.removeStale(&janitor)
 		}
 		for _, words := range repaired {
 			d.log.Warn("repaired a network", "what", words)
@@ -41,6 +47,31 @@ func (d *Driver) watch(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// removeStale removes the rules that a saved ruleset has brought back, and that no agent looks after.
+func (d *Driver) removeStale(janitor *firewall.Janitor) {
+	if !isRoot() {
+		return
+	}
+	removed, err := janitor.Sweep(d.isServed, func(addr netip.Addr) bool { return d.isServed(outer(addr)) })
+	if err != nil && err.Error() != d.staleComplaint {
+		d.log.Warn("cannot remove stale firewall rules", "error", err)
+	}
+	d.staleComplaint = fmt.Sprint(err)
+	if len(removed) > 0 {
+		d.log.Info("removed stale firewall rules, probably of a saved ruleset", "of", strings.Join(removed, ", "))
+	}
+}
+
+// isServed tells whether some agent may be keeping the rules of a link. Links are made before
+// their rules and removed after them, except for a bridge that the operator has made.
+func (d *Driver) isServed(name string) bool {
+	link, err := netlink.LinkByName(name)
+	if err != nil {
+		return !errors.As(err, &netlink.LinkNotFoundError{})
+	}
+	return name != d.settings().bridge || name == d.used().Bridge || strings.HasPrefix(link.Attrs().Alias, ownerPrefix) || hasNetworks(link)
 }
 
 // look lets fingerprints be taken anew.

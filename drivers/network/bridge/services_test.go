@@ -161,7 +161,7 @@ func TestServiceRepair(t *testing.T) {
 	for _, command := range []string{
 		"nft flush ruleset", "nft flush chain TABLE pick-1", "nft insert rule TABLE balance accept", "nft add table TABLE { flags dormant; }",
 		"nft delete element TABLE services { 240.96.0.1 . 80 }",
-		"nft flush map TABLE endpoints; add element TABLE endpoints { 240.96.0.1 . 80 . 0 : 192.0.2.2 . 91 }",
+		"nft flush map TABLE endpoints; add element TABLE endpoints { 240.96.0.1 . 80 . none : 192.0.2.2 . 91 }",
 		"ip route del 240.96.0.0/16", "ip addr flush dev LINK", "ip link set LINK down", "ip link del LINK",
 	} {
 		run(t, strings.Fields(strings.NewReplacer("TABLE", table, "LINK", link).Replace(command))...)

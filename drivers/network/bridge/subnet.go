@@ -67,9 +67,9 @@ func overlap(c config) error {
 	}
 	text := fmt.Sprintf("the range %s of bridge %s overlaps this machine's route to %s%s", c.subnet, c.bridge, r.to, where)
 	if free := propose(c.subnet.Bits(), all); free.IsValid() {
-		return fmt.Errorf("%s: set bridge_network_subnet = %q, which is free", text, free)
+		return fmt.Errorf("%s: set client { bridge_network_subnet = %q }, which is free", text, free)
 	}
-	return fmt.Errorf("%s: set bridge_network_subnet to one that is free", text)
+	return fmt.Errorf("%s: set client { bridge_network_subnet } to one that is free", text)
 }
 
 // checkRange refuses a range of virtual addresses that would hide real ones.

@@ -13,6 +13,8 @@
 // one element of one map; the table of a bridge is called "steppe-" and the bridge's
 // name, and no other table is touched but to let the bridge through chains that would
 // cut containers off, in the form in which their owners read it; Remove undoes that.
+// nft prints every rule in a form that it loads again, because operators save the whole ruleset;
+// a Janitor removes the copies that come back.
 // Tables that only their owner may change, and those of iptables-legacy, are left alone:
 // Blame and Remarks name the commands that open them.
 package firewall

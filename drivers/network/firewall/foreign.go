@@ -71,9 +71,7 @@ func (c foreignChain) jumpsTo(chain string) bool {
 }
 
 // mark is how our rules in the chains of others are known: a comment that nft shows.
-func (f *Table) mark() string {
-	return string(userdata.AppendString(nil, userdata.TypeComment, f.table().Name))
-}
+func (f *Table) mark() string { return f.table().Name }
 
 // passes are the conditions of the rules that let the bridge and node ports through.
 func (f *Table) passes(c *nftables.Chain) [][]expr.Any {
@@ -95,21 +93,21 @@ func (f *Table) passes(c *nftables.Chain) [][]expr.Any {
 	return [][]expr.Any{slices.Concat(from, names), slices.Concat(from, hasPassMark())}
 }
 
-// marked finds our rules in a chain of others.
-func (f *Table) marked(c foreignChain, name string) []*nftables.Rule {
+// commented finds the rules with a comment in a chain of the same table.
+func (c foreignChain) commented(name, comment string) []*nftables.Rule {
 	var out []*nftables.Rule
 	for _, r := range c.table.rules[name] {
-		if r.comment == f.mark() {
+		if r.comment == comment {
 			out = append(out, &nftables.Rule{Table: c.Table, Chain: &nftables.Chain{Table: c.Table, Name: name}, Handle: r.handle})
 		}
 	}
 	return out
 }
 
-// closed lists the doors that do not let the bridge through.
+// closed lists the doors that lack our rules, or that have them twice since a saved ruleset was loaded.
 func (f *Table) closed(chains []foreignChain) []foreignChain {
 	return slices.DeleteFunc(f.doors(chains), func(c foreignChain) bool {
-		return len(f.marked(c, c.Name)) >= len(f.passes(c.Chain))
+		return len(c.commented(c.Name, f.mark())) == len(f.passes(c.Chain))
 	})
 }
 
@@ -122,12 +120,12 @@ func (f *Table) open() error {
 	}
 	return changedMeanwhile(f.run(func(c *nftables.Conn) error {
 		for _, chain := range closed {
-			if err := deleteRules(c, f.marked(chain, chain.Name)); err != nil {
+			if err := deleteRules(c, chain.commented(chain.Name, f.mark())); err != nil {
 				return err
 			}
 			for _, match := range f.passes(chain.Chain) {
 				accept := slices.Concat(match, []expr.Any{&expr.Counter{}}, verdict(expr.VerdictAccept, ""))
-				c.InsertRule(&nftables.Rule{Table: chain.Table, Chain: chain.Chain, UserData: []byte(f.mark()), Exprs: accept})
+				c.InsertRule(&nftables.Rule{Table: chain.Table, Chain: chain.Chain, UserData: userdata.AppendString(nil, userdata.TypeComment, f.mark()), Exprs: accept})
 			}
 		}
 		return nil
@@ -145,7 +143,7 @@ func (f *Table) shut() error {
 		}
 		seen[c.table] = true
 		for name := range c.table.rules {
-			ours = append(ours, f.marked(c, name)...)
+			ours = append(ours, c.commented(name, f.mark())...)
 		}
 	}
 	if err != nil || len(ours) == 0 {

@@ -2,6 +2,7 @@ package firewall
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -33,21 +34,17 @@ func hasPassMark() []expr.Any {
 
 // nodeDestination is "fib daddr type local", and loads "0.0.0.0 . th dport".
 func nodeDestination() []expr.Any {
-	return append(toMachine(), &expr.Immediate{Register: first, Data: make([]byte, 4)}, destination()[1])
+	return slices.Concat(toMachine(), constant(netip.IPv4Unspecified()), destination()[1:])
 }
 
-// hasTarget matches if the loaded address and port have a slot.
-func (s *Services) hasTarget() []expr.Any {
-	return []expr.Any{
-		&expr.Immediate{Register: third, Data: make([]byte, 4)},
-		&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: s.endpoints.Name, SetID: s.endpoints.ID},
-	}
+// isNodePort matches if the port that load reads is a node port with a target.
+func (s *Services) isNodePort(load expr.Any) []expr.Any {
+	return []expr.Any{load, &expr.Lookup{SourceRegister: second, SetName: s.nodePorts.Name, SetID: s.nodePorts.ID}}
 }
 
 // viaNodePort matches the packets of translated connections that dialled a node port's number.
-func (s *Services) viaNodePort() []expr.Any {
-	load := append(translated(expr.CmpOpNeq), &expr.Immediate{Register: first, Data: make([]byte, 4)}, &expr.Ct{Register: second, Key: expr.CtKeyPROTODST})
-	return append(load, s.hasTarget()...)
+func (s *Services) viaNodePort(proto byte) []expr.Any {
+	return slices.Concat(translated(expr.CmpOpNeq), protocol(proto), s.isNodePort(&expr.Ct{Register: second, Key: expr.CtKeyPROTODST}))
 }
 
 // rewrite is "ip saddr set ADDR" or "ip daddr set ADDR".
@@ -63,12 +60,13 @@ func rewrite(offset uint32, addr netip.Addr) []expr.Any {
 // machine, and route_localnet would expose the loopback whenever the rules are flushed. So such
 // packets get the source Resolver before they are tracked, and their answers are changed back.
 func (s *Services) addNodePorts(c *nftables.Conn, lookup []expr.Any) {
-	var balance, disguise []rule
+	var balance, disguise, pass []rule
 	for _, proto := range protocols {
 		balance = append(balance, rule{protocol(proto), nodeDestination(), lookup})
 		disguise = append(disguise, rule{
-			single(sourceAddr, localhost), single(destAddr, localhost), protocol(proto), nodeDestination(), s.hasTarget(), rewrite(sourceAddr, Resolver),
+			single(sourceAddr, localhost), single(destAddr, localhost), protocol(proto), s.isNodePort(destination()[1]), rewrite(sourceAddr, Resolver),
 		})
+		pass = append(pass, rule{s.viaNodePort(proto), setPassMark()})
 	}
 	disguised := single(sourceAddr, Resolver)
 	disguised[0] = &expr.Ct{Register: 1, Key: expr.CtKeySRC} // "ct original saddr"
@@ -77,6 +75,5 @@ func (s *Services) addNodePorts(c *nftables.Conn, lookup []expr.Any) {
 	chain("from-loopback", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityRaw, disguise...)
 	chain("to-loopback", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource+10),
 		rule{single(destAddr, Resolver), single(sourceAddr, localhost), disguised, rewrite(destAddr, localhost)})
-	chain("passing", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
-		rule{s.viaNodePort(), setPassMark()})
+	chain("passing", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts, pass...)
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/google/nftables/userdata"
+	"github.com/google/nftables/xt"
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -25,7 +27,7 @@ type foreignTable struct {
 // foreignRule is a rule of another program's table. An expression that is not understood is nil.
 type foreignRule struct {
 	handle  uint64
-	comment string // the raw user data
+	comment string
 	exprs   []expr.Any
 	// content identifies what the rule says, without counters and other state.
 	content string
@@ -95,12 +97,24 @@ func (s *socket) readTable(t *nftables.Table) (*foreignTable, error) {
 	rules, err := s.query(t.Family, unix.NFT_MSG_GETRULE, netlink.Dump, netlink.Attribute{Type: unix.NFTA_RULE_TABLE, Data: name})
 	out := &foreignTable{owned: flags&tableOwned != 0, rules: map[string][]foreignRule{}}
 	for _, attrs := range rules {
-		r := foreignRule{handle: binary.BigEndian.Uint64(attrs[unix.NFTA_RULE_HANDLE]), comment: string(attrs[unix.NFTA_RULE_USERDATA])}
+		r := foreignRule{handle: binary.BigEndian.Uint64(attrs[unix.NFTA_RULE_HANDLE]), comment: commentOf(attrs[unix.NFTA_RULE_USERDATA])}
 		r.decode(t.Family, attrs[unix.NFTA_RULE_EXPRESSIONS])
 		chain := unix.ByteSliceToString(attrs[unix.NFTA_RULE_CHAIN])
 		out.rules[chain] = append(out.rules[chain], r)
 	}
 	return out, err
+}
+
+// commentOf finds the comment in a rule's user data, which any program may have written.
+func commentOf(data []byte) string {
+	for len(data) >= 2 && len(data) >= 2+int(data[1]) {
+		end := 2 + int(data[1])
+		if userdata.Type(data[0]) == userdata.TypeComment {
+			return unix.ByteSliceToString(data[2:end])
+		}
+		data = data[end:]
+	}
+	return ""
 }
 
 // attributes lists the values of netlink attributes; none if they are malformed.
@@ -129,6 +143,11 @@ func (r *foreignRule) decode(family nftables.TableFamily, list []byte) {
 		if e != nil && expr.Unmarshal(byte(family), data, e) != nil {
 			e = nil
 		}
+		if m, ok := e.(*expr.Match); ok {
+			if text, ok := m.Info.(*xt.Comment); ok { // as iptables-restore writes it
+				r.comment = string(*text)
+			}
+		}
 		r.exprs = append(r.exprs, e)
 		r.content += name
 	}
@@ -142,6 +161,7 @@ var understood = map[string]func() expr.Any{
 	"bitwise":   func() expr.Any { return &expr.Bitwise{} },
 	"cmp":       func() expr.Any { return &expr.Cmp{} },
 	"immediate": func() expr.Any { return &expr.Verdict{} },
+	"range":     func() expr.Any { return &expr.Range{} },
 	"reject":    func() expr.Any { return &expr.Reject{} },
 	"lookup":    func() expr.Any { return &expr.Lookup{} },
 	"match":     func() expr.Any { return &expr.Match{} },

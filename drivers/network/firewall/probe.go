@@ -22,14 +22,14 @@ type Probe struct {
 func (f *Table) StartProbe(from netip.Addr, listener netip.AddrPort) (*Probe, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: tablePrefix + "probe-" + from.String()}
+	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: probePrefix + from.String()}
 	ours := append(single(sourceAddr, from), single(destAddr, Outside)...)
-	p := &Probe{rules: f, last: &nftables.Chain{Table: t, Name: "last"}}
+	p := &Probe{rules: f, last: &nftables.Chain{Table: t, Name: "leaving"}}
 	return p, f.run(func(c *nftables.Conn) error {
 		dropTable(c, t)
 		c.AddTable(t)
 		chain := chainsOf(c, t)
-		chain("first", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts, rule{ours, protocol(unix.IPPROTO_TCP), dnat(listener)})
+		chain("entering", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts, rule{ours, protocol(unix.IPPROTO_TCP), dnat(listener)})
 		chain(p.last.Name, nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource-1),
 			rule{single(sourceAddr, from), {&expr.Counter{}}, verdict(expr.VerdictDrop, "")})
 		return nil

@@ -83,20 +83,28 @@ func toMachine() []expr.Any {
 	}
 }
 
-// lead is "dnat to meta l4proto . ip daddr . th dport map @ports"; with at, as if the
+// constant loads "ip daddr & 0.0.0.0 | ADDR" into the first register. nft has no syntax for a
+// constant in a concatenation, and takes this substitute only as its first part.
+func constant(addr netip.Addr) []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: destAddr, Len: 4},
+		&expr.Bitwise{SourceRegister: first, DestRegister: first, Len: 4, Mask: make([]byte, 4), Xor: addr.AsSlice()},
+	}
+}
+
+// lead is "dnat to ip daddr . meta l4proto . th dport map @ports"; with at, as if the
 // packet were for that address.
 func lead(ports *nftables.Set, at netip.Addr) []expr.Any {
-	var addr expr.Any = &expr.Payload{DestRegister: second, Base: expr.PayloadBaseNetworkHeader, Offset: destAddr, Len: 4}
+	addr := destination()[:1]
 	if at.IsValid() {
-		addr = &expr.Immediate{Register: second, Data: at.AsSlice()}
+		addr = constant(at)
 	}
-	return []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: first},
-		addr,
+	return append(addr,
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: second},
 		&expr.Payload{DestRegister: third, Base: expr.PayloadBaseTransportHeader, Offset: destPort, Len: 2},
 		&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: ports.Name, SetID: ports.ID},
 		&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: first, RegProtoMin: second, Specified: true},
-	}
+	)
 }
 
 // agentPorts is "tcp dport 4646-4649".
@@ -206,6 +214,8 @@ func addRules(c *nftables.Conn, t *nftables.Table, r Config) {
 		publish, rule{fromOneOf(memberSet(t)), forMembers}, rule{fromBridge, forMembers})
 	chain("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest, publish, rule{forMembers})
 	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
+		// A saved copy of this table may be loaded without the bridge. Its ports must not lead to the default route.
+		rule{address(destAddr, r.Subnet), notToBridge, ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, "lo"), translated(expr.CmpOpNeq), drop},
 		rule{toBridge, address(sourceAddr, loopback), masquerade},
 		rule{ours, notToBridge, masquerade},
 		rule{ours, toBridge, translated(expr.CmpOpNeq), masquerade})

@@ -54,28 +54,34 @@ type ServicesConfig struct {
 //	chain pick-3    draws a slot from 0 to 2; all services with three slots share it
 //	map endpoints   240.96.0.1 . 80 . 2 → 172.26.64.2 . 8080
 //
+// The set node-ports and the map other-ports repeat the keys of NodePort and OtherPorts, for
+// the rules that need only a port or only an address.
+//
 // It is not safe for concurrent use.
 type Services struct {
 	socket
-	table               *nftables.Table
-	services, endpoints *nftables.Set
-	config              ServicesConfig
+	table                 *nftables.Table
+	services, endpoints   *nftables.Set
+	nodePorts, otherPorts *nftables.Set
+	config                ServicesConfig
 	// chains describe the installed chains as the kernel gave them back.
 	chains map[string]string
 	// verified is the generation in which the table was last known to be right.
 	verified uint32
 }
 
-// NewServices gives the table of a name; Install makes it.
-func NewServices(name string) *Services {
-	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: name}
+// NewServices gives the table that belongs to the link ServicesLink+id; Install makes it.
+func NewServices(id string) *Services {
+	t := &nftables.Table{Family: nftables.TableFamilyIPv4, Name: servicesPrefix + id}
 	pair := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService)
-	// nft lists only types of a fixed size, and a mark is a number in the machine's byte order.
-	slot := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService, nftables.TypeMark)
+	// A class is a number in the machine's byte order; see setPriority.
+	slot := nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService, nftables.TypeClassID)
 	return &Services{
-		table:     t,
-		services:  &nftables.Set{Table: t, ID: 1, Name: "services", IsMap: true, KeyType: pair, DataType: nftables.TypeVerdict},
-		endpoints: &nftables.Set{Table: t, ID: 2, Name: "endpoints", IsMap: true, KeyType: slot, DataType: pair},
+		table:      t,
+		services:   &nftables.Set{Table: t, ID: 1, Name: "services", IsMap: true, KeyType: pair, DataType: nftables.TypeVerdict},
+		endpoints:  &nftables.Set{Table: t, ID: 2, Name: "endpoints", IsMap: true, KeyType: slot, DataType: pair},
+		nodePorts:  &nftables.Set{Table: t, ID: 3, Name: "node-ports", KeyType: nftables.TypeInetService},
+		otherPorts: &nftables.Set{Table: t, ID: 4, Name: "other-ports", IsMap: true, KeyType: nftables.TypeIPAddr, DataType: nftables.TypeIPAddr},
 	}
 }
 
@@ -100,7 +106,7 @@ func (s *Services) Install(config ServicesConfig, slots Slots) error {
 	err = s.commit(func(c *nftables.Conn) error {
 		dropTable(c, s.table)
 		c.AddTable(s.table)
-		if err := errors.Join(c.AddSet(s.services, nil), c.AddSet(s.endpoints, nil)); err != nil {
+		if err := errors.Join(c.AddSet(s.services, nil), c.AddSet(s.endpoints, nil), c.AddSet(s.nodePorts, nil), c.AddSet(s.otherPorts, nil)); err != nil {
 			return err
 		}
 		s.addRules(c)
@@ -177,18 +183,35 @@ func destination() []expr.Any {
 	}
 }
 
-func (s *Services) addPick(c *nftables.Conn, slots int) {
-	draw := func(key []expr.Any, n int) rule {
-		return rule{key, {
-			&expr.Numgen{Register: third, Modulus: uint32(n), Type: unix.NFT_NG_RANDOM},
-			&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: s.endpoints.Name, SetID: s.endpoints.ID},
-			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: first, RegProtoMin: second, Specified: true},
-		}}
-	}
-	// The second rule serves a packet whose slot went away between the two lookups.
-	chainsOf(c, s.table)(pickName(slots), "", nil, nil,
-		draw(destination(), slots), draw(destination(), 1), draw(nodeDestination(), slots), draw(nodeDestination(), 1))
+// setPriority is "meta priority set VALUE", for a value in register 1. A drawn slot is kept there
+// until it is looked up, because nft does not load a map whose key has a random number itself.
+// Unlike the mark, the priority of a connection's first packet routes and filters nothing.
+func setPriority(value expr.Any) []expr.Any {
+	return []expr.Any{value, &expr.Meta{Key: expr.MetaKeyPRIORITY, Register: 1, SourceRegister: true}}
 }
+
+func clearPriority() []expr.Any {
+	return setPriority(&expr.Immediate{Register: 1, Data: make([]byte, 4)})
+}
+
+func (s *Services) addPick(c *nftables.Conn, slots int) {
+	var lookups []rule
+	for _, key := range [][]expr.Any{destination(), nodeDestination()} {
+		for _, proto := range protocols { // nft translates to a port only after a match of the protocol
+			lookups = append(lookups, rule{protocol(proto), key, {
+				&expr.Meta{Key: expr.MetaKeyPRIORITY, Register: third},
+				&expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: s.endpoints.Name, SetID: s.endpoints.ID},
+				&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: first, RegProtoMin: second, Specified: true},
+			}})
+		}
+	}
+	draw := setPriority(&expr.Numgen{Register: 1, Modulus: uint32(slots), Type: unix.NFT_NG_RANDOM})
+	// Slot 0 serves a packet whose slot went away between the two lookups.
+	chainsOf(c, s.table)(pickName(slots), "", nil, nil, slices.Concat([]rule{{draw}}, lookups, []rule{{clearPriority()}}, lookups)...)
+}
+
+// balanceChain looks virtual addresses up.
+const balanceChain = "balance"
 
 // beforePorts runs a chain before that of published ports, which may have port 53 of all addresses.
 var beforePorts = nftables.ChainPriorityRef(*nftables.ChainPriorityNATDest - 10)
@@ -208,10 +231,10 @@ func (s *Services) addRules(c *nftables.Conn) {
 		}
 	}
 	balance = append(balance, rule{
-		{destination()[0], &expr.Immediate{Register: second, Data: make([]byte, 4)}}, s.hasTarget(),
+		{destination()[0], &expr.Lookup{SourceRegister: first, DestRegister: first, IsDestRegSet: true, SetName: s.otherPorts.Name, SetID: s.otherPorts.ID}},
 		{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: first}},
 	})
-	chain("balance", "", nil, nil, balance...)
+	chain(balanceChain, "", nil, nil, balance...)
 	var refuse []rule
 	if r := s.config.Range; r.IsValid() {
 		const portUnreachable = 3
@@ -224,7 +247,7 @@ func (s *Services) addRules(c *nftables.Conn) {
 	s.addNodePorts(c, lookup)
 	s.addLocal(c)
 	chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts,
-		rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictJump, "balance")}, rule{verdict(expr.VerdictJump, "node-ports")})
+		rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, s.config.Bridge), verdict(expr.VerdictJump, balanceChain)}, rule{verdict(expr.VerdictJump, "node-ports")})
 	chain("unbalanced", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
 		rule{opens(), verdict(expr.VerdictJump, "refuse")})
 	s.addSources(c)
@@ -249,16 +272,23 @@ func (s *Services) addSources(c *nftables.Conn) {
 	balanced := address(destAddr, s.config.Range)
 	balanced[0] = &expr.Ct{Register: 1, Key: expr.CtKeyDST} // "ct original daddr"
 	chain := chainsOf(c, s.table)
-	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
-		rule{balanced, ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, "lo"), fromTarget},
-		rule{balanced, single(sourceAddr, Resolver), {&expr.Masq{}}},
-		rule{single(destAddr, Resolver), verdict(expr.VerdictAccept, "")}, // 53 may be a node port, too
-		rule{s.viaNodePort(), ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, "lo"), fromTarget},
-		rule{s.viaNodePort(), ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, s.config.Bridge), {&expr.Masq{}}})
+	outgoing := []rule{
+		{balanced, ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, "lo"), fromTarget},
+		{balanced, single(sourceAddr, Resolver), {&expr.Masq{}}},
+		{single(destAddr, Resolver), verdict(expr.VerdictAccept, "")}, // 53 may be a node port, too
+	}
+	for _, proto := range protocols {
+		outgoing = append(outgoing,
+			rule{s.viaNodePort(proto), ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, "lo"), fromTarget},
+			rule{s.viaNodePort(proto), ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, s.config.Bridge), {&expr.Masq{}}})
+	}
+	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, outgoing...)
+	chain("drawn", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource-10),
+		rule{balanced, clearPriority()}, rule{s.viaNodePort(unix.IPPROTO_TCP), clearPriority()}, rule{s.viaNodePort(unix.IPPROTO_UDP), clearPriority()})
 	chain("arriving", nftables.ChainTypeNAT, nftables.ChainHookInput, nftables.ChainPriorityNATSource,
 		rule{balanced, protocol(unix.IPPROTO_UDP), fromTarget},
 		rule{single(destAddr, Resolver), verdict(expr.VerdictAccept, "")},
-		rule{s.viaNodePort(), protocol(unix.IPPROTO_UDP), fromTarget})
+		rule{s.viaNodePort(unix.IPPROTO_UDP), fromTarget})
 }
 
 func (s *Services) addLocal(c *nftables.Conn) {
@@ -267,7 +297,7 @@ func (s *Services) addLocal(c *nftables.Conn) {
 		return
 	}
 	chainsOf(c, s.table)("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, beforePorts,
-		rule{verdict(expr.VerdictJump, "balance")}, rule{verdict(expr.VerdictJump, "node-ports")}, rule{verdict(expr.VerdictJump, "refuse")})
+		rule{verdict(expr.VerdictJump, balanceChain)}, rule{verdict(expr.VerdictJump, "node-ports")}, rule{verdict(expr.VerdictJump, "refuse")})
 }
 
 func pairBytes(a netip.AddrPort) []byte { return append(a.Addr().AsSlice(), service(a.Port())...) }
@@ -304,9 +334,40 @@ func (s *Services) changeElements(c *nftables.Conn, was, next Slots) error {
 			}
 		}
 	}
+	oldPorts, oldOthers := repeated(was, next)
+	newPorts, newOthers := repeated(next, next)
 	return errors.Join(
+		chunked(c.SetDeleteElements, s.nodePorts, oldPorts), chunked(c.SetAddElements, s.nodePorts, newPorts),
+		chunked(c.SetDeleteElements, s.otherPorts, oldOthers), chunked(c.SetAddElements, s.otherPorts, newOthers),
 		chunked(c.SetDeleteElements, s.services, oldServices), chunked(c.SetDeleteElements, s.endpoints, oldSlots),
 		chunked(c.SetAddElements, s.endpoints, newSlots), chunked(c.SetAddElements, s.services, newServices))
+}
+
+// repeated gives the elements of node-ports and other-ports that slots has for the keys of some.
+func repeated(slots, some Slots) (nodePorts, otherPorts []nftables.SetElement) {
+	for key := range some {
+		switch targets := slots[key]; {
+		case len(targets) == 0:
+		case key.Addr().IsUnspecified():
+			nodePorts = append(nodePorts, nftables.SetElement{Key: binaryutil.BigEndian.PutUint16(key.Port())})
+		case key.Port() == 0:
+			otherPorts = append(otherPorts, nftables.SetElement{Key: key.Addr().AsSlice(), Val: targets[0].Addr().AsSlice()})
+		}
+	}
+	return nodePorts, otherPorts
+}
+
+// holds tells whether a set has exactly these elements.
+func holds(c *nftables.Conn, set *nftables.Set, want []nftables.SetElement) bool {
+	values := func(elements []nftables.SetElement) map[string]string {
+		out := map[string]string{}
+		for _, e := range elements {
+			out[string(e.Key)] = string(e.Val)
+		}
+		return out
+	}
+	got, err := c.GetSetElements(set)
+	return err == nil && maps.Equal(values(got), values(want))
 }
 
 // noteChains remembers the chains that were just added.
@@ -382,6 +443,10 @@ func (s *Services) compare(c *nftables.Conn, slots Slots) error {
 		if slot >= uint32(len(targets)) || targets[slot] != parsePair(e.Val) {
 			return errChanged
 		}
+	}
+	nodePorts, otherPorts := repeated(slots, slots)
+	if !holds(c, s.nodePorts, nodePorts) || !holds(c, s.otherPorts, otherPorts) {
+		return errChanged
 	}
 	return nil
 }

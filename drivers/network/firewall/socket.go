@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -61,6 +62,38 @@ func (s *socket) run(build func(c *nftables.Conn) error) error {
 			return err
 		}
 		return c.Flush()
+	})
+}
+
+// runIn is run for a transaction that the kernel refuses with ERESTART if any rule has changed since
+// a generation. The library cannot ask for that, so its messages are relayed.
+func (s *socket) runIn(generation uint32, build func(c *nftables.Conn) error) error {
+	condition, err := netlink.MarshalAttributes([]netlink.Attribute{{Type: unix.NFNL_BATCH_GENID, Data: binary.BigEndian.AppendUint32(nil, generation)}})
+	if err != nil {
+		return err
+	}
+	var failure error // the library asks for an answer to each message, and after an error none may come
+	relay := func(batch []netlink.Message) (answers []netlink.Message, _ error) {
+		for i, m := range batch {
+			batch[i].Header = netlink.Header{Type: m.Header.Type, Flags: m.Header.Flags}
+		}
+		if len(batch) > 0 {
+			batch[0].Data = slices.Concat(batch[0].Data, condition)
+			_, failure = s.raw.SendMessages(batch)
+		} else if failure == nil {
+			answers, failure = s.raw.Receive()
+		}
+		return answers, failure
+	}
+	return s.ask(func(*nftables.Conn) error {
+		c, err := nftables.New(nftables.WithTestDial(relay))
+		if err == nil {
+			err = build(c)
+		}
+		if err == nil {
+			err = c.Flush()
+		}
+		return cmp.Or(failure, err)
 	})
 }
 

@@ -68,7 +68,7 @@ func New() *Table { return &Table{ports: map[Port]Target{}} }
 
 func (k Port) bytes() []byte {
 	a := k.Addr.As4()
-	return append([]byte{k.Proto, 0, 0, 0, a[0], a[1], a[2], a[3]}, service(k.Port)...)
+	return append([]byte{a[0], a[1], a[2], a[3], k.Proto, 0, 0, 0}, service(k.Port)...)
 }
 
 // service is a port as part of a concatenation, which has four bytes.
@@ -96,7 +96,7 @@ func portMap(t *nftables.Table, membersOnly bool) *nftables.Set {
 	}
 	return &nftables.Set{
 		Table: t, ID: id, Name: name, IsMap: true, KeyByteOrder: binaryutil.BigEndian,
-		KeyType:  nftables.MustConcatSetType(nftables.TypeInetProto, nftables.TypeIPAddr, nftables.TypeInetService),
+		KeyType:  nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService),
 		DataType: nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeInetService),
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/google/nftables"
+	"golang.org/x/sys/unix"
 )
 
 // handles are the numbers that the kernel gave to the rules of each chain. A rule
@@ -101,7 +102,11 @@ func parseElement(e nftables.SetElement) (Port, Target, bool) {
 	if len(e.Key) < 10 || len(e.Val) < 6 {
 		return Port{}, Target{}, false
 	}
-	k := Port{e.Key[0], netip.AddrFrom4([4]byte(e.Key[4:8])), binary.BigEndian.Uint16(e.Key[8:10])}
+	addr, proto := e.Key[:4], e.Key[4:8]
+	if binary.LittleEndian.Uint32(proto) != unix.IPPROTO_TCP && binary.LittleEndian.Uint32(proto) != unix.IPPROTO_UDP {
+		addr, proto = proto, addr // the table of an agent of version 0.1
+	}
+	k := Port{proto[0], netip.AddrFrom4([4]byte(addr)), binary.BigEndian.Uint16(e.Key[8:10])}
 	v := Target{Addr: netip.AddrFrom4([4]byte(e.Val[:4])), Port: binary.BigEndian.Uint16(e.Val[4:6]), Network: e.Comment}
 	return k, v, true
 }

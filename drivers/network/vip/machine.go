@@ -15,10 +15,8 @@ import (
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 )
 
-const linkPrefix = "stsvc-"
-
 // IsLink tells whether a link is that of some agent's balancer.
-func IsLink(name string) bool { return strings.HasPrefix(name, linkPrefix) }
+func IsLink(name string) bool { return strings.HasPrefix(name, firewall.ServicesLink) }
 
 // Present tells whether the balancer's link is there. It is made first and removed last.
 func (b *Balancer) Present() bool {

@@ -57,7 +57,7 @@ type Balancer struct {
 func New(dir string, log *slog.Logger) *Balancer {
 	id := fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(dir)))
 	return &Balancer{
-		log: log, link: linkPrefix + id, table: firewall.NewServices("steppe-services-" + id),
+		log: log, link: firewall.ServicesLink + id, table: firewall.NewServices(id),
 		planned: map[plugins.ServiceName]firewall.Slots{}, slots: firewall.Slots{}, owners: map[netip.AddrPort]plugins.ServiceName{},
 	}
 }

@@ -1,0 +1,280 @@
+package firewall
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
+	"github.com/google/nftables/expr"
+	"github.com/google/nftables/xt"
+	"golang.org/x/sys/unix"
+)
+
+// Name is the port as firewalls write it, such as 4648/udp.
+func (k Port) Name() string { return fmt.Sprintf("%d/%s", k.Port, k.protoName()) }
+
+func (k Port) protoName() string {
+	if k.Proto == unix.IPPROTO_UDP {
+		return "udp"
+	}
+	return "tcp"
+}
+
+// ClosedPorts names the firewalls that close some of these ports to all other machines, each with the
+// command that opens them. The packets come in by link. A port that a rule might open, if only to
+// some machines, counts as open. iptables-legacy is not read.
+func ClosedPorts(link string, ports []Port) ([]string, error) {
+	var s socket
+	var out []string
+	chains, err := s.others()
+	for _, c := range chains {
+		if !c.routed() || c.Type != nftables.ChainTypeFilter || !hooked(c.Chain, nftables.ChainHookInput) {
+			continue
+		}
+		closed := slices.DeleteFunc(slices.Clone(ports), func(k Port) bool {
+			v := visitor{packet{in: link, to: k.Addr, proto: k.Proto}, k.Port, c, &s, map[string][2]bool{}}
+			accepted, returned := v.walk(c.Name)
+			return accepted || returned && !c.dropsByPolicy()
+		})
+		if len(closed) > 0 {
+			out = append(out, c.closes(closed))
+		}
+	}
+	return out, errors.Join(err, s.hangUp())
+}
+
+// closes says that the chain closes ports, and how they are opened.
+func (c foreignChain) closes(ports []Port) string {
+	var names, commands []string
+	for _, k := range ports {
+		names = append(names, k.Name())
+		switch {
+		case c.Table.Name == firewalld:
+			commands = append(commands, "firewall-cmd --permanent --add-port="+k.Name())
+		case c.ofUFW():
+			commands = append(commands, "ufw allow "+k.Name())
+		case c.ofIPTables():
+			commands = append(commands, fmt.Sprintf("iptables -t %s -I INPUT -p %s --dport %d -j ACCEPT", c.Table.Name, k.protoName(), k.Port))
+		default:
+			commands = append(commands, fmt.Sprintf("nft insert rule %s %s %s %s dport %d accept", familyNames[c.Table.Family], c.Table.Name, c.Name, k.protoName(), k.Port))
+		}
+	}
+	remedy := "run " + strings.Join(commands, " && ")
+	if c.Table.Name == firewalld {
+		remedy += " && firewall-cmd --reload"
+	} else if c.table.owned {
+		remedy = "change the settings of the program that made it"
+	}
+	return fmt.Sprintf("%s closes %s to other machines; to open them, %s", c.owner(), strings.Join(names, ", "), remedy)
+}
+
+// visitor is the first packet from an unknown machine to a port of this one. Unlike
+// packet.walk, it follows both outcomes of a condition that it cannot decide.
+type visitor struct {
+	packet
+	port   uint16
+	base   foreignChain
+	socket *socket
+	walked map[string][2]bool // the results of walk, by chain
+}
+
+// truth is whether a condition holds.
+type truth int
+
+const (
+	never truth = iota
+	maybe
+	always
+)
+
+func truthOf(holds bool) truth {
+	if holds {
+		return always
+	}
+	return never
+}
+
+// walk tells whether a chain might accept the packet, and whether it might return it.
+func (v visitor) walk(chain string) (accepted, returned bool) {
+	if known, ok := v.walked[chain]; ok {
+		return known[0], known[1]
+	}
+	v.walked[chain] = [2]bool{true, true} // against a loop, which a change during the reading could show
+	defer func() { v.walked[chain] = [2]bool{accepted, returned} }()
+	for _, r := range v.base.table.rules[chain] {
+		applies, verdict := v.judge(r)
+		if applies == never {
+			continue
+		}
+		goesOn := false
+		switch verdict.Kind {
+		case expr.VerdictAccept:
+			return true, returned
+		case expr.VerdictDrop:
+		case expr.VerdictReturn:
+			returned = true
+		case expr.VerdictJump, expr.VerdictGoto:
+			inner, back := v.walk(verdict.Chain)
+			if inner {
+				return true, returned
+			}
+			goesOn = back && verdict.Kind == expr.VerdictJump
+			returned = returned || back && !goesOn
+		default:
+			goesOn = true
+		}
+		if applies == always && !goesOn {
+			return false, returned
+		}
+	}
+	return false, true
+}
+
+// judge returns whether a rule applies, and its verdict.
+func (v visitor) judge(r foreignRule) (truth, expr.Verdict) {
+	applies := always
+	var value []byte // nil if unknown
+	for i, e := range r.exprs {
+		holds := maybe
+		switch e := e.(type) {
+		case *expr.Meta, *expr.Payload, *expr.Ct:
+			value, holds = v.load(e), always
+		case *expr.Bitwise:
+			value, holds = bitwise(value, e), always
+		case *expr.Cmp, *expr.Range:
+			holds = compare(value, e)
+			if i > 0 && v.missesPorts(r.exprs[i-1], e) {
+				holds = never
+			}
+		case *expr.Lookup:
+			if e.IsDestRegSet && e.DestRegister == unix.NFT_REG_VERDICT {
+				return min(applies, v.contains(e, value), maybe), expr.Verdict{Kind: expr.VerdictAccept} // a verdict map might accept
+			}
+			holds, value = v.contains(e, value), nil
+		case *expr.Match:
+			holds = v.match(e)
+		case *expr.Verdict:
+			return applies, *e
+		default:
+			if rejects(e) {
+				return applies, expr.Verdict{Kind: expr.VerdictDrop}
+			}
+			value = nil
+		}
+		applies = min(applies, holds)
+		if applies == never {
+			break
+		}
+	}
+	return applies, expr.Verdict{Kind: expr.VerdictContinue}
+}
+
+func (v visitor) load(e expr.Any) []byte {
+	if p, ok := e.(*expr.Payload); ok && p.Base == expr.PayloadBaseTransportHeader && p.Offset == destPort && p.Len == 2 {
+		return binaryutil.BigEndian.PutUint16(v.port)
+	}
+	if m, ok := e.(*expr.Meta); ok && m.Key == expr.MetaKeyMARK {
+		return nil // another chain may have set one
+	}
+	return v.packet.load(e)
+}
+
+// missesPorts tells whether a comparison of source and destination port at once, as ufw has for DHCP, fails for the latter.
+func (v visitor) missesPorts(load, comparison expr.Any) bool {
+	p, _ := load.(*expr.Payload)
+	c, _ := comparison.(*expr.Cmp)
+	return p != nil && p.Base == expr.PayloadBaseTransportHeader && p.Offset == 0 &&
+		c != nil && c.Op == expr.CmpOpEq && len(c.Data) == 4 && binaryutil.BigEndian.Uint16(c.Data[destPort:]) != v.port
+}
+
+// compare decides a Cmp or a Range.
+func compare(value []byte, e expr.Any) truth {
+	order := func(data []byte) int { return bytes.Compare(value[:min(len(value), len(data))], data) }
+	if value == nil {
+		return maybe
+	}
+	if r, ok := e.(*expr.Range); ok {
+		return truthOf((order(r.FromData) >= 0 && order(r.ToData) <= 0) == (r.Op == expr.CmpOpEq))
+	}
+	c := e.(*expr.Cmp)
+	n := order(c.Data)
+	return truthOf(map[expr.CmpOp]bool{
+		expr.CmpOpEq: n == 0, expr.CmpOpNeq: n != 0, expr.CmpOpLt: n < 0, expr.CmpOpLte: n <= 0, expr.CmpOpGt: n > 0, expr.CmpOpGte: n >= 0,
+	}[c.Op])
+}
+
+// contains looks a value up in a set of plain values or intervals.
+func (v visitor) contains(e *expr.Lookup, value []byte) truth {
+	if value == nil {
+		return maybe
+	}
+	var set *nftables.Set
+	var elements []nftables.SetElement
+	err := v.socket.ask(func(c *nftables.Conn) (err error) {
+		if set, err = c.GetSetByName(v.base.Table, e.SetName); err == nil {
+			elements, err = c.GetSetElements(set)
+		}
+		return err
+	})
+	if err != nil {
+		return maybe
+	}
+	var floor nftables.SetElement // the last one that is not above the value
+	for _, el := range elements {
+		if len(el.Key) > len(value) || len(el.Key) == 0 {
+			return maybe // a concatenation, or the element for all values
+		}
+		order := bytes.Compare(el.Key, floor.Key)
+		if bytes.Compare(el.Key, value) <= 0 && (order > 0 || order == 0 && !el.IntervalEnd) {
+			floor = el
+		}
+	}
+	found := floor.Key != nil && !floor.IntervalEnd && (set.Interval || bytes.HasPrefix(value, floor.Key))
+	return truthOf(found != e.Invert)
+}
+
+// match decides a match of iptables.
+func (v visitor) match(m *expr.Match) truth {
+	ports := func(to [2]uint16, inverted, others bool) truth {
+		holds := truthOf((to[0] <= v.port && v.port <= to[1]) != inverted)
+		if others {
+			return min(holds, maybe)
+		}
+		return holds
+	}
+	all := [2]uint16{0, 65535}
+	switch info := m.Info.(type) {
+	case *xt.Tcp:
+		return ports(info.DstPorts, info.InvFlags&xt.TcpInvDestPorts != 0, info.SrcPorts != all || info.FlagsMask != 0 || info.Option != 0)
+	case *xt.Udp:
+		return ports(info.DstPorts, info.InvFlags&xt.UdpInvDestPorts != 0, info.SrcPorts != all)
+	case *xt.Unknown:
+		if m.Name == "multiport" && m.Rev == 1 {
+			return v.multiport(*info)
+		}
+	case *xt.ConntrackMtinfo3:
+		if info.MatchFlags&^uint16(xt.ConntrackStateAlias) == uint16(xt.ConntrackState) {
+			return truthOf(v.matches(m))
+		}
+	}
+	return max(truthOf(v.matches(m)), maybe)
+}
+
+// multiport decides a struct xt_multiport_v1: its direction, the number of ports, 15 ports,
+// 15 flags for those that begin a range, and whether it is inverted.
+func (v visitor) multiport(info []byte) truth {
+	const toPorts, most, flagsAt, invertAt = 1, 15, 32, 47
+	if len(info) <= invertAt || info[0] != toPorts || info[1] > most {
+		return maybe
+	}
+	at := func(i int) uint16 { return binaryutil.NativeEndian.Uint16(info[2+2*i:]) }
+	found := false
+	for i := range int(info[1]) {
+		found = found || at(i) == v.port || info[flagsAt+i] != 0 && at(i) <= v.port && v.port <= at(i+1)
+	}
+	return truthOf(found != (info[invertAt] != 0))
+}
