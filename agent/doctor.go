@@ -47,6 +47,7 @@ func (a *Agent) doctor(ctx context.Context, options msg.WriteOptions) []api.Find
 	if a.cl != nil {
 		findings = doctor.Machine{AllocDir: a.cl.allocDir, Network: a.cl.client.TryNetwork}.Check(ctx)
 	}
+	findings = append(findings, doctor.Setup(a.cfg, a.cfg.DataDir)...)
 	peers := slices.DeleteFunc(a.members(), func(m gossip.Member) bool { return m.ID == a.id || m.Status == gossip.StatusLeft })
 	what := "is the only agent of its region"
 	if len(peers) > 0 {
@@ -100,7 +101,7 @@ func (a *Agent) checkPeers(ctx context.Context, options msg.WriteOptions, peers 
 	var findings []api.Finding
 	for _, check := range [][2]string{
 		{checkRPC, "the servers' rpc ports answer"}, {checkGossip, "the gossip ports answer over TCP and UDP"},
-		{checkServices, "the ports that carry the traffic of services answer"}, {checkClocks, "the clocks agree within " + clockWarning.String()},
+		{checkServices, "the ports that carry the traffic of services answer over TCP"}, {checkClocks, "the clocks agree within " + clockWarning.String()},
 	} {
 		before := len(findings)
 		for _, f := range slices.Concat(faults...) {
@@ -210,6 +211,17 @@ type peerPort struct {
 	minor        bool
 }
 
+// remedy says what to open when from does not reach the port of to.
+func (p peerPort) remedy(from, to string) string {
+	switch {
+	case p.protocol == "udp": // the answer is a datagram to the same port, so either side may have dropped one
+		return fmt.Sprintf("open %s/udp to the other nodes; one of the firewalls of %s, %s and the provider drops it", p.open, to, from)
+	case p.check == checkServices:
+		return fmt.Sprintf("open %s/tcp and %[1]s/udp to the other nodes, in the firewall of %s and in the provider's", p.open, to)
+	}
+	return fmt.Sprintf("open %s/tcp to the other nodes, in the firewall of %s and in the provider's", p.open, to)
+}
+
 func agentPorts(m gossip.Member) []peerPort {
 	at := func(check, protocol, addr string) peerPort {
 		return peerPort{check: check, protocol: protocol, addr: addr, open: addr[strings.LastIndex(addr, ":")+1:]}
@@ -246,7 +258,7 @@ func (a *Agent) tryPorts(ctx context.Context, m gossip.Member, ports []peerPort)
 		if errs[i] == nil {
 			continue
 		}
-		remedy := fmt.Sprintf("open %s/%s to the other nodes, in the firewall of %s and in the provider's", p.open, p.protocol, m.Meta.Name)
+		remedy := p.remedy(a.name, m.Meta.Name)
 		if m.Status == gossip.StatusFailed {
 			remedy = "start its agent, or " + remedy
 		}

@@ -42,7 +42,7 @@ func (c *Client) OpenPorts(ctx context.Context) (ports []msg.ProbePort, done fun
 			return nil, nil, err
 		}
 	}
-	ports = []msg.ProbePort{{Addr: own.Addr().String(), Range: dynamic.String()}}
+	ports = []msg.ProbePort{{Addr: own.Addr().String(), Range: c.portsToOpen()}}
 	if attrs[model.AttrNetwork] == "" || !ip.Is4() {
 		return ports, func() { own.Close() }, nil
 	}
@@ -55,6 +55,11 @@ func (c *Client) OpenPorts(ctx context.Context) (ports []msg.ProbePort, done fun
 		return nil, nil, errors.Join(err, own.Close())
 	}
 	return append(ports, published...), func() { own.Close(); detach() }, nil
+}
+
+// portsToOpen are the dynamic ports and those above them, which a firewall has to open together.
+func (c *Client) portsToOpen() string {
+	return portRange{first: c.cfg.MinDynamicPort, last: min(c.cfg.MaxDynamicPort+servicePorts, model.MaxPort)}.String()
 }
 
 // portRange is a range of ports at an address.
@@ -91,7 +96,7 @@ func (c *Client) publishPorts(ctx context.Context, ranges []portRange) (ports []
 		for _, r := range ranges {
 			at := r.pick()
 			request.Ports = append(request.Ports, plugins.PublishedPort{Label: r.String(), HostIP: at.Addr().String(), HostPort: int(at.Port()), To: inside})
-			ports = append(ports, msg.ProbePort{Addr: at.String(), Range: r.String(), Published: true})
+			ports = append(ports, msg.ProbePort{Addr: at.String(), Range: c.portsToOpen(), Published: true})
 		}
 		if status, err = plugin.Attach(ctx, request); !plugins.IsRecoverable(err) {
 			break

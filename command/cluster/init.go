@@ -94,6 +94,7 @@ func (m *machine) found(ctx context.Context, o *base.IO, keys map[string][]byte)
 	if err != nil {
 		return err
 	}
+	problems := m.examine(ctx)
 	w := welcome{address: m.localURL(), caFile: m.dir().Path(trust.CAFile), token: m.token}
 	if m.noStart {
 		o.Say("Start the agent with: %s\nThen steppe join-token create prints the line for further machines.", m.startLine())
@@ -113,6 +114,7 @@ func (m *machine) found(ctx context.Context, o *base.IO, keys map[string][]byte)
 		return err
 	}
 	m.remember(o, w.address)
-	defer w.print(o) // last: a closed pipe ends the process
+	defer report(o, problems)
+	defer w.print(o) // after finish: a closed pipe ends the process
 	return m.finish()
 }

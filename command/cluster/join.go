@@ -140,6 +140,7 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	}); err != nil {
 		return err
 	}
+	problems := c.examine(ctx)
 	if c.noStart {
 		o.Say("Start the agent with: %s", c.startLine())
 	} else if err := c.start(ctx, o, c.member); err != nil {
@@ -150,6 +151,7 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if c.server {
 		o.Say("It gets a vote once it has been stable for about ten seconds: see steppe operator raft list-peers.")
 	}
+	defer report(o, problems)
 	return c.finish()
 }
 
@@ -159,7 +161,12 @@ func (c *joinCmd) ask(ctx context.Context, addr string, t join.Ticket) (*trust.G
 		return nil, err
 	}
 	host, _ := os.Hostname()
-	return c.dir().Join(ctx, addr, t, id, cmp.Or(c.name, c.cfg.Name, host))
+	grant, err := c.dir().Join(ctx, addr, t, id, cmp.Or(c.name, c.cfg.Name, host))
+	if failure := new(net.OpError); errors.As(err, &failure) && failure.Op == "dial" && !errors.As(err, new(*net.DNSError)) {
+		_, number, _ := net.SplitHostPort(addr)
+		err = fmt.Errorf("%w\nCheck the address and that the server runs, and open %s/tcp in its firewall and in the provider's", err, number)
+	}
+	return grant, err
 }
 
 // routeTo is this machine's address on the way to a server. It is "" where the agent chooses the

@@ -16,33 +16,50 @@ import (
 )
 
 // reachPatience bounds the attempt to reach the servers at the addresses that they advertise.
-const reachPatience = 3 * time.Second
+const reachPatience = 4 * time.Second
 
-// checkAdvertised notices a cluster that was made on another network than the one that the
-// user has named. The agent would talk to the advertised addresses, and wait in vain if they are closed.
+// checkAdvertised notices a closed gossip port, and a cluster that was made on another network than
+// the one that the user has named. The agent would wait in vain for the advertised addresses.
 func (c *joinCmd) checkAdvertised(ctx context.Context, o *base.IO, dialled string, advertised []string) error {
-	host, _, _ := net.SplitHostPort(dialled)
-	if len(advertised) == 0 || slices.ContainsFunc(advertised, func(a string) bool { return strings.HasPrefix(a, net.JoinHostPort(host, "")) }) {
+	if len(advertised) == 0 {
 		return nil
 	}
+	host, rpcPort, _ := net.SplitHostPort(dialled)
 	if conn, err := net.Dial("udp", dialled); err == nil { // sends nothing
 		host = conn.RemoteAddr().(*net.UDPAddr).IP.String()
 		conn.Close()
 	}
-	remedy := fmt.Sprintf("To use the network of %s, make the cluster with: steppe init -advertise %[1]s\n"+
-		"To keep the cluster, add advertise { http = %[1]q  rpc = %[1]q  serf = %[1]q } to that server's configuration and restart it. Then run this command again.", host)
 	list := strings.Join(advertised, ", ")
-	switch {
-	case reachesAny(ctx, advertised):
-		if routeTo(dialled) != routeTo(advertised[0]) {
-			o.Say("Warning: the servers advertise %s, so traffic to them does not go over the network of %s.\n%s", list, host, strings.TrimSuffix(remedy, " Then run this command again."))
+	named := slices.ContainsFunc(advertised, func(a string) bool { return strings.HasPrefix(a, net.JoinHostPort(host, "")) })
+	move := fmt.Sprintf("To use the network of %s, make the cluster with: steppe init -advertise %[1]s\n"+
+		"To keep the cluster, add advertise { http = %[1]q  rpc = %[1]q  serf = %[1]q } to that server's configuration and restart it.", host)
+	if reachesAny(ctx, advertised) {
+		if !named && routeTo(dialled) != routeTo(advertised[0]) {
+			o.Say("Warning: the servers advertise %s, so traffic to them does not go over the network of %s.\n%s", list, host, move)
 		}
-	case c.noStart:
-		o.Say("Warning: the servers advertise %s, which this machine does not reach.\n%s", list, remedy)
-	default:
-		return refuse("the servers advertise %s, which this machine does not reach.\n%s", list, remedy)
+		return nil
 	}
-	return nil
+	theirHost, gossipPort, _ := net.SplitHostPort(advertised[0])
+	open := fmt.Sprintf("open %s/tcp and %[1]s/udp to this machine, in the servers' firewalls and in the provider's (ufw allow %[1]s)", gossipPort)
+	text := fmt.Sprintf("this machine does not reach the gossip port at %s, although the rpc port answers. A firewall is the likely cause: %s.", list, open)
+	if !named {
+		// The other port at each address tells a closed port from a network without a route.
+		gossipHere := make(chan bool, 1)
+		go func() { gossipHere <- reachesAny(ctx, []string{net.JoinHostPort(host, gossipPort)}) }()
+		rpcThere := reachesAny(ctx, []string{net.JoinHostPort(theirHost, rpcPort)})
+		switch here := <-gossipHere; {
+		case rpcThere:
+		case here:
+			text = fmt.Sprintf("the servers advertise %s, which this machine does not reach. If it has a route there, %s, and also %s/tcp. Otherwise:\n%s", list, open, rpcPort, move)
+		default:
+			text += fmt.Sprintf("\nNor does the rpc port answer at %s, which the servers advertise. If this machine has no route there:\n%s", theirHost, move)
+		}
+	}
+	if c.noStart {
+		o.Say("Warning: %s", text)
+		return nil
+	}
+	return refuse("%s\nThen run this command again.", text)
 }
 
 func reachesAny(ctx context.Context, addrs []string) bool {

@@ -5,6 +5,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -158,7 +159,7 @@ func (m *machine) start(ctx context.Context, o *base.IO, works func(context.Cont
 func (m *machine) member(ctx context.Context, c *api.Client) error {
 	var roles map[string]struct{ Pending string }
 	if _, err := c.Get(ctx, "/v1/agent/health", nil, &roles); err != nil {
-		return fmt.Errorf("%w (agents need each other's gossip port, TCP and UDP, and the servers' rpc port)", err)
+		return fmt.Errorf("%s (agents need each other's gossip port, TCP and UDP, and the servers' rpc port)", healthText(err))
 	}
 	for _, r := range roles {
 		if r.Pending != "" {
@@ -166,4 +167,20 @@ func (m *machine) member(ctx context.Context, c *api.Client) error {
 		}
 	}
 	return nil
+}
+
+// healthText puts the answer of an unhealthy agent, which is JSON, into words.
+func healthText(err error) string {
+	var roles map[string]struct {
+		OK      bool
+		Message string
+	}
+	var faults []string
+	_ = json.Unmarshal([]byte(err.Error()), &roles) // other errors are words already
+	for _, role := range base.Keys(roles) {
+		if !roles[role].OK {
+			faults = append(faults, fmt.Sprintf("as a %s, %s", role, roles[role].Message))
+		}
+	}
+	return cmp.Or(strings.Join(faults, "; "), err.Error())
 }

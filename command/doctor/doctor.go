@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/doctor"
+	"github.com/steppe-project/steppe/model"
 )
 
 const systemConfig = "/etc/steppe.d"
@@ -53,6 +54,8 @@ func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
 		o.Say("The agent has checked with its own configuration; -config and -data-dir count only without one.")
 	case err != nil && (ctx.Err() != nil || !isLocal(o.Client.Config().Address)):
 		return err
+	case err != nil && os.Geteuid() != 0:
+		return needsRoot(err)
 	case err != nil:
 		if findings, err = c.alone(ctx, err); err != nil {
 			return err
@@ -72,6 +75,14 @@ func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
 	return err
 }
 
+// needsRoot is the error of a user who can neither ask the agent nor check the machine.
+func needsRoot(asked error) error {
+	if model.CodeOf(asked) == model.CodeDenied {
+		return fmt.Errorf("nothing was checked, because the agent refused: %w\nRun sudo steppe doctor, or set STEPPE_TOKEN to a token with agent:write and node:write", asked)
+	}
+	return fmt.Errorf("nothing was checked: %w\nTo check this machine without an agent, run sudo steppe doctor", asked)
+}
+
 // isLocal tells whether the address of an agent is one of this machine.
 func isLocal(address string) bool {
 	u, err := url.Parse(address)
@@ -85,19 +96,21 @@ func isLocal(address string) bool {
 // alone checks this machine after its agent, if it has one, could not be asked.
 func (c *command) alone(ctx context.Context, asked error) ([]api.Finding, error) {
 	cfg := config.Default()
-	if _, err := os.Stat(systemConfig); err == nil && len(c.configs) == 0 && os.Geteuid() == 0 {
+	if _, err := os.Stat(systemConfig); err == nil && len(c.configs) == 0 {
 		c.configs = []string{systemConfig}
 	}
 	if err := config.Load(c.configs, cfg); err != nil {
 		return nil, fmt.Errorf("the agent's configuration: %w", err)
 	}
-	allocDir := filepath.Join(cmp.Or(c.dataDir, cfg.DataDir, base.DefaultDataDir), "alloc")
+	dataDir := cmp.Or(c.dataDir, cfg.DataDir, base.DefaultDataDir)
+	allocDir := filepath.Join(dataDir, "alloc")
 	if c.dataDir == "" {
 		allocDir = cmp.Or(cfg.Client.AllocDir, allocDir)
 	}
 	findings := doctor.Machine{
 		AllocDir: allocDir, Network: doctor.WithoutAgent(cfg.Client.BridgeNetworkName, cfg.Client.BridgeNetworkSubnet, cfg.Client.DNSForwarders),
 	}.Check(ctx)
+	findings = append(findings, doctor.Setup(cfg, dataDir)...)
 	if errors.Is(asked, api.ErrNoAgent) {
 		return append(findings, doctor.Found("agent", api.FindingOK, "none runs here, so no cluster was checked")), nil
 	}

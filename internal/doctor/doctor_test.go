@@ -7,6 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -43,5 +46,23 @@ func TestBlamedFirewall(t *testing.T) {
 	}, nil)
 	if network.Result != api.FindingFailed || strings.Contains(network.Message, "ufw") || firewall != Found("firewall", api.FindingFailed, "%s", cause) {
 		t.Errorf("%+v\n%+v", network, firewall)
+	}
+}
+
+func TestDataDirectory(t *testing.T) {
+	dir := t.TempDir()
+	if err := unix.Mount("none", dir, "tmpfs", unix.MS_NOEXEC, ""); err != nil {
+		t.Skip("cannot mount:", err)
+	}
+	defer unix.Unmount(dir, unix.MNT_DETACH)
+	cfg := config.Default()
+	cfg.BindAddr, cfg.Client.Enabled = "127.0.0.1", true
+	got := Setup(cfg, dir+"/not/yet")
+	if len(got) != 1 || got[0].Result != api.FindingWarning || !strings.Contains(got[0].Message, "in memory") || !strings.Contains(got[0].Message, "noexec") {
+		t.Errorf("%+v", got)
+	}
+	cfg.Dev = true
+	if got := Setup(cfg, dir); len(got) > 0 {
+		t.Errorf("a dev agent: %+v", got)
 	}
 }

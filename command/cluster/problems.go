@@ -1,0 +1,49 @@
+//go:build linux
+
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/doctor"
+)
+
+// examine runs the trials that the node will run, before it starts: a machine that joins has no
+// token with which to ask its agent afterwards.
+func (m *machine) examine(ctx context.Context) (problems []api.Finding) {
+	if c := m.cfg.Client; c.Enabled && os.Geteuid() == 0 && !m.noStart {
+		problems = doctor.Machine{
+			AllocDir: cmp.Or(c.AllocDir, filepath.Join(m.dataDir, "alloc")),
+			Network:  doctor.WithoutAgent(c.BridgeNetworkName, c.BridgeNetworkSubnet, c.DNSForwarders),
+		}.Check(ctx)
+		problems = slices.DeleteFunc(problems, func(f api.Finding) bool { return f.Result != api.FindingFailed })
+	}
+	problems = append(problems, doctor.Setup(m.cfg, m.dataDir)...)
+	if addr, err := netip.ParseAddr(m.advertise); err == nil && !addr.IsLoopback() && doctor.LinkOf(addr) == "" {
+		problems = append(problems, doctor.Found("advertise", api.FindingWarning,
+			"this machine does not have the address %s. That is right if NAT leads it here; otherwise correct the advertise block of %s and restart the agent",
+			addr, filepath.Join(m.configDir, configFile)))
+	}
+	return slices.DeleteFunc(problems, func(f api.Finding) bool { return f.Result == api.FindingOK })
+}
+
+// report ends the output of init and join, so that the problems are not overlooked.
+func report(o *base.IO, problems []api.Finding) {
+	if len(problems) == 0 {
+		return
+	}
+	o.Say("\nThis machine has problems:")
+	for _, f := range problems {
+		o.Say("  %s (%s): %s", f.Check, f.Result, f.Message)
+	}
+	if slices.ContainsFunc(problems, func(f api.Finding) bool { return f.Result == api.FindingFailed }) {
+		o.Say("Work that needs what has failed is not placed here. To check again: sudo steppe doctor")
+	}
+}
