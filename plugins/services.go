@@ -21,6 +21,9 @@ const (
 	// ProjectTag and the name of a Compose project are a tag of its services. The name and ProjectDomain
 	// are its search domain. With both, the name server finds Compose's container names.
 	ProjectTag, ProjectDomain = "project-", "_default"
+	// NetworkTag and the name of a network, with _ for each dot, are a tag of NAME.PROJECT_default.
+	// For the containers on that network, the service stands in for a NAME that no job has.
+	NetworkTag = "network-"
 	// TagAllPorts has the ports that a service does not list lead to a local endpoint's address.
 	TagAllPorts = "all-ports"
 )
@@ -89,6 +92,8 @@ type Service struct {
 	// PreferLocal chooses among the ready local endpoints while there are some.
 	PreferLocal bool
 	Endpoints   []Endpoint
+	// Unused says that no job has the service any more, and its address is kept in case one returns.
+	Unused bool
 }
 
 // Endpoint is one port of one instance, TCP and UDP.

@@ -120,7 +120,7 @@ func TestSyncServices(t *testing.T) {
 	}
 	for range 100 {
 		large.Services = append(large.Services, &plugins.Service{
-			ServiceName: plugins.ServiceName{Namespace: "shop", Name: "web"}, Address: addr, Instances: map[string]netip.Addr{"0": addr.Next()}, Headless: true, PreferLocal: true,
+			ServiceName: plugins.ServiceName{Namespace: "shop", Name: "web"}, Address: addr, Instances: map[string]netip.Addr{"0": addr.Next()}, Headless: true, PreferLocal: true, Unused: true,
 			Endpoints: []plugins.Endpoint{{
 				Port: 80, NodePort: 30080, Target: netip.MustParseAddrPort("192.0.2.1:81"), Announced: netip.MustParseAddrPort("[2001:db8::1]:0"),
 				Local: true, Ready: true, Weight: 3, Instance: "0", Tags: []string{strings.Repeat("x", 50_000)},

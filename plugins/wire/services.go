@@ -74,14 +74,14 @@ func fromServiceName(p *network.ServiceName) plugins.ServiceName {
 func toService(s *plugins.Service) *network.Service {
 	return &network.Service{
 		Name: toServiceName(s.ServiceName), Address: addressText(s.Address), Instances: eachValue(s.Instances, addressText),
-		Headless: s.Headless, PreferLocal: s.PreferLocal, Endpoints: each(s.Endpoints, toEndpoint),
+		Headless: s.Headless, PreferLocal: s.PreferLocal, Unused: s.Unused, Endpoints: each(s.Endpoints, toEndpoint),
 	}
 }
 
 func fromService(p *network.Service) *plugins.Service {
 	return &plugins.Service{
 		ServiceName: fromServiceName(p.GetName()), Address: fromAddr(p.GetAddress()), Instances: eachValue(p.GetInstances(), fromAddr),
-		Headless: p.GetHeadless(), PreferLocal: p.GetPreferLocal(), Endpoints: each(p.GetEndpoints(), fromEndpoint),
+		Headless: p.GetHeadless(), PreferLocal: p.GetPreferLocal(), Unused: p.GetUnused(), Endpoints: each(p.GetEndpoints(), fromEndpoint),
 	}
 }
 

@@ -32,6 +32,7 @@ type view struct {
 type service struct {
 	addresses map[string]netip.Addr // by instance; "" is the service's own
 	endpoints map[string]*msg.CatalogEndpoint
+	unused    bool
 }
 
 func newView(self, addresses string) *view {
@@ -47,6 +48,9 @@ func (v *view) apply(u *msg.CatalogUpdate, now time.Time) {
 	v.index = u.Index
 	for _, a := range u.Addresses {
 		v.edit(a.Namespace, a.Name, func(s *service) {
+			if a.Instance == "" {
+				s.unused = a.Unused
+			}
 			delete(s.addresses, a.Instance)
 			if addr, err := netip.ParseAddr(a.Address); err == nil {
 				s.addresses[a.Instance] = addr
@@ -146,7 +150,7 @@ func (v *view) memberAddresses() []netip.Addr {
 
 // describe words a service for this node's plugin.
 func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
-	out := &plugins.Service{ServiceName: name, Address: s.addresses[""], Instances: maps.Clone(s.addresses)}
+	out := &plugins.Service{ServiceName: name, Address: s.addresses[""], Instances: maps.Clone(s.addresses), Unused: s.unused}
 	delete(out.Instances, "")
 	sure := map[int]bool{} // ports with a ready instance that is not in doubt
 	for _, e := range s.endpoints {

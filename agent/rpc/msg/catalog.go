@@ -30,6 +30,8 @@ type CatalogAddress struct {
 	Namespace, Name string
 	Instance        string `msg:",omitempty"`
 	Address         string
+	// Unused is set while the address is only kept for a service that no job has any more.
+	Unused bool `msg:",omitempty"`
 }
 
 // CatalogEndpoint is a registration.

@@ -10,12 +10,16 @@ import (
 func (z *CatalogAddress) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Instance == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Unused == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -36,6 +40,11 @@ func (z *CatalogAddress) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Address"
 		o = append(o, 0xa7, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
 		o = msgp.AppendString(o, z.Address)
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Unused"
+			o = append(o, 0xa6, 0x55, 0x6e, 0x75, 0x73, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Unused)
+		}
 	}
 	return
 }
@@ -82,6 +91,12 @@ func (z *CatalogAddress) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Address")
 				return
 			}
+		case "Unused":
+			z.Unused, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Unused")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -96,7 +111,7 @@ func (z *CatalogAddress) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CatalogAddress) Msgsize() (s int) {
-	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.StringPrefixSize + len(z.Instance) + 8 + msgp.StringPrefixSize + len(z.Address)
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.StringPrefixSize + len(z.Instance) + 8 + msgp.StringPrefixSize + len(z.Address) + 7 + msgp.BoolSize
 	return
 }
 

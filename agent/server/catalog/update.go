@@ -83,7 +83,7 @@ func (b *builder) address(before, after *model.ServiceAddress) {
 	a, u := cmp.Or(after, before), b.part()
 	row := &msg.CatalogAddress{Namespace: a.Namespace, Name: a.Name, Instance: a.Instance}
 	if after != nil {
-		row.Address = a.Address
+		row.Address, row.Unused = a.Address, a.UnusedSince != 0
 	}
 	u.Addresses = append(u.Addresses, row)
 }

@@ -1,6 +1,8 @@
 package control
 
 import (
+	"cmp"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -13,6 +15,10 @@ import (
 // addressInterval is the time between two surveys of the virtual addresses.
 const addressInterval = 30 * time.Second
 
+// projectInterval replaces it after a change to a Compose project. Until a name that has lost its job
+// is marked, it hides the services of other projects.
+const projectInterval = time.Second
+
 // Addresses gives the cluster its range of virtual addresses, and has unused addresses freed.
 //
 // The leader's setting replaces the range only when no address changes by that. Servers whose
@@ -21,6 +27,7 @@ type Addresses struct {
 	setting string
 	next    time.Time // of the next survey
 	named   bool      // a job or a registration has named a service since the last step
+	hurried bool      // see projectInterval
 }
 
 // NewAddresses makes the component. An empty setting keeps the cluster's range, or the default.
@@ -40,6 +47,12 @@ func (k *Addresses) Reset(*state.Snapshot) { k.next = time.Time{} }
 // Observe implements loop.Component.
 func (k *Addresses) Observe(changes []state.Change) {
 	for i := range changes {
+		switch row := cmp.Or(changes[i].After, changes[i].Before).(type) {
+		case *model.Job:
+			k.hurried = k.hurried || row.Meta[model.MetaSearch] != ""
+		case *model.ServiceRegistration:
+			k.hurried = k.hurried || changes[i].After == nil && strings.Contains(row.ServiceName, ".")
+		}
 		switch row := changes[i].After.(type) {
 		case *model.Job:
 			k.named = k.named || len(row.ServiceNames()) > 0
@@ -54,6 +67,10 @@ func (k *Addresses) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, ti
 	if snap.FeatureLevel() < feature.Services {
 		return nil, time.Time{}
 	}
+	if soon := now.Add(projectInterval); k.hurried && soon.Before(k.next) {
+		k.next = soon
+	}
+	k.hurried = false
 	network := snap.ServiceNetwork()
 	if now.Before(k.next) && (network != nil || !k.named) {
 		return nil, k.next

@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 )
@@ -35,5 +36,16 @@ func TestAddressesFollowTheSetting(t *testing.T) {
 		if a := snap.ServiceAddress("default", "web", ""); len(cmds) != c.commands || snap.ServiceNetwork().Range != c.want || a.Address != "240.96.0.1" {
 			t.Errorf("setting %q: %d commands, %v, %v", c.setting, len(cmds), snap.ServiceNetwork(), a)
 		}
+	}
+}
+
+// The name of a Compose service that is gone is marked long before the next regular survey.
+func TestAddressesOfProjectsAreMarkedSoon(t *testing.T) {
+	log, k, now := memlog.New(), NewAddresses(""), time.Now()
+	log.Must(&fsm.FeatureLevel{Level: feature.Services})
+	k.Step(now, log.Store.Snapshot())
+	k.Observe([]state.Change{{Before: &model.Job{Meta: map[string]string{model.MetaSearch: "x_default"}}}})
+	if _, next := k.Step(now, log.Store.Snapshot()); next.Sub(now) != projectInterval {
+		t.Errorf("the next survey is in %v", next.Sub(now))
 	}
 }

@@ -25,10 +25,20 @@ type Names struct {
 	mu sync.RWMutex
 	// services are keyed in lower case. Of names that differ in case only, the lower one is first.
 	services map[plugins.ServiceName][]*plugins.Service
+	// projects has, for NAME, the sorted domains in which there is a service NAME.PROJECT_default.
+	projects map[plugins.ServiceName][]string
 }
 
 // NewNames knows no service.
-func NewNames() *Names { return &Names{services: map[plugins.ServiceName][]*plugins.Service{}} }
+func NewNames() *Names {
+	return &Names{services: map[plugins.ServiceName][]*plugins.Service{}, projects: map[plugins.ServiceName][]string{}}
+}
+
+// inProject splits the key of NAME.PROJECT_default.
+func inProject(key plugins.ServiceName) (plain plugins.ServiceName, domain string, ok bool) {
+	key.Name, domain = cutLast(key.Name, ".")
+	return key, domain, key.Name != "" && strings.HasSuffix(domain, plugins.ProjectDomain)
+}
 
 func folded(n plugins.ServiceName) plugins.ServiceName {
 	return plugins.ServiceName{Namespace: strings.ToLower(n.Namespace), Name: strings.ToLower(n.Name)}
@@ -44,6 +54,10 @@ func (n *Names) Update(services []*plugins.Service, removed []plugins.ServiceNam
 	for _, s := range services {
 		n.remove(s.ServiceName)
 		key := folded(s.ServiceName)
+		if plain, domain, ok := inProject(key); ok && len(n.services[key]) == 0 {
+			n.projects[plain] = append(n.projects[plain], domain)
+			slices.Sort(n.projects[plain])
+		}
 		n.services[key] = append(n.services[key], s)
 		slices.SortFunc(n.services[key], func(a, b *plugins.Service) int {
 			return cmp.Or(cmp.Compare(b.Namespace, a.Namespace), cmp.Compare(b.Name, a.Name))
@@ -54,8 +68,15 @@ func (n *Names) Update(services []*plugins.Service, removed []plugins.ServiceNam
 func (n *Names) remove(name plugins.ServiceName) {
 	key := folded(name)
 	n.services[key] = slices.DeleteFunc(n.services[key], func(s *plugins.Service) bool { return s.ServiceName == name })
-	if len(n.services[key]) == 0 {
-		delete(n.services, key)
+	if len(n.services[key]) > 0 {
+		return
+	}
+	delete(n.services, key)
+	if plain, domain, ok := inProject(key); ok {
+		n.projects[plain] = slices.DeleteFunc(n.projects[plain], func(d string) bool { return d == domain })
+		if len(n.projects[plain]) == 0 {
+			delete(n.projects, plain)
+		}
 	}
 }
 
@@ -136,15 +157,41 @@ type lookup struct {
 	search []string
 }
 
+// hasJob is false for a name that is only remembered. Such a name hides no other.
+func hasJob(s *plugins.Service) bool { return s != nil && !s.Unused }
+
+func hasTag(s *plugins.Service, tag string) bool {
+	return s != nil && slices.ContainsFunc(s.Endpoints, (&match{service: s, tag: tag}).tagged)
+}
+
 func (l lookup) service(namespace, name string) *plugins.Service {
+	var search []string
 	if strings.EqualFold(namespace, l.asker) {
-		for _, domain := range l.search {
-			if s := l.named(namespace, name+"."+domain); s != nil {
+		search = l.search
+	}
+	for _, domain := range search {
+		if s := l.named(namespace, name+"."+domain); hasJob(s) {
+			return s
+		}
+	}
+	exact := l.named(namespace, name)
+	if hasJob(exact) {
+		return exact
+	}
+	key := plugins.ServiceName{Namespace: strings.ToLower(namespace), Name: name}
+	for _, network := range search { // a project that came second on the network stands in for the first
+		for _, domain := range l.names.projects[key] {
+			if s := l.named(namespace, name+"."+domain); hasTag(s, plugins.NetworkTag+strings.ReplaceAll(network, ".", "_")) {
 				return s
 			}
 		}
 	}
-	return l.named(namespace, name)
+	if plain, domain, ok := inProject(key); ok { // a project that got the plain name announces no other
+		if s := l.named(namespace, plain.Name); hasTag(s, plugins.ProjectTag+strings.TrimSuffix(domain, plugins.ProjectDomain)) {
+			return s
+		}
+	}
+	return exact
 }
 
 // named finds the service of exactly this name.
@@ -224,13 +271,8 @@ func (l lookup) container(namespace, name, separator string) *match {
 		if !ok {
 			continue
 		}
-		project := rest[:i]
-		if s := l.named(namespace, service+"."+project+plugins.ProjectDomain); s != nil {
+		if s := l.service(namespace, service+"."+rest[:i]+plugins.ProjectDomain); s != nil {
 			return &match{service: s}
-		}
-		ofProject := &match{service: l.named(namespace, service), tag: plugins.ProjectTag + project}
-		if ofProject.service != nil && slices.ContainsFunc(ofProject.service.Endpoints, ofProject.tagged) {
-			return &match{service: ofProject.service}
 		}
 	}
 	return nil

@@ -26,6 +26,8 @@ func TestNamesOfComposeProjects(t *testing.T) {
 		{"db", "db.backend", []string{"shop_default", "backend"}},
 		{"cache", "cache", []string{"wiki_default"}},
 		{"db.wiki_default", "db.wiki_default", nil},
+		{"cache.my-blog_default", "cache", nil},
+		{"cache.wiki_default", "", nil},
 		{"tasks.db", "db.wiki_default", []string{"wiki_default"}},
 		{"wiki-db-1", "db.wiki_default", nil},
 		{"wiki_db_1", "db.wiki_default", nil},
@@ -41,6 +43,34 @@ func TestNamesOfComposeProjects(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("%s with the domains %v is %q, want %q", c.name, c.search, got, c.want)
+		}
+	}
+}
+
+func TestNameWithoutJobHidesNoOther(t *testing.T) {
+	service := func(name string, unused bool, tags ...string) *plugins.Service {
+		s := &plugins.Service{ServiceName: plugins.ServiceName{Namespace: "default", Name: name}, Unused: unused}
+		if !unused {
+			s.Endpoints = []plugins.Endpoint{{Tags: tags}}
+		}
+		return s
+	}
+	names := NewNames()
+	for _, c := range []struct {
+		change *plugins.Service
+		want   string
+	}{
+		{service("api", false), "api"},
+		{service("api.shared", true), "api"},
+		{service("api.a_default", false, "network-other"), "api"},
+		{service("api", true), "api"},
+		{service("api.y_default", false, "network-shared"), "api.y_default"},
+		{service("api", false), "api"},
+		{service("api.shared", false), "api.shared"},
+	} {
+		names.Update([]*plugins.Service{c.change}, nil)
+		if m, _ := names.find("api", "default", "proxy_default", "shared"); m == nil || m.service.Name != c.want {
+			t.Errorf("after %+v: %+v, want %s", c.change, m, c.want)
 		}
 	}
 }

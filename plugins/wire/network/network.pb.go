@@ -790,6 +790,7 @@ type Service struct {
 	Headless      bool                   `protobuf:"varint,4,opt,name=headless,proto3" json:"headless,omitempty"`
 	PreferLocal   bool                   `protobuf:"varint,5,opt,name=prefer_local,json=preferLocal,proto3" json:"prefer_local,omitempty"`
 	Endpoints     []*Endpoint            `protobuf:"bytes,6,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
+	Unused        bool                   `protobuf:"varint,7,opt,name=unused,proto3" json:"unused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -864,6 +865,13 @@ func (x *Service) GetEndpoints() []*Endpoint {
 		return x.Endpoints
 	}
 	return nil
+}
+
+func (x *Service) GetUnused() bool {
+	if x != nil {
+		return x.Unused
+	}
+	return false
 }
 
 type Endpoint struct {
@@ -1068,14 +1076,15 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\amembers\x18\x05 \x03(\tR\amembers\"?\n" +
 	"\vServiceName\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xf0\x02\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x88\x03\n" +
 	"\aService\x12:\n" +
 	"\x04name\x18\x01 \x01(\v2&.steppe.plugins.network.v1.ServiceNameR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12O\n" +
 	"\tinstances\x18\x03 \x03(\v21.steppe.plugins.network.v1.Service.InstancesEntryR\tinstances\x12\x1a\n" +
 	"\bheadless\x18\x04 \x01(\bR\bheadless\x12!\n" +
 	"\fprefer_local\x18\x05 \x01(\bR\vpreferLocal\x12A\n" +
-	"\tendpoints\x18\x06 \x03(\v2#.steppe.plugins.network.v1.EndpointR\tendpoints\x1a<\n" +
+	"\tendpoints\x18\x06 \x03(\v2#.steppe.plugins.network.v1.EndpointR\tendpoints\x12\x16\n" +
+	"\x06unused\x18\a \x01(\bR\x06unused\x1a<\n" +
 	"\x0eInstancesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe5\x01\n" +
