@@ -168,6 +168,8 @@ func TestOutcomes(t *testing.T) {
 		{volume("nfs: {server: a}", ""), "refused f:5: Deployment web: nfs"},
 		{volume("secret: {secretName: tls}", ""), "steppe var put secrets/tls KEY=VALUE"},
 		{volume("hostPath: {path: /srv}", ""), `volumes = ["/srv:/v"]`},
+		{"{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {volumes: [{name: m, emptyDir: {medium: Memory, sizeLimit: 1Gi}}], containers: [" +
+			"{name: a, image: a, volumeMounts: [{name: m, mountPath: /dev/shm}]}, {name: b, image: a, volumeMounts: [{name: m, mountPath: /dev/shm}]}]}}", "shm_size = 1073741824"},
 		{volume("emptyDir: {}", "{name: v, mountPath: /w, subPath: ../x}"), "stay inside the volume"},
 		{service("selector: {app: other}, ports: [{port: 1}]"), "differs f:8: Service web: selector: it matches no pod"},
 		{service("selector: {app: other}, ports: [{port: 1}]"), `name = "web-pods"`},

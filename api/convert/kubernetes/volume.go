@@ -195,6 +195,21 @@ func (t *task) hostPath(m mount) string {
 	return ""
 }
 
+// unlimitedShm is the size of a /dev/shm without sizeLimit. Only what is written there takes memory.
+const unlimitedShm = 64 << 30
+
+// isSharedMemory tells whether a volume is nothing but the pod's /dev/shm.
+func (w *workload) isSharedMemory(volume string) bool {
+	for _, c := range w.containers() {
+		for _, m := range c.VolumeMounts {
+			if m.Name == volume && (path.Clean(m.MountPath) != "/dev/shm" || m.SubPath != "" || m.ReadOnly) {
+				return false
+			}
+		}
+	}
+	return !w.pod.HostIPC
+}
+
 // emptyDir returns the source for config's volumes, or "" if the mount needs none.
 func (t *task) emptyDir(m mount) string {
 	e, line := m.volume.EmptyDir, m.volume.line("emptyDir")
@@ -206,6 +221,10 @@ func (t *task) emptyDir(m mount) string {
 			b.Add("tmpfs_options").Set("size", size)
 		}
 		t.note(line, differs, "medium: the directory is empty again after a restart of the container, and no program runs from it")
+		return ""
+	case e.Medium == "Memory" && t.isSharedMemory(m.Name):
+		t.config.Set("shm_size", cmp.Or(size, unlimitedShm))
+		t.note(line, differs, "medium: this sizes /dev/shm, which all containers of the pod share")
 		return ""
 	case e.Medium != "":
 		t.note(line, refused, "medium: this directory would be on the node's disk: delete medium if that is acceptable")
