@@ -37,3 +37,12 @@ func TestLocalPort(t *testing.T) {
 		}
 	}
 }
+
+// While an allocation without a service's task is still stopping, the one that has it goes first.
+func TestRankOfServiceTask(t *testing.T) {
+	old := &model.AllocListStub{ClientStatus: model.ClientRunning, TaskStates: map[string]*model.TaskState{"vpn": {}}}
+	pending := &model.AllocListStub{ClientStatus: model.ClientPending}
+	if rank(old, "app") > rank(pending, "app") || rank(old, "vpn") <= rank(pending, "vpn") {
+		t.Error("the wrong allocation is preferred")
+	}
+}

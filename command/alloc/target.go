@@ -106,7 +106,7 @@ func allocOrJob(ctx context.Context, o *base.IO, name string, isJob bool) (*mode
 }
 
 // allocOf is the named allocation, or one of the named job: of those that run the newest,
-// else the newest.
+// else the newest. For the name of a Compose service it is one that has the service's task.
 func allocOf(ctx context.Context, o *base.IO, name, group string, isJob bool) (*model.Allocation, error) {
 	a, job, err := allocOrJob(ctx, o, name, isJob)
 	if a != nil && group != "" && a.TaskGroup != group {
@@ -126,15 +126,20 @@ func allocOf(ctx context.Context, o *base.IO, name, group string, isJob bool) (*
 	if len(all) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "job %q has no allocations of group %q", job.ID, group)
 	}
+	service := base.ServiceTask(job, name)
 	best := slices.MaxFunc(all, func(a, b *model.AllocListStub) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.CreateIndex, b.CreateIndex), strings.Compare(b.Name, a.Name))
+		return cmp.Or(cmp.Compare(rank(a, service), rank(b, service)), cmp.Compare(a.CreateIndex, b.CreateIndex), strings.Compare(b.Name, a.Name))
 	})
 	a, _, err = o.Client.Allocations().Get(ctx, best.ID, nil)
+	if err == nil && service != "" && !slices.Contains(tasks(a), service) {
+		return nil, model.Errorf(model.CodeNotFound, "the service %q has not started yet as a task of job %q. See: steppe job status %[2]s", service, job.ID)
+	}
 	return a, err
 }
 
-func rank(a *model.AllocListStub) int {
-	if a.ClientStatus == model.ClientRunning {
+// rank prefers an allocation that runs, and has the task if one is named.
+func rank(a *model.AllocListStub, task string) int {
+	if a.ClientStatus == model.ClientRunning && (task == "" || a.TaskStates[task] != nil) {
 		return 1
 	}
 	return 0
