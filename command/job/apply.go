@@ -51,7 +51,7 @@ func (a *apply) Flags(fs *flag.FlagSet) {
 	a.following.Flags(fs)
 	fs.Lookup("detach").Usage = "Return once everything is registered."
 	a.bundleOptions.register(fs)
-	fs.Lookup("force").Usage += " Also take over jobs of another set, but none for a Compose project, and replace containers whose data is in no volume."
+	fs.Lookup("force").Usage += " Also take over jobs of another set, but none for a Compose project, replace or remove containers whose data is in no volume, and with -prune remove jobs that may be another project's."
 	a.file.Register(fs)
 	a.keep.register(fs)
 	fs.StringVar(&a.set, "set", "", "The set's `name`. Default: that of the Compose project, or of the first argument's directory.")
@@ -59,6 +59,9 @@ func (a *apply) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&a.dryRun, "dry-run", false, "Show the difference, and change nothing.")
 	fs.BoolVar(&a.yes, "yes", false, "Prune without asking at a terminal.")
 }
+
+// prunesAll tells whether a project also loses the jobs of its set that cannot be shown to be its own.
+func (a *apply) prunesAll() bool { return a.prune && a.force }
 
 var notInSetName = regexp.MustCompile(`[^a-zA-Z0-9_-]`)
 

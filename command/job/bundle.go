@@ -130,6 +130,9 @@ func (b *bundle) addDir(o *base.IO, files *fileOptions, dir string, options *con
 	if err != nil && len(composeFiles(dir)) > 0 { // otherwise the .env may be of any other program
 		return err
 	}
+	if names := os.Getenv("COMPOSE_FILE"); names != "" && len(chosen) > 0 {
+		o.Say("COMPOSE_FILE=%s is set in the shell, so that is read instead of the Compose file in %s", base.Clean(names), base.Clean(dir))
+	}
 	for _, file := range chosen {
 		data, err := o.ReadFile(file, convert.MaxSourceBytes)
 		if err != nil {

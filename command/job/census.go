@@ -25,6 +25,7 @@ type census struct {
 	outline         compose.Outline
 	set             string          // of -set
 	files           map[string]bool // ids of the job files that come with the project
+	takesAll        bool            // the set's jobs are the project's unless they show otherwise
 
 	records []*projectRecord
 	jobs    []*model.Job
@@ -50,13 +51,15 @@ func (c *census) locate() (*projectPlace, error) {
 		return nil, err
 	}
 	p.declared, p.host, p.dir = c.outline.Name, c.host, c.outline.Dir
-	p.neighbours = map[string]bool{}
 	for _, job := range c.inSet(p.set) {
 		owner := c.owner(job)
-		if owner != nil && owner.prefix != p.prefix || owner == nil && c.isOfOtherProject(job, p.name) {
-			p.neighbours[job.ID] = true
-		} else {
+		switch {
+		case owner != nil && owner.prefix != p.prefix, owner == nil && c.isOfOtherProject(job, p.name):
+			p.foreign = append(p.foreign, job)
+		case owner != nil, c.takesAll, c.belongsTo(job, p):
 			p.own = append(p.own, job)
+		default:
+			p.doubtful = append(p.doubtful, job)
 		}
 	}
 	for _, job := range c.jobs { // a job of no set that has the project's data is taken in
@@ -65,6 +68,15 @@ func (c *census) locate() (*projectPlace, error) {
 		}
 	}
 	return p, nil
+}
+
+// belongsTo tells whether a job that no record lists can be shown to be the project's. Volumes
+// show that only for a project with a name: those of all directories called docker begin alike.
+func (c *census) belongsTo(job *model.Job, p *projectPlace) bool {
+	if domains := job.SearchDomains(); len(domains) > 0 && domains[0] == compose.Domain(p.prefix) {
+		return true
+	}
+	return c.isService(job) || c.files[job.ID] || slices.Contains(p.files, keyOf(c.namespace, job.ID)) || c.outline.Named && c.hasOurVolume(job)
 }
 
 func (c *census) inSet(set string) []*model.Job {
@@ -153,32 +165,57 @@ func (c *census) byName() (*projectPlace, error) {
 	if r := c.record(func(r *projectRecord) bool { return r.name == o.Name }); r != nil && o.Named {
 		return c.known(r), nil
 	}
-	var doubted string
+	r, doubted := c.moved()
+	if r != nil {
+		return c.known(r), nil
+	}
+	for _, set := range c.candidates() {
+		jobs := c.ofRecord(set, nil)
+		ours := slices.DeleteFunc(slices.Clone(jobs), func(j *model.Job) bool { return c.isOfOtherProject(j, o.Name) })
+		switch verdict := c.compare(ours); {
+		case verdict == same, o.Named && set == o.Name && c.isNamesake(jobs):
+			return c.adopt(set), nil
+		case verdict == unsure:
+			doubted = append(doubted, set)
+		}
+	}
+	slices.Sort(doubted)
+	doubted = slices.Compact(doubted)
+	if len(doubted) > 1 {
+		return nil, model.Errorf(model.CodeConflict, "the sets %s run some of these services, and one of them may be this project. "+
+			"Say which: -set with its name updates it, and -set with a new name runs this one beside them", strings.Join(doubted, ", "))
+	}
+	if len(doubted) == 1 {
+		return nil, model.Errorf(model.CodeConflict, "the set %q runs some of these services, and may be this project or another one. "+
+			"Say which: -set %[1]s updates it, and -set with a new name runs this one beside it", doubted[0])
+	}
+	return c.fresh(), nil
+}
+
+// moved finds a project without a name among those whose directory is gone or on another machine.
+// If none is certain, it returns the sets that the project may be.
+func (c *census) moved() (found *projectRecord, doubted []string) {
+	o := c.outline
+	var alike []*projectRecord
 	for _, r := range c.records {
 		if o.Named || r.declared != o.Name || r.host == c.host && isProjectDir(r.dir) {
 			continue
 		}
 		switch jobs := c.ofRecord(r.set, r); {
-		case len(jobs) == 0 && r.name == o.Name, c.compare(jobs) == same:
-			return c.known(r), nil
+		case len(jobs) == 0 && (r.name == o.Name || r.name == c.besideName()), c.compare(jobs) == same:
+			alike, doubted = append(alike, r), append(doubted, r.set)
 		case c.compare(jobs) == unsure:
-			doubted = r.set
+			doubted = append(doubted, r.set)
 		}
 	}
-	for _, set := range c.candidates() {
-		jobs := c.ofRecord(set, nil)
-		switch verdict := c.compare(jobs); {
-		case verdict == same, o.Named && set == o.Name && c.isNamesake(jobs):
-			return c.adopt(set), nil
-		case verdict == unsure:
-			doubted = set
-		}
+	if len(alike) > 1 { // they may have moved together
+		parent := func(dir string) string { return filepath.Base(filepath.Dir(dir)) }
+		alike = slices.DeleteFunc(alike, func(r *projectRecord) bool { return parent(r.dir) != parent(o.Dir) })
 	}
-	if doubted != "" {
-		return nil, model.Errorf(model.CodeConflict, "the set %q runs some of these services, and may be this project or another one. "+
-			"Say which: -set %[1]s updates it, and -set with a new name runs this one beside it", doubted)
+	if len(alike) == 1 {
+		return alike[0], nil
 	}
-	return c.fresh(), nil
+	return nil, doubted
 }
 
 // candidates are the sets in which the project may run without a record.
@@ -223,7 +260,7 @@ func (c *census) fresh() *projectPlace {
 	}
 	other := c.freeName(c.besideName())
 	p := c.unrecorded(other, other)
-	p.remark = fmt.Sprintf("Another project is called %q, so this one runs beside it as %q. If both are meant to be one, write name: %[1]s in the file.", name, other)
+	p.remark = fmt.Sprintf("Another project is called %q, so this one runs beside it as %q. To keep that name wherever the files are, write name: %[2]s in them.", name, other)
 	return p
 }
 
@@ -267,7 +304,6 @@ func isProjectJob(job *model.Job) bool { return job.Meta[model.MetaSearch] != ""
 
 // compare tells whether jobs are an earlier state of the files.
 func (c *census) compare(jobs []*model.Job) likeness {
-	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *model.Job) bool { return c.isOfOtherProject(j, c.outline.Name) })
 	tasks, common, alike := 0, 0, 0
 	for _, job := range jobs {
 		if c.files[job.ID] || c.outline.Named && c.hasOurVolume(job) {

@@ -41,7 +41,9 @@ func TestWhichProject(t *testing.T) {
 		{why: "perhaps another", jobs: "db=postgres app=blog", recordedIn: "/gone/docker", want: "Say which"},
 		{why: "the user says it is", flag: "docker", jobs: "db=postgres app=blog", recordedIn: "/gone/docker", want: "docker in docker [db app]"},
 		{why: "the user says it is not", flag: "Wiki", jobs: "db=postgres app=blog", want: "wiki in Wiki []"},
-		{why: "released", name: "wiki", jobs: "db=postgres app=wiki old=busybox", want: "wiki in docker [db app old]"},
+		{why: "released", name: "wiki", jobs: "db=postgres app=wiki old=busybox", want: "wiki in docker [db app]"},
+		{why: "released, with a job that has its volume", name: "wiki", jobs: "app=wiki old=busybox=wiki_data", want: "wiki in docker [app old]"},
+		{why: "released, with a volume of any such directory", jobs: "db=postgres app=wiki old=busybox=docker_data", want: "docker in docker [db app]"},
 		{why: "released, known by its volume", name: "wiki", jobs: "db=mysql=wiki_data", want: "wiki in docker [db]"},
 		{why: "released, another's volume", name: "wiki", jobs: "db=postgres=blog_data", want: "wiki in wiki []"},
 		{why: "released, in one set with another", name: "wiki", jobs: "app=wiki pg=postgres=blog_data", want: "wiki in docker [app]"},
@@ -76,6 +78,38 @@ func TestWhichProject(t *testing.T) {
 	}
 }
 
+func TestMovedProject(t *testing.T) {
+	c := &census{namespace: model.DefaultNamespace}
+	for name, dir := range map[string]string{"docker": "/gone/a/docker", "b-docker": "/gone/b/docker"} {
+		job := jobOfSet(name, "db=postgres="+name+"_data")
+		job.ID = name + "-db"
+		c.jobs = append(c.jobs, job)
+		c.records = append(c.records, &projectRecord{prefix: name, set: name, name: name, declared: "docker", dir: dir, jobs: map[string]string{job.ID: "x"}})
+	}
+	from := func(dir string) string {
+		c.outline = compose.Outline{Name: "docker", Dir: dir, Services: map[string]compose.Container{"db": {Image: "postgres"}}}
+		p, err := c.locate()
+		if err != nil {
+			return err.Error()
+		}
+		return p.name
+	}
+	if a, b := from("/new/a/docker"), from("/new/b/docker"); a != "docker" || b != "b-docker" {
+		t.Errorf("projects that moved together are %s and %s", a, b)
+	}
+	if got := from("/new/b2/docker"); !strings.Contains(got, "the sets b-docker, docker run") {
+		t.Errorf("of two that are gone, it is %s", got)
+	}
+	present := c.record(func(r *projectRecord) bool { return r.name == "docker" })
+	present.dir = t.TempDir()
+	if err := os.WriteFile(filepath.Join(present.dir, "compose.yaml"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := from("/new/b2/docker"); got != "b-docker" {
+		t.Errorf("the only one that is gone is %s", got)
+	}
+}
+
 // A token that may not write variables leaves no record. The jobs then tell the name of the volumes.
 func TestProjectWithoutRecord(t *testing.T) {
 	job := jobOfSet("other", "db=postgres=other_data")
@@ -102,7 +136,7 @@ func TestComposeFileVariable(t *testing.T) {
 	}
 	for _, c := range []struct{ files, separator, want string }{
 		{"", "", `"prod"`}, {"compose.yaml", "", `"base"`}, {"prod.yaml,compose.yaml", ",", `"base"`},
-		{"sub/other.yaml", "", `"other:7"`}, {"absent.yaml", "", "COMPOSE_FILE: "},
+		{"compose.yaml", "", "COMPOSE_FILE=compose.yaml is set in the shell"}, {"sub/other.yaml", "", `"other:7"`}, {"absent.yaml", "", "COMPOSE_FILE: "},
 	} {
 		t.Setenv("COMPOSE_PATH_SEPARATOR", c.separator)
 		t.Setenv("COMPOSE_FILE", c.files)

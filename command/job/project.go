@@ -35,6 +35,8 @@ type projectRecord struct {
 	dir      string
 	// jobs has the search domains of each job. One that still runs as version 0.1 applied it has none in its meta.
 	jobs map[string]string
+	// files are the keys of the other jobs that came with the project.
+	files []string
 }
 
 // jobItem and a job's id are the key of its item in a record.
@@ -45,6 +47,9 @@ func (r *projectRecord) items() map[string]string {
 	for id, domains := range r.jobs {
 		items[jobItem+id] = domains
 	}
+	if len(r.files) > 0 {
+		items["files"] = strings.Join(r.files, "\n")
+	}
 	return items
 }
 
@@ -52,6 +57,7 @@ func readProjectRecord(v *model.Variable) *projectRecord {
 	r := &projectRecord{
 		prefix: path.Base(v.Path), set: v.Items["set"], name: v.Items["name"], declared: v.Items["declared"],
 		host: v.Items["host"], dir: v.Items["directory"], jobs: map[string]string{},
+		files: strings.FieldsFunc(v.Items["files"], func(r rune) bool { return r == '\n' }),
 	}
 	for key, domains := range v.Items {
 		if id, ok := strings.CutPrefix(key, jobItem); ok {
@@ -66,27 +72,28 @@ type projectPlace struct {
 	projectRecord
 	before map[string]string // the items of its record in the cluster
 	own    []*model.Job
-	// neighbours are jobs of other projects in the same set. Version 0.1 made one set of all
-	// directories of a name.
-	neighbours map[string]bool
-	remark     string
+	// foreign are jobs of other projects in the same set, and doubtful those that may be.
+	// Version 0.1 made one set of all directories of a name.
+	foreign, doubtful []*model.Job
+	remark            string
 }
 
-func (p *projectPlace) isNeighbour(job string) bool { return p != nil && p.neighbours[job] }
-
-// isNeighbours tells whether the key of a variable is that of a neighbour.
+// isNeighbours tells whether the key of a variable may be that of another project in the set.
 func (p *projectPlace) isNeighbours(key string) bool {
-	parts := strings.Split(key, "/")
-	if p == nil || len(p.neighbours) == 0 || len(parts) < 4 {
+	if p == nil {
 		return false
 	}
-	return parts[1] == "compose" && parts[2] != p.name || parts[1] == "nomad" && p.neighbours[parts[3]]
+	_, variable, _ := strings.Cut(key, "/")
+	parts := strings.Split(variable, "/")
+	return slices.ContainsFunc(slices.Concat(p.foreign, p.doubtful), func(job *model.Job) bool {
+		return reads(job, variable) || len(parts) > 2 && (parts[0] == "compose" && parts[1] != p.name || parts[0] == "nomad" && parts[2] == job.ID)
+	})
 }
 
 // project converts a Compose project beside the namespace's jobs, and calls the set after it.
 // others are the job files that come with it.
 func (s *set) project(ctx context.Context, sources []convert.Source, o convert.Options, others []*loaded) (*convert.Result, error) {
-	c := &census{namespace: namespaceOf(s.o), files: map[string]bool{}}
+	c := &census{namespace: namespaceOf(s.o), files: map[string]bool{}, takesAll: s.options.prunesAll()}
 	for _, l := range others {
 		c.files[l.job.ID] = true
 	}
@@ -133,9 +140,8 @@ func (c *census) site(p *projectPlace) compose.Site {
 // reserveNames adds a step, before those of all jobs, that registers a new job as stopped. Its services
 // then have their addresses. Otherwise a container that starts first would get another project's for the name.
 func (s *set) reserveNames(st *step, req *api.Register) {
-	searches := slices.ContainsFunc(st.job.Constraints, func(c *model.Constraint) bool { return strings.Contains(c.LTarget, model.AttrServicesSearch) })
 	first := slices.IndexFunc(s.steps, func(other *step) bool { return other.io != nil })
-	if s.place == nil || !searches || s.steps[first] == st {
+	if s.place == nil || !compose.Searches(st.job) || s.steps[first] == st {
 		return
 	}
 	domain := "." + compose.Domain(s.place.prefix)
@@ -160,7 +166,7 @@ func (s *set) recordProject(b *bundle) {
 	if s.place == nil {
 		return
 	}
-	jobs := map[string]string{}
+	jobs, files := map[string]string{}, slices.Clone(s.place.files)
 	for _, job := range s.place.own { // no file may have it any more
 		if domains, listed := s.place.jobs[job.ID]; listed {
 			jobs[job.ID] = domains
@@ -169,9 +175,12 @@ func (s *set) recordProject(b *bundle) {
 	for _, l := range b.jobs {
 		if l.converted && isProjectJob(l.job) {
 			jobs[l.job.ID] = l.job.Meta[model.MetaSearch]
+		} else {
+			files = append(files, keyOf(l.job.Namespace, l.job.ID))
 		}
 	}
-	s.place.jobs = jobs
+	slices.Sort(files)
+	s.place.jobs, s.place.files = jobs, slices.Compact(files)
 	if maps.Equal(s.place.before, s.place.items()) {
 		return
 	}

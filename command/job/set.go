@@ -62,8 +62,10 @@ type set struct {
 	reached  map[string]bool              // jobs of other files that these objects change
 
 	images     *imageIndex
-	place      *projectPlace // of the Compose project, if the files have one
-	endangered []string      // where an update would lose data
+	place      *projectPlace     // of the Compose project, if the files have one
+	endangered []string          // where an update would lose data
+	detached   []string          // where it would leave an anonymous volume behind
+	rewritten  []*model.Variable // those that get other items
 }
 
 func notFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }
@@ -155,6 +157,7 @@ func (s *set) variable(ctx context.Context, v *model.Variable) error {
 		s.add(verbUnchanged, "variable", v.Namespace, v.Path, nil)
 		return nil
 	}
+	s.rewritten = append(s.rewritten, v)
 	var lines []string
 	for _, key := range base.Keys(have.Items) {
 		if _, stays := v.Items[key]; !stays {
@@ -261,23 +264,6 @@ func (s *set) left(kind, namespace, name string, shown bool, remove func(context
 	} else if s.options.whole && shown {
 		s.add(verbKeep, kind, namespace, name, nil).what += ": no file has it, and -prune removes it"
 	}
-}
-
-func (s *set) leftJobs(ctx context.Context, b *bundle) error {
-	wanted := map[string]bool{}
-	for _, l := range b.jobs {
-		wanted[keyOf(l.job.Namespace, l.job.ID)] = true
-	}
-	all, _, err := s.o.Client.Jobs().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"meta": "true"}})
-	for _, j := range all {
-		if j.Meta[setMeta] == s.name() && j.ParentID == "" && !wanted[keyOf(j.Namespace, j.ID)] && !s.place.isNeighbour(j.ID) {
-			s.left("job", j.Namespace, j.ID, true, func(ctx context.Context) error {
-				_, err := s.o.Client.Jobs().Deregister(ctx, j.ID, true, false, &api.Query{Namespace: j.Namespace})
-				return err
-			})
-		}
-	}
-	return err
 }
 
 // name has the command's namespace, so that one directory is a set of its own in each.

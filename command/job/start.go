@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
@@ -37,7 +38,7 @@ func namedJobs(ctx context.Context, o *base.IO, ids []string, prefixes bool) ([]
 	for _, id := range ids {
 		job, err := o.Job(ctx, id)
 		if err == nil && job.ID != id && job.Meta[model.MetaServices] != id && !prefixes {
-			err = model.Errorf(model.CodeInvalid, "no job %q; did you mean %q? Give the whole id, or -yes", id, job.ID)
+			err = notAnID(id, job)
 		}
 		if err != nil && len(ids) > 1 {
 			o.Say("No job was changed.")
@@ -51,6 +52,15 @@ func namedJobs(ctx context.Context, o *base.IO, ids []string, prefixes bool) ([]
 		}
 	}
 	return jobs, nil
+}
+
+// notAnID is the error for a name that leads to a job of another id.
+func notAnID(name string, job *model.Job) error {
+	if base.ServiceTask(job, name) != "" {
+		return model.Errorf(model.CodeInvalid, "the service %q is a task of the job %q, whose services (%s) stop only together: name that job, or give -yes",
+			name, job.ID, strings.Join(base.ComposeServices(job.Meta), ", "))
+	}
+	return model.Errorf(model.CodeInvalid, "no job %q; did you mean %q? Give the whole id, or -yes", name, job.ID)
 }
 
 // change does something to a job, and returns what to follow; nil for nothing.

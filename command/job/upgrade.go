@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
@@ -39,8 +38,12 @@ func (u *upgrade) choose(ctx context.Context, l *loaded, plan *api.JobPlan) (*lo
 			return old, oldPlan, err
 		}
 	}
+	if !isProjectJob(l.job) {
+		return l, plan, nil
+	}
+	u.set.noteDetached(u.have, l.job)
 	if u.runs {
-		u.set.endangered = append(u.set.endangered, u.unkept(l.job)...)
+		u.set.endangered = append(u.set.endangered, u.set.unkept(u.have, l.job)...)
 	}
 	return l, plan, nil
 }
@@ -70,6 +73,9 @@ func (u *upgrade) earlier(ctx context.Context, l *loaded, plan *api.JobPlan) (*l
 	if l.earlier == nil || u.have.Stop || !u.runs && !batch(u.have) {
 		return nil, nil, nil
 	}
+	if u.runs && isProjectJob(l.job) && u.set.restartsForVariable(u.have) {
+		return nil, nil, nil
+	}
 	old, err := new(fileOptions).parse(l.job.ID+".hcl", l.earlier())
 	if err != nil || old.submission.Source == l.submission.Source {
 		return nil, nil, err
@@ -89,8 +95,11 @@ func (u *upgrade) earlier(ctx context.Context, l *loaded, plan *api.JobPlan) (*l
 	}
 	if u.runs {
 		u.step.what += ": it is not restarted, and gets this version's settings with its next change"
-		for _, where := range u.unkept(l.job) {
-			warn(u.set.o, where+" is in no volume yet, and ends with the container: make a backup before the service changes")
+	}
+	if u.runs && isProjectJob(l.job) {
+		for _, where := range u.set.unkept(u.have, l.job) {
+			warn(u.set.o, where+" is in no volume yet. A container that version 0.1 started loses it at any restart, "+
+				"also after a crash or a reboot. Save it now: "+howToSave)
 		}
 	}
 	return old, oldPlan, nil
@@ -123,57 +132,4 @@ func (u *upgrade) placeMarkers(job *model.Job) {
 		}
 		return nil
 	}
-}
-
-// unkept names the paths that job keeps in volumes, and whose data so far lives only as long as the container.
-func (u *upgrade) unkept(job *model.Job) []string {
-	var found []string
-	for _, t := range job.TaskGroups[0].Tasks {
-		i := slices.IndexFunc(u.have.TaskGroups[0].Tasks, func(o *model.Task) bool { return o.Name == t.Name })
-		for _, dir := range compose.AnonymousPaths(t) {
-			if i >= 0 && u.isEphemeral(u.have.TaskGroups[0].Tasks[i], dir) {
-				found = append(found, fmt.Sprintf("%s of job %s", base.Clean(dir), base.Clean(job.ID)))
-			}
-		}
-	}
-	return found
-}
-
-// isEphemeral tells whether a running task has an anonymous volume of its allocation at dir.
-func (u *upgrade) isEphemeral(t *model.Task, dir string) bool {
-	same := func(other string) bool { return path.Join("/", other) == dir }
-	if slices.ContainsFunc(t.VolumeMounts, func(m *model.VolumeMount) bool { return same(m.Destination) }) {
-		return false
-	}
-	for _, text := range configTexts(t, "volumes") {
-		if parts := strings.Split(text, ":"); same(parts[min(1, len(parts)-1)]) {
-			return len(parts) == 1
-		}
-	}
-	paths, known := u.set.images.volumes(fmt.Sprint(t.Config["image"]))
-	return !known || slices.ContainsFunc(paths, same)
-}
-
-// configTexts reads a list of a driver's config.
-func configTexts(t *model.Task, key string) []string {
-	list, _ := t.Config[key].([]any)
-	var texts []string
-	for _, item := range list {
-		texts = append(texts, fmt.Sprint(item))
-	}
-	return texts
-}
-
-// checkData refuses updates that would lose the data of running containers.
-func (s *set) checkData() error {
-	if len(s.endangered) == 0 {
-		return nil
-	}
-	text := "the update loses the data in " + strings.Join(s.endangered, ", ") + ", because the running container has no lasting volume there"
-	if s.options.force || s.options.dryRun {
-		warn(s.o, text)
-		return nil
-	}
-	return model.Errorf(model.CodeConflict, "%s. Nothing was changed. Save what you need, as with steppe exec JOB tar -C PATH -c . >backup.tar, "+
-		"and apply with -force. The new container gets a volume that later updates keep", text)
 }

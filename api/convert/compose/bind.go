@@ -47,6 +47,7 @@ type bindMount struct {
 	err     error             // why the files cannot travel
 	missing bool
 	built   bool // the image brings the files
+	tied    bool // a marker keeps the service on the node of this path
 }
 
 func within(name, dir string) bool {

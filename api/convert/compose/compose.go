@@ -223,7 +223,7 @@ func (s *service) write() error {
 	}
 	s.task = s.group.Add("task", s.Name).Set("driver", "docker")
 	if s.isGuest() {
-		s.task.Add("lifecycle").Set("hook", "poststart").Set("sidecar", !s.ends())
+		s.task.Add("lifecycle").Set("hook", "poststart").Set("sidecar", s.isSidecar())
 		s.restart(s.task)
 	}
 	s.config = s.task.Add("config").Set("image", s.image()).Set("ports", ports)

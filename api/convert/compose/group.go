@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -48,7 +49,21 @@ func (s *service) join() {
 		s.note("ports", refused, "it has the network of %s: list the ports there", host.Name)
 	}
 	s.host, host.guests = host, append(host.guests, s)
-	s.note("network_mode", differs, "it is a task in the job of %s: a change to either restarts both, and if one fails for good, both stop", host.Name)
+	s.note("network_mode", differs, "it is a task in the job of %s: a change to either restarts both, and if one fails for good, both stop; "+
+		"they then start again together if %[1]s has restart: always", host.Name)
+}
+
+// isSidecar tells whether a guest has to run for as long as its host. One that need not stays down
+// after exit code 0. Only the checks of a sidecar count for the job's health.
+func (s *service) isSidecar() bool {
+	if s.ends() {
+		return false
+	}
+	always := s.Restart == "always" || s.Restart == "unless-stopped"
+	if r := s.Deploy.RestartPolicy; r != nil {
+		always = cmp.Or(r.Condition, "any") == "any"
+	}
+	return always || s.host.ends() || probe(s.HealthCheck) != nil
 }
 
 // sharesIPC tells whether the service uses the IPC namespace of another task of its job, or lends its own.

@@ -259,7 +259,7 @@ func (s *service) inside(names []string) []int {
 func (s *service) writeServices(name string, first bool, ports []int) (blocks []*convert.Block) {
 	headless := s.oneOf("deploy.endpoint_mode", s.Deploy.EndpointMode, "vip", "dnsrr") == "dnsrr" || strings.HasPrefix(name, tasksPrefix)
 	if len(ports) == 0 && s.hasAddress() && !s.ends() {
-		blocks = append(blocks, s.tag(s.task.Add("service").Set("name", name), first))
+		blocks = append(blocks, s.tag(s.task.Add("service").Set("name", name), name, first))
 		given(blocks[0], "headless", strings.HasPrefix(name, tasksPrefix))
 	}
 	for i, port := range ports {
@@ -275,7 +275,7 @@ func (s *service) writeServices(name string, first bool, ports []int) (blocks []
 		for _, number := range numbers {
 			b := s.task.Add("service").Set("name", name).Set("port", strconv.Itoa(port)).Set("virtual_port", port)
 			if i == 0 && s.hasAddress() {
-				s.tag(b, first)
+				s.tag(b, name, first)
 			}
 			given(b, "node_port", number)
 			given(b, "headless", headless)
@@ -286,12 +286,16 @@ func (s *service) writeServices(name string, first bool, ports []int) (blocks []
 }
 
 // tag opens all ports on the instance's own node. The first name also says whose it is, for Compose's container names.
-func (s *service) tag(b *convert.Block, first bool) *convert.Block {
+// A name in the project's domain lists the networks on which it stands in when no other job has the plain name.
+func (s *service) tag(b *convert.Block, name string, first bool) *convert.Block {
 	tags := []string{"all-ports"}
 	if first {
-		return b.SetRecent("tags", []string{tags[0], projectTag + s.p.site.Prefix}, tags)
+		tags = append(tags, projectTag+s.p.site.Prefix)
 	}
-	return b.Set("tags", tags)
+	if strings.HasSuffix(name, "."+Domain(s.p.site.Prefix)) {
+		tags = append(tags, each(s.networks(), func(network string) string { return networkTag + strings.ReplaceAll(network, ".", "_") })...)
+	}
+	return b.SetRecent("tags", tags, tags[:1])
 }
 
 func (s *service) hasAddress() bool { return s.NetworkMode != "none" && s.NetworkMode != "host" }

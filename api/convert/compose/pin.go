@@ -63,8 +63,8 @@ func (s *service) marker(dir string) string {
 // pin gives each job the markers of the paths that it writes, and of written paths that overlap its mounts.
 func (p *project) pin(services []*service) {
 	type use struct {
-		s   *service
-		dir string
+		s *service
+		b *bindMount
 	}
 	var uses []use
 	written, below := map[string]bool{}, map[string][]string{} // by marker; below has the written ones under a directory
@@ -74,7 +74,7 @@ func (p *project) pin(services []*service) {
 			if !b.holdsData() || !s.pins() {
 				continue
 			}
-			uses = append(uses, use{s, b.Source})
+			uses = append(uses, use{s, b})
 			if own := s.marker(b.Source); !b.ReadOnly && !written[own] {
 				written[own] = true
 				for dir := path.Dir(b.Source); dir != "/"; dir = path.Dir(dir) {
@@ -87,13 +87,14 @@ func (p *project) pin(services []*service) {
 		return
 	}
 	for _, u := range uses {
-		host := u.s.host
-		host.markers = append(host.markers, below[u.s.marker(u.dir)]...)
-		for dir := u.dir; dir != "/"; dir = path.Dir(dir) {
+		markers := slices.Clone(below[u.s.marker(u.b.Source)])
+		for dir := u.b.Source; dir != "/"; dir = path.Dir(dir) {
 			if name := u.s.marker(dir); written[name] {
-				host.markers = append(host.markers, name)
+				markers = append(markers, name)
 			}
 		}
+		u.b.tied = len(markers) > 0
+		u.s.host.markers = append(u.s.host.markers, markers...)
 	}
 	p.anchor(services)
 }
@@ -170,6 +171,9 @@ func (s *service) declareMarkers() {
 func (s *service) whereabouts(b *bindMount) string {
 	if b.holdsData() && s.pins() && !b.ReadOnly {
 		return "is a path of the node where it first runs, and the service stays there (the volume " + s.marker(b.Source) + " marks it). That node's agent"
+	}
+	if b.tied {
+		return "is a path of the node where the project writes to it, and the service stays there. That node's agent"
 	}
 	return "is a path of whichever node runs it, whose agent"
 }

@@ -128,7 +128,7 @@ func (s *service) restart(into *convert.Block) int {
 	case "", "no", "none":
 		attempts = 0
 	case "on-failure":
-		if !s.ends() {
+		if !s.ends() && (!s.isGuest() || s.isSidecar()) {
 			s.note(field, differs, "it also restarts after exit code 0; if it is meant to end, write deploy.mode: replicated-job")
 		}
 	default:
@@ -139,6 +139,9 @@ func (s *service) restart(into *convert.Block) int {
 	b := into.Add("restart").Set("attempts", attempts)
 	if attempts != 0 {
 		b.Set("delay", delay)
+	}
+	if attempts >= 0 && s.isGuest() { // a task inherits the mode of its group
+		b.Set("mode", model.RestartModeFail)
 	}
 	if attempts < 0 {
 		b.Set("mode", model.RestartModeDelay)

@@ -11,8 +11,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// The name server knows these, as plugins.ProjectTag and plugins.ProjectDomain.
-const projectTag, projectDomain = "project-", "_default"
+// The name server knows these, as plugins.ProjectTag, plugins.NetworkTag and plugins.ProjectDomain.
+const projectTag, networkTag, projectDomain = "project-", "network-", "_default"
 
 // Outline is what tells a project from others.
 type Outline struct {
@@ -128,6 +128,7 @@ func (s *service) networks() []string {
 
 // claimNames decides under which names the catalogue has the service.
 func (s *service) claimNames() {
+	const staysAnothers = "networks: on %s the name %s stays another job's; other projects reach this one as %s"
 	p, networks := s.p, s.networks()
 	s.catalog = map[string][]string{}
 	for _, name := range s.names() {
@@ -140,18 +141,27 @@ func (s *service) claimNames() {
 		if !taken && (p.ownNames[name] || !p.ownNames[own]) {
 			s.catalog[name] = []string{name}
 			// Another project may announce this name on a network that only our other services are on.
-			if len(networks) < len(p.networkNames) || slices.ContainsFunc(networks, isTakenIn) {
+			if len(networks) < len(p.networkNames) || slices.ContainsFunc(networks, isTakenIn) || p.ownNames[own] {
 				s.catalog[name] = append(s.catalog[name], own)
 			}
+			for _, network := range networks {
+				if isTakenIn(network) {
+					p.note(s.at("networks"), differs, staysAnothers, network, name, own)
+				}
+			}
 			continue
+		}
+		if taken && p.ownNames[name] {
+			p.note(s.at(""), differs, "another job answers to the name %s too; the project's services restart once, and then reach only their own", name)
 		}
 		p.needsSearch = true
 		s.catalog[name] = []string{own}
 		for _, network := range networks {
 			// On a network the first holder keeps a name. One without search domains may be on any that is meant to be shared.
 			mayBeThere := holder == nil && !strings.HasPrefix(network, strings.ToLower(p.Name)+"_")
-			if isTakenIn(network) || taken && (mayBeThere || slices.Contains(holder, network)) {
-				p.note(s.at("networks"), differs, "networks: on %s the name %s stays another job's; other projects reach this one as %s", network, name, own)
+			held := p.ownNames[name+"."+network]
+			if isTakenIn(network) || !held && taken && (mayBeThere || slices.Contains(holder, network)) {
+				p.note(s.at("networks"), differs, staysAnothers, network, name, own)
 			} else {
 				s.catalog[name] = append(s.catalog[name], name+"."+network)
 			}
@@ -159,8 +169,17 @@ func (s *service) claimNames() {
 	}
 }
 
+// Searches tells whether a converted job needs a node that follows its search domains.
+func Searches(job *model.Job) bool {
+	return slices.ContainsFunc(job.Constraints, func(c *model.Constraint) bool { return strings.Contains(c.LTarget, model.AttrServicesSearch) })
+}
+
 // searches tells whether other projects announce names on the project's networks.
+// Once they have, it stays so: the project's jobs do not change whenever another comes or goes.
 func (p *project) searches() bool {
+	if slices.ContainsFunc(p.site.Own, Searches) {
+		return true
+	}
 	for name := range p.taken {
 		if slices.ContainsFunc(p.networkNames, func(network string) bool { return strings.HasSuffix(name, "."+network) }) {
 			return true

@@ -3,6 +3,7 @@ package compose
 import (
 	"fmt"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -88,6 +89,20 @@ networks: {back: {name: back, external: true}}`
 	wantEach(t, shop, names, "pg[database.shop_default pg]")
 }
 
+// Projects on one network do not pass a name back and forth when the first goes and returns.
+func TestSharedNameSettles(t *testing.T) {
+	const text = "{services: {api: {image: a, networks: [shared]}}, networks: {shared: {external: true}}}"
+	apply := func(name string, own, other map[string]*model.Job) map[string]*model.Job {
+		return applied(t, Site{Name: name, Own: listOf(own), Others: listOf(other)}, convert.Options{}, text)
+	}
+	y := apply("y", apply("y", nil, apply("x", nil, nil)), nil)
+	x := apply("x", nil, y)
+	wantEach(t, y, (*model.Job).ServiceNames, "y-api[api.shared api.y_default]")
+	if !reflect.DeepEqual(y, apply("y", y, x)) || !reflect.DeepEqual(x, apply("x", x, y)) || !reflect.DeepEqual(x, apply("x", x, nil)) {
+		t.Error("unchanged files change a job")
+	}
+}
+
 func TestAnonymousVolumes(t *testing.T) {
 	const text = `
 services:
@@ -130,12 +145,25 @@ services:
 	}
 }
 
+func TestReportOfLimits(t *testing.T) {
+	inProject(t, nil)
+	const text = `
+services:
+  writer: {image: a, volumes: ["/srv/media:/m"], stop_grace_period: 45s}
+  reader: {image: a, volumes: ["/srv/media/tv:/m:ro"]}`
+	must(t, os.WriteFile("c.yaml", []byte(text), 0o600))
+	report := outcome(t, convert.Options{}, "c.yaml")
+	contains(t, report, "/srv/media/tv is a path of the node where the project writes to it")
+	contains(t, report, "at most 30s, unless its agent's client.max_kill_timeout is raised to 45s")
+}
+
 func TestSharedNetwork(t *testing.T) {
 	inProject(t, nil)
 	const base = "services:\n  vpn: {image: v, container_name: gate, ports: ['80:80'], dns: 10.0.0.1}\n  db: {image: d}\n  app:\n    image: a\n    "
 	for _, c := range [][2]string{
 		{"network_mode: service:vpn", `network { mode = "bridge" port "p80"`},
-		{"network_mode: container:gate", `task "app" { driver = "docker" kill_timeout = "10s" lifecycle { hook = "poststart" sidecar = true }`},
+		{"network_mode: container:gate", `lifecycle { hook = "poststart" sidecar = false } restart { attempts = 0 mode = "fail" }`},
+		{"network_mode: container:gate\n    restart: always", `lifecycle { hook = "poststart" sidecar = true }`},
 		{"network_mode: container:p-db-1", "task app of job db"},
 		{"network_mode: service:vpn\n    expose: [81]", "reached as vpn, gate at port 80, 81"},
 		{"network_mode: service:vpn\n    depends_on: [db]", `depends_on "app-db" { job = "db"`},

@@ -1,0 +1,82 @@
+package job
+
+import (
+	"context"
+	"slices"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+)
+
+// leftJobs adds the steps for the set's jobs that no file has.
+func (s *set) leftJobs(ctx context.Context, b *bundle) error {
+	wanted := map[string]bool{}
+	for _, l := range b.jobs {
+		wanted[keyOf(l.job.Namespace, l.job.ID)] = true
+	}
+	all, _, err := s.o.Client.Jobs().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"meta": "true"}})
+	if err != nil {
+		return err
+	}
+	for _, j := range all {
+		if j.Meta[setMeta] != s.name() || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
+			continue
+		}
+		if s.place == nil || slices.Contains(s.place.files, keyOf(j.Namespace, j.ID)) {
+			s.left("job", j.Namespace, j.ID, true, s.purge(j))
+		} else if err := s.leftOfProject(ctx, b, j); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *set) purge(j *model.JobListStub) func(context.Context) error {
+	return func(ctx context.Context) error {
+		_, err := s.o.Client.Jobs().Deregister(ctx, j.ID, true, false, &api.Query{Namespace: j.Namespace})
+		return err
+	}
+}
+
+// leftOfProject decides about a job in the set of a Compose project, which may be another project's.
+func (s *set) leftOfProject(ctx context.Context, b *bundle, j *model.JobListStub) error {
+	job, _, err := s.o.Client.Jobs().Get(ctx, j.ID, &api.Query{Namespace: j.Namespace})
+	if err != nil {
+		return unlessAbsent(err)
+	}
+	own := hasJob(s.place.own, job) || job.Namespace != namespaceOf(s.o) && s.options.prunesAll()
+	switch host := b.hostOf(job); {
+	case own && host != nil: // the old job would run the service twice, and hold its volumes
+		s.add(verbRemove, "job", j.Namespace, j.ID, s.purge(j)).what += ": its service becomes a task of job " + host.ID
+		s.noteDetached(job, host)
+		return s.noteEnding(ctx, job, host)
+	case own:
+		s.left("job", j.Namespace, j.ID, true, s.purge(j))
+	case s.options.whole && !hasJob(s.place.foreign, job):
+		st := s.add(verbKeep, "job", j.Namespace, j.ID, nil)
+		st.what += ": no file has it, but it may belong to another project that was applied to this set"
+		if s.options.prune {
+			st.what += "; if it is this one's, -force removes it"
+		}
+	}
+	if own && s.options.prune || !isProjectJob(job) && s.restartsForVariable(job) {
+		return s.noteEnding(ctx, job, nil)
+	}
+	return nil
+}
+
+func hasJob(jobs []*model.Job, job *model.Job) bool {
+	return slices.ContainsFunc(jobs, func(j *model.Job) bool { return j.ID == job.ID && j.Namespace == job.Namespace })
+}
+
+// hostOf is the bundle's job that runs the Compose service of another job as a task, or nil.
+func (b *bundle) hostOf(job *model.Job) *model.Job {
+	service := append(base.ComposeServices(job.Meta), job.ID)[0]
+	for _, l := range b.jobs {
+		if l.job.Namespace == job.Namespace && base.ServiceTask(l.job, service) != "" {
+			return l.job
+		}
+	}
+	return nil
+}

@@ -1,0 +1,176 @@
+package job
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert/compose"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+)
+
+const howToSave = `steppe exec JOB tar -C PATH -c . >backup.tar ("From Compose" in the manual shows how to restore it)`
+
+// configTexts reads a list of a driver's config.
+func configTexts(t *model.Task, key string) []string {
+	list, _ := t.Config[key].([]any)
+	var texts []string
+	for _, item := range list {
+		texts = append(texts, fmt.Sprint(item))
+	}
+	return texts
+}
+
+// mountsOf tells for each path that a task mounts whether it is an anonymous volume of the allocation.
+func mountsOf(t *model.Task) map[string]bool {
+	mounts := map[string]bool{}
+	for _, text := range configTexts(t, "volumes") {
+		parts := strings.Split(text, ":")
+		mounts[path.Join("/", parts[min(1, len(parts)-1)])] = len(parts) == 1
+	}
+	for _, text := range configTexts(t, "tmpfs") {
+		target, _, _ := strings.Cut(text, ":")
+		mounts[path.Join("/", target)] = false
+	}
+	for _, m := range t.VolumeMounts {
+		mounts[path.Join("/", m.Destination)] = false
+	}
+	blocks, _ := t.Config["volume_path"].([]any)
+	for _, block := range blocks {
+		if settings, ok := block.(map[string]any); ok {
+			mounts[path.Join("/", fmt.Sprint(settings["destination"]))] = false
+		}
+	}
+	return mounts
+}
+
+// ephemeralPaths are the paths at which a task has data that ends with its allocation.
+// If its image cannot be asked, that is taken to have the volumes of assumed.
+func (s *set) ephemeralPaths(t *model.Task, assumed []string) []string {
+	image, ok := t.Config["image"].(string)
+	if !ok {
+		return nil
+	}
+	declared, known := s.images.volumes(image)
+	if !known {
+		declared = assumed
+	}
+	mounts := mountsOf(t)
+	for _, dir := range declared {
+		dir = path.Join("/", dir)
+		if _, mounted := mounts[dir]; !mounted {
+			mounts[dir] = true
+		}
+	}
+	return slices.DeleteFunc(base.Keys(mounts), func(dir string) bool { return !mounts[dir] })
+}
+
+// taskNamed is nil if there is no job, or its first group has no such task.
+func taskNamed(job *model.Job, name string) *model.Task {
+	if job == nil {
+		return nil
+	}
+	for _, t := range job.TaskGroups[0].Tasks {
+		if t.Name == name {
+			return t
+		}
+	}
+	return nil
+}
+
+func pathOfJob(dir string, job *model.Job) string {
+	return fmt.Sprintf("%s of job %s", base.Clean(dir), base.Clean(job.ID))
+}
+
+// unkept names the data that ends with the containers of have. next is the job that takes over, or nil.
+// Once a job has this version's form, only the paths that next would keep count: the others are known to start afresh.
+func (s *set) unkept(have, next *model.Job) []string {
+	var found []string
+	for _, t := range have.TaskGroups[0].Tasks {
+		var kept []string
+		if successor := taskNamed(next, t.Name); successor != nil {
+			kept = compose.AnonymousPaths(successor)
+		}
+		for _, dir := range s.ephemeralPaths(t, kept) {
+			if !isProjectJob(have) || slices.Contains(kept, dir) {
+				found = append(found, pathOfJob(dir, have))
+			}
+		}
+	}
+	return found
+}
+
+// noteDetached records the anonymous volumes of have that next still needs, but would not mount.
+func (s *set) noteDetached(have, next *model.Job) {
+	for _, t := range have.TaskGroups[0].Tasks {
+		successor, kept := taskNamed(next, t.Name), compose.AnonymousPaths(t)
+		if successor == nil || len(kept) == 0 {
+			continue
+		}
+		for _, dir := range s.ephemeralPaths(successor, kept) {
+			if slices.Contains(kept, dir) {
+				s.detached = append(s.detached, pathOfJob(dir, have))
+			}
+		}
+	}
+}
+
+// reads tells whether a template of the job names a variable.
+func reads(job *model.Job, variable string) bool {
+	for _, t := range job.TaskGroups[0].Tasks {
+		for _, template := range t.Templates {
+			if strings.Contains(template.EmbeddedTmpl, strconv.Quote(variable)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// restartsForVariable tells whether the job reads a variable that gets a new value.
+func (s *set) restartsForVariable(job *model.Job) bool {
+	return slices.ContainsFunc(s.rewritten, func(v *model.Variable) bool { return v.Namespace == job.Namespace && reads(job, v.Path) })
+}
+
+// noteEnding records the data that is lost when the containers of a job that no file has are ended.
+func (s *set) noteEnding(ctx context.Context, have, next *model.Job) error {
+	found := s.unkept(have, next)
+	if len(found) == 0 {
+		return nil
+	}
+	allocs, _, err := s.o.Client.Jobs().Allocations(ctx, have.ID, false, &api.Query{Namespace: have.Namespace})
+	if slices.ContainsFunc(allocs, func(a *model.AllocListStub) bool { return base.Live(a) && a.ClientStatus == model.ClientRunning }) {
+		s.endangered = append(s.endangered, found...)
+	}
+	return err
+}
+
+// checkData refuses updates that would lose data, or leave it behind.
+func (s *set) checkData() error {
+	var losses, remedies []string
+	if len(s.endangered) > 0 {
+		losses = append(losses, "loses the data in "+strings.Join(s.endangered, ", ")+", because the running container has no lasting volume there")
+		remedies = append(remedies, "Save what you need, as with "+howToSave+", and apply with -force")
+	}
+	if len(s.detached) > 0 {
+		losses = append(losses, "detaches the data in "+strings.Join(s.detached, ", ")+", because with order: start-first a volume without a name starts empty")
+		remedies = append(remedies, "Leave out start-first, or apply with -force: the data then stays in a volume that nothing mounts")
+	}
+	if len(losses) == 0 {
+		return nil
+	}
+	text := "the update " + strings.Join(losses, ", and ")
+	if s.options.force || s.options.dryRun {
+		warn(s.o, text)
+		return nil
+	}
+	if s.options.prune && s.place != nil && len(s.place.doubtful) > 0 {
+		remedies = append(remedies, fmt.Sprintf("Leave out -prune then: with -force it also removes jobs that may be another project's, such as %q", s.place.doubtful[0].ID))
+	}
+	return model.Errorf(model.CodeConflict, "%s. Nothing was changed. %s", text, strings.Join(remedies, ". "))
+}
