@@ -33,7 +33,12 @@ eventually worker_reaches_both
 sql "create table orders as select 'tea' as item"
 steppe exec redis redis-cli set cart full
 steppe exec db cat /proc/1/attr/current | grep enforce
-[ "$(steppe exec db cat /sys/fs/cgroup/memory.max)" != max ]
+steppe run -name limited -m 100m busybox sleep 1000
+[ "$(steppe exec limited cat /sys/fs/cgroup/memory.max)" = $((100 << 20)) ]
+
+step "a saved ruleset can be loaded again"
+nft list ruleset >saved.nft
+nft -c -f saved.nft
 
 step "a restart of the unit leaves the tasks running"
 before=$(started)
