@@ -276,7 +276,8 @@ func setLabel(namespace, set string) string {
 // unwanted are the listed variables that no file is known to have, and no other set lists.
 func (s *set) unwanted(ctx context.Context) (map[string]string, error) {
 	vars, gone := s.o.Client.Variables(), maps.Clone(s.listed)
-	if maps.DeleteFunc(gone, func(key, _ string) bool { return s.wanted[key] != "" || s.place.isNeighbours(key) }); len(gone) == 0 {
+	maps.DeleteFunc(gone, func(key, _ string) bool { return s.wanted[key] != "" || s.place.isNeighbours(key) })
+	if len(gone) == 0 {
 		return nil, nil
 	}
 	lists, _, err := vars.List(ctx, &api.Query{Namespace: model.AllNamespaces, Prefix: setLists})

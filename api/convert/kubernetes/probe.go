@@ -23,7 +23,8 @@ func (p *probe) failures() int { return cmp.Or(p.FailureThreshold, 3) }
 func (w *workload) checks(service *convert.Block, e endpoint, restarts bool) {
 	for _, c := range w.containers() {
 		if p := c.ReadinessProbe; p != nil {
-			if w.probe(service, e, c, "ready", p); p.InitialDelaySeconds > 0 {
+			w.probe(service, e, c, "ready", p)
+			if p.InitialDelaySeconds > 0 {
 				w.note(p.line("initialDelaySeconds"), differs, "initialDelaySeconds: the instance is ready as soon as the probe passes")
 			}
 		}
