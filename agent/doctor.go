@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,8 +53,7 @@ func (a *Agent) doctor(ctx context.Context, options msg.WriteOptions) []api.Find
 		what = fmt.Sprintf("is one of %d agents", len(peers)+1)
 	}
 	if len(peers) > maxChecked {
-		isClient := func(m gossip.Member) int { return map[bool]int{false: 1}[m.Meta.Server] }
-		slices.SortStableFunc(peers, func(x, y gossip.Member) int { return cmp.Compare(isClient(x), isClient(y)) })
+		slices.SortStableFunc(peers, serversFirst)
 		peers, what = peers[:maxChecked], fmt.Sprintf("%s, of which %d are checked", what, maxChecked)
 	}
 	if a.cl == nil {
@@ -66,6 +64,16 @@ func (a *Agent) doctor(ctx context.Context, options msg.WriteOptions) []api.Find
 		return findings
 	}
 	return append(findings, a.checkPeers(ctx, options, peers)...)
+}
+
+func serversFirst(x, y gossip.Member) int {
+	switch {
+	case x.Meta.Server == y.Meta.Server:
+		return 0
+	case x.Meta.Server:
+		return -1
+	}
+	return 1
 }
 
 func (a *Agent) ownHealth(otherwise string) api.Finding {
@@ -105,9 +113,14 @@ func (a *Agent) checkPeers(ctx context.Context, options msg.WriteOptions, peers 
 	} {
 		before := len(findings)
 		for _, f := range slices.Concat(faults...) {
-			if f.Check == check[0] {
-				findings = append(findings, doctor.Found(f.Check, map[bool]string{false: api.FindingFailed, true: api.FindingWarning}[f.Minor], "%s", f.Message))
+			if f.Check != check[0] {
+				continue
 			}
+			result := api.FindingFailed
+			if f.Minor {
+				result = api.FindingWarning
+			}
+			findings = append(findings, doctor.Found(f.Check, result, "%s", f.Message))
 		}
 		if len(findings) == before {
 			findings = append(findings, doctor.Found(check[0], api.FindingOK, "%s", check[1]))

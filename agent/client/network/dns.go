@@ -49,8 +49,10 @@ func forwarders(a hold.Alloc, n *Net) []string {
 			servers = dns.Servers
 		}
 	}
-	if slices.ContainsFunc(servers, func(text string) bool { _, err := netip.ParseAddr(text); return err != nil }) {
-		return nil // the task gets them as they are written
+	for _, text := range servers {
+		if _, err := netip.ParseAddr(text); err != nil {
+			return nil // the task gets them as they are written
+		}
 	}
 	return servers
 }
