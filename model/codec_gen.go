@@ -4254,6 +4254,811 @@ func (z *CNIConfig) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *CSIAttachment) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 16
+	// string "Namespace"
+	o = append(o, 0xde, 0x0, 0x10, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o = msgp.AppendString(o, z.Namespace)
+	// string "VolumeID"
+	o = append(o, 0xa8, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.VolumeID)
+	// string "NodeID"
+	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.NodeID)
+	// string "NodeName"
+	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.NodeName)
+	// string "ExternalNodeID"
+	o = append(o, 0xae, 0x45, 0x78, 0x74, 0x65, 0x72, 0x6e, 0x61, 0x6c, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ExternalNodeID)
+	// string "AccessMode"
+	o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+	o = msgp.AppendString(o, z.AccessMode)
+	// string "AttachmentMode"
+	o = append(o, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
+	o = msgp.AppendString(o, z.AttachmentMode)
+	// string "MountOptions"
+	o = append(o, 0xac, 0x4d, 0x6f, 0x75, 0x6e, 0x74, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+	if z.MountOptions == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		// map header, size 2
+		// string "FSType"
+		o = append(o, 0x82, 0xa6, 0x46, 0x53, 0x54, 0x79, 0x70, 0x65)
+		o = msgp.AppendString(o, z.MountOptions.FSType)
+		// string "MountFlags"
+		o = append(o, 0xaa, 0x4d, 0x6f, 0x75, 0x6e, 0x74, 0x46, 0x6c, 0x61, 0x67, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.MountOptions.MountFlags)))
+		for za0001 := range z.MountOptions.MountFlags {
+			o = msgp.AppendString(o, z.MountOptions.MountFlags[za0001])
+		}
+	}
+	// string "Writes"
+	o = append(o, 0xa6, 0x57, 0x72, 0x69, 0x74, 0x65, 0x73)
+	o = msgp.AppendBool(o, z.Writes)
+	// string "Controlled"
+	o = append(o, 0xaa, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x64)
+	o = msgp.AppendBool(o, z.Controlled)
+	// string "Fence"
+	o = append(o, 0xa5, 0x46, 0x65, 0x6e, 0x63, 0x65)
+	o = msgp.AppendDuration(o, z.Fence)
+	// string "State"
+	o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x74, 0x65)
+	o = msgp.AppendString(o, z.State)
+	// string "PublishContext"
+	o = append(o, 0xae, 0x50, 0x75, 0x62, 0x6c, 0x69, 0x73, 0x68, 0x43, 0x6f, 0x6e, 0x74, 0x65, 0x78, 0x74)
+	o = msgp.AppendMapHeader(o, uint32(len(z.PublishContext)))
+	for za0002, za0003 := range z.PublishContext {
+		o = msgp.AppendString(o, za0002)
+		o = msgp.AppendString(o, za0003)
+	}
+	// string "Problem"
+	o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+	o = msgp.AppendString(o, z.Problem)
+	// string "ModifyIndex"
+	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.ModifyIndex)
+	// string "ModifyTime"
+	o = append(o, 0xaa, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendInt64(o, z.ModifyTime)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSIAttachment) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "VolumeID":
+			z.VolumeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VolumeID")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "NodeName":
+			z.NodeName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeName")
+				return
+			}
+		case "ExternalNodeID":
+			z.ExternalNodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ExternalNodeID")
+				return
+			}
+		case "AccessMode":
+			z.AccessMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AccessMode")
+				return
+			}
+		case "AttachmentMode":
+			z.AttachmentMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AttachmentMode")
+				return
+			}
+		case "MountOptions":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.MountOptions = nil
+			} else {
+				if z.MountOptions == nil {
+					z.MountOptions = new(CSIMountOptions)
+				}
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "MountOptions")
+					return
+				}
+				for zb0002 > 0 {
+					zb0002--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "MountOptions")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "FSType":
+						z.MountOptions.FSType, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "MountOptions", "FSType")
+							return
+						}
+					case "MountFlags":
+						var zb0003 uint32
+						zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "MountOptions", "MountFlags")
+							return
+						}
+						if cap(z.MountOptions.MountFlags) >= int(zb0003) {
+							z.MountOptions.MountFlags = (z.MountOptions.MountFlags)[:zb0003]
+						} else {
+							z.MountOptions.MountFlags = make([]string, zb0003)
+						}
+						for za0001 := range z.MountOptions.MountFlags {
+							z.MountOptions.MountFlags[za0001], bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "MountOptions", "MountFlags", za0001)
+								return
+							}
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "MountOptions")
+							return
+						}
+					}
+				}
+			}
+		case "Writes":
+			z.Writes, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Writes")
+				return
+			}
+		case "Controlled":
+			z.Controlled, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Controlled")
+				return
+			}
+		case "Fence":
+			z.Fence, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Fence")
+				return
+			}
+		case "State":
+			z.State, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "State")
+				return
+			}
+		case "PublishContext":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PublishContext")
+				return
+			}
+			if z.PublishContext == nil {
+				z.PublishContext = make(map[string]string, zb0004)
+			} else if len(z.PublishContext) > 0 {
+				clear(z.PublishContext)
+			}
+			for zb0004 > 0 {
+				var za0003 string
+				zb0004--
+				var za0002 string
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "PublishContext")
+					return
+				}
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "PublishContext", za0002)
+					return
+				}
+				z.PublishContext[za0002] = za0003
+			}
+		case "Problem":
+			z.Problem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problem")
+				return
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		case "ModifyTime":
+			z.ModifyTime, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyTime")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSIAttachment) Msgsize() (s int) {
+	s = 3 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 9 + msgp.StringPrefixSize + len(z.VolumeID) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 15 + msgp.StringPrefixSize + len(z.ExternalNodeID) + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode) + 13
+	if z.MountOptions == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 7 + msgp.StringPrefixSize + len(z.MountOptions.FSType) + 11 + msgp.ArrayHeaderSize
+		for za0001 := range z.MountOptions.MountFlags {
+			s += msgp.StringPrefixSize + len(z.MountOptions.MountFlags[za0001])
+		}
+	}
+	s += 7 + msgp.BoolSize + 11 + msgp.BoolSize + 6 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.State) + 15 + msgp.MapHeaderSize
+	if z.PublishContext != nil {
+		for za0002, za0003 := range z.PublishContext {
+			_ = za0003
+			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
+		}
+	}
+	s += 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.Uint64Size + 11 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSIControllerInfo) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 12
+	// string "SupportsCreateDelete"
+	o = append(o, 0x8c, 0xb4, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65)
+	o = msgp.AppendBool(o, z.SupportsCreateDelete)
+	// string "SupportsAttachDetach"
+	o = append(o, 0xb4, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x44, 0x65, 0x74, 0x61, 0x63, 0x68)
+	o = msgp.AppendBool(o, z.SupportsAttachDetach)
+	// string "SupportsListVolumes"
+	o = append(o, 0xb3, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x4c, 0x69, 0x73, 0x74, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+	o = msgp.AppendBool(o, z.SupportsListVolumes)
+	// string "SupportsGetCapacity"
+	o = append(o, 0xb3, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x47, 0x65, 0x74, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79)
+	o = msgp.AppendBool(o, z.SupportsGetCapacity)
+	// string "SupportsCreateDeleteSnapshot"
+	o = append(o, 0xbc, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65, 0x53, 0x6e, 0x61, 0x70, 0x73, 0x68, 0x6f, 0x74)
+	o = msgp.AppendBool(o, z.SupportsCreateDeleteSnapshot)
+	// string "SupportsListSnapshots"
+	o = append(o, 0xb5, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x4c, 0x69, 0x73, 0x74, 0x53, 0x6e, 0x61, 0x70, 0x73, 0x68, 0x6f, 0x74, 0x73)
+	o = msgp.AppendBool(o, z.SupportsListSnapshots)
+	// string "SupportsClone"
+	o = append(o, 0xad, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x43, 0x6c, 0x6f, 0x6e, 0x65)
+	o = msgp.AppendBool(o, z.SupportsClone)
+	// string "SupportsReadOnlyAttach"
+	o = append(o, 0xb6, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x52, 0x65, 0x61, 0x64, 0x4f, 0x6e, 0x6c, 0x79, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68)
+	o = msgp.AppendBool(o, z.SupportsReadOnlyAttach)
+	// string "SupportsExpand"
+	o = append(o, 0xae, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x45, 0x78, 0x70, 0x61, 0x6e, 0x64)
+	o = msgp.AppendBool(o, z.SupportsExpand)
+	// string "SupportsListVolumesAttachedNodes"
+	o = append(o, 0xd9, 0x20, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x4c, 0x69, 0x73, 0x74, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x65, 0x64, 0x4e, 0x6f, 0x64, 0x65, 0x73)
+	o = msgp.AppendBool(o, z.SupportsListVolumesAttachedNodes)
+	// string "SupportsCondition"
+	o = append(o, 0xb1, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x43, 0x6f, 0x6e, 0x64, 0x69, 0x74, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendBool(o, z.SupportsCondition)
+	// string "SupportsGet"
+	o = append(o, 0xab, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x47, 0x65, 0x74)
+	o = msgp.AppendBool(o, z.SupportsGet)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSIControllerInfo) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "SupportsCreateDelete":
+			z.SupportsCreateDelete, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsCreateDelete")
+				return
+			}
+		case "SupportsAttachDetach":
+			z.SupportsAttachDetach, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsAttachDetach")
+				return
+			}
+		case "SupportsListVolumes":
+			z.SupportsListVolumes, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsListVolumes")
+				return
+			}
+		case "SupportsGetCapacity":
+			z.SupportsGetCapacity, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsGetCapacity")
+				return
+			}
+		case "SupportsCreateDeleteSnapshot":
+			z.SupportsCreateDeleteSnapshot, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsCreateDeleteSnapshot")
+				return
+			}
+		case "SupportsListSnapshots":
+			z.SupportsListSnapshots, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsListSnapshots")
+				return
+			}
+		case "SupportsClone":
+			z.SupportsClone, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsClone")
+				return
+			}
+		case "SupportsReadOnlyAttach":
+			z.SupportsReadOnlyAttach, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsReadOnlyAttach")
+				return
+			}
+		case "SupportsExpand":
+			z.SupportsExpand, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsExpand")
+				return
+			}
+		case "SupportsListVolumesAttachedNodes":
+			z.SupportsListVolumesAttachedNodes, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsListVolumesAttachedNodes")
+				return
+			}
+		case "SupportsCondition":
+			z.SupportsCondition, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsCondition")
+				return
+			}
+		case "SupportsGet":
+			z.SupportsGet, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsGet")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSIControllerInfo) Msgsize() (s int) {
+	s = 1 + 21 + msgp.BoolSize + 21 + msgp.BoolSize + 20 + msgp.BoolSize + 20 + msgp.BoolSize + 29 + msgp.BoolSize + 22 + msgp.BoolSize + 14 + msgp.BoolSize + 23 + msgp.BoolSize + 15 + msgp.BoolSize + 34 + msgp.BoolSize + 18 + msgp.BoolSize + 12 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSIExternalVolume) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 8
+	// string "ExternalID"
+	o = append(o, 0x88, 0xaa, 0x45, 0x78, 0x74, 0x65, 0x72, 0x6e, 0x61, 0x6c, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ExternalID)
+	// string "CapacityBytes"
+	o = append(o, 0xad, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x42, 0x79, 0x74, 0x65, 0x73)
+	o = msgp.AppendInt64(o, z.CapacityBytes)
+	// string "VolumeContext"
+	o = append(o, 0xad, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x43, 0x6f, 0x6e, 0x74, 0x65, 0x78, 0x74)
+	o = msgp.AppendMapHeader(o, uint32(len(z.VolumeContext)))
+	for za0001, za0002 := range z.VolumeContext {
+		o = msgp.AppendString(o, za0001)
+		o = msgp.AppendString(o, za0002)
+	}
+	// string "CloneID"
+	o = append(o, 0xa7, 0x43, 0x6c, 0x6f, 0x6e, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.CloneID)
+	// string "SnapshotID"
+	o = append(o, 0xaa, 0x53, 0x6e, 0x61, 0x70, 0x73, 0x68, 0x6f, 0x74, 0x49, 0x44)
+	o = msgp.AppendString(o, z.SnapshotID)
+	// string "PublishedExternalNodeIDs"
+	o = append(o, 0xb8, 0x50, 0x75, 0x62, 0x6c, 0x69, 0x73, 0x68, 0x65, 0x64, 0x45, 0x78, 0x74, 0x65, 0x72, 0x6e, 0x61, 0x6c, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.PublishedExternalNodeIDs)))
+	for za0003 := range z.PublishedExternalNodeIDs {
+		o = msgp.AppendString(o, z.PublishedExternalNodeIDs[za0003])
+	}
+	// string "IsAbnormal"
+	o = append(o, 0xaa, 0x49, 0x73, 0x41, 0x62, 0x6e, 0x6f, 0x72, 0x6d, 0x61, 0x6c)
+	o = msgp.AppendBool(o, z.IsAbnormal)
+	// string "Status"
+	o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+	o = msgp.AppendString(o, z.Status)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSIExternalVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ExternalID":
+			z.ExternalID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ExternalID")
+				return
+			}
+		case "CapacityBytes":
+			z.CapacityBytes, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CapacityBytes")
+				return
+			}
+		case "VolumeContext":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VolumeContext")
+				return
+			}
+			if z.VolumeContext == nil {
+				z.VolumeContext = make(map[string]string, zb0002)
+			} else if len(z.VolumeContext) > 0 {
+				clear(z.VolumeContext)
+			}
+			for zb0002 > 0 {
+				var za0002 string
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "VolumeContext")
+					return
+				}
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "VolumeContext", za0001)
+					return
+				}
+				z.VolumeContext[za0001] = za0002
+			}
+		case "CloneID":
+			z.CloneID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CloneID")
+				return
+			}
+		case "SnapshotID":
+			z.SnapshotID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SnapshotID")
+				return
+			}
+		case "PublishedExternalNodeIDs":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PublishedExternalNodeIDs")
+				return
+			}
+			if cap(z.PublishedExternalNodeIDs) >= int(zb0003) {
+				z.PublishedExternalNodeIDs = (z.PublishedExternalNodeIDs)[:zb0003]
+			} else {
+				z.PublishedExternalNodeIDs = make([]string, zb0003)
+			}
+			for za0003 := range z.PublishedExternalNodeIDs {
+				z.PublishedExternalNodeIDs[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "PublishedExternalNodeIDs", za0003)
+					return
+				}
+			}
+		case "IsAbnormal":
+			z.IsAbnormal, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "IsAbnormal")
+				return
+			}
+		case "Status":
+			z.Status, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Status")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSIExternalVolume) Msgsize() (s int) {
+	s = 1 + 11 + msgp.StringPrefixSize + len(z.ExternalID) + 14 + msgp.Int64Size + 14 + msgp.MapHeaderSize
+	if z.VolumeContext != nil {
+		for za0001, za0002 := range z.VolumeContext {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
+		}
+	}
+	s += 8 + msgp.StringPrefixSize + len(z.CloneID) + 11 + msgp.StringPrefixSize + len(z.SnapshotID) + 25 + msgp.ArrayHeaderSize
+	for za0003 := range z.PublishedExternalNodeIDs {
+		s += msgp.StringPrefixSize + len(z.PublishedExternalNodeIDs[za0003])
+	}
+	s += 11 + msgp.BoolSize + 7 + msgp.StringPrefixSize + len(z.Status)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSIInfo) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 11
+	// string "PluginID"
+	o = append(o, 0x8b, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
+	o = msgp.AppendString(o, z.PluginID)
+	// string "AllocID"
+	o = append(o, 0xa7, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x49, 0x44)
+	o = msgp.AppendString(o, z.AllocID)
+	// string "Provider"
+	o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x76, 0x69, 0x64, 0x65, 0x72)
+	o = msgp.AppendString(o, z.Provider)
+	// string "ProviderVersion"
+	o = append(o, 0xaf, 0x50, 0x72, 0x6f, 0x76, 0x69, 0x64, 0x65, 0x72, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendString(o, z.ProviderVersion)
+	// string "Healthy"
+	o = append(o, 0xa7, 0x48, 0x65, 0x61, 0x6c, 0x74, 0x68, 0x79)
+	o = msgp.AppendBool(o, z.Healthy)
+	// string "HealthDescription"
+	o = append(o, 0xb1, 0x48, 0x65, 0x61, 0x6c, 0x74, 0x68, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendString(o, z.HealthDescription)
+	// string "UpdateTime"
+	o = append(o, 0xaa, 0x55, 0x70, 0x64, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendTime(o, z.UpdateTime)
+	// string "RequiresControllerPlugin"
+	o = append(o, 0xb8, 0x52, 0x65, 0x71, 0x75, 0x69, 0x72, 0x65, 0x73, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e)
+	o = msgp.AppendBool(o, z.RequiresControllerPlugin)
+	// string "RequiresTopologies"
+	o = append(o, 0xb2, 0x52, 0x65, 0x71, 0x75, 0x69, 0x72, 0x65, 0x73, 0x54, 0x6f, 0x70, 0x6f, 0x6c, 0x6f, 0x67, 0x69, 0x65, 0x73)
+	o = msgp.AppendBool(o, z.RequiresTopologies)
+	// string "ControllerInfo"
+	o = append(o, 0xae, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x49, 0x6e, 0x66, 0x6f)
+	if z.ControllerInfo == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o, err = z.ControllerInfo.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "ControllerInfo")
+			return
+		}
+	}
+	// string "NodeInfo"
+	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x6e, 0x66, 0x6f)
+	if z.NodeInfo == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o, err = z.NodeInfo.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "NodeInfo")
+			return
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSIInfo) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "PluginID":
+			z.PluginID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PluginID")
+				return
+			}
+		case "AllocID":
+			z.AllocID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AllocID")
+				return
+			}
+		case "Provider":
+			z.Provider, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Provider")
+				return
+			}
+		case "ProviderVersion":
+			z.ProviderVersion, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ProviderVersion")
+				return
+			}
+		case "Healthy":
+			z.Healthy, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Healthy")
+				return
+			}
+		case "HealthDescription":
+			z.HealthDescription, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "HealthDescription")
+				return
+			}
+		case "UpdateTime":
+			z.UpdateTime, bts, err = msgp.ReadTimeBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "UpdateTime")
+				return
+			}
+		case "RequiresControllerPlugin":
+			z.RequiresControllerPlugin, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequiresControllerPlugin")
+				return
+			}
+		case "RequiresTopologies":
+			z.RequiresTopologies, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequiresTopologies")
+				return
+			}
+		case "ControllerInfo":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.ControllerInfo = nil
+			} else {
+				if z.ControllerInfo == nil {
+					z.ControllerInfo = new(CSIControllerInfo)
+				}
+				bts, err = z.ControllerInfo.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ControllerInfo")
+					return
+				}
+			}
+		case "NodeInfo":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.NodeInfo = nil
+			} else {
+				if z.NodeInfo == nil {
+					z.NodeInfo = new(CSINodeInfo)
+				}
+				bts, err = z.NodeInfo.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "NodeInfo")
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSIInfo) Msgsize() (s int) {
+	s = 1 + 9 + msgp.StringPrefixSize + len(z.PluginID) + 8 + msgp.StringPrefixSize + len(z.AllocID) + 9 + msgp.StringPrefixSize + len(z.Provider) + 16 + msgp.StringPrefixSize + len(z.ProviderVersion) + 8 + msgp.BoolSize + 18 + msgp.StringPrefixSize + len(z.HealthDescription) + 11 + msgp.TimeSize + 25 + msgp.BoolSize + 19 + msgp.BoolSize + 15
+	if z.ControllerInfo == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.ControllerInfo.Msgsize()
+	}
+	s += 9
+	if z.NodeInfo == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.NodeInfo.Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *CSIMountOptions) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
@@ -4329,6 +5134,2186 @@ func (z *CSIMountOptions) Msgsize() (s int) {
 	s = 1 + 7 + msgp.StringPrefixSize + len(z.FSType) + 11 + msgp.ArrayHeaderSize
 	for za0001 := range z.MountFlags {
 		s += msgp.StringPrefixSize + len(z.MountFlags[za0001])
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSINodeInfo) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 7
+	// string "ID"
+	o = append(o, 0x87, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "MaxVolumes"
+	o = append(o, 0xaa, 0x4d, 0x61, 0x78, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+	o = msgp.AppendInt64(o, z.MaxVolumes)
+	// string "AccessibleTopology"
+	o = append(o, 0xb2, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x69, 0x62, 0x6c, 0x65, 0x54, 0x6f, 0x70, 0x6f, 0x6c, 0x6f, 0x67, 0x79)
+	if z.AccessibleTopology == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		// map header, size 1
+		// string "Segments"
+		o = append(o, 0x81, 0xa8, 0x53, 0x65, 0x67, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+		o = msgp.AppendMapHeader(o, uint32(len(z.AccessibleTopology.Segments)))
+		for za0001, za0002 := range z.AccessibleTopology.Segments {
+			o = msgp.AppendString(o, za0001)
+			o = msgp.AppendString(o, za0002)
+		}
+	}
+	// string "RequiresNodeStageVolume"
+	o = append(o, 0xb7, 0x52, 0x65, 0x71, 0x75, 0x69, 0x72, 0x65, 0x73, 0x4e, 0x6f, 0x64, 0x65, 0x53, 0x74, 0x61, 0x67, 0x65, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65)
+	o = msgp.AppendBool(o, z.RequiresNodeStageVolume)
+	// string "SupportsStats"
+	o = append(o, 0xad, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x53, 0x74, 0x61, 0x74, 0x73)
+	o = msgp.AppendBool(o, z.SupportsStats)
+	// string "SupportsExpand"
+	o = append(o, 0xae, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x45, 0x78, 0x70, 0x61, 0x6e, 0x64)
+	o = msgp.AppendBool(o, z.SupportsExpand)
+	// string "SupportsCondition"
+	o = append(o, 0xb1, 0x53, 0x75, 0x70, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x43, 0x6f, 0x6e, 0x64, 0x69, 0x74, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendBool(o, z.SupportsCondition)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSINodeInfo) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "MaxVolumes":
+			z.MaxVolumes, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MaxVolumes")
+				return
+			}
+		case "AccessibleTopology":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.AccessibleTopology = nil
+			} else {
+				if z.AccessibleTopology == nil {
+					z.AccessibleTopology = new(CSITopology)
+				}
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "AccessibleTopology")
+					return
+				}
+				for zb0002 > 0 {
+					zb0002--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "AccessibleTopology")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Segments":
+						var zb0003 uint32
+						zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "AccessibleTopology", "Segments")
+							return
+						}
+						if z.AccessibleTopology.Segments == nil {
+							z.AccessibleTopology.Segments = make(map[string]string, zb0003)
+						} else if len(z.AccessibleTopology.Segments) > 0 {
+							clear(z.AccessibleTopology.Segments)
+						}
+						for zb0003 > 0 {
+							var za0002 string
+							zb0003--
+							var za0001 string
+							za0001, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "AccessibleTopology", "Segments")
+								return
+							}
+							za0002, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "AccessibleTopology", "Segments", za0001)
+								return
+							}
+							z.AccessibleTopology.Segments[za0001] = za0002
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "AccessibleTopology")
+							return
+						}
+					}
+				}
+			}
+		case "RequiresNodeStageVolume":
+			z.RequiresNodeStageVolume, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequiresNodeStageVolume")
+				return
+			}
+		case "SupportsStats":
+			z.SupportsStats, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsStats")
+				return
+			}
+		case "SupportsExpand":
+			z.SupportsExpand, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsExpand")
+				return
+			}
+		case "SupportsCondition":
+			z.SupportsCondition, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SupportsCondition")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSINodeInfo) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 11 + msgp.Int64Size + 19
+	if z.AccessibleTopology == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 9 + msgp.MapHeaderSize
+		if z.AccessibleTopology.Segments != nil {
+			for za0001, za0002 := range z.AccessibleTopology.Segments {
+				_ = za0002
+				s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
+			}
+		}
+	}
+	s += 24 + msgp.BoolSize + 14 + msgp.BoolSize + 15 + msgp.BoolSize + 18 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSIPlugin) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 13
+	// string "ID"
+	o = append(o, 0x8d, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "Provider"
+	o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x76, 0x69, 0x64, 0x65, 0x72)
+	o = msgp.AppendString(o, z.Provider)
+	// string "Version"
+	o = append(o, 0xa7, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendString(o, z.Version)
+	// string "ControllerRequired"
+	o = append(o, 0xb2, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x52, 0x65, 0x71, 0x75, 0x69, 0x72, 0x65, 0x64)
+	o = msgp.AppendBool(o, z.ControllerRequired)
+	// string "ControllersHealthy"
+	o = append(o, 0xb2, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x73, 0x48, 0x65, 0x61, 0x6c, 0x74, 0x68, 0x79)
+	o = msgp.AppendInt(o, z.ControllersHealthy)
+	// string "ControllersExpected"
+	o = append(o, 0xb3, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x73, 0x45, 0x78, 0x70, 0x65, 0x63, 0x74, 0x65, 0x64)
+	o = msgp.AppendInt(o, z.ControllersExpected)
+	// string "NodesHealthy"
+	o = append(o, 0xac, 0x4e, 0x6f, 0x64, 0x65, 0x73, 0x48, 0x65, 0x61, 0x6c, 0x74, 0x68, 0x79)
+	o = msgp.AppendInt(o, z.NodesHealthy)
+	// string "NodesExpected"
+	o = append(o, 0xad, 0x4e, 0x6f, 0x64, 0x65, 0x73, 0x45, 0x78, 0x70, 0x65, 0x63, 0x74, 0x65, 0x64)
+	o = msgp.AppendInt(o, z.NodesExpected)
+	// string "Controllers"
+	o = append(o, 0xab, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.Controllers)))
+	for za0001, za0002 := range z.Controllers {
+		o = msgp.AppendString(o, za0001)
+		if za0002 == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = za0002.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Controllers", za0001)
+				return
+			}
+		}
+	}
+	// string "Nodes"
+	o = append(o, 0xa5, 0x4e, 0x6f, 0x64, 0x65, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.Nodes)))
+	for za0003, za0004 := range z.Nodes {
+		o = msgp.AppendString(o, za0003)
+		if za0004 == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = za0004.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Nodes", za0003)
+				return
+			}
+		}
+	}
+	// string "Allocations"
+	o = append(o, 0xab, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Allocations)))
+	for za0005 := range z.Allocations {
+		if z.Allocations[za0005] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Allocations[za0005].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Allocations", za0005)
+				return
+			}
+		}
+	}
+	// string "CreateIndex"
+	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.CreateIndex)
+	// string "ModifyIndex"
+	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.ModifyIndex)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSIPlugin) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Provider":
+			z.Provider, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Provider")
+				return
+			}
+		case "Version":
+			z.Version, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Version")
+				return
+			}
+		case "ControllerRequired":
+			z.ControllerRequired, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ControllerRequired")
+				return
+			}
+		case "ControllersHealthy":
+			z.ControllersHealthy, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ControllersHealthy")
+				return
+			}
+		case "ControllersExpected":
+			z.ControllersExpected, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ControllersExpected")
+				return
+			}
+		case "NodesHealthy":
+			z.NodesHealthy, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodesHealthy")
+				return
+			}
+		case "NodesExpected":
+			z.NodesExpected, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodesExpected")
+				return
+			}
+		case "Controllers":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Controllers")
+				return
+			}
+			if z.Controllers == nil {
+				z.Controllers = make(map[string]*CSIInfo, zb0002)
+			} else if len(z.Controllers) > 0 {
+				clear(z.Controllers)
+			}
+			for zb0002 > 0 {
+				var za0002 *CSIInfo
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Controllers")
+					return
+				}
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					za0002 = nil
+				} else {
+					if za0002 == nil {
+						za0002 = new(CSIInfo)
+					}
+					bts, err = za0002.UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Controllers", za0001)
+						return
+					}
+				}
+				z.Controllers[za0001] = za0002
+			}
+		case "Nodes":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Nodes")
+				return
+			}
+			if z.Nodes == nil {
+				z.Nodes = make(map[string]*CSIInfo, zb0003)
+			} else if len(z.Nodes) > 0 {
+				clear(z.Nodes)
+			}
+			for zb0003 > 0 {
+				var za0004 *CSIInfo
+				zb0003--
+				var za0003 string
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Nodes")
+					return
+				}
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					za0004 = nil
+				} else {
+					if za0004 == nil {
+						za0004 = new(CSIInfo)
+					}
+					bts, err = za0004.UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Nodes", za0003)
+						return
+					}
+				}
+				z.Nodes[za0003] = za0004
+			}
+		case "Allocations":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Allocations")
+				return
+			}
+			if cap(z.Allocations) >= int(zb0004) {
+				z.Allocations = (z.Allocations)[:zb0004]
+			} else {
+				z.Allocations = make([]*AllocListStub, zb0004)
+			}
+			for za0005 := range z.Allocations {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Allocations[za0005] = nil
+				} else {
+					if z.Allocations[za0005] == nil {
+						z.Allocations[za0005] = new(AllocListStub)
+					}
+					bts, err = z.Allocations[za0005].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Allocations", za0005)
+						return
+					}
+				}
+			}
+		case "CreateIndex":
+			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateIndex")
+				return
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSIPlugin) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.StringPrefixSize + len(z.Provider) + 8 + msgp.StringPrefixSize + len(z.Version) + 19 + msgp.BoolSize + 19 + msgp.IntSize + 20 + msgp.IntSize + 13 + msgp.IntSize + 14 + msgp.IntSize + 12 + msgp.MapHeaderSize
+	if z.Controllers != nil {
+		for za0001, za0002 := range z.Controllers {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001)
+			if za0002 == nil {
+				s += msgp.NilSize
+			} else {
+				s += za0002.Msgsize()
+			}
+		}
+	}
+	s += 6 + msgp.MapHeaderSize
+	if z.Nodes != nil {
+		for za0003, za0004 := range z.Nodes {
+			_ = za0004
+			s += msgp.StringPrefixSize + len(za0003)
+			if za0004 == nil {
+				s += msgp.NilSize
+			} else {
+				s += za0004.Msgsize()
+			}
+		}
+	}
+	s += 12 + msgp.ArrayHeaderSize
+	for za0005 := range z.Allocations {
+		if z.Allocations[za0005] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Allocations[za0005].Msgsize()
+		}
+	}
+	s += 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSISnapshot) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 10
+	// string "ID"
+	o = append(o, 0x8a, 0xa2, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ID)
+	// string "PluginID"
+	o = append(o, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
+	o = msgp.AppendString(o, z.PluginID)
+	// string "SourceVolumeID"
+	o = append(o, 0xae, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.SourceVolumeID)
+	// string "ExternalSourceVolumeID"
+	o = append(o, 0xb6, 0x45, 0x78, 0x74, 0x65, 0x72, 0x6e, 0x61, 0x6c, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.ExternalSourceVolumeID)
+	// string "SizeBytes"
+	o = append(o, 0xa9, 0x53, 0x69, 0x7a, 0x65, 0x42, 0x79, 0x74, 0x65, 0x73)
+	o = msgp.AppendInt64(o, z.SizeBytes)
+	// string "CreateTime"
+	o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
+	o = msgp.AppendInt64(o, z.CreateTime)
+	// string "IsReady"
+	o = append(o, 0xa7, 0x49, 0x73, 0x52, 0x65, 0x61, 0x64, 0x79)
+	o = msgp.AppendBool(o, z.IsReady)
+	// string "Name"
+	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+	o = msgp.AppendString(o, z.Name)
+	// string "Secrets"
+	o = append(o, 0xa7, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.Secrets)))
+	for za0001, za0002 := range z.Secrets {
+		o = msgp.AppendString(o, za0001)
+		o = msgp.AppendString(o, za0002)
+	}
+	// string "Parameters"
+	o = append(o, 0xaa, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.Parameters)))
+	for za0003, za0004 := range z.Parameters {
+		o = msgp.AppendString(o, za0003)
+		o = msgp.AppendString(o, za0004)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSISnapshot) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "PluginID":
+			z.PluginID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PluginID")
+				return
+			}
+		case "SourceVolumeID":
+			z.SourceVolumeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SourceVolumeID")
+				return
+			}
+		case "ExternalSourceVolumeID":
+			z.ExternalSourceVolumeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ExternalSourceVolumeID")
+				return
+			}
+		case "SizeBytes":
+			z.SizeBytes, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SizeBytes")
+				return
+			}
+		case "CreateTime":
+			z.CreateTime, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateTime")
+				return
+			}
+		case "IsReady":
+			z.IsReady, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "IsReady")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Secrets":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Secrets")
+				return
+			}
+			if z.Secrets == nil {
+				z.Secrets = make(map[string]string, zb0002)
+			} else if len(z.Secrets) > 0 {
+				clear(z.Secrets)
+			}
+			for zb0002 > 0 {
+				var za0002 string
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Secrets")
+					return
+				}
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Secrets", za0001)
+					return
+				}
+				z.Secrets[za0001] = za0002
+			}
+		case "Parameters":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Parameters")
+				return
+			}
+			if z.Parameters == nil {
+				z.Parameters = make(map[string]string, zb0003)
+			} else if len(z.Parameters) > 0 {
+				clear(z.Parameters)
+			}
+			for zb0003 > 0 {
+				var za0004 string
+				zb0003--
+				var za0003 string
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Parameters")
+					return
+				}
+				za0004, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Parameters", za0003)
+					return
+				}
+				z.Parameters[za0003] = za0004
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSISnapshot) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.StringPrefixSize + len(z.PluginID) + 15 + msgp.StringPrefixSize + len(z.SourceVolumeID) + 23 + msgp.StringPrefixSize + len(z.ExternalSourceVolumeID) + 10 + msgp.Int64Size + 11 + msgp.Int64Size + 8 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + msgp.MapHeaderSize
+	if z.Secrets != nil {
+		for za0001, za0002 := range z.Secrets {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
+		}
+	}
+	s += 11 + msgp.MapHeaderSize
+	if z.Parameters != nil {
+		for za0003, za0004 := range z.Parameters {
+			_ = za0004
+			s += msgp.StringPrefixSize + len(za0003) + msgp.StringPrefixSize + len(za0004)
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSITopology) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Segments"
+	o = append(o, 0x81, 0xa8, 0x53, 0x65, 0x67, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.Segments)))
+	for za0001, za0002 := range z.Segments {
+		o = msgp.AppendString(o, za0001)
+		o = msgp.AppendString(o, za0002)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSITopology) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Segments":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Segments")
+				return
+			}
+			if z.Segments == nil {
+				z.Segments = make(map[string]string, zb0002)
+			} else if len(z.Segments) > 0 {
+				clear(z.Segments)
+			}
+			for zb0002 > 0 {
+				var za0002 string
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Segments")
+					return
+				}
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Segments", za0001)
+					return
+				}
+				z.Segments[za0001] = za0002
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSITopology) Msgsize() (s int) {
+	s = 1 + 9 + msgp.MapHeaderSize
+	if z.Segments != nil {
+		for za0001, za0002 := range z.Segments {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSITopologyRequest) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Required"
+	o = append(o, 0x82, 0xa8, 0x52, 0x65, 0x71, 0x75, 0x69, 0x72, 0x65, 0x64)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Required)))
+	for za0001 := range z.Required {
+		if z.Required[za0001] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 1
+			// string "Segments"
+			o = append(o, 0x81, 0xa8, 0x53, 0x65, 0x67, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Required[za0001].Segments)))
+			for za0002, za0003 := range z.Required[za0001].Segments {
+				o = msgp.AppendString(o, za0002)
+				o = msgp.AppendString(o, za0003)
+			}
+		}
+	}
+	// string "Preferred"
+	o = append(o, 0xa9, 0x50, 0x72, 0x65, 0x66, 0x65, 0x72, 0x72, 0x65, 0x64)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Preferred)))
+	for za0004 := range z.Preferred {
+		if z.Preferred[za0004] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 1
+			// string "Segments"
+			o = append(o, 0x81, 0xa8, 0x53, 0x65, 0x67, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Preferred[za0004].Segments)))
+			for za0005, za0006 := range z.Preferred[za0004].Segments {
+				o = msgp.AppendString(o, za0005)
+				o = msgp.AppendString(o, za0006)
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSITopologyRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Required":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Required")
+				return
+			}
+			if cap(z.Required) >= int(zb0002) {
+				z.Required = (z.Required)[:zb0002]
+			} else {
+				z.Required = make([]*CSITopology, zb0002)
+			}
+			for za0001 := range z.Required {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Required[za0001] = nil
+				} else {
+					if z.Required[za0001] == nil {
+						z.Required[za0001] = new(CSITopology)
+					}
+					var zb0003 uint32
+					zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Required", za0001)
+						return
+					}
+					for zb0003 > 0 {
+						zb0003--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Required", za0001)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "Segments":
+							var zb0004 uint32
+							zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Required", za0001, "Segments")
+								return
+							}
+							if z.Required[za0001].Segments == nil {
+								z.Required[za0001].Segments = make(map[string]string, zb0004)
+							} else if len(z.Required[za0001].Segments) > 0 {
+								clear(z.Required[za0001].Segments)
+							}
+							for zb0004 > 0 {
+								var za0003 string
+								zb0004--
+								var za0002 string
+								za0002, bts, err = msgp.ReadStringBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Required", za0001, "Segments")
+									return
+								}
+								za0003, bts, err = msgp.ReadStringBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Required", za0001, "Segments", za0002)
+									return
+								}
+								z.Required[za0001].Segments[za0002] = za0003
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Required", za0001)
+								return
+							}
+						}
+					}
+				}
+			}
+		case "Preferred":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Preferred")
+				return
+			}
+			if cap(z.Preferred) >= int(zb0005) {
+				z.Preferred = (z.Preferred)[:zb0005]
+			} else {
+				z.Preferred = make([]*CSITopology, zb0005)
+			}
+			for za0004 := range z.Preferred {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Preferred[za0004] = nil
+				} else {
+					if z.Preferred[za0004] == nil {
+						z.Preferred[za0004] = new(CSITopology)
+					}
+					var zb0006 uint32
+					zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Preferred", za0004)
+						return
+					}
+					for zb0006 > 0 {
+						zb0006--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Preferred", za0004)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "Segments":
+							var zb0007 uint32
+							zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Preferred", za0004, "Segments")
+								return
+							}
+							if z.Preferred[za0004].Segments == nil {
+								z.Preferred[za0004].Segments = make(map[string]string, zb0007)
+							} else if len(z.Preferred[za0004].Segments) > 0 {
+								clear(z.Preferred[za0004].Segments)
+							}
+							for zb0007 > 0 {
+								var za0006 string
+								zb0007--
+								var za0005 string
+								za0005, bts, err = msgp.ReadStringBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Preferred", za0004, "Segments")
+									return
+								}
+								za0006, bts, err = msgp.ReadStringBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Preferred", za0004, "Segments", za0005)
+									return
+								}
+								z.Preferred[za0004].Segments[za0005] = za0006
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Preferred", za0004)
+								return
+							}
+						}
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSITopologyRequest) Msgsize() (s int) {
+	s = 1 + 9 + msgp.ArrayHeaderSize
+	for za0001 := range z.Required {
+		if z.Required[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 9 + msgp.MapHeaderSize
+			if z.Required[za0001].Segments != nil {
+				for za0002, za0003 := range z.Required[za0001].Segments {
+					_ = za0003
+					s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
+				}
+			}
+		}
+	}
+	s += 10 + msgp.ArrayHeaderSize
+	for za0004 := range z.Preferred {
+		if z.Preferred[za0004] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 9 + msgp.MapHeaderSize
+			if z.Preferred[za0004].Segments != nil {
+				for za0005, za0006 := range z.Preferred[za0004].Segments {
+					_ = za0006
+					s += msgp.StringPrefixSize + len(za0005) + msgp.StringPrefixSize + len(za0006)
+				}
+			}
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSIVolume) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(26)
+	var zb0001Mask uint32 /* 26 bits */
+	_ = zb0001Mask
+	if z.Secrets == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10000
+	}
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "PluginID"
+		o = append(o, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
+		o = msgp.AppendString(o, z.PluginID)
+		// string "ExternalID"
+		o = append(o, 0xaa, 0x45, 0x78, 0x74, 0x65, 0x72, 0x6e, 0x61, 0x6c, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ExternalID)
+		// string "RequestedCapabilities"
+		o = append(o, 0xb5, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x62, 0x69, 0x6c, 0x69, 0x74, 0x69, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.RequestedCapabilities)))
+		for za0001 := range z.RequestedCapabilities {
+			if z.RequestedCapabilities[za0001] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 2
+				// string "AccessMode"
+				o = append(o, 0x82, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+				o = msgp.AppendString(o, z.RequestedCapabilities[za0001].AccessMode)
+				// string "AttachmentMode"
+				o = append(o, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
+				o = msgp.AppendString(o, z.RequestedCapabilities[za0001].AttachmentMode)
+			}
+		}
+		// string "RequestedCapacityMin"
+		o = append(o, 0xb4, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x4d, 0x69, 0x6e)
+		o = msgp.AppendInt64(o, z.RequestedCapacityMin)
+		// string "RequestedCapacityMax"
+		o = append(o, 0xb4, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x4d, 0x61, 0x78)
+		o = msgp.AppendInt64(o, z.RequestedCapacityMax)
+		// string "Capacity"
+		o = append(o, 0xa8, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79)
+		o = msgp.AppendInt64(o, z.Capacity)
+		// string "RequestedTopologies"
+		o = append(o, 0xb3, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x54, 0x6f, 0x70, 0x6f, 0x6c, 0x6f, 0x67, 0x69, 0x65, 0x73)
+		if z.RequestedTopologies == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.RequestedTopologies.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "RequestedTopologies")
+				return
+			}
+		}
+		// string "Topologies"
+		o = append(o, 0xaa, 0x54, 0x6f, 0x70, 0x6f, 0x6c, 0x6f, 0x67, 0x69, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Topologies)))
+		for za0002 := range z.Topologies {
+			if z.Topologies[za0002] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 1
+				// string "Segments"
+				o = append(o, 0x81, 0xa8, 0x53, 0x65, 0x67, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+				o = msgp.AppendMapHeader(o, uint32(len(z.Topologies[za0002].Segments)))
+				for za0003, za0004 := range z.Topologies[za0002].Segments {
+					o = msgp.AppendString(o, za0003)
+					o = msgp.AppendString(o, za0004)
+				}
+			}
+		}
+		// string "MountOptions"
+		o = append(o, 0xac, 0x4d, 0x6f, 0x75, 0x6e, 0x74, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+		if z.MountOptions == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			// map header, size 2
+			// string "FSType"
+			o = append(o, 0x82, 0xa6, 0x46, 0x53, 0x54, 0x79, 0x70, 0x65)
+			o = msgp.AppendString(o, z.MountOptions.FSType)
+			// string "MountFlags"
+			o = append(o, 0xaa, 0x4d, 0x6f, 0x75, 0x6e, 0x74, 0x46, 0x6c, 0x61, 0x67, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.MountOptions.MountFlags)))
+			for za0005 := range z.MountOptions.MountFlags {
+				o = msgp.AppendString(o, z.MountOptions.MountFlags[za0005])
+			}
+		}
+		// string "Parameters"
+		o = append(o, 0xaa, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x73)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Parameters)))
+		for za0006, za0007 := range z.Parameters {
+			o = msgp.AppendString(o, za0006)
+			o = msgp.AppendString(o, za0007)
+		}
+		// string "Context"
+		o = append(o, 0xa7, 0x43, 0x6f, 0x6e, 0x74, 0x65, 0x78, 0x74)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Context)))
+		for za0008, za0009 := range z.Context {
+			o = msgp.AppendString(o, za0008)
+			o = msgp.AppendString(o, za0009)
+		}
+		// string "CloneID"
+		o = append(o, 0xa7, 0x43, 0x6c, 0x6f, 0x6e, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.CloneID)
+		// string "SnapshotID"
+		o = append(o, 0xaa, 0x53, 0x6e, 0x61, 0x70, 0x73, 0x68, 0x6f, 0x74, 0x49, 0x44)
+		o = msgp.AppendString(o, z.SnapshotID)
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "Secrets"
+			o = append(o, 0xa7, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Secrets)))
+			for za0010, za0011 := range z.Secrets {
+				o = msgp.AppendString(o, za0010)
+				o = msgp.AppendString(o, za0011)
+			}
+		}
+		// string "SealedSecrets"
+		o = append(o, 0xad, 0x53, 0x65, 0x61, 0x6c, 0x65, 0x64, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73)
+		o = msgp.AppendBytes(o, z.SealedSecrets)
+		// string "State"
+		o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x74, 0x65)
+		o = msgp.AppendString(o, z.State)
+		// string "Problem"
+		o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+		o = msgp.AppendString(o, z.Problem)
+		// string "GrowsOnNode"
+		o = append(o, 0xab, 0x47, 0x72, 0x6f, 0x77, 0x73, 0x4f, 0x6e, 0x4e, 0x6f, 0x64, 0x65)
+		o = msgp.AppendBool(o, z.GrowsOnNode)
+		// string "Jobs"
+		o = append(o, 0xa4, 0x4a, 0x6f, 0x62, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Jobs)))
+		for za0012 := range z.Jobs {
+			o = msgp.AppendString(o, z.Jobs[za0012])
+		}
+		// string "CreateIndex"
+		o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.CreateIndex)
+		// string "CreateTime"
+		o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
+		o = msgp.AppendInt64(o, z.CreateTime)
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+		// string "ModifyTime"
+		o = append(o, 0xaa, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x54, 0x69, 0x6d, 0x65)
+		o = msgp.AppendInt64(o, z.ModifyTime)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSIVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "PluginID":
+			z.PluginID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PluginID")
+				return
+			}
+		case "ExternalID":
+			z.ExternalID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ExternalID")
+				return
+			}
+		case "RequestedCapabilities":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequestedCapabilities")
+				return
+			}
+			if cap(z.RequestedCapabilities) >= int(zb0002) {
+				z.RequestedCapabilities = (z.RequestedCapabilities)[:zb0002]
+			} else {
+				z.RequestedCapabilities = make([]*CSIVolumeCapability, zb0002)
+			}
+			for za0001 := range z.RequestedCapabilities {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.RequestedCapabilities[za0001] = nil
+				} else {
+					if z.RequestedCapabilities[za0001] == nil {
+						z.RequestedCapabilities[za0001] = new(CSIVolumeCapability)
+					}
+					var zb0003 uint32
+					zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "RequestedCapabilities", za0001)
+						return
+					}
+					for zb0003 > 0 {
+						zb0003--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "RequestedCapabilities", za0001)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "AccessMode":
+							z.RequestedCapabilities[za0001].AccessMode, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "RequestedCapabilities", za0001, "AccessMode")
+								return
+							}
+						case "AttachmentMode":
+							z.RequestedCapabilities[za0001].AttachmentMode, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "RequestedCapabilities", za0001, "AttachmentMode")
+								return
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "RequestedCapabilities", za0001)
+								return
+							}
+						}
+					}
+				}
+			}
+		case "RequestedCapacityMin":
+			z.RequestedCapacityMin, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequestedCapacityMin")
+				return
+			}
+		case "RequestedCapacityMax":
+			z.RequestedCapacityMax, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RequestedCapacityMax")
+				return
+			}
+		case "Capacity":
+			z.Capacity, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Capacity")
+				return
+			}
+		case "RequestedTopologies":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.RequestedTopologies = nil
+			} else {
+				if z.RequestedTopologies == nil {
+					z.RequestedTopologies = new(CSITopologyRequest)
+				}
+				bts, err = z.RequestedTopologies.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "RequestedTopologies")
+					return
+				}
+			}
+		case "Topologies":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Topologies")
+				return
+			}
+			if cap(z.Topologies) >= int(zb0004) {
+				z.Topologies = (z.Topologies)[:zb0004]
+			} else {
+				z.Topologies = make([]*CSITopology, zb0004)
+			}
+			for za0002 := range z.Topologies {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Topologies[za0002] = nil
+				} else {
+					if z.Topologies[za0002] == nil {
+						z.Topologies[za0002] = new(CSITopology)
+					}
+					var zb0005 uint32
+					zb0005, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Topologies", za0002)
+						return
+					}
+					for zb0005 > 0 {
+						zb0005--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Topologies", za0002)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "Segments":
+							var zb0006 uint32
+							zb0006, bts, err = msgp.ReadMapHeaderBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Topologies", za0002, "Segments")
+								return
+							}
+							if z.Topologies[za0002].Segments == nil {
+								z.Topologies[za0002].Segments = make(map[string]string, zb0006)
+							} else if len(z.Topologies[za0002].Segments) > 0 {
+								clear(z.Topologies[za0002].Segments)
+							}
+							for zb0006 > 0 {
+								var za0004 string
+								zb0006--
+								var za0003 string
+								za0003, bts, err = msgp.ReadStringBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Topologies", za0002, "Segments")
+									return
+								}
+								za0004, bts, err = msgp.ReadStringBytes(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Topologies", za0002, "Segments", za0003)
+									return
+								}
+								z.Topologies[za0002].Segments[za0003] = za0004
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Topologies", za0002)
+								return
+							}
+						}
+					}
+				}
+			}
+		case "MountOptions":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.MountOptions = nil
+			} else {
+				if z.MountOptions == nil {
+					z.MountOptions = new(CSIMountOptions)
+				}
+				var zb0007 uint32
+				zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "MountOptions")
+					return
+				}
+				for zb0007 > 0 {
+					zb0007--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "MountOptions")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "FSType":
+						z.MountOptions.FSType, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "MountOptions", "FSType")
+							return
+						}
+					case "MountFlags":
+						var zb0008 uint32
+						zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "MountOptions", "MountFlags")
+							return
+						}
+						if cap(z.MountOptions.MountFlags) >= int(zb0008) {
+							z.MountOptions.MountFlags = (z.MountOptions.MountFlags)[:zb0008]
+						} else {
+							z.MountOptions.MountFlags = make([]string, zb0008)
+						}
+						for za0005 := range z.MountOptions.MountFlags {
+							z.MountOptions.MountFlags[za0005], bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "MountOptions", "MountFlags", za0005)
+								return
+							}
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "MountOptions")
+							return
+						}
+					}
+				}
+			}
+		case "Parameters":
+			var zb0009 uint32
+			zb0009, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Parameters")
+				return
+			}
+			if z.Parameters == nil {
+				z.Parameters = make(map[string]string, zb0009)
+			} else if len(z.Parameters) > 0 {
+				clear(z.Parameters)
+			}
+			for zb0009 > 0 {
+				var za0007 string
+				zb0009--
+				var za0006 string
+				za0006, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Parameters")
+					return
+				}
+				za0007, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Parameters", za0006)
+					return
+				}
+				z.Parameters[za0006] = za0007
+			}
+		case "Context":
+			var zb0010 uint32
+			zb0010, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Context")
+				return
+			}
+			if z.Context == nil {
+				z.Context = make(map[string]string, zb0010)
+			} else if len(z.Context) > 0 {
+				clear(z.Context)
+			}
+			for zb0010 > 0 {
+				var za0009 string
+				zb0010--
+				var za0008 string
+				za0008, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Context")
+					return
+				}
+				za0009, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Context", za0008)
+					return
+				}
+				z.Context[za0008] = za0009
+			}
+		case "CloneID":
+			z.CloneID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CloneID")
+				return
+			}
+		case "SnapshotID":
+			z.SnapshotID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SnapshotID")
+				return
+			}
+		case "Secrets":
+			var zb0011 uint32
+			zb0011, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Secrets")
+				return
+			}
+			if z.Secrets == nil {
+				z.Secrets = make(map[string]string, zb0011)
+			} else if len(z.Secrets) > 0 {
+				clear(z.Secrets)
+			}
+			for zb0011 > 0 {
+				var za0011 string
+				zb0011--
+				var za0010 string
+				za0010, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Secrets")
+					return
+				}
+				za0011, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Secrets", za0010)
+					return
+				}
+				z.Secrets[za0010] = za0011
+			}
+		case "SealedSecrets":
+			z.SealedSecrets, bts, err = msgp.ReadBytesBytes(bts, z.SealedSecrets)
+			if err != nil {
+				err = msgp.WrapError(err, "SealedSecrets")
+				return
+			}
+		case "State":
+			z.State, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "State")
+				return
+			}
+		case "Problem":
+			z.Problem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problem")
+				return
+			}
+		case "GrowsOnNode":
+			z.GrowsOnNode, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "GrowsOnNode")
+				return
+			}
+		case "Jobs":
+			var zb0012 uint32
+			zb0012, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Jobs")
+				return
+			}
+			if cap(z.Jobs) >= int(zb0012) {
+				z.Jobs = (z.Jobs)[:zb0012]
+			} else {
+				z.Jobs = make([]string, zb0012)
+			}
+			for za0012 := range z.Jobs {
+				z.Jobs[za0012], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Jobs", za0012)
+					return
+				}
+			}
+		case "CreateIndex":
+			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateIndex")
+				return
+			}
+		case "CreateTime":
+			z.CreateTime, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateTime")
+				return
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		case "ModifyTime":
+			z.ModifyTime, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyTime")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSIVolume) Msgsize() (s int) {
+	s = 3 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 3 + msgp.StringPrefixSize + len(z.ID) + 5 + msgp.StringPrefixSize + len(z.Name) + 9 + msgp.StringPrefixSize + len(z.PluginID) + 11 + msgp.StringPrefixSize + len(z.ExternalID) + 22 + msgp.ArrayHeaderSize
+	for za0001 := range z.RequestedCapabilities {
+		if z.RequestedCapabilities[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 11 + msgp.StringPrefixSize + len(z.RequestedCapabilities[za0001].AccessMode) + 15 + msgp.StringPrefixSize + len(z.RequestedCapabilities[za0001].AttachmentMode)
+		}
+	}
+	s += 21 + msgp.Int64Size + 21 + msgp.Int64Size + 9 + msgp.Int64Size + 20
+	if z.RequestedTopologies == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.RequestedTopologies.Msgsize()
+	}
+	s += 11 + msgp.ArrayHeaderSize
+	for za0002 := range z.Topologies {
+		if z.Topologies[za0002] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 9 + msgp.MapHeaderSize
+			if z.Topologies[za0002].Segments != nil {
+				for za0003, za0004 := range z.Topologies[za0002].Segments {
+					_ = za0004
+					s += msgp.StringPrefixSize + len(za0003) + msgp.StringPrefixSize + len(za0004)
+				}
+			}
+		}
+	}
+	s += 13
+	if z.MountOptions == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 7 + msgp.StringPrefixSize + len(z.MountOptions.FSType) + 11 + msgp.ArrayHeaderSize
+		for za0005 := range z.MountOptions.MountFlags {
+			s += msgp.StringPrefixSize + len(z.MountOptions.MountFlags[za0005])
+		}
+	}
+	s += 11 + msgp.MapHeaderSize
+	if z.Parameters != nil {
+		for za0006, za0007 := range z.Parameters {
+			_ = za0007
+			s += msgp.StringPrefixSize + len(za0006) + msgp.StringPrefixSize + len(za0007)
+		}
+	}
+	s += 8 + msgp.MapHeaderSize
+	if z.Context != nil {
+		for za0008, za0009 := range z.Context {
+			_ = za0009
+			s += msgp.StringPrefixSize + len(za0008) + msgp.StringPrefixSize + len(za0009)
+		}
+	}
+	s += 8 + msgp.StringPrefixSize + len(z.CloneID) + 11 + msgp.StringPrefixSize + len(z.SnapshotID) + 8 + msgp.MapHeaderSize
+	if z.Secrets != nil {
+		for za0010, za0011 := range z.Secrets {
+			_ = za0011
+			s += msgp.StringPrefixSize + len(za0010) + msgp.StringPrefixSize + len(za0011)
+		}
+	}
+	s += 14 + msgp.BytesPrefixSize + len(z.SealedSecrets) + 6 + msgp.StringPrefixSize + len(z.State) + 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
+	for za0012 := range z.Jobs {
+		s += msgp.StringPrefixSize + len(z.Jobs[za0012])
+	}
+	s += 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z CSIVolumeCapability) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "AccessMode"
+	o = append(o, 0x82, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+	o = msgp.AppendString(o, z.AccessMode)
+	// string "AttachmentMode"
+	o = append(o, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
+	o = msgp.AppendString(o, z.AttachmentMode)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSIVolumeCapability) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "AccessMode":
+			z.AccessMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AccessMode")
+				return
+			}
+		case "AttachmentMode":
+			z.AttachmentMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AttachmentMode")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z CSIVolumeCapability) Msgsize() (s int) {
+	s = 1 + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *CSIVolumeStatus) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 17
+	// string "CSIVolume"
+	o = append(o, 0xde, 0x0, 0x11, 0xa9, 0x43, 0x53, 0x49, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65)
+	o, err = z.CSIVolume.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "CSIVolume")
+		return
+	}
+	// string "AccessMode"
+	o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+	o = msgp.AppendString(o, z.AccessMode)
+	// string "AttachmentMode"
+	o = append(o, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
+	o = msgp.AppendString(o, z.AttachmentMode)
+	// string "CurrentReaders"
+	o = append(o, 0xae, 0x43, 0x75, 0x72, 0x72, 0x65, 0x6e, 0x74, 0x52, 0x65, 0x61, 0x64, 0x65, 0x72, 0x73)
+	o = msgp.AppendInt(o, z.CurrentReaders)
+	// string "CurrentWriters"
+	o = append(o, 0xae, 0x43, 0x75, 0x72, 0x72, 0x65, 0x6e, 0x74, 0x57, 0x72, 0x69, 0x74, 0x65, 0x72, 0x73)
+	o = msgp.AppendInt(o, z.CurrentWriters)
+	// string "Schedulable"
+	o = append(o, 0xab, 0x53, 0x63, 0x68, 0x65, 0x64, 0x75, 0x6c, 0x61, 0x62, 0x6c, 0x65)
+	o = msgp.AppendBool(o, z.Schedulable)
+	// string "Provider"
+	o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x76, 0x69, 0x64, 0x65, 0x72)
+	o = msgp.AppendString(o, z.Provider)
+	// string "ProviderVersion"
+	o = append(o, 0xaf, 0x50, 0x72, 0x6f, 0x76, 0x69, 0x64, 0x65, 0x72, 0x56, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
+	o = msgp.AppendString(o, z.ProviderVersion)
+	// string "ControllerRequired"
+	o = append(o, 0xb2, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x52, 0x65, 0x71, 0x75, 0x69, 0x72, 0x65, 0x64)
+	o = msgp.AppendBool(o, z.ControllerRequired)
+	// string "ControllersHealthy"
+	o = append(o, 0xb2, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x73, 0x48, 0x65, 0x61, 0x6c, 0x74, 0x68, 0x79)
+	o = msgp.AppendInt(o, z.ControllersHealthy)
+	// string "ControllersExpected"
+	o = append(o, 0xb3, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x73, 0x45, 0x78, 0x70, 0x65, 0x63, 0x74, 0x65, 0x64)
+	o = msgp.AppendInt(o, z.ControllersExpected)
+	// string "NodesHealthy"
+	o = append(o, 0xac, 0x4e, 0x6f, 0x64, 0x65, 0x73, 0x48, 0x65, 0x61, 0x6c, 0x74, 0x68, 0x79)
+	o = msgp.AppendInt(o, z.NodesHealthy)
+	// string "NodesExpected"
+	o = append(o, 0xad, 0x4e, 0x6f, 0x64, 0x65, 0x73, 0x45, 0x78, 0x70, 0x65, 0x63, 0x74, 0x65, 0x64)
+	o = msgp.AppendInt(o, z.NodesExpected)
+	// string "Attachments"
+	o = append(o, 0xab, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Attachments)))
+	for za0001 := range z.Attachments {
+		if z.Attachments[za0001] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Attachments[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Attachments", za0001)
+				return
+			}
+		}
+	}
+	// string "Allocations"
+	o = append(o, 0xab, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Allocations)))
+	for za0002 := range z.Allocations {
+		if z.Allocations[za0002] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Allocations[za0002].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Allocations", za0002)
+				return
+			}
+		}
+	}
+	// string "ReadAllocs"
+	o = append(o, 0xaa, 0x52, 0x65, 0x61, 0x64, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.ReadAllocs)))
+	for za0003, za0004 := range z.ReadAllocs {
+		o = msgp.AppendString(o, za0003)
+		if za0004 == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = za0004.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "ReadAllocs", za0003)
+				return
+			}
+		}
+	}
+	// string "WriteAllocs"
+	o = append(o, 0xab, 0x57, 0x72, 0x69, 0x74, 0x65, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x73)
+	o = msgp.AppendMapHeader(o, uint32(len(z.WriteAllocs)))
+	for za0005, za0006 := range z.WriteAllocs {
+		o = msgp.AppendString(o, za0005)
+		if za0006 == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = za0006.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "WriteAllocs", za0005)
+				return
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CSIVolumeStatus) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "CSIVolume":
+			bts, err = z.CSIVolume.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CSIVolume")
+				return
+			}
+		case "AccessMode":
+			z.AccessMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AccessMode")
+				return
+			}
+		case "AttachmentMode":
+			z.AttachmentMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AttachmentMode")
+				return
+			}
+		case "CurrentReaders":
+			z.CurrentReaders, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CurrentReaders")
+				return
+			}
+		case "CurrentWriters":
+			z.CurrentWriters, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CurrentWriters")
+				return
+			}
+		case "Schedulable":
+			z.Schedulable, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Schedulable")
+				return
+			}
+		case "Provider":
+			z.Provider, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Provider")
+				return
+			}
+		case "ProviderVersion":
+			z.ProviderVersion, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ProviderVersion")
+				return
+			}
+		case "ControllerRequired":
+			z.ControllerRequired, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ControllerRequired")
+				return
+			}
+		case "ControllersHealthy":
+			z.ControllersHealthy, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ControllersHealthy")
+				return
+			}
+		case "ControllersExpected":
+			z.ControllersExpected, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ControllersExpected")
+				return
+			}
+		case "NodesHealthy":
+			z.NodesHealthy, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodesHealthy")
+				return
+			}
+		case "NodesExpected":
+			z.NodesExpected, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodesExpected")
+				return
+			}
+		case "Attachments":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Attachments")
+				return
+			}
+			if cap(z.Attachments) >= int(zb0002) {
+				z.Attachments = (z.Attachments)[:zb0002]
+			} else {
+				z.Attachments = make([]*CSIAttachment, zb0002)
+			}
+			for za0001 := range z.Attachments {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Attachments[za0001] = nil
+				} else {
+					if z.Attachments[za0001] == nil {
+						z.Attachments[za0001] = new(CSIAttachment)
+					}
+					bts, err = z.Attachments[za0001].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Attachments", za0001)
+						return
+					}
+				}
+			}
+		case "Allocations":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Allocations")
+				return
+			}
+			if cap(z.Allocations) >= int(zb0003) {
+				z.Allocations = (z.Allocations)[:zb0003]
+			} else {
+				z.Allocations = make([]*AllocListStub, zb0003)
+			}
+			for za0002 := range z.Allocations {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Allocations[za0002] = nil
+				} else {
+					if z.Allocations[za0002] == nil {
+						z.Allocations[za0002] = new(AllocListStub)
+					}
+					bts, err = z.Allocations[za0002].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Allocations", za0002)
+						return
+					}
+				}
+			}
+		case "ReadAllocs":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ReadAllocs")
+				return
+			}
+			if z.ReadAllocs == nil {
+				z.ReadAllocs = make(map[string]*Allocation, zb0004)
+			} else if len(z.ReadAllocs) > 0 {
+				clear(z.ReadAllocs)
+			}
+			for zb0004 > 0 {
+				var za0004 *Allocation
+				zb0004--
+				var za0003 string
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ReadAllocs")
+					return
+				}
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					za0004 = nil
+				} else {
+					if za0004 == nil {
+						za0004 = new(Allocation)
+					}
+					bts, err = za0004.UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "ReadAllocs", za0003)
+						return
+					}
+				}
+				z.ReadAllocs[za0003] = za0004
+			}
+		case "WriteAllocs":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "WriteAllocs")
+				return
+			}
+			if z.WriteAllocs == nil {
+				z.WriteAllocs = make(map[string]*Allocation, zb0005)
+			} else if len(z.WriteAllocs) > 0 {
+				clear(z.WriteAllocs)
+			}
+			for zb0005 > 0 {
+				var za0006 *Allocation
+				zb0005--
+				var za0005 string
+				za0005, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "WriteAllocs")
+					return
+				}
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					za0006 = nil
+				} else {
+					if za0006 == nil {
+						za0006 = new(Allocation)
+					}
+					bts, err = za0006.UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "WriteAllocs", za0005)
+						return
+					}
+				}
+				z.WriteAllocs[za0005] = za0006
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CSIVolumeStatus) Msgsize() (s int) {
+	s = 3 + 10 + z.CSIVolume.Msgsize() + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode) + 15 + msgp.IntSize + 15 + msgp.IntSize + 12 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Provider) + 16 + msgp.StringPrefixSize + len(z.ProviderVersion) + 19 + msgp.BoolSize + 19 + msgp.IntSize + 20 + msgp.IntSize + 13 + msgp.IntSize + 14 + msgp.IntSize + 12 + msgp.ArrayHeaderSize
+	for za0001 := range z.Attachments {
+		if z.Attachments[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Attachments[za0001].Msgsize()
+		}
+	}
+	s += 12 + msgp.ArrayHeaderSize
+	for za0002 := range z.Allocations {
+		if z.Allocations[za0002] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Allocations[za0002].Msgsize()
+		}
+	}
+	s += 11 + msgp.MapHeaderSize
+	if z.ReadAllocs != nil {
+		for za0003, za0004 := range z.ReadAllocs {
+			_ = za0004
+			s += msgp.StringPrefixSize + len(za0003)
+			if za0004 == nil {
+				s += msgp.NilSize
+			} else {
+				s += za0004.Msgsize()
+			}
+		}
+	}
+	s += 12 + msgp.MapHeaderSize
+	if z.WriteAllocs != nil {
+		for za0005, za0006 := range z.WriteAllocs {
+			_ = za0006
+			s += msgp.StringPrefixSize + len(za0005)
+			if za0006 == nil {
+				s += msgp.NilSize
+			} else {
+				s += za0006.Msgsize()
+			}
+		}
 	}
 	return
 }
@@ -12125,12 +15110,20 @@ func (z *NetworkResource) Msgsize() (s int) {
 func (z *Node) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(30)
-	var zb0001Mask uint32 /* 30 bits */
+	zb0001Len := uint32(32)
+	var zb0001Mask uint32 /* 32 bits */
 	_ = zb0001Mask
 	if z.ReportsFrom == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x20000000
+	}
+	if z.CSIControllerPlugins == nil {
+		zb0001Len--
+		zb0001Mask |= 0x40000000
+	}
+	if z.CSINodePlugins == nil {
+		zb0001Len--
+		zb0001Mask |= 0x80000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -12324,6 +15317,40 @@ func (z *Node) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "ReportsFrom"
 			o = append(o, 0xab, 0x52, 0x65, 0x70, 0x6f, 0x72, 0x74, 0x73, 0x46, 0x72, 0x6f, 0x6d)
 			o = msgp.AppendUint64(o, z.ReportsFrom)
+		}
+		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
+			// string "CSIControllerPlugins"
+			o = append(o, 0xb4, 0x43, 0x53, 0x49, 0x43, 0x6f, 0x6e, 0x74, 0x72, 0x6f, 0x6c, 0x6c, 0x65, 0x72, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.CSIControllerPlugins)))
+			for za0014, za0015 := range z.CSIControllerPlugins {
+				o = msgp.AppendString(o, za0014)
+				if za0015 == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = za0015.MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "CSIControllerPlugins", za0014)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x80000000) == 0 { // if not omitted
+			// string "CSINodePlugins"
+			o = append(o, 0xae, 0x43, 0x53, 0x49, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.CSINodePlugins)))
+			for za0016, za0017 := range z.CSINodePlugins {
+				o = msgp.AppendString(o, za0016)
+				if za0017 == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = za0017.MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "CSINodePlugins", za0016)
+						return
+					}
+				}
+			}
 		}
 	}
 	return
@@ -12795,6 +15822,84 @@ func (z *Node) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ReportsFrom")
 				return
 			}
+		case "CSIControllerPlugins":
+			var zb0010 uint32
+			zb0010, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CSIControllerPlugins")
+				return
+			}
+			if z.CSIControllerPlugins == nil {
+				z.CSIControllerPlugins = make(map[string]*CSIInfo, zb0010)
+			} else if len(z.CSIControllerPlugins) > 0 {
+				clear(z.CSIControllerPlugins)
+			}
+			for zb0010 > 0 {
+				var za0015 *CSIInfo
+				zb0010--
+				var za0014 string
+				za0014, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "CSIControllerPlugins")
+					return
+				}
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					za0015 = nil
+				} else {
+					if za0015 == nil {
+						za0015 = new(CSIInfo)
+					}
+					bts, err = za0015.UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "CSIControllerPlugins", za0014)
+						return
+					}
+				}
+				z.CSIControllerPlugins[za0014] = za0015
+			}
+		case "CSINodePlugins":
+			var zb0011 uint32
+			zb0011, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CSINodePlugins")
+				return
+			}
+			if z.CSINodePlugins == nil {
+				z.CSINodePlugins = make(map[string]*CSIInfo, zb0011)
+			} else if len(z.CSINodePlugins) > 0 {
+				clear(z.CSINodePlugins)
+			}
+			for zb0011 > 0 {
+				var za0017 *CSIInfo
+				zb0011--
+				var za0016 string
+				za0016, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "CSINodePlugins")
+					return
+				}
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					za0017 = nil
+				} else {
+					if za0017 == nil {
+						za0017 = new(CSIInfo)
+					}
+					bts, err = za0017.UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "CSINodePlugins", za0016)
+						return
+					}
+				}
+				z.CSINodePlugins[za0016] = za0017
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -12898,7 +16003,30 @@ func (z *Node) Msgsize() (s int) {
 	} else {
 		s += z.LastDrain.Msgsize()
 	}
-	s += 14 + msgp.IntSize + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	s += 14 + msgp.IntSize + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 21 + msgp.MapHeaderSize
+	if z.CSIControllerPlugins != nil {
+		for za0014, za0015 := range z.CSIControllerPlugins {
+			_ = za0015
+			s += msgp.StringPrefixSize + len(za0014)
+			if za0015 == nil {
+				s += msgp.NilSize
+			} else {
+				s += za0015.Msgsize()
+			}
+		}
+	}
+	s += 15 + msgp.MapHeaderSize
+	if z.CSINodePlugins != nil {
+		for za0016, za0017 := range z.CSINodePlugins {
+			_ = za0017
+			s += msgp.StringPrefixSize + len(za0016)
+			if za0017 == nil {
+				s += msgp.NilSize
+			} else {
+				s += za0017.Msgsize()
+			}
+		}
+	}
 	return
 }
 
@@ -27775,31 +30903,67 @@ func (z VersionRef) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *VolumeClaim) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 8
-	// string "Request"
-	o = append(o, 0x88, 0xa7, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74)
-	o = msgp.AppendString(o, z.Request)
-	// string "Name"
-	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "ID"
-	o = append(o, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "HostPath"
-	o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
-	o = msgp.AppendString(o, z.HostPath)
-	// string "ReadOnly"
-	o = append(o, 0xa8, 0x52, 0x65, 0x61, 0x64, 0x4f, 0x6e, 0x6c, 0x79)
-	o = msgp.AppendBool(o, z.ReadOnly)
-	// string "Exclusive"
-	o = append(o, 0xa9, 0x45, 0x78, 0x63, 0x6c, 0x75, 0x73, 0x69, 0x76, 0x65)
-	o = msgp.AppendBool(o, z.Exclusive)
-	// string "Make"
-	o = append(o, 0xa4, 0x4d, 0x61, 0x6b, 0x65)
-	o = msgp.AppendBool(o, z.Make)
-	// string "Seed"
-	o = append(o, 0xa4, 0x53, 0x65, 0x65, 0x64)
-	o = msgp.AppendBool(o, z.Seed)
+	// check for omitted fields
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
+	_ = zb0001Mask
+	if z.PluginID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	if z.AccessMode == "" {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	if z.AttachmentMode == "" {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Request"
+		o = append(o, 0xa7, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74)
+		o = msgp.AppendString(o, z.Request)
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "HostPath"
+		o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
+		o = msgp.AppendString(o, z.HostPath)
+		// string "ReadOnly"
+		o = append(o, 0xa8, 0x52, 0x65, 0x61, 0x64, 0x4f, 0x6e, 0x6c, 0x79)
+		o = msgp.AppendBool(o, z.ReadOnly)
+		// string "Exclusive"
+		o = append(o, 0xa9, 0x45, 0x78, 0x63, 0x6c, 0x75, 0x73, 0x69, 0x76, 0x65)
+		o = msgp.AppendBool(o, z.Exclusive)
+		// string "Make"
+		o = append(o, 0xa4, 0x4d, 0x61, 0x6b, 0x65)
+		o = msgp.AppendBool(o, z.Make)
+		// string "Seed"
+		o = append(o, 0xa4, 0x53, 0x65, 0x65, 0x64)
+		o = msgp.AppendBool(o, z.Seed)
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "PluginID"
+			o = append(o, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
+			o = msgp.AppendString(o, z.PluginID)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "AccessMode"
+			o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+			o = msgp.AppendString(o, z.AccessMode)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "AttachmentMode"
+			o = append(o, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
+			o = msgp.AppendString(o, z.AttachmentMode)
+		}
+	}
 	return
 }
 
@@ -27869,6 +31033,24 @@ func (z *VolumeClaim) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Seed")
 				return
 			}
+		case "PluginID":
+			z.PluginID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PluginID")
+				return
+			}
+		case "AccessMode":
+			z.AccessMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AccessMode")
+				return
+			}
+		case "AttachmentMode":
+			z.AttachmentMode, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AttachmentMode")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -27883,7 +31065,7 @@ func (z *VolumeClaim) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *VolumeClaim) Msgsize() (s int) {
-	s = 1 + 8 + msgp.StringPrefixSize + len(z.Request) + 5 + msgp.StringPrefixSize + len(z.Name) + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.BoolSize + 5 + msgp.BoolSize
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Request) + 5 + msgp.StringPrefixSize + len(z.Name) + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.BoolSize + 5 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode)
 	return
 }
 
@@ -27979,12 +31161,24 @@ func (z *VolumeMount) Msgsize() (s int) {
 func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.Create == false {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.PluginID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.SizeMB == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.NFS == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -28035,6 +31229,21 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Create"
 			o = append(o, 0xa6, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65)
 			o = msgp.AppendBool(o, z.Create)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "PluginID"
+			o = append(o, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
+			o = msgp.AppendString(o, z.PluginID)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "SizeMB"
+			o = append(o, 0xa6, 0x53, 0x69, 0x7a, 0x65, 0x4d, 0x42)
+			o = msgp.AppendInt(o, z.SizeMB)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "NFS"
+			o = append(o, 0xa3, 0x4e, 0x46, 0x53)
+			o = msgp.AppendString(o, z.NFS)
 		}
 	}
 	return
@@ -28171,6 +31380,24 @@ func (z *VolumeRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Create")
 				return
 			}
+		case "PluginID":
+			z.PluginID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PluginID")
+				return
+			}
+		case "SizeMB":
+			z.SizeMB, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SizeMB")
+				return
+			}
+		case "NFS":
+			z.NFS, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NFS")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -28194,7 +31421,7 @@ func (z *VolumeRequest) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(z.MountOptions.MountFlags[za0001])
 		}
 	}
-	s += 9 + msgp.BoolSize + 7 + msgp.BoolSize
+	s += 9 + msgp.BoolSize + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 7 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.NFS)
 	return
 }
 

@@ -255,6 +255,10 @@ type VolumeRequest struct {
 	PerAlloc       bool
 	// Create makes the volume on first use, if none of its name exists.
 	Create bool `msg:",omitempty" json:",omitempty"`
+	// PluginID and SizeMB say how Create makes a CSI volume. NFS, a "server:/export", takes the place of both.
+	PluginID string `msg:",omitempty" json:",omitempty"`
+	SizeMB   int    `msg:",omitempty" json:",omitempty"`
+	NFS      string `msg:",omitempty" json:",omitempty"`
 }
 
 // CSIMountOptions are options of a CSI volume's mount.

@@ -29,6 +29,7 @@ var attributeNames = map[string]map[string]string{
 	"ScalingPolicy":   {"ID": "", "Namespace": "", "Target": "", "CreateIndex": "", "ModifyIndex": ""},
 	"Resources":       {"MemoryMB": "memory", "MemoryMaxMB": "memory_max", "DiskMB": "disk", "SecretsMB": "secrets"},
 	"NetworkResource": {"ReservedPorts": "reserved_ports", "DynamicPorts": "port", "MBits": "mbits"},
+	"VolumeRequest":   {"SizeMB": "size", "NFS": "nfs"},
 	"Port":            {"Value": "static"},
 	"Task":            {"RestartPolicy": "restart", "LogConfig": "logs", "CSIPluginConfig": "csi_plugin", "ScalingPolicies": "scaling", "Identity": ""},
 	"LogConfig":       {"MaxFileSizeMB": "max_file_size"},

@@ -58,6 +58,10 @@ type Node struct {
 	// ReportsFrom separates the reports of the agent's current run, whose AllocUpdate.Order is higher, from those
 	// of earlier runs, which are ignored. It is 0 if not known.
 	ReportsFrom uint64 `json:"-" msg:",omitempty"`
+	// CSIControllerPlugins and CSINodePlugins are the CSI plugins that run as tasks, by id. They need feature level
+	// CSI.
+	CSIControllerPlugins map[string]*CSIInfo `msg:",omitempty" json:",omitempty"`
+	CSINodePlugins       map[string]*CSIInfo `msg:",omitempty" json:",omitempty"`
 }
 
 // Ready reports whether new work may be placed on the node.

@@ -32,7 +32,7 @@ const (
 const (
 	// VolumePlugin is the PluginID of the volumes whose directories Steppe makes and removes.
 	VolumePlugin = "mkdir"
-	// AttachFileSystem is the only attachment mode.
+	// AttachFileSystem is the only attachment mode of host volumes.
 	AttachFileSystem = "file-system"
 	// AttrVolumesDir is the node attribute with the directory in which it creates volumes. Agents without volume
 	// support do not set it.
@@ -83,7 +83,7 @@ func (v *HostVolume) External() bool { return v.PluginID != "" && v.PluginID != 
 // HostVolumeCapability is one way in which a volume may be used.
 type HostVolumeCapability struct{ AttachmentMode, AccessMode string }
 
-// VolumeClaim is an allocation's use of a volume of its node.
+// VolumeClaim is an allocation's use of a volume.
 type VolumeClaim struct {
 	Request   string // the label of the volume block; "" for a named volume of a container
 	Name      string
@@ -93,11 +93,19 @@ type VolumeClaim struct {
 	Exclusive bool // no other allocation writes
 	Make      bool // the node makes the directory if it is missing
 	Seed      bool // an empty volume gets the image's files
+	// PluginID is set for a CSI volume. Then Name is its id, ID is "namespace/id", and HostPath is empty.
+	PluginID       string `msg:",omitempty" json:",omitempty"`
+	AccessMode     string `msg:",omitempty" json:",omitempty"`
+	AttachmentMode string `msg:",omitempty" json:",omitempty"`
 }
+
+// IsCSI reports whether the claim is on a CSI volume.
+func (c *VolumeClaim) IsCSI() bool { return c.PluginID != "" }
 
 // BothWrite reports whether two claims on one node write to the same volume.
 func (c *VolumeClaim) BothWrite(o *VolumeClaim) bool {
-	return !c.ReadOnly && !o.ReadOnly && c.HostPath == o.HostPath
+	same := c.HostPath == o.HostPath && (!c.IsCSI() || c.ID == o.ID)
+	return same && !c.ReadOnly && !o.ReadOnly
 }
 
 // Excludes reports whether two claims on the same node conflict.

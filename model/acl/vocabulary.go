@@ -24,6 +24,15 @@ const (
 	DeleteServiceRegistration Capability = "delete-service-registration"
 )
 
+// Capabilities for CSI and NFS volumes.
+const (
+	CSIListVolume     Capability = "csi-list-volume"
+	CSIReadVolume     Capability = "csi-read-volume"
+	CSIWriteVolume    Capability = "csi-write-volume"
+	CSIMountVolume    Capability = "csi-mount-volume"
+	CSIRegisterPlugin Capability = "csi-register-plugin"
+)
+
 // Each of these allows one operator action that otherwise needs a management token.
 const (
 	SnapshotSave  Capability = "snapshot-save"

@@ -124,10 +124,13 @@ const (
 	// Extensions allows CNI networks, actions and locks on variables: older servers would refuse the first two, and
 	// do not know the commands of locks.
 	Extensions Level = 35
+	// CSI keeps CSI and NFS volumes with their attachments, and the plugins of nodes: older servers have neither
+	// table, and would drop the plugins.
+	CSI Level = 36
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Extensions
+const Newest = CSI
 
 // Description says what a level brings.
 type Description struct {
@@ -174,6 +177,7 @@ func All() []Description {
 		{Rejoin, "rejoin", "A machine that joins again stays the same node, and its tasks keep running."},
 		{Ingress, "ingress", "Services have routes, and their host names get certificates."},
 		{Extensions, "extensions", "Groups use CNI networks, tasks have actions, and variables have locks."},
+		{CSI, "csi", "Volumes on NFS or behind a CSI plugin move with their jobs."},
 	}
 }
 

@@ -40,9 +40,7 @@ func (c *checker) volumes(p model.Path, g *model.TaskGroup) {
 }
 
 func (c *checker) volume(p model.Path, g *model.TaskGroup, v *model.VolumeRequest) {
-	if v.Type == "csi" {
-		c.add(p.Attr("type"), `type = "csi" is not supported by this version`,
-			`write type = "host" and create = true; for a share, mount it on the nodes and offer it as a host_volume`)
+	if v.Type == model.VolumeTypeCSI {
 		return
 	}
 	c.oneOf(p.Attr("type"), cmp.Or(v.Type, "host"), "host")

@@ -1,0 +1,203 @@
+package model
+
+import (
+	"slices"
+	"time"
+)
+
+// Types of a volume block.
+const (
+	VolumeTypeHost = "host"
+	VolumeTypeCSI  = "csi"
+)
+
+// Access modes that only CSI volumes have.
+const (
+	AccessMultiNodeReader       = "multi-node-reader-only"
+	AccessMultiNodeSingleWriter = "multi-node-single-writer"
+	AccessMultiNodeMultiWriter  = "multi-node-multi-writer"
+)
+
+// CSIAccessModes lists the access modes of CSI volumes. On these, AccessWriter allows one allocation to write.
+var CSIAccessModes = append(slices.Clone(AccessModes), AccessMultiNodeReader, AccessMultiNodeSingleWriter, AccessMultiNodeMultiWriter)
+
+// AttachBlockDevice gives a task a CSI volume as a device, without a file system.
+const AttachBlockDevice = "block-device"
+
+// SpansNodes reports whether an access mode lets several nodes use a volume at once.
+func SpansNodes(mode string) bool {
+	return mode == AccessMultiNodeReader || mode == AccessMultiNodeSingleWriter || mode == AccessMultiNodeMultiWriter
+}
+
+// OnlyReads reports whether an access mode allows no writer.
+func OnlyReads(mode string) bool { return mode == AccessReader || mode == AccessMultiNodeReader }
+
+// HasOneWriter reports whether an access mode of a CSI volume allows only one allocation to write.
+func HasOneWriter(mode string) bool {
+	return mode == AccessWriter || mode == AccessSingleWriter || mode == AccessMultiNodeSingleWriter
+}
+
+// States of a CSI volume, beside VolumeReady.
+const (
+	// VolumePending is a volume that a job creates on first use, and that its plugin has not made yet.
+	VolumePending = "pending"
+	// VolumeDeleting is a volume that takes no new claims.
+	VolumeDeleting = "deleting"
+)
+
+// CSIVolume is storage that belongs to no node. A CSI plugin, the built-in NFS client or a storage plugin mounts
+// it where it is needed. Jobs name it by its ID, which is unique within its namespace. Times are unix nanoseconds.
+type CSIVolume struct {
+	Namespace string
+	ID        string
+	Name      string // suggested to the plugin when it creates the volume
+	PluginID  string
+	// ExternalID is the storage system's name of the volume. For NFSPlugin it is "server:/export".
+	ExternalID            string
+	RequestedCapabilities []*CSIVolumeCapability
+	RequestedCapacityMin  int64
+	RequestedCapacityMax  int64
+	Capacity              int64
+	RequestedTopologies   *CSITopologyRequest
+	// Topologies says which nodes reach the volume. All do if it is empty.
+	Topologies   []*CSITopology
+	MountOptions *CSIMountOptions
+	Parameters   map[string]string
+	Context      map[string]string
+	CloneID      string
+	SnapshotID   string
+	// Secrets are only set in requests and on the way to a plugin. The state holds SealedSecrets.
+	Secrets       map[string]string `msg:",omitempty"`
+	SealedSecrets []byte            `json:"-"`
+	State         string
+	// Problem says why a pending volume is not made yet.
+	Problem string `json:",omitempty"`
+	// GrowsOnNode is set once the plugin has asked for the nodes' part in an expansion. A node then expands the
+	// volume whenever it has mounted it.
+	GrowsOnNode bool `json:"-"`
+	// Jobs holds the ids of the jobs that may have an allocation with a claim. It is only an index: the claims are
+	// read from the allocations.
+	Jobs        []string `json:"-"`
+	CreateIndex uint64
+	CreateTime  int64
+	ModifyIndex uint64
+	ModifyTime  int64
+}
+
+// ACLScope returns the volume's namespace.
+func (v *CSIVolume) ACLScope() string { return v.Namespace }
+
+// CSIVolumeCapability is one way in which a CSI volume may be used.
+type CSIVolumeCapability struct{ AccessMode, AttachmentMode string }
+
+// CSITopology is a part of the cluster, such as a zone or a rack, in a plugin's own words.
+type CSITopology struct{ Segments map[string]string }
+
+// Covers reports whether a node with the given topology is in t.
+func (t *CSITopology) Covers(node *CSITopology) bool {
+	for key, value := range t.Segments {
+		if node == nil || node.Segments[key] != value {
+			return false
+		}
+	}
+	return true
+}
+
+// CSITopologyRequest says where a new volume must be, and where it should be.
+type CSITopologyRequest struct{ Required, Preferred []*CSITopology }
+
+// States of an attachment. In all of them the node may have access to the volume.
+const (
+	Attaching = "attaching"
+	Attached  = "attached"
+	// Releasing waits for the node to confirm that it has unmounted the volume.
+	Releasing = "releasing"
+	// Detaching waits for the plugin's controller. The node has let go, is fenced, or was detached by an operator.
+	Detaching = "detaching"
+)
+
+// CSIAttachment records that a node may have access to a volume. It is written before the node gets access, and
+// deleted after the node has lost it.
+type CSIAttachment struct {
+	Namespace string
+	VolumeID  string
+	NodeID    string
+	NodeName  string
+	// ExternalNodeID is the plugin's name of the node. It is copied, so that a node that is gone can be detached.
+	ExternalNodeID string
+	AccessMode     string
+	AttachmentMode string
+	// MountOptions are those of the first volume block that asked for the attachment, over the volume's own.
+	MountOptions *CSIMountOptions `json:"-"`
+	// Writes is set while an allocation of the node may write.
+	Writes bool
+	// Controlled is set if the plugin's controller attaches and detaches the volume.
+	Controlled bool
+	// Fence is how long the node's tasks may go on after it is marked down, or 0 if they may go on for ever.
+	Fence          time.Duration
+	State          string
+	PublishContext map[string]string `json:"-"`
+	// Problem says why the attachment is still in its state.
+	Problem     string `json:",omitempty"`
+	ModifyIndex uint64
+	ModifyTime  int64
+}
+
+// Excludes reports whether two nodes must not have these attachments of one volume at the same time.
+func (a *CSIAttachment) Excludes(o *CSIAttachment) bool {
+	if !SpansNodes(a.AccessMode) || !SpansNodes(o.AccessMode) {
+		return true
+	}
+	return a.Writes && o.Writes && (HasOneWriter(a.AccessMode) || HasOneWriter(o.AccessMode))
+}
+
+// CSIVolumeStatus is a volume with what is derived from its plugin and its allocations. It has no secrets.
+type CSIVolumeStatus struct {
+	CSIVolume
+	// AccessMode and AttachmentMode are those in use; "" while the volume has no claim.
+	AccessMode          string
+	AttachmentMode      string
+	CurrentReaders      int
+	CurrentWriters      int
+	Schedulable         bool
+	Provider            string
+	ProviderVersion     string
+	ControllerRequired  bool
+	ControllersHealthy  int
+	ControllersExpected int
+	NodesHealthy        int
+	NodesExpected       int
+	Attachments         []*CSIAttachment
+	// Allocations, ReadAllocs and WriteAllocs are left out of lists. The maps have allocation ids as keys, and
+	// no values.
+	Allocations []*AllocListStub       `json:",omitempty"`
+	ReadAllocs  map[string]*Allocation `json:",omitempty"`
+	WriteAllocs map[string]*Allocation `json:",omitempty"`
+}
+
+// CSIExternalVolume is a volume as its storage system lists it.
+type CSIExternalVolume struct {
+	ExternalID               string
+	CapacityBytes            int64
+	VolumeContext            map[string]string
+	CloneID                  string
+	SnapshotID               string
+	PublishedExternalNodeIDs []string
+	IsAbnormal               bool
+	Status                   string
+}
+
+// CSISnapshot is a snapshot in a storage system. Steppe keeps no record of it.
+type CSISnapshot struct {
+	ID                     string
+	PluginID               string
+	SourceVolumeID         string
+	ExternalSourceVolumeID string
+	SizeBytes              int64
+	CreateTime             int64 // unix s
+	IsReady                bool
+	// Name, Secrets and Parameters are only set in a request.
+	Name       string
+	Secrets    map[string]string
+	Parameters map[string]string
+}
