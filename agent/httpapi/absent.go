@@ -57,7 +57,7 @@ func every(path, doc string, h Handler) Route {
 // absentRoutes are stubs for features that Steppe lacks but that existing clients query.
 func (s *Server) absentRoutes() []Route {
 	var all []Route
-	for _, part := range [][]Route{s.neverRoutes(), s.csiRoutes(), s.laterRoutes()} {
+	for _, part := range [][]Route{s.neverRoutes(), s.claimRoutes(), s.laterRoutes()} {
 		for _, r := range here(part...) {
 			all = append(all, r.needs(rpc.Public)) // the answers are constants
 		}
@@ -85,25 +85,11 @@ func (s *Server) neverRoutes() []Route {
 	}
 }
 
-// csiRoutes answer that there are no CSI volumes.
-func (s *Server) csiRoutes() []Route {
-	empty := (*request).emptyList
-	page := func(list string) Handler {
-		return func(q *request) (any, error) {
-			q.meta(msg.QueryMeta{Index: 1, KnownLeader: true})
-			return map[string]any{list: []any{}, "NextToken": ""}, nil
-		}
-	}
-	noVolumes := later("CSI volumes are")
+// claimRoutes answer that there are no records of claims, which are a view of allocations here.
+func (s *Server) claimRoutes() []Route {
 	return []Route{
-		get("/v1/volumes/external", "No CSI volumes yet.", page("Volumes")),
-		get("/v1/volumes/snapshot", "No snapshots yet.", page("Snapshots")).with(http.MethodPut, noVolumes).with(http.MethodDelete, noVolumes),
-		get("/v1/volumes/claims", "Empty: a volume lists its allocations.", empty),
+		get("/v1/volumes/claims", "Empty: a volume lists its allocations.", (*request).emptyList),
 		every("/v1/volumes/claim/{id}", "Empty: a volume lists its allocations.", missing("volume claim")),
-		get("/v1/volume/{kind}/{id}", "No CSI volumes yet.", missing("volume")).with(http.MethodPut, noVolumes).with(http.MethodDelete, missing("volume")),
-		put("/v1/volume/{kind}/{id}/{action}", "No CSI volumes yet.", noVolumes).with(http.MethodDelete, missing("volume")),
-		get("/v1/plugins", "No CSI plugins yet.", empty),
-		get("/v1/plugin/csi/{id}", "No CSI plugins yet.", missing("plugin")),
 	}
 }
 

@@ -165,9 +165,9 @@ func TestWhatIsNotThere(t *testing.T) {
 	for ask, want := range map[string]string{
 		"GET /v1/acl/policies": "400 ACL support disabled", "PUT /v1/acl/token": "400 ACL support disabled",
 		"GET /v1/acl/auth-methods": "400 ACL support disabled", "DELETE /v1/acl/role/x": "400 ACL support disabled",
-		"GET /v1/volume/csi/x": "404 volume not found", "PUT /v1/volume/csi/x/create": "501 CSI volumes are not supported by this version",
-		"GET /v1/volumes/external": `200 {"NextToken":"","Volumes":[]}`, "DELETE /v1/volumes/claim/x": "404 volume claim not found",
-		"GET /v1/plugin/csi/x": "404 plugin not found", "GET /v1/var/a/b": "404 variable not found",
+		"GET /v1/volume/csi/x": "404 volume not found", "DELETE /v1/volume/csi/x/delete": "501 CSI and NFS volumes are not supported until all servers are upgraded",
+		"DELETE /v1/volumes/claim/x": "404 volume claim not found",
+		"GET /v1/plugin/csi/x":       "404 plugin not found", "GET /v1/var/a/b": "404 variable not found",
 		"PUT /v1/var/a/b?lock-acquire":    "501 locks on variables are not supported until all servers are upgraded",
 		"DELETE /v1/service/a/b":          "404 service registration not found",
 		"GET /v1/agent/schedulers/config": `200 {"enabled_schedulers":["_core","batch"],"num_schedulers":2,"server_id":"s1"}`,

@@ -10,10 +10,9 @@ import (
 )
 
 func (s *Server) volumeRoutes() []Route {
-	list := get("/v1/volumes", "List host volumes.", s.listVolumes).with(http.MethodPut, later("CSI volumes are"))
-	list.WriteNeeds = rpc.Public // the answer is a constant
 	return []Route{
-		list,
+		get("/v1/volumes", "List host volumes, or with type=csi CSI and NFS volumes. Register CSI volumes.", s.listVolumes).
+			with(http.MethodPut, putCSIVolumes(msg.CSIVolumeRegister)),
 		put("/v1/volume/host/create", "Make a host volume, or change one.", putVolume(msg.VolumeCreate)),
 		put("/v1/volume/host/register", "Offer a path of a node as a host volume.", putVolume(msg.VolumeRegister)),
 		put("/v1/volume/host/adopt", "Reassign a host volume to the node that its data was copied to.", putVolume(msg.VolumeAdopt)),
@@ -24,7 +23,7 @@ func (s *Server) volumeRoutes() []Route {
 func (s *Server) listVolumes(q *request) (any, error) {
 	kind := cmp.Or(q.param("type"), "host")
 	if kind == "csi" {
-		return q.emptyList()
+		return s.listCSIVolumes(q)
 	}
 	out, err := msg.VolumeList.Call(q.r.Context(), q.servers(), &msg.VolumeQuery{QueryOptions: q.query, NodeID: q.param("node_id"), NodePool: q.param("node_pool")})
 	if err != nil {

@@ -126,7 +126,7 @@ func fromStatus(ctx context.Context, err error, trailer metadata.MD) error {
 	case codes.ResourceExhausted:
 		return model.Errorf(model.CodeInvalid, "message too large or too many calls at once: %s", st.Message())
 	case codes.Unimplemented:
-		return model.Errorf(model.CodeNotFound, "the agent does not know this call; it may run another version: %s", st.Message())
+		return model.Errorf(model.CodeNotFound, unknownThere+"; it may run another version: %s", st.Message())
 	}
 	return model.Errorf(model.CodeUnavailable, "connection failed: %s", strings.TrimPrefix(st.Message(), "connection error: "))
 }
@@ -143,7 +143,7 @@ func asModel(err error) error {
 }
 
 func unknownMethod(name string) error {
-	return model.Errorf(model.CodeNotFound, "unknown call %s", name)
+	return model.Errorf(model.CodeNotFound, unknownHere+"%s", name)
 }
 
 func notLeader(name string) error {
@@ -158,4 +158,18 @@ func outcomeUnknown(name string) error {
 // protocolErrorf is for a peer that breaks the order of messages.
 func protocolErrorf(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, "protocol error: %s", fmt.Sprintf(format, args...))
+}
+
+// The beginnings of the errors for a method without a handler. Only an error's code and text cross the network.
+const (
+	unknownHere  = "unknown call "
+	unknownThere = "the agent does not know this call"
+)
+
+// IsUnknownMethod reports whether err says that the agent which was called does not have the method.
+func IsUnknownMethod(err error) bool {
+	if err == nil || model.CodeOf(err) != model.CodeNotFound {
+		return false
+	}
+	return strings.HasPrefix(err.Error(), unknownHere) || strings.HasPrefix(err.Error(), unknownThere)
 }
