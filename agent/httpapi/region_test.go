@@ -124,8 +124,8 @@ func TestRoutesOfTheAgentItself(t *testing.T) {
 	}{
 		{"GET", "/v1/agent/self?region=west", 200, "n1"},
 		{"GET", "/v1/agent/self?region=mars", 500, "No path to region"},
-		{"GET", "/v1/plugins?region=west", 200, "[]"},
-		{"GET", "/v1/plugins?region=mars", 500, "No path to region"},
+		{"GET", "/v1/volumes/claims?region=west", 200, "[]"},
+		{"GET", "/v1/volumes/claims?region=mars", 500, "No path to region"},
 		{"PUT", "/v1/agent/join?address=x&region=west", 400, `ask an agent of region "west"`},
 		{"PUT", "/v1/agent/leave?region=west", 400, `ask an agent of region "west"`},
 		{"GET", "/v1/agent/monitor?region=west", 400, `ask an agent of region "west"`},
