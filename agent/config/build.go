@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
+
+	"github.com/steppe-project/steppe/internal/hcltree"
 )
 
 // field is one tagged field of a configuration type.
@@ -50,19 +52,19 @@ func fieldsOf(t reflect.Type) (fields map[string]field, free bool) {
 // builder converts parsed items to an HCL 2 body with the shape of a configuration type.
 type builder struct{ diags hcl.Diagnostics }
 
-func (b *builder) body(items []*item, t reflect.Type, place hcl.Range) *hclsyntax.Body {
+func (b *builder) body(items []*hcltree.Item, t reflect.Type, place hcl.Range) *hclsyntax.Body {
 	out := &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, SrcRange: place, EndRange: place}
 	fields, free := fieldsOf(t)
 	for i, it := range items {
-		f, known := fields[it.key]
+		f, known := fields[it.Key]
 		switch {
 		case free || !known:
 			b.asWritten(out, it)
 		case f.kind == "attr" && f.typ.Kind() == reflect.Map:
 			b.table(out, it)
 		case f.kind == "attr":
-			if !it.block && len(it.labels) == 0 {
-				it.value.literal = weak(it.value.literal, f.typ)
+			if !it.Block && len(it.Labels) == 0 {
+				it.Value.Literal = weak(it.Value.Literal, f.typ)
 			}
 			b.asWritten(out, it)
 		case f.many || firstOf(items, i):
@@ -73,61 +75,61 @@ func (b *builder) body(items []*item, t reflect.Type, place hcl.Range) *hclsynta
 }
 
 // firstOf tells whether no earlier item has the key.
-func firstOf(items []*item, i int) bool {
-	return !slices.ContainsFunc(items[:i], func(it *item) bool { return it.key == items[i].key })
+func firstOf(items []*hcltree.Item, i int) bool {
+	return !slices.ContainsFunc(items[:i], func(it *hcltree.Item) bool { return it.Key == items[i].Key })
 }
 
 // asWritten adds an item as the block or attribute that it was written as. Decoding the body later rejects it if
 // it does not belong there.
-func (b *builder) asWritten(out *hclsyntax.Body, it *item) {
-	if it.block || len(it.labels) > 0 {
-		inner := &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, SrcRange: it.value.place, EndRange: it.value.place}
-		for _, i := range it.value.object {
+func (b *builder) asWritten(out *hclsyntax.Body, it *hcltree.Item) {
+	if it.Block || len(it.Labels) > 0 {
+		inner := &hclsyntax.Body{Attributes: hclsyntax.Attributes{}, SrcRange: it.Value.Place, EndRange: it.Value.Place}
+		for _, i := range it.Value.Object {
 			b.asWritten(inner, i)
 		}
-		out.Blocks = append(out.Blocks, blockOf(it, it.labels, inner))
+		out.Blocks = append(out.Blocks, blockOf(it, it.Labels, inner))
 		return
 	}
-	if was := out.Attributes[it.key]; was != nil {
-		place := it.place
+	if was := out.Attributes[it.Key]; was != nil {
+		place := it.Place
 		b.diags = append(b.diags, &hcl.Diagnostic{
 			Severity: hcl.DiagError, Summary: "Attribute redefined", Subject: &place,
-			Detail: fmt.Sprintf("The argument %q was already set at %s. Each argument may be set only once.", it.key, was.NameRange),
+			Detail: fmt.Sprintf("The argument %q was already set at %s. Each argument may be set only once.", it.Key, was.NameRange),
 		})
 		return
 	}
-	if it.value.literal != cty.NilVal && it.value.literal.IsNull() {
+	if it.Value.Literal != cty.NilVal && it.Value.Literal.IsNull() {
 		return // null in JSON means not set
 	}
-	b.set(out, it, it.value.cty())
+	b.set(out, it, it.Value.Cty())
 }
 
-func (b *builder) set(out *hclsyntax.Body, it *item, v cty.Value) {
-	out.Attributes[it.key] = &hclsyntax.Attribute{
-		Name: it.key, NameRange: it.place, EqualsRange: it.place, SrcRange: hcl.RangeBetween(it.place, it.value.place),
-		Expr: &hclsyntax.LiteralValueExpr{Val: v, SrcRange: it.value.place},
+func (b *builder) set(out *hclsyntax.Body, it *hcltree.Item, v cty.Value) {
+	out.Attributes[it.Key] = &hclsyntax.Attribute{
+		Name: it.Key, NameRange: it.Place, EqualsRange: it.Place, SrcRange: hcl.RangeBetween(it.Place, it.Value.Place),
+		Expr: &hclsyntax.LiteralValueExpr{Val: v, SrcRange: it.Value.Place},
 	}
 }
 
-func blockOf(it *item, labels []label, body *hclsyntax.Body) *hclsyntax.Block {
+func blockOf(it *hcltree.Item, labels []hcltree.Label, body *hclsyntax.Body) *hclsyntax.Block {
 	out := &hclsyntax.Block{
-		Type: it.key, TypeRange: it.place, Body: body, OpenBraceRange: it.value.place, CloseBraceRange: it.value.place,
+		Type: it.Key, TypeRange: it.Place, Body: body, OpenBraceRange: it.Value.Place, CloseBraceRange: it.Value.Place,
 	}
 	for _, l := range labels {
-		out.Labels, out.LabelRanges = append(out.Labels, l.text), append(out.LabelRanges, l.place)
+		out.Labels, out.LabelRanges = append(out.Labels, l.Text), append(out.LabelRanges, l.Place)
 	}
 	return out
 }
 
 // table adds a map attribute, whether it was written as an object, as a block, or as several of these.
-func (b *builder) table(out *hclsyntax.Body, it *item) {
-	objects := it.value.objects()
-	if objects == nil || len(it.labels) > 0 {
+func (b *builder) table(out *hclsyntax.Body, it *hcltree.Item) {
+	objects := it.Value.Objects()
+	if objects == nil || len(it.Labels) > 0 {
 		b.asWritten(out, it)
 		return
 	}
 	attrs := map[string]cty.Value{}
-	if was := out.Attributes[it.key]; was != nil {
+	if was := out.Attributes[it.Key]; was != nil {
 		if e, ok := was.Expr.(*hclsyntax.LiteralValueExpr); ok && e.Val.Type().IsObjectType() {
 			attrs = e.Val.AsValueMap()
 		}
@@ -136,9 +138,9 @@ func (b *builder) table(out *hclsyntax.Body, it *item) {
 		attrs = map[string]cty.Value{}
 	}
 	for _, o := range objects {
-		for _, i := range o.object {
-			if v := i.value.cty(); len(i.labels) == 0 && !v.IsNull() {
-				attrs[i.key] = v
+		for _, i := range o.Object {
+			if v := i.Value.Cty(); len(i.Labels) == 0 && !v.IsNull() {
+				attrs[i.Key] = v
 			}
 		}
 	}
@@ -147,45 +149,45 @@ func (b *builder) table(out *hclsyntax.Body, it *item) {
 
 // blocks adds the blocks for items[0]. If that block may occur only once, all items with its key are merged into
 // one.
-func (b *builder) blocks(out *hclsyntax.Body, items []*item, f field) {
+func (b *builder) blocks(out *hclsyntax.Body, items []*hcltree.Item, f field) {
 	first := items[0]
 	if f.many {
-		b.labelled(out, first, first.labels, first.value, f)
+		b.labelled(out, first, first.Labels, first.Value, f)
 		return
 	}
-	var inner []*item
+	var inner []*hcltree.Item
 	for _, it := range items {
-		if it.key != first.key {
+		if it.Key != first.Key {
 			continue
 		}
-		objects := it.value.objects()
-		if objects == nil || len(it.labels) > 0 {
+		objects := it.Value.Objects()
+		if objects == nil || len(it.Labels) > 0 {
 			b.asWritten(out, it)
 			continue
 		}
 		for _, o := range objects {
-			inner = over(inner, o.object, f.typ)
+			inner = over(inner, o.Object, f.typ)
 		}
 	}
-	if inner != nil || first.value.isObject() {
-		out.Blocks = append(out.Blocks, blockOf(first, nil, b.body(inner, f.typ, first.value.place)))
+	if inner != nil || first.Value.IsObject() {
+		out.Blocks = append(out.Blocks, blockOf(first, nil, b.body(inner, f.typ, first.Value.Place)))
 	}
 }
 
 // over merges the items of a later block into those of earlier blocks of the same type. Later attributes win.
-func over(items, later []*item, t reflect.Type) []*item {
+func over(items, later []*hcltree.Item, t reflect.Type) []*hcltree.Item {
 	fields, _ := fieldsOf(t)
-	single := func(it *item) bool {
-		f := fields[it.key]
+	single := func(it *hcltree.Item) bool {
+		f := fields[it.Key]
 		return f.kind == "attr" && f.typ.Kind() != reflect.Map
 	}
 	replaced := map[string]bool{}
 	for _, it := range later {
-		replaced[it.key] = single(it)
+		replaced[it.Key] = single(it)
 	}
-	out := make([]*item, 0, len(items)+len(later))
+	out := make([]*hcltree.Item, 0, len(items)+len(later))
 	for _, it := range items {
-		if !replaced[it.key] {
+		if !replaced[it.Key] {
 			out = append(out, it)
 		}
 	}
@@ -193,24 +195,24 @@ func over(items, later []*item, t reflect.Type) []*item {
 }
 
 // labelled adds the blocks for a value. Missing labels are taken from the keys of its nested objects.
-func (b *builder) labelled(out *hclsyntax.Body, it *item, labels []label, v *value, f field) {
-	objects := v.objects()
+func (b *builder) labelled(out *hclsyntax.Body, it *hcltree.Item, labels []hcltree.Label, v *hcltree.Value, f field) {
+	objects := v.Objects()
 	if objects == nil {
 		b.asWritten(out, it)
 		return
 	}
 	for _, o := range objects {
 		if len(labels) >= f.labels {
-			out.Blocks = append(out.Blocks, blockOf(it, labels, b.body(o.object, f.typ, o.place)))
+			out.Blocks = append(out.Blocks, blockOf(it, labels, b.body(o.Object, f.typ, o.Place)))
 			continue
 		}
-		if it.block && len(labels) == 0 {
+		if it.Block && len(labels) == 0 {
 			b.asWritten(out, it) // a label was forgotten
 			continue
 		}
-		for _, i := range o.object {
-			next := append(append([]label{}, labels...), label{i.key, i.place})
-			b.labelled(out, it, append(next, i.labels...), i.value, f)
+		for _, i := range o.Object {
+			next := append(append([]hcltree.Label{}, labels...), hcltree.Label{Text: i.Key, Place: i.Place})
+			b.labelled(out, it, append(next, i.Labels...), i.Value, f)
 		}
 	}
 }

@@ -8,7 +8,11 @@
 //	cfg, warnings, err := config.Load([]string{"/etc/steppe.d"}, config.Default())
 package config
 
-import "github.com/hashicorp/hcl/v2"
+import (
+	"github.com/hashicorp/hcl/v2"
+
+	"github.com/steppe-project/steppe/internal/hcltree"
+)
 
 // Config is one agent's configuration. Times are Go duration texts.
 type Config struct {
@@ -86,7 +90,7 @@ type Config struct {
 	// places maps an attribute path to where it was set.
 	places map[string]hcl.Range
 	// others holds, by path, the Nomad settings in the files that Steppe does not act on: see others.go.
-	others map[string]*item
+	others map[string]*hcltree.Item
 }
 
 // Ports are the listeners' ports; 0 takes any free one.

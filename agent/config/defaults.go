@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/hashicorp/hcl/v2"
+	"github.com/steppe-project/steppe/internal/hcltree"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -85,7 +86,7 @@ func Default() *Config {
 			ServerStabilizationTime: "10s",
 		},
 		UI:     &UI{Enabled: true},
-		places: map[string]hcl.Range{}, others: map[string]*item{},
+		places: map[string]hcl.Range{}, others: map[string]*hcltree.Item{},
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 	ctyjson "github.com/zclconf/go-cty/cty/json"
 
+	"github.com/steppe-project/steppe/internal/hcltree"
 	"github.com/steppe-project/steppe/internal/textfile"
 )
 
@@ -90,7 +91,7 @@ func decode(path string, src []byte, c *Config) error {
 	if err := checkDepth(path, src); err != nil {
 		return err
 	}
-	items, diags := read(path, src)
+	items, diags := hcltree.Read(path, src)
 	if diags.HasErrors() {
 		return diagError(path, src, textfile.Explain(path, src, diags))
 	}

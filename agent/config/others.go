@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/hcltree"
 )
 
 // other describes Nomad agent settings that Steppe does not act on. They give a warning or, if refuse is set and
@@ -26,7 +28,7 @@ var others = []other{
 	{block: "server", names: "authoritative_region", why: noReplication},
 	{block: "server", names: "root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold", why: "steppe operator root keyring rotates and removes signing keys"},
 	{block: "server", names: "client_introduction", why: "the encrypt key or certificates decide which clients may join", refuse: true},
-	{block: "server", names: "csi_volume_claim_gc_interval csi_volume_claim_gc_threshold csi_plugin_gc_threshold", why: noVolumes},
+	{block: "server", names: "csi_volume_claim_gc_interval csi_volume_claim_gc_threshold csi_plugin_gc_threshold", why: "claims end with their allocations and plugins with their tasks, so nothing is left to collect"},
 	{block: "server", names: "license_path", why: "Steppe needs no licence"},
 	{block: "server", names: "enable_event_broker", why: "the event stream is always on"},
 	{block: "server", names: "protocol_version start_timeout search plan_rejection_tracker", why: untuned},
@@ -67,7 +69,7 @@ var others = []other{
 // Explanations that several entries of the table of unsupported settings share.
 const (
 	noReplication = "nothing is replicated between regions: each has its own tokens and policies"
-	noVolumes     = "volumes are plain directories, and stay until they are deleted"
+	noVolumes     = "host volumes are plain directories, and stay until they are deleted"
 	untuned       = "Steppe has no such setting"
 	noPush        = "metrics are not pushed; scrape /v1/metrics?format=prometheus"
 	allMetrics    = "/v1/metrics serves the same metrics whatever is set"
@@ -102,16 +104,16 @@ func rowOf(rows []other, path string) *other {
 
 // takeOthers removes the Nomad settings that Steppe does not act on from a file's items, and keeps them for Validate
 // to report.
-func (c *Config) takeOthers(items []*item, prefix string) []*item {
-	return slices.DeleteFunc(items, func(it *item) bool {
-		path := prefix + it.key
+func (c *Config) takeOthers(items []*hcltree.Item, prefix string) []*hcltree.Item {
+	return slices.DeleteFunc(items, func(it *hcltree.Item) bool {
+		path := prefix + it.Key
 		if rowOf(others, path) != nil {
-			c.others[path], c.places[path] = it, it.place
+			c.others[path], c.places[path] = it, it.Place
 			return true
 		}
 		if slices.ContainsFunc(others, func(row other) bool { return row.block == path }) {
-			for _, o := range it.value.objects() {
-				o.object = c.takeOthers(o.object, path+".")
+			for _, o := range it.Value.Objects() {
+				o.Object = c.takeOthers(o.Object, path+".")
 			}
 		}
 		return false
@@ -135,7 +137,7 @@ func (k *checker) ignored() {
 		row := rowOf(idle, path)
 		if it := k.c.others[path]; it != nil {
 			row = rowOf(others, path)
-			if v := it.value.cty(); row.refuse && isOn(v) && (row.usual == "" || textOf(v) != row.usual) {
+			if v := it.Value.Cty(); row.refuse && isOn(v) && (row.usual == "" || textOf(v) != row.usual) {
 				k.bad(path, "is not supported, so remove it: %s", row.why)
 				continue
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/zclconf/go-cty/cty"
 
+	"github.com/steppe-project/steppe/internal/hcltree"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
@@ -55,7 +56,7 @@ func ParsePolicy(name string, src []byte) (acl.Rules, error) {
 
 // readPolicy parses a policy as JSON or HCL 1. It never evaluates HCL 2 expressions, because it runs on the
 // leader.
-func readPolicy(name string, src []byte) ([]*item, hcl.Diagnostics) {
+func readPolicy(name string, src []byte) ([]*hcltree.Item, hcl.Diagnostics) {
 	fault := func(at hcl.Range, text string) hcl.Diagnostics {
 		return hcl.Diagnostics{{Severity: hcl.DiagError, Summary: "Invalid syntax", Detail: text, Subject: &at}}
 	}
@@ -82,9 +83,9 @@ func readPolicy(name string, src []byte) ([]*item, hcl.Diagnostics) {
 		if diags := textfile.BadEncoding(name, src); diags.HasErrors() {
 			return nil, diags
 		}
-		return readJSON(name, src)
+		return hcltree.ReadJSON(name, src)
 	}
-	items, d := readOld(name, src)
+	items, d := hcltree.ReadOld(name, src)
 	switch {
 	case d == nil:
 		return items, nil
@@ -130,34 +131,34 @@ func oneOf[T ~string](p *policyReader, at hcl.Range, what string, word T, known 
 }
 
 // bodies returns the contents of a block. Labels become nested blocks, as JSON writes them.
-func (p *policyReader) bodies(it *item) []*value {
-	if len(it.labels) > 0 {
-		l := it.labels[0]
-		return []*value{{object: []*item{{key: l.text, place: l.place, labels: it.labels[1:], value: it.value}}}}
+func (p *policyReader) bodies(it *hcltree.Item) []*hcltree.Value {
+	if len(it.Labels) > 0 {
+		l := it.Labels[0]
+		return []*hcltree.Value{{Object: []*hcltree.Item{{Key: l.Text, Place: l.Place, Labels: it.Labels[1:], Value: it.Value}}}}
 	}
-	bodies := it.value.objects()
+	bodies := it.Value.Objects()
 	if len(bodies) == 0 {
-		p.bad(it.place, "%q must be a block: { ... }", it.key)
+		p.bad(it.Place, "%q must be a block: { ... }", it.Key)
 	}
 	return bodies
 }
 
-func (p *policyReader) block(it *item) {
-	r := acl.Rule{Resource: acl.Resource(it.key)}
-	if !oneOf(p, it.place, "block", r.Resource, acl.Namespace, acl.Node, acl.NodePool, acl.Agent, acl.Operator, acl.Quota, acl.HostVolume, acl.Plugin) {
+func (p *policyReader) block(it *hcltree.Item) {
+	r := acl.Rule{Resource: acl.Resource(it.Key)}
+	if !oneOf(p, it.Place, "block", r.Resource, acl.Namespace, acl.Node, acl.NodePool, acl.Agent, acl.Operator, acl.Quota, acl.HostVolume, acl.Plugin) {
 		return
 	}
 	named := r.Resource == acl.Namespace || r.Resource == acl.NodePool || r.Resource == acl.HostVolume
-	if !named && len(it.labels) > 0 {
-		p.bad(it.labels[0].place, "a %s block has no name: remove it", it.key)
+	if !named && len(it.Labels) > 0 {
+		p.bad(it.Labels[0].Place, "a %s block has no name: remove it", it.Key)
 		return
 	}
 	for _, body := range p.bodies(it) {
 		switch {
 		case !named:
-			p.rule(r, it.place, body)
-		case r.Resource == acl.Namespace && len(it.labels) == 0 && !holdsNames(body):
-			p.rule(acl.Rule{Resource: acl.Namespace, Name: model.DefaultNamespace}, it.place, body)
+			p.rule(r, it.Place, body)
+		case r.Resource == acl.Namespace && len(it.Labels) == 0 && !holdsNames(body):
+			p.rule(acl.Rule{Resource: acl.Namespace, Name: model.DefaultNamespace}, it.Place, body)
 		default:
 			p.named(r, it, body)
 		}
@@ -165,38 +166,38 @@ func (p *policyReader) block(it *item) {
 }
 
 // holdsNames reports whether a body consists of named blocks rather than the settings of a rule.
-func holdsNames(body *value) bool {
-	isPath := func(it *item) bool { return it.key == "path" }
-	return len(body.object) > 0 && !slices.ContainsFunc(body.object, func(it *item) bool {
-		inner := it.value.objects()
-		return len(inner) == 0 || it.key == "variables" && slices.ContainsFunc(inner[0].object, isPath)
+func holdsNames(body *hcltree.Value) bool {
+	isPath := func(it *hcltree.Item) bool { return it.Key == "path" }
+	return len(body.Object) > 0 && !slices.ContainsFunc(body.Object, func(it *hcltree.Item) bool {
+		inner := it.Value.Objects()
+		return len(inner) == 0 || it.Key == "variables" && slices.ContainsFunc(inner[0].Object, isPath)
 	})
 }
 
 // named reads one rule for each name in the block's body. In a variables block the names are paths.
-func (p *policyReader) named(r acl.Rule, block *item, body *value) {
-	if len(block.labels) == 0 && !holdsNames(body) {
-		p.bad(block.place, `the block needs a name, such as: %s "*" { ... }`, block.key)
+func (p *policyReader) named(r acl.Rule, block *hcltree.Item, body *hcltree.Value) {
+	if len(block.Labels) == 0 && !holdsNames(body) {
+		p.bad(block.Place, `the block needs a name, such as: %s "*" { ... }`, block.Key)
 		return
 	}
-	for _, it := range body.object {
+	for _, it := range body.Object {
 		pattern := &r.Name
 		signs := "-_.*"
 		if r.Resource == acl.Variables {
 			pattern = &r.Path
 			signs = "-_.~/*"
 		}
-		*pattern = it.key
-		if !model.PlainName(it.key, maxPattern, signs) || it.key[0] == '/' {
-			p.bad(it.place, "%s %.140q matches nothing: use 1 to %d letters, digits and %s, and no slash first", block.key, it.key, maxPattern, signs)
+		*pattern = it.Key
+		if !model.PlainName(it.Key, maxPattern, signs) || it.Key[0] == '/' {
+			p.bad(it.Place, "%s %.140q matches nothing: use 1 to %d letters, digits and %s, and no slash first", block.Key, it.Key, maxPattern, signs)
 		}
 		for _, inner := range p.bodies(it) {
-			p.rule(r, it.place, inner)
+			p.rule(r, it.Place, inner)
 		}
 	}
 }
 
-func (p *policyReader) rule(r acl.Rule, at hcl.Range, body *value) {
+func (p *policyReader) rule(r acl.Rule, at hcl.Range, body *hcltree.Value) {
 	words := acl.Vocabularies[r.Resource]
 	var fields []string
 	if words.Policies != nil {
@@ -208,43 +209,43 @@ func (p *policyReader) rule(r acl.Rule, at hcl.Range, body *value) {
 	if r.Resource == acl.Namespace {
 		fields = append(fields, "variables")
 	}
-	if len(body.object) == 0 && r.Name == "" { // a named rule may be empty: it overrides wider patterns
+	if len(body.Object) == 0 && r.Name == "" { // a named rule may be empty: it overrides wider patterns
 		p.bad(at, `the %s block is empty: add policy = "read", or remove it`, r.Resource)
 	}
 	seen := map[string]bool{}
-	for _, it := range body.object {
+	for _, it := range body.Object {
 		switch {
-		case !oneOf(p, it.place, string(r.Resource)+" setting", it.key, fields...):
-		case it.key == "variables":
+		case !oneOf(p, it.Place, string(r.Resource)+" setting", it.Key, fields...):
+		case it.Key == "variables":
 			p.variables(r.Name, it)
-		case seen[it.key]:
-			p.bad(it.place, "%s is set twice: keep one", it.key)
-		case it.key == "policy":
-			if word, ok := p.text(it.value); ok && word != "" && oneOf(p, it.value.place, "policy", word, slices.Sorted(maps.Keys(words.Policies))...) {
+		case seen[it.Key]:
+			p.bad(it.Place, "%s is set twice: keep one", it.Key)
+		case it.Key == "policy":
+			if word, ok := p.text(it.Value); ok && word != "" && oneOf(p, it.Value.Place, "policy", word, slices.Sorted(maps.Keys(words.Policies))...) {
 				r.Capabilities = append(r.Capabilities, words.Policies[word]...)
 			}
-		case !it.value.isList:
-			p.bad(it.value.place, "capabilities is a list, such as [%q]", words.Capabilities[1])
+		case !it.Value.IsList:
+			p.bad(it.Value.Place, "capabilities is a list, such as [%q]", words.Capabilities[1])
 		default:
-			for _, v := range it.value.list {
-				if word, ok := p.text(v); ok && oneOf(p, v.place, "capability", acl.Capability(word), words.Capabilities...) {
+			for _, v := range it.Value.List {
+				if word, ok := p.text(v); ok && oneOf(p, v.Place, "capability", acl.Capability(word), words.Capabilities...) {
 					r.Capabilities = append(r.Capabilities, acl.Capability(word))
 				}
 			}
 		}
-		seen[it.key] = true
+		seen[it.Key] = true
 	}
 	r.Capabilities = words.Expand(r.Capabilities)
 	p.rules = append(p.rules, r)
 }
 
-func (p *policyReader) variables(namespace string, block *item) {
+func (p *policyReader) variables(namespace string, block *hcltree.Item) {
 	for _, body := range p.bodies(block) {
-		if len(body.object) == 0 {
-			p.bad(block.place, `the variables block is empty: add path "*" { capabilities = ["read"] }, or remove it`)
+		if len(body.Object) == 0 {
+			p.bad(block.Place, `the variables block is empty: add path "*" { capabilities = ["read"] }, or remove it`)
 		}
-		for _, it := range body.object {
-			if oneOf(p, it.place, "block", it.key, "path") {
+		for _, it := range body.Object {
+			if oneOf(p, it.Place, "block", it.Key, "path") {
 				for _, paths := range p.bodies(it) {
 					p.named(acl.Rule{Resource: acl.Variables, Name: namespace}, it, paths)
 				}
@@ -253,10 +254,10 @@ func (p *policyReader) variables(namespace string, block *item) {
 	}
 }
 
-func (p *policyReader) text(v *value) (string, bool) {
-	if v.literal == cty.NilVal || v.literal.Type() != cty.String {
-		p.bad(v.place, "expected a word in double quotes")
+func (p *policyReader) text(v *hcltree.Value) (string, bool) {
+	if v.Literal == cty.NilVal || v.Literal.Type() != cty.String {
+		p.bad(v.Place, "expected a word in double quotes")
 		return "", false
 	}
-	return v.literal.AsString(), true
+	return v.Literal.AsString(), true
 }

@@ -1,4 +1,4 @@
-package config
+package hcltree
 
 import (
 	"fmt"
@@ -18,18 +18,18 @@ import (
 	"github.com/steppe-project/steppe/internal/textfile"
 )
 
-// read parses a file as JSON if its name ends in .json, and otherwise as HCL 1, falling back to HCL 2. If both
+// Read parses a file as JSON if its name ends in .json, and otherwise as HCL 1, falling back to HCL 2. If both
 // fail, it returns the error of the parser that got further.
-func read(path string, src []byte) ([]*item, hcl.Diagnostics) {
+func Read(path string, src []byte) ([]*Item, hcl.Diagnostics) {
 	if strings.HasSuffix(path, ".json") {
-		return readJSON(path, src)
+		return ReadJSON(path, src)
 	}
 	if textfile.IsJSON(src) { // HCL 1 reads JSON too, but without line numbers
-		if items, diags := readJSON(path, src); !diags.HasErrors() {
+		if items, diags := ReadJSON(path, src); !diags.HasErrors() {
 			return items, nil
 		}
 	}
-	items, old := readOld(path, src)
+	items, old := ReadOld(path, src)
 	if old == nil {
 		return items, nil
 	}
@@ -48,33 +48,34 @@ func read(path string, src []byte) ([]*item, hcl.Diagnostics) {
 	return nil, diags
 }
 
-func readJSON(path string, src []byte) ([]*item, hcl.Diagnostics) {
+// ReadJSON parses JSON.
+func ReadJSON(path string, src []byte) ([]*Item, hcl.Diagnostics) {
 	top, diags := json.ParseExpression(src, path)
 	if diags.HasErrors() {
 		return nil, diags
 	}
 	v, diags := readExpr(top)
-	if !v.isObject() {
+	if !v.IsObject() {
 		return nil, hcl.Diagnostics{oldFault(path, token.Pos{}, "the file is not a JSON object")}
 	}
-	return v.object, diags
+	return v.Object, diags
 }
 
 // readBody reads HCL 2.
-func readBody(body *hclsyntax.Body) ([]*item, hcl.Diagnostics) {
-	var out []*item
+func readBody(body *hclsyntax.Body) ([]*Item, hcl.Diagnostics) {
+	var out []*Item
 	var diags hcl.Diagnostics
 	for name, a := range body.Attributes {
 		v, d := readExpr(a.Expr)
 		diags = append(diags, d...)
-		out = append(out, &item{key: name, place: a.NameRange, value: v})
+		out = append(out, &Item{Key: name, Place: a.NameRange, Value: v})
 	}
 	for _, b := range body.Blocks {
 		inner, d := readBody(b.Body)
 		diags = append(diags, d...)
-		it := &item{key: b.Type, place: b.TypeRange, block: true, value: &value{place: b.DefRange(), object: inner}}
+		it := &Item{Key: b.Type, Place: b.TypeRange, Block: true, Value: &Value{Place: b.DefRange(), Object: inner}}
 		for i, l := range b.Labels {
-			it.labels = append(it.labels, label{l, b.LabelRanges[i]})
+			it.Labels = append(it.Labels, Label{l, b.LabelRanges[i]})
 		}
 		out = append(out, it)
 	}
@@ -82,8 +83,8 @@ func readBody(body *hclsyntax.Body) ([]*item, hcl.Diagnostics) {
 }
 
 // readExpr reads a value of HCL 2 or JSON. It never returns nil.
-func readExpr(e hcl.Expression) (*value, hcl.Diagnostics) {
-	out := &value{place: e.Range()}
+func readExpr(e hcl.Expression) (*Value, hcl.Diagnostics) {
+	out := &Value{Place: e.Range()}
 	var diags hcl.Diagnostics
 	if pairs, d := hcl.ExprMap(e); !d.HasErrors() {
 		for _, p := range pairs {
@@ -92,29 +93,29 @@ func readExpr(e hcl.Expression) (*value, hcl.Diagnostics) {
 			v, d := readExpr(p.Value)
 			diags = append(diags, d...)
 			if k.IsKnown() && !k.IsNull() && k.Type() == cty.String && k.AsString() != "//" { // a comment in JSON
-				out.object = append(out.object, &item{key: k.AsString(), place: p.Key.Range(), value: v})
+				out.Object = append(out.Object, &Item{Key: k.AsString(), Place: p.Key.Range(), Value: v})
 			}
 		}
 		return out, diags
 	}
 	if list, d := hcl.ExprList(e); !d.HasErrors() {
-		out.isList = true
+		out.IsList = true
 		for _, elem := range list {
 			v, d := readExpr(elem)
 			diags = append(diags, d...)
-			out.list = append(out.list, v)
+			out.List = append(out.List, v)
 		}
 		return out, diags
 	}
-	out.literal, diags = e.Value(nil)
-	if diags.HasErrors() || out.literal == cty.NilVal {
-		out.literal = cty.DynamicVal
+	out.Literal, diags = e.Value(nil)
+	if diags.HasErrors() || out.Literal == cty.NilVal {
+		out.Literal = cty.DynamicVal
 	}
 	return out, diags
 }
 
-// readOld parses HCL 1. fault is the syntax error, if any.
-func readOld(path string, src []byte) (items []*item, fault *hcl.Diagnostic) {
+// ReadOld parses HCL 1. fault is the syntax error, if any.
+func ReadOld(path string, src []byte) (items []*Item, fault *hcl.Diagnostic) {
 	defer func() {
 		if r := recover(); r != nil { // the parser panics on some of what it does not understand
 			items = nil
@@ -161,16 +162,16 @@ func (r *oldReader) place(at token.Pos, text string) hcl.Range {
 	return hcl.Range{Filename: r.path, Start: start, End: end}
 }
 
-func (r *oldReader) items(list *ast.ObjectList) []*item {
-	var out []*item
+func (r *oldReader) items(list *ast.ObjectList) []*Item {
+	var out []*Item
 	for _, o := range list.Items {
 		if len(o.Keys) == 0 {
 			continue
 		}
 		key := o.Keys[0].Token
-		it := &item{key: keyText(key), place: r.place(key.Pos, key.Text), block: !o.Assign.IsValid(), value: r.value(o.Val)}
+		it := &Item{Key: keyText(key), Place: r.place(key.Pos, key.Text), Block: !o.Assign.IsValid(), Value: r.value(o.Val)}
 		for _, k := range o.Keys[1:] {
-			it.labels = append(it.labels, label{keyText(k.Token), r.place(k.Token.Pos, k.Token.Text)})
+			it.Labels = append(it.Labels, Label{keyText(k.Token), r.place(k.Token.Pos, k.Token.Text)})
 		}
 		out = append(out, it)
 	}
@@ -184,23 +185,23 @@ func keyText(t token.Token) string {
 	return t.Text
 }
 
-func (r *oldReader) value(n ast.Node) *value {
+func (r *oldReader) value(n ast.Node) *Value {
 	switch n := n.(type) {
 	case *ast.ObjectType:
-		return &value{place: r.place(n.Pos(), "{"), object: r.items(n.List)}
+		return &Value{Place: r.place(n.Pos(), "{"), Object: r.items(n.List)}
 	case *ast.ListType:
-		out := &value{place: r.place(n.Pos(), "["), isList: true}
+		out := &Value{Place: r.place(n.Pos(), "["), IsList: true}
 		for _, e := range n.List {
-			out.list = append(out.list, r.value(e))
+			out.List = append(out.List, r.value(e))
 		}
 		return out
 	case *ast.LiteralType:
-		return &value{place: r.place(n.Pos(), n.Token.Text), literal: r.literal(n.Token)}
+		return &Value{Place: r.place(n.Pos(), n.Token.Text), Literal: r.literal(n.Token)}
 	}
 	if r.fault == nil {
 		r.fault = oldFault(r.path, n.Pos(), "not a value")
 	}
-	return &value{place: r.place(n.Pos(), ""), literal: cty.DynamicVal}
+	return &Value{Place: r.place(n.Pos(), ""), Literal: cty.DynamicVal}
 }
 
 func (r *oldReader) literal(t token.Token) cty.Value {
