@@ -25,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/command/node"
 	"github.com/steppe-project/steppe/command/nodepool"
 	"github.com/steppe-project/steppe/command/operator"
+	"github.com/steppe-project/steppe/command/plugin"
 	"github.com/steppe-project/steppe/command/quota"
 	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/command/scaling"
@@ -50,6 +51,7 @@ func Tree() []*base.Command {
 		namespace.Apply, namespace.Delete, namespace.Inspect, namespace.List, namespace.Status,
 		quota.Apply, quota.Delete, quota.Init, quota.Inspect, quota.List, quota.Status,
 		volume.Adopt, volume.Create, volume.Delete, volume.Init, volume.List, volume.Register, volume.Status,
+		volume.Deregister, volume.Detach, volume.SnapshotCreate, volume.SnapshotDelete, volume.SnapshotList, plugin.Status,
 		scaling.PolicyList, scaling.PolicyInfo,
 		service.List, service.Info, service.Delete, service.Renumber,
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,

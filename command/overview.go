@@ -40,7 +40,7 @@ var firstScreen = []helpSection{
 		{"service", "Service names, addresses and health"},
 		{"route, ingress", "Host names and HTTPS"},
 		{"var", "Configuration and secrets"},
-		{"volume", "Data that outlives tasks"},
+		{"volume, plugin", "Data that outlives tasks; CSI plugins"},
 		{"image, registry", "Container images; registry logins"},
 	}},
 	{"Set up and operate a cluster", []helpRow{

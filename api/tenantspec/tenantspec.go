@@ -1,4 +1,4 @@
-// Package tenantspec reads the files that describe namespaces, node pools and quotas:
+// Package tenantspec reads the files that describe namespaces, node pools, quotas and volumes:
 // HCL, HCL's JSON form, or JSON in the form of the API.
 //
 // Contract: an attribute or a block that is not known is an error with file, line and name; so is one that is

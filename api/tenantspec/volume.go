@@ -43,7 +43,7 @@ func volumeOf(name string, src []byte) (*model.HostVolume, error) {
 	var f volumeFile
 	err := decode(name, src, &f)
 	if cmp.Or(f.Type, "host") != "host" {
-		return nil, model.Errorf(model.CodeInvalid, `%s: type = %q is not supported by this version: write type = "host"`, name, f.Type)
+		return nil, model.Errorf(model.CodeInvalid, `%s: type = %q is not the type of a host volume: write "host", or "csi" for a CSI or NFS volume`, name, f.Type)
 	}
 	if err == nil && f.AsBlock != nil {
 		f.Parameters, err = f.AsBlock.values(name)

@@ -83,6 +83,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	o.Fields(fields...)
 	ports(o, a)
 	services(o, a)
+	csiVolumes(ctx, o, a)
 	if s.Verbose && a.Metrics != nil && len(a.Metrics.ScoreMetaData) > 0 {
 		o.Title("Placement Metrics")
 		o.Table(scores(a.Metrics.ScoreMetaData))
@@ -104,6 +105,39 @@ func ports(o *base.IO, a *model.Allocation) {
 		rows = append(rows, []string{p.Label, fmt.Sprintf("%s:%d", p.HostIP, p.Value), to})
 	}
 	o.Table([]string{"Label", "Address", "To"}, rows)
+}
+
+// csiVolumes prints the allocation's CSI and NFS volumes, and whether its node has them yet.
+func csiVolumes(ctx context.Context, o *base.IO, a *model.Allocation) {
+	var rows [][]string
+	for _, c := range a.Volumes {
+		if !c.IsCSI() {
+			continue
+		}
+		state := "-"
+		if !a.ClientTerminal() {
+			state = attachmentState(ctx, o, a, c.Name)
+		}
+		rows = append(rows, []string{c.Request, c.Name, c.PluginID, c.AccessMode, base.YesNo(c.ReadOnly), state})
+	}
+	o.Section("CSI Volumes", []string{"Name", "ID", "Plugin", "Access Mode", "Read Only", "State"}, rows)
+}
+
+func attachmentState(ctx context.Context, o *base.IO, a *model.Allocation, id string) string {
+	v, _, err := o.Client.CSI().Volume(ctx, id, &api.Query{Namespace: a.Namespace})
+	if err != nil { // the token may not read volumes
+		return "unknown: " + err.Error()
+	}
+	problem := v.Problem
+	for _, at := range v.Attachments {
+		if at.NodeID == a.NodeID {
+			return strings.TrimSuffix(at.State+": "+at.Problem, ": ")
+		}
+		if at.Problem != "" {
+			problem = "on node " + at.NodeName + ": " + at.Problem
+		}
+	}
+	return strings.TrimSuffix("waiting: "+problem, ": ")
 }
 
 // scores builds a table of nodes with their score components and final score.

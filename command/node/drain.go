@@ -267,7 +267,7 @@ func (w *drainWatch) state(a *model.Allocation) string {
 		return stops
 	case system && w.keeps:
 		return stays
-	case !system && a.Job != nil && a.Job.Type != model.JobTypeBatch && slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.ID != "" }):
+	case !system && a.Job != nil && a.Job.Type != model.JobTypeBatch && slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.ID != "" && !c.IsCSI() }):
 		return bound
 	case a.Migrating() && budgeted:
 		return looks + spare

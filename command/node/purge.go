@@ -11,7 +11,7 @@ import (
 // Purge is "node purge".
 var Purge = &base.Command{
 	Name: "node purge", Synopsis: "Forget a node that is gone for good", Args: "NODE", MinArgs: 1, MaxArgs: 1,
-	Long:    "Declares that nothing runs on the node any more. All of its allocations are replaced, including those that were waiting for the node to come back. Its volumes stay registered, and jobs that need them wait. You cannot purge a node that is ready, because it would register again at once.",
+	Long:    "Declares that nothing runs on the node any more. All of its allocations are replaced, including those that were waiting for the node to come back. Its CSI volumes are detached, so that other nodes can use them. Its host volumes stay registered, and jobs that need them wait. You cannot purge a node that is ready, because it would register again at once.",
 	Example: "steppe node purge node-3",
 	New:     base.Plain(purge),
 }

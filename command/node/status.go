@@ -97,7 +97,9 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 	}
 	o.Table([]string{"Driver", "Detected", "Healthy", "Message"}, rows)
 	hostVolumes(o, n)
+	csiPlugins(o, n)
 	if !s.short {
+		csiVolumes(ctx, o, n)
 		if err := s.work(ctx, o, n); err != nil {
 			return err
 		}

@@ -43,10 +43,11 @@ func (a *adopt) Run(ctx context.Context, o *base.IO, args []string) error {
 		}
 		return err
 	}
-	v, err := find(ctx, o, args[0], true)
+	found, err := find(ctx, o, model.VolumeTypeHost, args[0], true)
 	if err != nil {
 		return err
 	}
+	v := found.host[0]
 	nodeID := ""
 	if a.node != "" {
 		n, err := o.Node(ctx, a.node)

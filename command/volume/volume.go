@@ -1,4 +1,4 @@
-// Package volume implements the commands for host volumes.
+// Package volume implements the commands for host, NFS and CSI volumes.
 package volume
 
 import (
@@ -10,23 +10,27 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/tenantspec"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/plugin"
 	"github.com/steppe-project/steppe/model"
 )
 
 // Create is "volume create".
 var Create = &base.Command{
-	Name: "volume create", Synopsis: "Make a volume on a node", Args: "NAME|FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "Takes a name, or a file in HCL or JSON; - is standard input. Sizes are not enforced.",
-	Example: "steppe volume create pgdata",
+	Name: "volume create", Synopsis: "Make a volume: on a node, from an NFS export, or with a CSI plugin", Args: "NAME|FILE", MinArgs: 1, MaxArgs: 1,
+	Long: `Takes a name, or a file in HCL or JSON; - is standard input. A name alone makes a host volume, which is a directory on one node and has no size limit. With -nfs, the volume is that export, which all nodes can mount.
+A file with type = "csi" has a CSI plugin make the volume. To expand it, raise capacity_min and run the command again.`,
+	Example: "steppe volume create pgdata\nsteppe volume create media -nfs nas:/export/media -o nfsvers=4.1\nsteppe volume create volume.hcl",
 	New:     func() base.Runner { return &put{} },
 }
 
 // Register is "volume register".
 var Register = &base.Command{
-	Name: "volume register", Synopsis: "Offer a path of a node as a volume", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "The file has name, node_id and host_path. Steppe never removes the data of such a volume.",
+	Name: "volume register", Synopsis: "Offer a path of a node, or existing CSI storage, as a volume", Args: "FILE", MinArgs: 1, MaxArgs: 1,
+	Long: `For a host volume, the file has name, node_id and host_path. Steppe never removes the data of such a volume.
+For a CSI volume, it has type = "csi", id, plugin_id, external_id and a capability. Registering it again updates it, and expands it if capacity_min has grown.`,
 	Example: "steppe volume register volume.hcl",
 	New:     func() base.Runner { return &put{register: true} },
 }
@@ -34,7 +38,7 @@ var Register = &base.Command{
 // List is "volume list".
 var List = &base.Command{
 	Name: "volume list", Synopsis: "List volumes",
-	Long:    "Static volumes, which are defined in an agent's configuration, are shown by steppe node status.",
+	Long:    "Lists host, NFS and CSI volumes. -json and -t print one type at a time: host volumes, unless you add -type csi. Static volumes, which are defined in an agent's configuration, are shown by steppe node status.",
 	Example: "steppe volume list",
 	New:     func() base.Runner { return &status{} },
 }
@@ -50,7 +54,7 @@ var Status = &base.Command{
 // Delete is "volume delete".
 var Delete = &base.Command{
 	Name: "volume delete", Synopsis: "Delete a volume and its data", Args: "VOLUME", MinArgs: 1, MaxArgs: 1,
-	Long:    "Give the volume's name, or at least 8 characters of its id. This is refused while an allocation uses the volume. The data of a registered or static volume is not deleted.",
+	Long:    "Give a host volume's name or at least 8 characters of its id, or the whole id of a CSI or NFS volume. This is refused while an allocation uses the volume. The data of an NFS volume, or of a registered or static host volume, is not deleted. A CSI plugin deletes the data of its volume, even of one that was registered: to keep it, use steppe volume deregister.",
 	Example: "steppe volume delete pgdata",
 	New:     func() base.Runner { return &remove{} },
 }
@@ -59,27 +63,11 @@ var Delete = &base.Command{
 var Init = &base.Command{
 	Name: "volume init", Synopsis: "Write an example volume file", Args: "[FILE]", MaxArgs: 1, Offline: true,
 	Long:    "The default name is volume.hcl. An existing file is not overwritten.",
-	Example: "steppe volume init && steppe volume create volume.hcl",
-	New:     func() base.Runner { return example{} },
+	Example: "steppe volume init && steppe volume create volume.hcl\nsteppe volume init -type csi",
+	New:     func() base.Runner { return &example{} },
 }
 
-// typeFlag registers -type, which existing scripts pass. Only "host" is accepted.
-func typeFlag(fs *flag.FlagSet) {
-	fs.Func("type", "The `kind` of volume: host is the only one.", func(kind string) error {
-		if kind != "host" {
-			return model.Errorf(model.CodeInvalid, "this version has only host volumes")
-		}
-		return nil
-	})
-}
-
-type example struct{}
-
-func (example) Flags(fs *flag.FlagSet) { typeFlag(fs) }
-
-func (example) Run(_ context.Context, o *base.IO, args []string) error {
-	name := append(args, "volume.hcl")[0]
-	err := base.WriteNew(name, `type      = "host"
+const hostExample = `type      = "host"
 name      = "data"
 plugin_id = "mkdir"
 
@@ -99,7 +87,20 @@ capability {
 parameters {
   mode = "0777"
 }
-`)
+`
+
+type example struct{ kind string }
+
+func (e *example) Flags(fs *flag.FlagSet) { typeFlag(fs, &e.kind, "Default: host.") }
+
+func (e *example) Run(_ context.Context, o *base.IO, args []string) error {
+	name := append(args, "volume.hcl")[0]
+	var err error
+	if e.kind == model.VolumeTypeCSI {
+		err = base.WritePrivate(name, csiExample) // it may get secrets
+	} else {
+		err = base.WriteNew(name, hostExample)
+	}
 	if err == nil {
 		o.Say("Wrote %s. Make the volume with: steppe volume create %[1]s", name)
 	}
@@ -107,44 +108,84 @@ parameters {
 }
 
 type put struct {
-	register bool
-	node, id string
+	register      bool
+	node, id, nfs string
+	options       base.Strings
 }
 
 func (p *put) Flags(fs *flag.FlagSet) {
-	fs.StringVar(&p.node, "node", "", "The `node` of the volume, by name or id.")
+	fs.StringVar(&p.node, "node", "", "The `node` of a host volume, by name or id.")
 	fs.StringVar(&p.id, "id", "", "The `id` of a volume to change.")
 	fs.Bool("detach", false, "Has no effect, because a volume is ready at once.")
+	if p.register {
+		return
+	}
+	fs.Func("nfs", "The NFS `export` that the volume is, as server:/path.", func(export string) error {
+		if export == "" { // an unset variable in a script must not make a host volume
+			return model.Errorf(model.CodeInvalid, "write server:/path")
+		}
+		p.nfs = export
+		return nil
+	})
+	fs.Var(&p.options, "o", "Mount `options` for -nfs, separated by commas, as in nfs(5).")
 }
 
 func isFile(arg string) bool {
 	info, err := os.Stat(arg)
-	return err == nil && !info.IsDir() || arg == "-" || strings.Contains(arg, "/") || slices.Contains([]string{".hcl", ".json", ".nomad"}, filepath.Ext(arg))
+	return err == nil && !info.IsDir() || strings.Contains(arg, "/") || isFileName(arg)
+}
+
+func isFileName(arg string) bool {
+	return arg == "-" || slices.Contains([]string{".hcl", ".json", ".nomad"}, filepath.Ext(arg))
 }
 
 func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
-	v := &model.HostVolume{Name: args[0]}
-	send := o.Client.Volumes().Create
-	if p.register {
-		send = o.Client.Volumes().Register
+	switch {
+	case p.nfs != "" && (strings.Contains(args[0], "/") || isFileName(args[0])):
+		return model.Errorf(model.CodeInvalid, `-nfs takes a NAME, and %q is a file. In a file, write nfs = "server:/export"`, args[0])
+	case p.nfs != "":
+		return p.putCSI(ctx, o, p.nfsVolume(args[0]))
+	case len(p.options) > 0:
+		return model.Errorf(model.CodeInvalid, "-o needs -nfs. In a file, write a mount_options block")
+	case p.register || isFile(args[0]):
+		return p.putFile(ctx, o, args[0])
 	}
-	if p.register || isFile(args[0]) {
-		src, err := o.ReadFile(args[0], tenantspec.MaxFileBytes)
-		if err != nil {
-			return err
-		}
-		if v, err = tenantspec.Volume(args[0], src); err != nil {
-			return err
-		}
-	} else if p.node == "" { // a second volume of this name would be empty, and jobs could land on it
+	if p.node == "" { // a second volume of this name would be empty, and jobs could land on it
 		all, _, err := o.Client.Volumes().List(ctx, nil)
 		if err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(all, func(other *model.HostVolume) bool { return other.Name == v.Name }); i >= 0 {
-			o.Say("Volume %s exists on node %s", v.Name, base.Clean(all[i].NodeName))
+		if i := slices.IndexFunc(all, func(other *model.HostVolume) bool { return other.Name == args[0] }); i >= 0 {
+			o.Say("Volume %s exists on node %s", args[0], base.Clean(all[i].NodeName))
 			return nil
 		}
+	}
+	return p.putHost(ctx, o, &model.HostVolume{Name: args[0]})
+}
+
+func (p *put) putFile(ctx context.Context, o *base.IO, name string) error {
+	src, err := o.ReadFile(name, tenantspec.MaxFileBytes)
+	if err != nil {
+		return err
+	}
+	if tenantspec.IsCSIVolume(name, src) {
+		v, err := tenantspec.CSIVolume(name, src)
+		if err != nil {
+			return err
+		}
+		return p.putCSI(ctx, o, v)
+	}
+	v, err := tenantspec.Volume(name, src)
+	if err != nil {
+		return err
+	}
+	return p.putHost(ctx, o, v)
+}
+
+func (p *put) putHost(ctx context.Context, o *base.IO, v *model.HostVolume) error {
+	send := o.Client.Volumes().Create
+	if p.register {
+		send = o.Client.Volumes().Register
 	}
 	v.ID = cmp.Or(p.id, v.ID)
 	if p.node != "" {
@@ -165,29 +206,6 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 	return nil
 }
 
-// find resolves a volume by name, or else by id prefix. Unless exact is set, it also accepts a short prefix, and a
-// Compose volume's name without its project.
-func find(ctx context.Context, o *base.IO, text string, exact bool) (*model.HostVolume, error) {
-	all, _, err := o.Client.Volumes().List(ctx, nil)
-	if err != nil {
-		return nil, err
-	}
-	found := slices.DeleteFunc(slices.Clone(all), func(v *model.HostVolume) bool { return v.Name != text })
-	if len(found) == 0 && !exact {
-		found = slices.DeleteFunc(slices.Clone(all), func(v *model.HostVolume) bool { return !strings.HasSuffix(v.Name, "_"+text) })
-	}
-	if len(found) == 0 && (len(text) >= 8 || !exact && text != "") {
-		found = slices.DeleteFunc(all, func(v *model.HostVolume) bool { return !strings.HasPrefix(v.ID, text) })
-	}
-	switch len(found) {
-	case 0:
-		return nil, model.Errorf(model.CodeNotFound, "no volume %q: see steppe volume list", text)
-	case 1:
-		return found[0], nil
-	}
-	return nil, base.Ambiguous("volume", text, rows(o, found, false))
-}
-
 func kind(v *model.HostVolume) string {
 	switch {
 	case v.Static:
@@ -198,43 +216,79 @@ func kind(v *model.HostVolume) string {
 	return "created"
 }
 
-func rows(o *base.IO, list []*model.HostVolume, verbose bool) (out [][]string) {
-	for _, v := range list {
-		out = append(out, []string{base.ShortID(v.ID, verbose), o.Name(v.Namespace, v.Name), v.NodeName, kind(v), v.State})
-	}
-	slices.SortFunc(out, func(a, b []string) int { return slices.Compare(a[1:], b[1:]) })
-	return out
-}
+func inNamespace(namespace string) *api.Query { return &api.Query{Namespace: namespace} }
 
 type status struct {
-	data base.DataOptions
+	data               base.DataOptions
+	kind, plugin, node string
+	short              bool
 }
 
 func (s *status) Flags(fs *flag.FlagSet) {
 	s.data.DataFlags(fs)
-	typeFlag(fs)
+	typeFlag(fs, &s.kind, "Default: both.")
+	fs.StringVar(&s.plugin, "plugin-id", "", "List only the CSI volumes of the plugin with this `id`. -verbose adds all that its storage system has.")
+	fs.StringVar(&s.plugin, "plugin_id", "", base.Unlisted)
+	fs.StringVar(&s.node, "node", "", "List only the volumes that are on this `node`, or attached to it.")
+	fs.BoolVar(&s.short, "short", false, "Show a volume without its attachments and allocations.")
 }
 
 func (s *status) list(ctx context.Context, o *base.IO) error {
-	all, _, err := o.Client.Volumes().List(ctx, nil)
+	q := &api.Query{Params: map[string]string{}}
+	if s.plugin != "" {
+		if s.kind == model.VolumeTypeHost {
+			return model.Errorf(model.CodeInvalid, "-plugin-id selects CSI volumes: leave out -type host")
+		}
+		s.kind = model.VolumeTypeCSI
+		q.Params["plugin_id"] = s.plugin
+	}
+	if s.node != "" {
+		n, err := o.Node(ctx, s.node)
+		if err != nil {
+			return err
+		}
+		q.Params["node_id"] = n.ID
+	}
+	all, err := listVolumes(ctx, o, s.kind, q)
 	if err != nil {
 		return err
 	}
-	if done, err := o.Data(s.data, all); done {
+	var data any = all.host // scripts expect objects of one type
+	if s.kind == model.VolumeTypeCSI {
+		data = all.csi
+	}
+	if done, err := o.Data(s.data, data); done {
+		if s.kind == "" && len(all.csi) > 0 {
+			o.Say("These are the host volumes. For the CSI and NFS volumes, add -type csi.")
+		}
 		return err
 	}
-	o.TableOr("No volumes", []string{"ID", "Name", "Node", "Kind", "State"}, rows(o, all, s.data.Verbose))
-	return nil
+	o.TableOr("No volumes", []string{"ID", "Name", "Node", "Kind", "State"}, all.rows(o, s.data.Verbose))
+	if s.plugin == "" || !s.data.Verbose {
+		return nil
+	}
+	p, err := plugin.Find(ctx, o, s.plugin)
+	if err != nil {
+		return err
+	}
+	return listExternal(ctx, o, p)
 }
 
 func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if len(args) == 0 {
 		return s.list(ctx, o)
 	}
-	v, err := find(ctx, o, args[0], false)
-	if err == nil {
-		v, _, err = o.Client.Volumes().Get(ctx, v.ID, nil)
+	if s.plugin != "" || s.node != "" {
+		return model.Errorf(model.CodeInvalid, "-plugin-id and -node select from the list: leave them out, or leave out the volume")
 	}
+	found, err := find(ctx, o, s.kind, args[0], false)
+	if err != nil {
+		return err
+	}
+	if len(found.csi) > 0 {
+		return s.showCSI(ctx, o, found.csi[0])
+	}
+	v, _, err := o.Client.Volumes().Get(ctx, found.host[0].ID, nil)
 	if err != nil {
 		return err
 	}
@@ -243,6 +297,9 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	o.Fields("ID", v.ID, "Name", v.Name, "Namespace", v.Namespace, "Kind", kind(v), "State", v.State, "Node", v.NodeName,
 		"Host Path", v.HostPath, "Size", "not limited", "Kept By", base.Dash(strings.Join(v.KeptBy, ", ")))
+	if s.short {
+		return nil
+	}
 	var claims [][]string
 	for _, a := range v.Allocations {
 		claims = append(claims, []string{base.ShortID(a.ID, s.data.Verbose), a.Name, a.DesiredStatus, a.ClientStatus})
@@ -251,17 +308,29 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	return nil
 }
 
-type remove struct{ force bool }
+type remove struct {
+	kind    string
+	force   bool
+	secrets pairs
+}
 
 func (r *remove) Flags(fs *flag.FlagSet) {
-	typeFlag(fs)
-	fs.BoolVar(&r.force, "force", false, "Forget the volume even if its node cannot remove the data.")
+	typeFlag(fs, &r.kind, "Needed only if volumes of both types have the name.")
+	fs.BoolVar(&r.force, "force", false, "Forget a host volume even if its node cannot remove the data.")
+	r.secrets.secretFlag(fs)
 }
 
 func (r *remove) Run(ctx context.Context, o *base.IO, args []string) error {
-	v, err := find(ctx, o, args[0], true) // a name such as "db" must not hit another volume's id
+	found, err := find(ctx, o, r.kind, args[0], true) // a name such as "db" must not hit another volume's id
 	if err != nil {
 		return err
+	}
+	if len(found.csi) > 0 {
+		return r.removeCSI(ctx, o, found.csi[0])
+	}
+	v := found.host[0]
+	if len(r.secrets.given) > 0 {
+		return model.Errorf(model.CodeInvalid, "-secret is for CSI volumes, and %s is a host volume", base.Clean(v.Name))
 	}
 	if err := o.Client.Volumes().Delete(ctx, v.Namespace, v.ID, r.force); err != nil {
 		return err
