@@ -14,11 +14,13 @@ import (
 
 var semver = regexp.MustCompile(`^v?\d+\.\d+\.\d+([-+].*)?$`)
 
-func caseInfo(t *testing.T, e *env) {
-	info, err := e.driver.PluginInfo(deadline(t))
+func caseInfo(t *testing.T, e *env) { checkInfo(t, e.driver, plugins.TypeDriver, plugins.APIVersion) }
+
+func checkInfo(t *testing.T, p plugins.Base, kind plugins.PluginType, apiVersion string) {
+	info, err := p.PluginInfo(deadline(t))
 	must(t, err)
-	if info.Type != plugins.TypeDriver {
-		t.Errorf("type %d, want %d", info.Type, plugins.TypeDriver)
+	if info.Type != kind {
+		t.Errorf("type %d, want %d", info.Type, kind)
 	}
 	if info.Name == "" {
 		t.Error("no name")
@@ -26,8 +28,8 @@ func caseInfo(t *testing.T, e *env) {
 	if !semver.MatchString(info.Version) {
 		t.Errorf("version %q is not a semantic version", info.Version)
 	}
-	if !slices.Contains(info.APIVersions, plugins.APIVersion) {
-		t.Errorf("API versions %q lack %q", info.APIVersions, plugins.APIVersion)
+	if !slices.Contains(info.APIVersions, apiVersion) {
+		t.Errorf("API versions %q lack %q", info.APIVersions, apiVersion)
 	}
 }
 
