@@ -37,6 +37,13 @@ type VolumeAttacher interface {
 	DetachVolume(ctx context.Context, v *SharedVolume, nodeID string) error
 }
 
+// StorageCapabilities says which of the optional interfaces a Storage plugin has. Package serve derives it from the
+// plugin's methods.
+type StorageCapabilities struct {
+	Mount  bool // VolumeMounter
+	Attach bool // VolumeAttacher, beside VolumeMounter
+}
+
 // SharedVolume is a volume that belongs to no machine, with the way in which it is to be used.
 type SharedVolume struct {
 	// ID is the storage system's name of the volume.

@@ -11,19 +11,35 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Storage checks a storage plugin, in process and over the wire.
+// Storage checks a storage plugin that is already configured, in process and over the wire. The cases for a
+// plugins.VolumeMounter need root.
 func Storage(t *testing.T, p plugins.Storage) {
-	t.Run("in process", func(t *testing.T) { storageCases(t, p) })
+	var has plugins.StorageCapabilities
+	_, has.Mount = p.(plugins.VolumeMounter)
+	_, has.Attach = p.(plugins.VolumeAttacher)
+	if has.Attach && !has.Mount {
+		t.Fatal("VolumeAttacher without VolumeMounter")
+	}
+	run := func(t *testing.T, p plugins.Storage) {
+		checkInfo(t, p, plugins.TypeStorage, plugins.StorageVersion)
+		if has.Mount {
+			sharedCases(t, p, has.Attach)
+		} else {
+			directoryCases(t, p)
+		}
+	}
+	t.Run("in process", func(t *testing.T) { run(t, p) })
 	t.Run("proxied", func(t *testing.T) {
-		storageCases(t, proxy.NewStorage(connect(t, func(s *grpc.Server) { serve.RegisterStorage(s, p) })))
+		client := proxy.NewStorage(connect(t, func(s *grpc.Server) { serve.RegisterStorage(s, p) }))
+		if got, err := client.Capabilities(deadline(t)); err != nil || got != has {
+			t.Errorf("Capabilities: %+v, %v, want %+v", got, err, has)
+		}
+		run(t, client)
 	})
 }
 
-func storageCases(t *testing.T, p plugins.Storage) {
+func directoryCases(t *testing.T, p plugins.Storage) {
 	ctx := t.Context()
-	if info, err := p.PluginInfo(ctx); err != nil || info.Type != plugins.TypeStorage {
-		t.Fatalf("PluginInfo: %+v, %v", info, err)
-	}
 	file := func(id string) string {
 		dir, err := p.CreateVolume(ctx, id, nil)
 		mustSucceed(t, "CreateVolume", err)

@@ -199,6 +199,556 @@ func (*DeleteVolumeResponse) Descriptor() ([]byte, []int) {
 	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{3}
 }
 
+type CapabilitiesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CapabilitiesRequest) Reset() {
+	*x = CapabilitiesRequest{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CapabilitiesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CapabilitiesRequest) ProtoMessage() {}
+
+func (x *CapabilitiesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CapabilitiesRequest.ProtoReflect.Descriptor instead.
+func (*CapabilitiesRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{4}
+}
+
+type CapabilitiesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The plugin has MountVolume and UnmountVolume.
+	Mount bool `protobuf:"varint,1,opt,name=mount,proto3" json:"mount,omitempty"`
+	// The plugin also has AttachVolume and DetachVolume.
+	Attach        bool `protobuf:"varint,2,opt,name=attach,proto3" json:"attach,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CapabilitiesResponse) Reset() {
+	*x = CapabilitiesResponse{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CapabilitiesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CapabilitiesResponse) ProtoMessage() {}
+
+func (x *CapabilitiesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CapabilitiesResponse.ProtoReflect.Descriptor instead.
+func (*CapabilitiesResponse) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *CapabilitiesResponse) GetMount() bool {
+	if x != nil {
+		return x.Mount
+	}
+	return false
+}
+
+func (x *CapabilitiesResponse) GetAttach() bool {
+	if x != nil {
+		return x.Attach
+	}
+	return false
+}
+
+type SharedVolume struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	AccessMode    string                 `protobuf:"bytes,2,opt,name=access_mode,json=accessMode,proto3" json:"access_mode,omitempty"`
+	ReadOnly      bool                   `protobuf:"varint,3,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	FsType        string                 `protobuf:"bytes,4,opt,name=fs_type,json=fsType,proto3" json:"fs_type,omitempty"`
+	MountFlags    []string               `protobuf:"bytes,5,rep,name=mount_flags,json=mountFlags,proto3" json:"mount_flags,omitempty"`
+	Context       map[string]string      `protobuf:"bytes,6,rep,name=context,proto3" json:"context,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Secrets       map[string]string      `protobuf:"bytes,7,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Attachment    map[string]string      `protobuf:"bytes,8,rep,name=attachment,proto3" json:"attachment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SharedVolume) Reset() {
+	*x = SharedVolume{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SharedVolume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SharedVolume) ProtoMessage() {}
+
+func (x *SharedVolume) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SharedVolume.ProtoReflect.Descriptor instead.
+func (*SharedVolume) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SharedVolume) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *SharedVolume) GetAccessMode() string {
+	if x != nil {
+		return x.AccessMode
+	}
+	return ""
+}
+
+func (x *SharedVolume) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+func (x *SharedVolume) GetFsType() string {
+	if x != nil {
+		return x.FsType
+	}
+	return ""
+}
+
+func (x *SharedVolume) GetMountFlags() []string {
+	if x != nil {
+		return x.MountFlags
+	}
+	return nil
+}
+
+func (x *SharedVolume) GetContext() map[string]string {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *SharedVolume) GetSecrets() map[string]string {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+func (x *SharedVolume) GetAttachment() map[string]string {
+	if x != nil {
+		return x.Attachment
+	}
+	return nil
+}
+
+type MountVolumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Volume        *SharedVolume          `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"`
+	Target        string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MountVolumeRequest) Reset() {
+	*x = MountVolumeRequest{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MountVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MountVolumeRequest) ProtoMessage() {}
+
+func (x *MountVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MountVolumeRequest.ProtoReflect.Descriptor instead.
+func (*MountVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MountVolumeRequest) GetVolume() *SharedVolume {
+	if x != nil {
+		return x.Volume
+	}
+	return nil
+}
+
+func (x *MountVolumeRequest) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+type MountVolumeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MountVolumeResponse) Reset() {
+	*x = MountVolumeResponse{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MountVolumeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MountVolumeResponse) ProtoMessage() {}
+
+func (x *MountVolumeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MountVolumeResponse.ProtoReflect.Descriptor instead.
+func (*MountVolumeResponse) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{8}
+}
+
+type UnmountVolumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Target        string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnmountVolumeRequest) Reset() {
+	*x = UnmountVolumeRequest{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnmountVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnmountVolumeRequest) ProtoMessage() {}
+
+func (x *UnmountVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnmountVolumeRequest.ProtoReflect.Descriptor instead.
+func (*UnmountVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *UnmountVolumeRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *UnmountVolumeRequest) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+type UnmountVolumeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnmountVolumeResponse) Reset() {
+	*x = UnmountVolumeResponse{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnmountVolumeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnmountVolumeResponse) ProtoMessage() {}
+
+func (x *UnmountVolumeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnmountVolumeResponse.ProtoReflect.Descriptor instead.
+func (*UnmountVolumeResponse) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{10}
+}
+
+type AttachVolumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Volume        *SharedVolume          `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"`
+	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttachVolumeRequest) Reset() {
+	*x = AttachVolumeRequest{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttachVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttachVolumeRequest) ProtoMessage() {}
+
+func (x *AttachVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttachVolumeRequest.ProtoReflect.Descriptor instead.
+func (*AttachVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *AttachVolumeRequest) GetVolume() *SharedVolume {
+	if x != nil {
+		return x.Volume
+	}
+	return nil
+}
+
+func (x *AttachVolumeRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+type AttachVolumeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attachment    map[string]string      `protobuf:"bytes,1,rep,name=attachment,proto3" json:"attachment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttachVolumeResponse) Reset() {
+	*x = AttachVolumeResponse{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttachVolumeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttachVolumeResponse) ProtoMessage() {}
+
+func (x *AttachVolumeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttachVolumeResponse.ProtoReflect.Descriptor instead.
+func (*AttachVolumeResponse) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *AttachVolumeResponse) GetAttachment() map[string]string {
+	if x != nil {
+		return x.Attachment
+	}
+	return nil
+}
+
+type DetachVolumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Volume        *SharedVolume          `protobuf:"bytes,1,opt,name=volume,proto3" json:"volume,omitempty"`
+	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DetachVolumeRequest) Reset() {
+	*x = DetachVolumeRequest{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DetachVolumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DetachVolumeRequest) ProtoMessage() {}
+
+func (x *DetachVolumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DetachVolumeRequest.ProtoReflect.Descriptor instead.
+func (*DetachVolumeRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *DetachVolumeRequest) GetVolume() *SharedVolume {
+	if x != nil {
+		return x.Volume
+	}
+	return nil
+}
+
+func (x *DetachVolumeRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+type DetachVolumeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DetachVolumeResponse) Reset() {
+	*x = DetachVolumeResponse{}
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DetachVolumeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DetachVolumeResponse) ProtoMessage() {}
+
+func (x *DetachVolumeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_storage_storage_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DetachVolumeResponse.ProtoReflect.Descriptor instead.
+func (*DetachVolumeResponse) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_storage_storage_proto_rawDescGZIP(), []int{14}
+}
+
 var File_plugins_wire_storage_storage_proto protoreflect.FileDescriptor
 
 const file_plugins_wire_storage_storage_proto_rawDesc = "" +
@@ -216,10 +766,63 @@ const file_plugins_wire_storage_storage_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tR\x04path\"%\n" +
 	"\x13DeleteVolumeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x16\n" +
-	"\x14DeleteVolumeResponse2\xef\x01\n" +
+	"\x14DeleteVolumeResponse\"\x15\n" +
+	"\x13CapabilitiesRequest\"D\n" +
+	"\x14CapabilitiesResponse\x12\x14\n" +
+	"\x05mount\x18\x01 \x01(\bR\x05mount\x12\x16\n" +
+	"\x06attach\x18\x02 \x01(\bR\x06attach\"\xc6\x04\n" +
+	"\fSharedVolume\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
+	"\vaccess_mode\x18\x02 \x01(\tR\n" +
+	"accessMode\x12\x1b\n" +
+	"\tread_only\x18\x03 \x01(\bR\breadOnly\x12\x17\n" +
+	"\afs_type\x18\x04 \x01(\tR\x06fsType\x12\x1f\n" +
+	"\vmount_flags\x18\x05 \x03(\tR\n" +
+	"mountFlags\x12N\n" +
+	"\acontext\x18\x06 \x03(\v24.steppe.plugins.storage.v1.SharedVolume.ContextEntryR\acontext\x12N\n" +
+	"\asecrets\x18\a \x03(\v24.steppe.plugins.storage.v1.SharedVolume.SecretsEntryR\asecrets\x12W\n" +
+	"\n" +
+	"attachment\x18\b \x03(\v27.steppe.plugins.storage.v1.SharedVolume.AttachmentEntryR\n" +
+	"attachment\x1a:\n" +
+	"\fContextEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fSecretsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a=\n" +
+	"\x0fAttachmentEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"m\n" +
+	"\x12MountVolumeRequest\x12?\n" +
+	"\x06volume\x18\x01 \x01(\v2'.steppe.plugins.storage.v1.SharedVolumeR\x06volume\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\x15\n" +
+	"\x13MountVolumeResponse\">\n" +
+	"\x14UnmountVolumeRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"\x17\n" +
+	"\x15UnmountVolumeResponse\"o\n" +
+	"\x13AttachVolumeRequest\x12?\n" +
+	"\x06volume\x18\x01 \x01(\v2'.steppe.plugins.storage.v1.SharedVolumeR\x06volume\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xb6\x01\n" +
+	"\x14AttachVolumeResponse\x12_\n" +
+	"\n" +
+	"attachment\x18\x01 \x03(\v2?.steppe.plugins.storage.v1.AttachVolumeResponse.AttachmentEntryR\n" +
+	"attachment\x1a=\n" +
+	"\x0fAttachmentEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"o\n" +
+	"\x13DetachVolumeRequest\x12?\n" +
+	"\x06volume\x18\x01 \x01(\v2'.steppe.plugins.storage.v1.SharedVolumeR\x06volume\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\x16\n" +
+	"\x14DetachVolumeResponse2\xae\x06\n" +
 	"\aStorage\x12q\n" +
 	"\fCreateVolume\x12..steppe.plugins.storage.v1.CreateVolumeRequest\x1a/.steppe.plugins.storage.v1.CreateVolumeResponse\"\x00\x12q\n" +
-	"\fDeleteVolume\x12..steppe.plugins.storage.v1.DeleteVolumeRequest\x1a/.steppe.plugins.storage.v1.DeleteVolumeResponse\"\x00B7Z5github.com/steppe-project/steppe/plugins/wire/storageb\x06proto3"
+	"\fDeleteVolume\x12..steppe.plugins.storage.v1.DeleteVolumeRequest\x1a/.steppe.plugins.storage.v1.DeleteVolumeResponse\"\x00\x12q\n" +
+	"\fCapabilities\x12..steppe.plugins.storage.v1.CapabilitiesRequest\x1a/.steppe.plugins.storage.v1.CapabilitiesResponse\"\x00\x12n\n" +
+	"\vMountVolume\x12-.steppe.plugins.storage.v1.MountVolumeRequest\x1a..steppe.plugins.storage.v1.MountVolumeResponse\"\x00\x12t\n" +
+	"\rUnmountVolume\x12/.steppe.plugins.storage.v1.UnmountVolumeRequest\x1a0.steppe.plugins.storage.v1.UnmountVolumeResponse\"\x00\x12q\n" +
+	"\fAttachVolume\x12..steppe.plugins.storage.v1.AttachVolumeRequest\x1a/.steppe.plugins.storage.v1.AttachVolumeResponse\"\x00\x12q\n" +
+	"\fDetachVolume\x12..steppe.plugins.storage.v1.DetachVolumeRequest\x1a/.steppe.plugins.storage.v1.DetachVolumeResponse\"\x00B7Z5github.com/steppe-project/steppe/plugins/wire/storageb\x06proto3"
 
 var (
 	file_plugins_wire_storage_storage_proto_rawDescOnce sync.Once
@@ -233,25 +836,57 @@ func file_plugins_wire_storage_storage_proto_rawDescGZIP() []byte {
 	return file_plugins_wire_storage_storage_proto_rawDescData
 }
 
-var file_plugins_wire_storage_storage_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_plugins_wire_storage_storage_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_plugins_wire_storage_storage_proto_goTypes = []any{
-	(*CreateVolumeRequest)(nil),  // 0: steppe.plugins.storage.v1.CreateVolumeRequest
-	(*CreateVolumeResponse)(nil), // 1: steppe.plugins.storage.v1.CreateVolumeResponse
-	(*DeleteVolumeRequest)(nil),  // 2: steppe.plugins.storage.v1.DeleteVolumeRequest
-	(*DeleteVolumeResponse)(nil), // 3: steppe.plugins.storage.v1.DeleteVolumeResponse
-	nil,                          // 4: steppe.plugins.storage.v1.CreateVolumeRequest.ParametersEntry
+	(*CreateVolumeRequest)(nil),   // 0: steppe.plugins.storage.v1.CreateVolumeRequest
+	(*CreateVolumeResponse)(nil),  // 1: steppe.plugins.storage.v1.CreateVolumeResponse
+	(*DeleteVolumeRequest)(nil),   // 2: steppe.plugins.storage.v1.DeleteVolumeRequest
+	(*DeleteVolumeResponse)(nil),  // 3: steppe.plugins.storage.v1.DeleteVolumeResponse
+	(*CapabilitiesRequest)(nil),   // 4: steppe.plugins.storage.v1.CapabilitiesRequest
+	(*CapabilitiesResponse)(nil),  // 5: steppe.plugins.storage.v1.CapabilitiesResponse
+	(*SharedVolume)(nil),          // 6: steppe.plugins.storage.v1.SharedVolume
+	(*MountVolumeRequest)(nil),    // 7: steppe.plugins.storage.v1.MountVolumeRequest
+	(*MountVolumeResponse)(nil),   // 8: steppe.plugins.storage.v1.MountVolumeResponse
+	(*UnmountVolumeRequest)(nil),  // 9: steppe.plugins.storage.v1.UnmountVolumeRequest
+	(*UnmountVolumeResponse)(nil), // 10: steppe.plugins.storage.v1.UnmountVolumeResponse
+	(*AttachVolumeRequest)(nil),   // 11: steppe.plugins.storage.v1.AttachVolumeRequest
+	(*AttachVolumeResponse)(nil),  // 12: steppe.plugins.storage.v1.AttachVolumeResponse
+	(*DetachVolumeRequest)(nil),   // 13: steppe.plugins.storage.v1.DetachVolumeRequest
+	(*DetachVolumeResponse)(nil),  // 14: steppe.plugins.storage.v1.DetachVolumeResponse
+	nil,                           // 15: steppe.plugins.storage.v1.CreateVolumeRequest.ParametersEntry
+	nil,                           // 16: steppe.plugins.storage.v1.SharedVolume.ContextEntry
+	nil,                           // 17: steppe.plugins.storage.v1.SharedVolume.SecretsEntry
+	nil,                           // 18: steppe.plugins.storage.v1.SharedVolume.AttachmentEntry
+	nil,                           // 19: steppe.plugins.storage.v1.AttachVolumeResponse.AttachmentEntry
 }
 var file_plugins_wire_storage_storage_proto_depIdxs = []int32{
-	4, // 0: steppe.plugins.storage.v1.CreateVolumeRequest.parameters:type_name -> steppe.plugins.storage.v1.CreateVolumeRequest.ParametersEntry
-	0, // 1: steppe.plugins.storage.v1.Storage.CreateVolume:input_type -> steppe.plugins.storage.v1.CreateVolumeRequest
-	2, // 2: steppe.plugins.storage.v1.Storage.DeleteVolume:input_type -> steppe.plugins.storage.v1.DeleteVolumeRequest
-	1, // 3: steppe.plugins.storage.v1.Storage.CreateVolume:output_type -> steppe.plugins.storage.v1.CreateVolumeResponse
-	3, // 4: steppe.plugins.storage.v1.Storage.DeleteVolume:output_type -> steppe.plugins.storage.v1.DeleteVolumeResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	15, // 0: steppe.plugins.storage.v1.CreateVolumeRequest.parameters:type_name -> steppe.plugins.storage.v1.CreateVolumeRequest.ParametersEntry
+	16, // 1: steppe.plugins.storage.v1.SharedVolume.context:type_name -> steppe.plugins.storage.v1.SharedVolume.ContextEntry
+	17, // 2: steppe.plugins.storage.v1.SharedVolume.secrets:type_name -> steppe.plugins.storage.v1.SharedVolume.SecretsEntry
+	18, // 3: steppe.plugins.storage.v1.SharedVolume.attachment:type_name -> steppe.plugins.storage.v1.SharedVolume.AttachmentEntry
+	6,  // 4: steppe.plugins.storage.v1.MountVolumeRequest.volume:type_name -> steppe.plugins.storage.v1.SharedVolume
+	6,  // 5: steppe.plugins.storage.v1.AttachVolumeRequest.volume:type_name -> steppe.plugins.storage.v1.SharedVolume
+	19, // 6: steppe.plugins.storage.v1.AttachVolumeResponse.attachment:type_name -> steppe.plugins.storage.v1.AttachVolumeResponse.AttachmentEntry
+	6,  // 7: steppe.plugins.storage.v1.DetachVolumeRequest.volume:type_name -> steppe.plugins.storage.v1.SharedVolume
+	0,  // 8: steppe.plugins.storage.v1.Storage.CreateVolume:input_type -> steppe.plugins.storage.v1.CreateVolumeRequest
+	2,  // 9: steppe.plugins.storage.v1.Storage.DeleteVolume:input_type -> steppe.plugins.storage.v1.DeleteVolumeRequest
+	4,  // 10: steppe.plugins.storage.v1.Storage.Capabilities:input_type -> steppe.plugins.storage.v1.CapabilitiesRequest
+	7,  // 11: steppe.plugins.storage.v1.Storage.MountVolume:input_type -> steppe.plugins.storage.v1.MountVolumeRequest
+	9,  // 12: steppe.plugins.storage.v1.Storage.UnmountVolume:input_type -> steppe.plugins.storage.v1.UnmountVolumeRequest
+	11, // 13: steppe.plugins.storage.v1.Storage.AttachVolume:input_type -> steppe.plugins.storage.v1.AttachVolumeRequest
+	13, // 14: steppe.plugins.storage.v1.Storage.DetachVolume:input_type -> steppe.plugins.storage.v1.DetachVolumeRequest
+	1,  // 15: steppe.plugins.storage.v1.Storage.CreateVolume:output_type -> steppe.plugins.storage.v1.CreateVolumeResponse
+	3,  // 16: steppe.plugins.storage.v1.Storage.DeleteVolume:output_type -> steppe.plugins.storage.v1.DeleteVolumeResponse
+	5,  // 17: steppe.plugins.storage.v1.Storage.Capabilities:output_type -> steppe.plugins.storage.v1.CapabilitiesResponse
+	8,  // 18: steppe.plugins.storage.v1.Storage.MountVolume:output_type -> steppe.plugins.storage.v1.MountVolumeResponse
+	10, // 19: steppe.plugins.storage.v1.Storage.UnmountVolume:output_type -> steppe.plugins.storage.v1.UnmountVolumeResponse
+	12, // 20: steppe.plugins.storage.v1.Storage.AttachVolume:output_type -> steppe.plugins.storage.v1.AttachVolumeResponse
+	14, // 21: steppe.plugins.storage.v1.Storage.DetachVolume:output_type -> steppe.plugins.storage.v1.DetachVolumeResponse
+	15, // [15:22] is the sub-list for method output_type
+	8,  // [8:15] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_plugins_wire_storage_storage_proto_init() }
@@ -265,7 +900,7 @@ func file_plugins_wire_storage_storage_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_wire_storage_storage_proto_rawDesc), len(file_plugins_wire_storage_storage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
