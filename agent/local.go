@@ -131,7 +131,7 @@ func (a *Agent) standing(ctx context.Context) admin.Standing {
 		snap := a.srv.server.Preview()
 		s.Led = a.srv.host.Leadership().Addr != ""
 		s.Needed = needed(a.id, servers, func(o consensus.Server) bool { return rpc.Answers(ctx, a.pool.At(o.Addr)) })
-		s.Unused = snap.Count(state.TableJobs)+snap.Count(state.TableVariables)+snap.Count(state.TableVolumes) == 0
+		s.Unused = snap.Count(state.TableJobs)+snap.Count(state.TableVariables)+snap.Count(state.TableVolumes)+snap.Count(state.TableCSIVolumes) == 0
 	}
 	return s
 }

@@ -43,6 +43,10 @@ var levels = map[Kind]feature.Level{
 	KindPutVolume:    feature.Volumes,
 	KindDeleteVolume: feature.Volumes,
 
+	KindPutCSIVolume:    feature.CSI,
+	KindDeleteCSIVolume: feature.CSI,
+	KindPutAttachment:   feature.CSI,
+
 	KindRevertJob:         feature.Deployments,
 	KindTagVersion:        feature.Deployments,
 	KindDeploymentStatus:  feature.Deployments,

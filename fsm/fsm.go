@@ -113,6 +113,10 @@ var kinds = map[Kind]kind{
 	KindPutVolume:    {func() command { return new(PutVolume) }, nil},
 	KindDeleteVolume: {func() command { return new(DeleteVolume) }, nil},
 
+	KindPutCSIVolume:    {func() command { return new(PutCSIVolume) }, nil},
+	KindDeleteCSIVolume: {func() command { return new(DeleteCSIVolume) }, nil},
+	KindPutAttachment:   {func() command { return new(PutAttachment) }, nil},
+
 	KindCollect: {func() command { return new(Collect) }, func() result { return new(Collected) }},
 
 	KindEnableACL: {func() command { return new(EnableACL) }, aclRow},

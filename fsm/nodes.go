@@ -39,6 +39,10 @@ func (c *RegisterNode) apply(x *tx) (result, error) {
 	if x.FeatureLevel() < feature.Order {
 		next.ReportsFrom = 0
 	}
+	if x.FeatureLevel() < feature.CSI {
+		next.CSIControllerPlugins = nil
+		next.CSINodePlugins = nil
+	}
 	next.NodePool = cmp.Or(next.NodePool, model.DefaultNodePool)
 	if x.NodePool(next.NodePool) == nil {
 		x.Put(&model.NodePool{Name: next.NodePool, CreateIndex: x.index, ModifyIndex: x.index})

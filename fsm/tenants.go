@@ -93,6 +93,9 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	for v := range x.Volumes(state.Range{Namespace: c.Name}) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has volumes, such as %q: delete them first", c.Name, v.Name)
 	}
+	for v := range x.CSIVolumes(state.Range{Namespace: c.Name}) {
+		return nil, model.Errorf(model.CodeConflict, "namespace %q has volumes, such as %q: delete or deregister them first", c.Name, v.ID)
+	}
 	for range x.Variables(state.Range{Namespace: c.Name}) {
 		return nil, model.Errorf(model.CodeConflict, "namespace %q has variables: purge them first (steppe var list -namespace %[1]s)", c.Name)
 	}

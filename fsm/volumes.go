@@ -63,11 +63,7 @@ func (c *DeleteVolume) apply(x *tx) (result, error) {
 		if x.awaitedForVolume(a) {
 			continue // once the volume is gone, the allocation is marked lost and replaced
 		}
-		advice := "stop job " + a.JobID + " first"
-		if j := x.Job(a.Namespace, a.JobID); j == nil || j.Stop || a.ServerTerminal() {
-			advice = "wait until it has ended, or counts as lost"
-		}
-		return nil, model.Errorf(model.CodeConflict, "volume %q is in use by allocation %s %.8s on node %s: %s", v.Name, a.Name, a.ID, a.NodeName, advice)
+		return nil, x.volumeInUse(v.Name, a)
 	}
 	closed := *v
 	if c.Begin {
@@ -77,6 +73,15 @@ func (c *DeleteVolume) apply(x *tx) (result, error) {
 		x.Delete(v)
 	}
 	return nil, nil
+}
+
+// volumeInUse refuses to delete a volume that an allocation uses.
+func (x *tx) volumeInUse(name string, a *model.Allocation) error {
+	advice := "stop job " + a.JobID + " first"
+	if j := x.Job(a.Namespace, a.JobID); j == nil || j.Stop || a.ServerTerminal() {
+		advice = "wait until it has ended, or counts as lost"
+	}
+	return model.Errorf(model.CodeConflict, "volume %q is in use by allocation %s %.8s on node %s: %s", name, a.Name, a.ID, a.NodeName, advice)
 }
 
 // awaitedForVolume reports whether an allocation on a down node is kept as unknown, rather than lost, only because
@@ -123,11 +128,14 @@ func (p *planApply) claim(g *model.PlanGroup, pl *model.Placement, n *model.Node
 	if in == nil {
 		return nil
 	}
-	held, records := p.volumes.Book(in, n, pl.ID)
-	for _, v := range records {
+	booking := p.volumes.Book(in, n, pl.ID)
+	for _, v := range booking.Volumes {
 		p.putVolume(*v)
 	}
-	return held
+	for _, v := range booking.CSIVolumes {
+		p.putClaimedVolume(*v, in.Job.ID)
+	}
+	return booking.Claims
 }
 
 // maxDiskSources bounds Allocation.DiskFrom.

@@ -4256,9 +4256,9 @@ func (z *CNIConfig) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *CSIAttachment) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 16
+	// map header, size 17
 	// string "Namespace"
-	o = append(o, 0xde, 0x0, 0x10, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+	o = append(o, 0xde, 0x0, 0x11, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
 	o = msgp.AppendString(o, z.Namespace)
 	// string "VolumeID"
 	o = append(o, 0xa8, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x49, 0x44)
@@ -4316,6 +4316,9 @@ func (z *CSIAttachment) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Problem"
 	o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 	o = msgp.AppendString(o, z.Problem)
+	// string "CreateIndex"
+	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+	o = msgp.AppendUint64(o, z.CreateIndex)
 	// string "ModifyIndex"
 	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
 	o = msgp.AppendUint64(o, z.ModifyIndex)
@@ -4502,6 +4505,12 @@ func (z *CSIAttachment) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Problem")
 				return
 			}
+		case "CreateIndex":
+			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CreateIndex")
+				return
+			}
 		case "ModifyIndex":
 			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -4544,7 +4553,7 @@ func (z *CSIAttachment) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
 		}
 	}
-	s += 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.Uint64Size + 11 + msgp.Int64Size
+	s += 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size
 	return
 }
 
@@ -6180,8 +6189,8 @@ func (z *CSITopologyRequest) Msgsize() (s int) {
 func (z *CSIVolume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(26)
-	var zb0001Mask uint32 /* 26 bits */
+	zb0001Len := uint32(27)
+	var zb0001Mask uint32 /* 27 bits */
 	_ = zb0001Mask
 	if z.Secrets == nil {
 		zb0001Len--
@@ -6307,7 +6316,7 @@ func (z *CSIVolume) MarshalMsg(b []byte) (o []byte, err error) {
 		}
 		// string "SealedSecrets"
 		o = append(o, 0xad, 0x53, 0x65, 0x61, 0x6c, 0x65, 0x64, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73)
-		o = msgp.AppendBytes(o, z.SealedSecrets)
+		o = msgp.AppendString(o, z.SealedSecrets)
 		// string "State"
 		o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x74, 0x65)
 		o = msgp.AppendString(o, z.State)
@@ -6317,6 +6326,9 @@ func (z *CSIVolume) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "GrowsOnNode"
 		o = append(o, 0xab, 0x47, 0x72, 0x6f, 0x77, 0x73, 0x4f, 0x6e, 0x4e, 0x6f, 0x64, 0x65)
 		o = msgp.AppendBool(o, z.GrowsOnNode)
+		// string "NeedsAttach"
+		o = append(o, 0xab, 0x4e, 0x65, 0x65, 0x64, 0x73, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68)
+		o = msgp.AppendBool(o, z.NeedsAttach)
 		// string "Jobs"
 		o = append(o, 0xa4, 0x4a, 0x6f, 0x62, 0x73)
 		o = msgp.AppendArrayHeader(o, uint32(len(z.Jobs)))
@@ -6712,7 +6724,7 @@ func (z *CSIVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				z.Secrets[za0010] = za0011
 			}
 		case "SealedSecrets":
-			z.SealedSecrets, bts, err = msgp.ReadBytesBytes(bts, z.SealedSecrets)
+			z.SealedSecrets, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "SealedSecrets")
 				return
@@ -6733,6 +6745,12 @@ func (z *CSIVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.GrowsOnNode, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "GrowsOnNode")
+				return
+			}
+		case "NeedsAttach":
+			z.NeedsAttach, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NeedsAttach")
 				return
 			}
 		case "Jobs":
@@ -6850,7 +6868,7 @@ func (z *CSIVolume) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0010) + msgp.StringPrefixSize + len(za0011)
 		}
 	}
-	s += 14 + msgp.BytesPrefixSize + len(z.SealedSecrets) + 6 + msgp.StringPrefixSize + len(z.State) + 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
+	s += 14 + msgp.StringPrefixSize + len(z.SealedSecrets) + 6 + msgp.StringPrefixSize + len(z.State) + 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.BoolSize + 12 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
 	for za0012 := range z.Jobs {
 		s += msgp.StringPrefixSize + len(z.Jobs[za0012])
 	}

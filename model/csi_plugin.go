@@ -166,7 +166,7 @@ func asksCSI(g *TaskGroup) bool {
 		return false
 	}
 	for _, v := range g.Volumes {
-		if v != nil && v.Type == VolumeTypeCSI {
+		if v != nil && v.IsCSI() {
 			return true
 		}
 	}

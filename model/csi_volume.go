@@ -1,8 +1,11 @@
 package model
 
 import (
+	"cmp"
 	"slices"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Types of a volume block.
@@ -68,13 +71,16 @@ type CSIVolume struct {
 	SnapshotID   string
 	// Secrets are only set in requests and on the way to a plugin. The state holds SealedSecrets.
 	Secrets       map[string]string `msg:",omitempty"`
-	SealedSecrets []byte            `json:"-"`
+	SealedSecrets string            `json:"-"`
 	State         string
-	// Problem says why a pending volume is not made yet.
+	// Problem says why a volume that a job creates on first use is not made or expanded yet.
 	Problem string `json:",omitempty"`
 	// GrowsOnNode is set once the plugin has asked for the nodes' part in an expansion. A node then expands the
 	// volume whenever it has mounted it.
 	GrowsOnNode bool `json:"-"`
+	// NeedsAttach is set once a controller of the plugin has said that it attaches volumes. It is remembered,
+	// because that controller may be gone when a node needs the volume.
+	NeedsAttach bool `json:"-"`
 	// Jobs holds the ids of the jobs that may have an allocation with a claim. It is only an index: the claims are
 	// read from the allocations.
 	Jobs        []string `json:"-"`
@@ -86,6 +92,28 @@ type CSIVolume struct {
 
 // ACLScope returns the volume's namespace.
 func (v *CSIVolume) ACLScope() string { return v.Namespace }
+
+// Reaches reports whether a node with the given topology can use the volume.
+func (v *CSIVolume) Reaches(node *CSITopology) bool {
+	return len(v.Topologies) == 0 || slices.ContainsFunc(v.Topologies, func(t *CSITopology) bool { return t != nil && t.Covers(node) })
+}
+
+// CSIClaims returns the allocation's claims on the CSI volume with this id. A group may name a volume twice.
+func (a *Allocation) CSIClaims(volumeID string) []*VolumeClaim {
+	return seq.Select(a.Volumes, func(c *VolumeClaim) bool { return c.IsCSI() && c.Name == volumeID })
+}
+
+// Over returns these options, with what they leave out taken from base. Both may be nil.
+func (o *CSIMountOptions) Over(base *CSIMountOptions) *CSIMountOptions {
+	if o == nil || base == nil {
+		return cmp.Or(o, base)
+	}
+	merged := &CSIMountOptions{FSType: cmp.Or(o.FSType, base.FSType), MountFlags: o.MountFlags}
+	if len(o.MountFlags) == 0 {
+		merged.MountFlags = base.MountFlags
+	}
+	return merged
+}
 
 // CSIVolumeCapability is one way in which a CSI volume may be used.
 type CSIVolumeCapability struct{ AccessMode, AttachmentMode string }
@@ -133,14 +161,25 @@ type CSIAttachment struct {
 	Writes bool
 	// Controlled is set if the plugin's controller attaches and detaches the volume.
 	Controlled bool
-	// Fence is how long the node's tasks may go on after it is marked down, or 0 if they may go on for ever.
+	// Fence is how long the node's tasks may go on after it is marked down, or 0 if they may go on for ever. It is
+	// set with the state Releasing.
 	Fence          time.Duration
 	State          string
 	PublishContext map[string]string `json:"-"`
 	// Problem says why the attachment is still in its state.
 	Problem     string `json:",omitempty"`
+	CreateIndex uint64
 	ModifyIndex uint64
-	ModifyTime  int64
+	// ModifyTime is when the state last changed.
+	ModifyTime int64
+}
+
+// Exclusive reports whether the attachment may keep other nodes from using the volume in the same access mode.
+func (a *CSIAttachment) Exclusive() bool { return a.Excludes(a) }
+
+// Serves reports whether a claim asks for the volume in the way in which it is attached.
+func (a *CSIAttachment) Serves(c *VolumeClaim) bool {
+	return c.AccessMode == a.AccessMode && c.AttachmentMode == a.AttachmentMode
 }
 
 // Excludes reports whether two nodes must not have these attachments of one volume at the same time.

@@ -125,6 +125,9 @@ func (g *TaskGroup) KeepsDisk() bool {
 // because older servers accept them too.
 func asksVolumes(g *TaskGroup) bool { return g != nil && len(g.Volumes) > 0 || g.KeepsDisk() }
 
+// IsCSI reports whether the request is for a CSI volume.
+func (r *VolumeRequest) IsCSI() bool { return r.Type == VolumeTypeCSI }
+
 // SourceFor returns the name of the volume for the instance with the given index.
 func (r *VolumeRequest) SourceFor(index int) string {
 	if r.PerAlloc {

@@ -78,7 +78,7 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 		if s.SetInstance(want.Index) && yield != nil {
 			yield.Forget()
 		}
-		if want.Prefer == "" && want.Previous != nil && (a.Group.KeepsDisk() || slices.ContainsFunc(want.Previous.Volumes, writes)) {
+		if want.Prefer == "" && want.Previous != nil && (a.Group.KeepsDisk() || slices.ContainsFunc(want.Previous.Volumes, writesLocally)) {
 			want.Prefer, want.Avoid = want.Previous.NodeID, nil // its data is there, even after a failure
 		}
 		choice := p.chooseNode(s, want)
@@ -112,7 +112,7 @@ func (p *process) placeAnywhere(g *reconcile.Group, a *ask, out *model.PlanGroup
 	p.blockedByBudget(g.Group.Name, kept)
 }
 
-func writes(c *model.VolumeClaim) bool { return !c.ReadOnly }
+func writesLocally(c *model.VolumeClaim) bool { return !c.ReadOnly && !c.IsCSI() }
 
 // chooseNode returns the instance's preferred node if it fits there, and otherwise the best node.
 func (p *process) chooseNode(s *place.Selector, want *reconcile.Place) *place.Choice {

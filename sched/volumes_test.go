@@ -14,8 +14,11 @@ import (
 // staticVolumes is the claims.State of a world in which every node offers the same static volumes.
 type staticVolumes struct{ *world }
 
-func (staticVolumes) VolumesNamed(_, _ string) []*model.HostVolume { return nil }
-func (v staticVolumes) NodesOffering(string) []*model.Node         { return v.AllNodes() }
+func (staticVolumes) VolumesNamed(_, _ string) []*model.HostVolume              { return nil }
+func (staticVolumes) CSIVolume(_, _ string) *model.CSIVolume                    { return nil }
+func (staticVolumes) CSIClaimants(*model.CSIVolume) iter.Seq[*model.Allocation] { return nil }
+func (staticVolumes) CSIAttachment(_, _, _ string) *model.CSIAttachment         { return nil }
+func (v staticVolumes) NodesOffering(string) []*model.Node                      { return v.AllNodes() }
 func (v staticVolumes) AllocsByNode(id string) iter.Seq[*model.Allocation] {
 	return slices.Values(v.world.AllocsByNode(id))
 }

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state/tree"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 )
@@ -18,23 +17,7 @@ func (s *Snapshot) Job(namespace, id string) *model.Job {
 
 // Jobs yields the jobs in the range by (namespace, id).
 func (s *Snapshot) Jobs(r Range) iter.Seq[*model.Job] {
-	var in, from func(*model.Job) int
-	if !r.all() {
-		in = func(j *model.Job) int {
-			if c := strings.Compare(j.Namespace, r.Namespace); c != 0 {
-				return c
-			}
-			return comparePrefix(j.ID, r.Prefix)
-		}
-	}
-	if r.From != (Key{}) {
-		from = func(j *model.Job) int { return comparePair(j.Namespace, j.ID, r.From.Namespace, r.From.ID) }
-	}
-	rows := jobSchema.tree(s, byKey).Scan(in, from, r.Reverse)
-	if r.all() && r.Prefix != "" {
-		return seq.Filter(rows, func(j *model.Job) bool { return strings.HasPrefix(j.ID, r.Prefix) })
-	}
-	return rows
+	return scanNamespaced(jobSchema.tree(s, byKey), func(j *model.Job) (string, string) { return j.Namespace, j.ID }, r)
 }
 
 // JobsByParent yields the children of a periodic or parameterized job by id.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"iter"
 	"strings"
 
@@ -122,6 +123,31 @@ func scanID[T any](t *tree.Tree[T], id func(*T) string, r Range) iter.Seq[*T] {
 		from = func(row *T) int { return strings.Compare(id(row), r.From.ID) }
 	}
 	return t.Scan(in, from, r.Reverse)
+}
+
+// scanNamespaced lists a table that is ordered by namespace and id.
+func scanNamespaced[T any](t *tree.Tree[T], of func(*T) (namespace, id string), r Range) iter.Seq[*T] {
+	var in, from func(*T) int
+	if !r.all() {
+		in = func(row *T) int {
+			namespace, id := of(row)
+			return cmp.Or(strings.Compare(namespace, r.Namespace), comparePrefix(id, r.Prefix))
+		}
+	}
+	if r.From != (Key{}) {
+		from = func(row *T) int {
+			namespace, id := of(row)
+			return comparePair(namespace, id, r.From.Namespace, r.From.ID)
+		}
+	}
+	rows := t.Scan(in, from, r.Reverse)
+	if !r.all() || r.Prefix == "" {
+		return rows
+	}
+	return seq.Filter(rows, func(row *T) bool {
+		_, id := of(row)
+		return strings.HasPrefix(id, r.Prefix)
+	})
 }
 
 // scanCreated lists a table by (CreateIndex, id), or by id alone when a prefix

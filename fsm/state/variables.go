@@ -1,11 +1,8 @@
 package state
 
 import (
-	"cmp"
 	"iter"
-	"strings"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -36,18 +33,7 @@ func (s *Snapshot) Variable(namespace, path string) *model.SealedVariable {
 
 // Variables yields variables by namespace and path.
 func (s *Snapshot) Variables(r Range) iter.Seq[*model.SealedVariable] {
-	var in, from func(*model.SealedVariable) int
-	if !r.all() {
-		in = func(v *model.SealedVariable) int {
-			return cmp.Or(strings.Compare(v.Namespace, r.Namespace), comparePrefix(v.Path, r.Prefix))
-		}
-	}
-	if r.From != (Key{}) {
-		from = func(v *model.SealedVariable) int {
-			return comparePair(v.Namespace, v.Path, r.From.Namespace, r.From.ID)
-		}
-	}
-	return seq.Filter(variableSchema.tree(s, byKey).Scan(in, from, r.Reverse), func(v *model.SealedVariable) bool { return strings.HasPrefix(v.Path, r.Prefix) })
+	return scanNamespaced(variableSchema.tree(s, byKey), func(v *model.SealedVariable) (string, string) { return v.Namespace, v.Path }, r)
 }
 
 // VariableKey returns the row that names the key, or nil.

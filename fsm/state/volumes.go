@@ -51,6 +51,7 @@ func (s *Snapshot) NodesOffering(name string) []*model.Node {
 // Claimants yields the allocations that use a volume and have not ended on their node.
 func (s *Snapshot) Claimants(v *model.HostVolume) iter.Seq[*model.Allocation] {
 	return seq.Filter(s.AllocsByNode(v.NodeID), func(a *model.Allocation) bool {
-		return !a.ClientTerminal() && a.Namespace == v.Namespace && slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.Name == v.Name })
+		claims := func(c *model.VolumeClaim) bool { return !c.IsCSI() && c.Name == v.Name }
+		return !a.ClientTerminal() && a.Namespace == v.Namespace && slices.ContainsFunc(a.Volumes, claims)
 	})
 }

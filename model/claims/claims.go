@@ -7,12 +7,13 @@
 //     writer only after the previous one has ended.
 //   - A volume is only created on first use if no volume of that name is known. Volume records outlive jobs and
 //     nodes, so that no instance starts with an empty volume on another node.
+//   - All live claims on a CSI volume have the same access mode and attachment mode.
 //
 // Example:
 //
 //	ledger, in := claims.New(snapshot), claims.Of(job, group)
 //	if ledger.Refusal(&in, node) == "" {
-//		held, records := ledger.Book(&in, node, allocID)
+//		booking := ledger.Book(&in, node, allocID)
 //	}
 package claims
 
@@ -36,6 +37,10 @@ type State interface {
 	NodesOffering(name string) []*model.Node
 	Node(id string) *model.Node
 	AllocsByNode(id string) iter.Seq[*model.Allocation]
+	CSIVolume(namespace, id string) *model.CSIVolume
+	// CSIClaimants yields the allocations with a claim on a volume, also those that have ended.
+	CSIClaimants(v *model.CSIVolume) iter.Seq[*model.Allocation]
+	CSIAttachment(namespace, volumeID, nodeID string) *model.CSIAttachment
 }
 
 // Instance is one instance of a group, with the volumes that it asks for.
@@ -64,7 +69,7 @@ func (in *Instance) isSticky(r *model.VolumeRequest) bool {
 
 // Varies reports whether different instances of the group may be feasible on different nodes.
 func (in *Instance) Varies() bool {
-	return slices.ContainsFunc(in.Requests, func(r *model.VolumeRequest) bool { return r.PerAlloc || r.Create || in.isSticky(r) })
+	return slices.ContainsFunc(in.Requests, func(r *model.VolumeRequest) bool { return r.IsCSI() || r.PerAlloc || r.Create || in.isSticky(r) })
 }
 
 // Ledger overlays the state with the claims that one scheduling decision on one job has added and freed.
@@ -73,6 +78,7 @@ type Ledger struct {
 	known  map[string]*volumeSet
 	freed  map[string]bool
 	booked map[string][]*model.Allocation // by node
+	csi    map[string]*csiVolume          // by id
 }
 
 // volumeSet holds all volumes with the same name. Static volumes without a record have no ID.
@@ -91,7 +97,9 @@ func (s *volumeSet) put(v *model.HostVolume) {
 
 // New makes a ledger without bookings.
 func New(s State) *Ledger {
-	return &Ledger{state: s, known: map[string]*volumeSet{}, freed: map[string]bool{}, booked: map[string][]*model.Allocation{}}
+	return &Ledger{
+		state: s, known: map[string]*volumeSet{}, freed: map[string]bool{}, booked: map[string][]*model.Allocation{}, csi: map[string]*csiVolume{},
+	}
 }
 
 // Clone returns an independent copy of the ledger, or nil for a nil ledger.
@@ -99,7 +107,7 @@ func (l *Ledger) Clone() *Ledger {
 	if l == nil {
 		return nil
 	}
-	c := &Ledger{state: l.state, known: map[string]*volumeSet{}, freed: maps.Clone(l.freed), booked: maps.Clone(l.booked)}
+	c := &Ledger{state: l.state, known: map[string]*volumeSet{}, freed: maps.Clone(l.freed), booked: maps.Clone(l.booked), csi: maps.Clone(l.csi)}
 	for name, s := range l.known {
 		c.known[name] = &volumeSet{maps.Clone(s.byNode), maps.Clone(s.kept), s.first}
 	}
@@ -138,10 +146,19 @@ func IsRefusal(reason string) bool { return strings.Contains(reason, "]"+needs) 
 
 const takenBy = "is taken by "
 
-// IsTaken reports whether a reason from Refusal says that another allocation writes to the volume. Such a refusal
+// IsTaken reports whether a reason from Refusal says that another allocation uses the volume. Such a refusal
 // ends when that allocation does.
 func IsTaken(reason string) bool {
 	return IsRefusal(reason) && strings.Contains(reason, ", which "+takenBy)
+}
+
+// IsTemporary reports whether a reason from Refusal is expected to end without anybody changing the job or the node.
+func IsTemporary(reason string) bool {
+	return IsTaken(reason) || IsRefusal(reason) && strings.Contains(reason, ", which "+awaitsPlugin)
+}
+
+func describeAlloc(a *model.Allocation) string {
+	return strings.TrimSpace(fmt.Sprintf("allocation %s %.8s", a.Name, a.ID))
 }
 
 // Refusal returns why an instance cannot have its volumes on a node; "" when it can.
@@ -157,6 +174,9 @@ func (l *Ledger) Refusal(in *Instance, n *model.Node) string {
 // Tied reports whether an instance needs a volume that is only available to it on the given node.
 func (l *Ledger) Tied(in *Instance, nodeID string) bool {
 	return slices.ContainsFunc(in.Requests, func(r *model.VolumeRequest) bool {
+		if r.IsCSI() {
+			return false
+		}
 		all := l.named(in.Job.Namespace, r.SourceFor(in.Index))
 		v := all.byNode[nodeID]
 		return v != nil && (len(all.byNode) == 1 || all.own(in, r) == v)
@@ -170,6 +190,9 @@ func lacksNamedVolumes(n *model.Node, r *model.VolumeRequest) bool {
 }
 
 func (l *Ledger) obstacle(in *Instance, r *model.VolumeRequest, n *model.Node) string {
+	if r.IsCSI() {
+		return l.csiObstacle(in, r, n)
+	}
 	all := l.named(in.Job.Namespace, r.SourceFor(in.Index))
 	v := all.byNode[n.ID]
 	if own := all.own(in, r); own != nil && own != v {
@@ -180,6 +203,8 @@ func (l *Ledger) obstacle(in *Instance, r *model.VolumeRequest, n *model.Node) s
 		return l.unusable(in, r, v, n)
 	case r.Create && (len(all.byNode) == 0 || in.Job.OnEveryNode()):
 		return ""
+	case len(all.byNode) == 0 && l.state.CSIVolume(in.Job.Namespace, r.SourceFor(in.Index)) != nil:
+		return "is not a host volume"
 	case len(all.byNode) == 0:
 		return "does not exist"
 	case len(all.byNode) > 1:
@@ -228,7 +253,7 @@ func (l *Ledger) unusable(in *Instance, r *model.VolumeRequest, v *model.HostVol
 		return "is read-only on node " + n.Name
 	}
 	if a := l.conflicting(in, c, n.ID); a != nil {
-		return takenBy + strings.TrimSpace(fmt.Sprintf("allocation %s %.8s", a.Name, a.ID)) + " on node " + n.Name
+		return takenBy + describeAlloc(a) + " on node " + n.Name
 	}
 	if c.Exclusive && in.isSticky(r) && !slices.Contains(v.KeptBy, in.name()) {
 		group := in.name()[:strings.LastIndexByte(in.name(), '[')+1]
@@ -242,13 +267,18 @@ func (l *Ledger) unusable(in *Instance, r *model.VolumeRequest, v *model.HostVol
 // conflicting returns an allocation on the node whose claim conflicts with c, or nil.
 func (l *Ledger) conflicting(in *Instance, c *model.VolumeClaim, nodeID string) *model.Allocation {
 	for _, a := range slices.AppendSeq(slices.Clone(l.booked[nodeID]), l.state.AllocsByNode(nodeID)) {
-		// A system job's own instance on the node must not make that node infeasible for the job.
-		itself := in.Job.OnEveryNode() && a.Namespace == in.Job.Namespace && a.JobID == in.Job.ID && a.TaskGroup == in.Group.Name
-		if !itself && !a.Terminal() && slices.ContainsFunc(a.Volumes, c.Excludes) && !l.freed[a.ID] {
+		if l.counts(in, a, nodeID) && slices.ContainsFunc(a.Volumes, c.Excludes) {
 			return a
 		}
 	}
 	return nil
+}
+
+// counts reports whether an allocation's claims can keep an instance from a node.
+func (l *Ledger) counts(in *Instance, a *model.Allocation, nodeID string) bool {
+	// A system job's own instance on the node must not make that node infeasible for the job.
+	itself := in.Job.OnEveryNode() && a.NodeID == nodeID && a.Namespace == in.Job.Namespace && a.JobID == in.Job.ID && a.TaskGroup == in.Group.Name
+	return !itself && !a.Terminal() && !l.freed[a.ID]
 }
 
 // hasOtherWriter reports whether a different instance holds a conflicting claim. The allocation that an update
@@ -276,10 +306,31 @@ func claim(r *model.VolumeRequest, v *model.HostVolume, n *model.Node) *model.Vo
 	return c
 }
 
-// Book claims an instance's volumes on a node for which Refusal returned "". It returns the claims, and the volume
-// records that are new or changed. The ids of new records are derived from seed.
-func (l *Ledger) Book(in *Instance, n *model.Node, seed string) (held []*model.VolumeClaim, records []*model.HostVolume) {
+// Booking holds an instance's claims, and the volume records that are new or changed.
+type Booking struct {
+	Claims     []*model.VolumeClaim
+	Volumes    []*model.HostVolume
+	CSIVolumes []*model.CSIVolume
+}
+
+// derivedID returns an id in the form of a UUID for a new volume.
+func derivedID(seed, name string) string {
+	sum := sha256.Sum256([]byte(seed + "/" + name))
+	return fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16])
+}
+
+// Book claims an instance's volumes on a node for which Refusal returned "". The ids of new records are derived
+// from seed.
+func (l *Ledger) Book(in *Instance, n *model.Node, seed string) Booking {
+	var b Booking
+	holder := &model.Allocation{
+		Name: in.name(), Namespace: in.Job.Namespace, JobID: in.Job.ID, TaskGroup: in.Group.Name, NodeID: n.ID, NodeName: n.Name,
+	}
 	for _, r := range in.Requests {
+		if r.IsCSI() {
+			l.bookCSI(&b, in, r, holder, seed)
+			continue
+		}
 		if lacksNamedVolumes(n, r) {
 			continue
 		}
@@ -291,22 +342,20 @@ func (l *Ledger) Book(in *Instance, n *model.Node, seed string) (held []*model.V
 			v.KeptBy = append(slices.Clip(v.KeptBy), in.name())
 		}
 		if ties || r.Create && v.ID == "" {
-			sum := sha256.Sum256([]byte(seed + "/" + name))
-			v.ID = cmp.Or(v.ID, fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16]))
+			v.ID = cmp.Or(v.ID, derivedID(seed, name))
 			if v.HostPath == "" {
 				v.PluginID = model.VolumePlugin
 				v.OnFirstUse = true
 				v.HostPath = path.Join(n.Attributes[model.AttrVolumesDir], v.ID, "data")
 			}
 			all.put(&v)
-			records = append(records, &v)
+			b.Volumes = append(b.Volumes, &v)
 		}
-		held = append(held, claim(r, &v, n))
+		b.Claims = append(b.Claims, claim(r, &v, n))
 	}
-	l.booked[n.ID] = append(slices.Clip(l.booked[n.ID]), &model.Allocation{
-		Name: in.name(), Namespace: in.Job.Namespace, JobID: in.Job.ID, TaskGroup: in.Group.Name, Volumes: held,
-	})
-	return held, records
+	holder.Volumes = b.Claims
+	l.booked[n.ID] = append(slices.Clip(l.booked[n.ID]), holder)
+	return b
 }
 
 // Remedies suggests what to do about the volumes of an instance that could not be placed. The result is empty if
@@ -314,9 +363,17 @@ func (l *Ledger) Book(in *Instance, n *model.Node, seed string) (held []*model.V
 func (l *Ledger) Remedies(in *Instance) (out []string) {
 	for _, r := range in.Requests {
 		name := r.SourceFor(in.Index)
+		if r.IsCSI() {
+			out = append(out, l.csiRemedies(in, r)...)
+			continue
+		}
 		all := l.named(in.Job.Namespace, name)
 		v := cmp.Or(all.own(in, r), all.byNode[all.first])
 		if r.Create && (v == nil || in.Job.OnEveryNode()) {
+			continue
+		}
+		if v == nil && l.state.CSIVolume(in.Job.Namespace, name) != nil {
+			out = append(out, fmt.Sprintf(`write type = "csi" in the block of volume %q`, name))
 			continue
 		}
 		if v == nil {

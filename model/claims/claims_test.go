@@ -11,6 +11,7 @@ import (
 
 // oneNode has a node with a volume and its writer.
 type oneNode struct {
+	State  // for CSI volumes, which this test has none of
 	node   *model.Node
 	volume *model.HostVolume
 	writer *model.Allocation

@@ -9,7 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// volumes checks a group's volume blocks and their mounts.
+// volumes checks a group's volume blocks, their mounts and its CSI plugins.
 func (c *checker) volumes(p model.Path, g *model.TaskGroup) {
 	for _, v := range g.VolumeRequests() {
 		if g.Volumes[v.Name] != nil {
@@ -17,6 +17,9 @@ func (c *checker) volumes(p model.Path, g *model.TaskGroup) {
 		}
 	}
 	for _, t := range g.Tasks {
+		if t.CSIPluginConfig != nil {
+			c.csiPlugin(p.Label("task", t.Name).Attr("csi_plugin"), t.CSIPluginConfig)
+		}
 		seen := map[string]bool{}
 		for i, m := range t.VolumeMounts {
 			if m == nil {
@@ -40,12 +43,7 @@ func (c *checker) volumes(p model.Path, g *model.TaskGroup) {
 }
 
 func (c *checker) volume(p model.Path, g *model.TaskGroup, v *model.VolumeRequest) {
-	if v.Type == model.VolumeTypeCSI {
-		return
-	}
-	c.oneOf(p.Attr("type"), cmp.Or(v.Type, "host"), "host")
-	c.oneOf(p.Attr("access_mode"), cmp.Or(v.AccessMode, model.AccessWriter), model.AccessModes...)
-	c.oneOf(p.Attr("attachment_mode"), cmp.Or(v.AttachmentMode, model.AttachFileSystem), model.AttachFileSystem)
+	c.oneOf(p.Attr("type"), cmp.Or(v.Type, model.VolumeTypeHost), model.VolumeTypeHost, model.VolumeTypeCSI)
 	switch {
 	case v.Name == "":
 		c.add(p, "a volume needs a label", "")
@@ -54,15 +52,29 @@ func (c *checker) volume(p model.Path, g *model.TaskGroup, v *model.VolumeReques
 	case v.Create && !model.IsVolumeName(v.SourceFor(0)):
 		c.add(p.Attr("source"), fmt.Sprintf("%q is not a name for a volume", v.Source), model.VolumeNameRule)
 	}
-	if v.MountOptions != nil {
-		c.add(p.Attr("mount_options"), "a host volume has no mount options", "delete the block")
+	single := v.AccessMode == model.AccessSingleWriter && (v.Create || v.Sticky)
+	if v.IsCSI() {
+		c.csiVolume(p, v)
+		single = model.HasOneWriter(v.AccessMode) || v.AccessMode == "" && v.PluginID != ""
+	} else {
+		c.hostVolume(p, v)
 	}
 	if v.PerAlloc && c.job.OnEveryNode() {
 		c.add(p.Attr("per_alloc"), "a "+c.job.Type+" job has one volume on each node", "delete it")
 	}
-	single := v.AccessMode == model.AccessSingleWriter && !v.ReadOnly
-	if g.Update != nil && g.Update.Canary > 0 && (v.PerAlloc || single && (v.Create || v.Sticky)) {
+	if g.Update != nil && g.Update.Canary > 0 && (v.PerAlloc || single && !v.ReadOnly) {
 		c.add(p, "a canary would use the volume of the instance that it runs beside", "canary = 0")
+	}
+}
+
+func (c *checker) hostVolume(p model.Path, v *model.VolumeRequest) {
+	c.oneOf(p.Attr("access_mode"), cmp.Or(v.AccessMode, model.AccessWriter), model.AccessModes...)
+	c.oneOf(p.Attr("attachment_mode"), cmp.Or(v.AttachmentMode, model.AttachFileSystem), model.AttachFileSystem)
+	if v.MountOptions != nil {
+		c.add(p.Attr("mount_options"), "a host volume has no mount options", "delete the block")
+	}
+	if makesCSI(v) {
+		c.add(p, "a host volume has no nfs, plugin_id or size", `write type = "csi"`)
 	}
 }
 
@@ -70,7 +82,11 @@ func (c *checker) volume(p model.Path, g *model.TaskGroup, v *model.VolumeReques
 func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 	several := g.Count > 1 || g.Update != nil && g.Update.Canary > 0
 	for _, v := range g.VolumeRequests() {
-		if several && v.Create && !v.PerAlloc && !v.ReadOnly && v.AccessMode != model.AccessMultiWriter {
+		switch shared := !v.PerAlloc && !v.ReadOnly; {
+		case shared && v.IsCSI() && (g.Count > 1 || c.job.OnEveryNode()) && model.HasOneWriter(v.AccessMode):
+			c.add(p, fmt.Sprintf("only one instance of group %q can run, because volume %q allows one writer", g.Name, v.Source),
+				"per_alloc = true gives each its own, and the access_mode "+model.AccessMultiNodeMultiWriter+" lets them share one")
+		case shared && !v.IsCSI() && several && v.Create && v.AccessMode != model.AccessMultiWriter:
 			c.add(p, fmt.Sprintf("all instances of group %q share volume %q, and run on its node", g.Name, v.Source), "a volume block with per_alloc = true gives each its own")
 		}
 	}
@@ -82,7 +98,12 @@ func (c *checker) weakVolumes(p model.Path, g *model.TaskGroup) {
 			if m == nil || t.Driver != "raw_exec" {
 				continue
 			}
-			if v := g.Volumes[m.Volume]; v != nil && (m.ReadOnly || v.ReadOnly || v.AccessMode == model.AccessReader) {
+			v := g.Volumes[m.Volume]
+			if v == nil {
+				continue
+			}
+			// A read-only CSI volume is mounted that way on the node.
+			if readOnly := v.ReadOnly || model.OnlyReads(v.AccessMode); readOnly && !v.IsCSI() || !readOnly && m.ReadOnly {
 				c.add(p.Label("task", t.Name), fmt.Sprintf("raw_exec cannot keep task %q from writing to volume %q", t.Name, m.Volume), "exec and containers can")
 			}
 		}

@@ -141,7 +141,8 @@ func (k *Checker) ClassEligibility() (classes map[string]bool, escaped bool) {
 }
 
 // Targets returns the ids of the feasible nodes that accept new work, whether or not they have free resources. A
-// volume that has another writer counts as such a resource, so that a system job waits for it as it does for a port.
+// volume that has another writer, or whose plugin is restarting, counts as such a resource, so that a system job
+// waits for it as it does for a port.
 // The order does not depend on the order in which nodes were added to the fleet.
 func (k *Checker) Targets() []string {
 	type target struct {
@@ -151,7 +152,7 @@ func (k *Checker) Targets() []string {
 	var list []target
 	for row := range int32(k.board.fleet.rows()) {
 		v := k.checkRow(row)
-		if v.kind >= kindExhausted || v.kind == kindFiltered && claims.IsTaken(k.reasons[v.reason].text) {
+		if v.kind >= kindExhausted || v.kind == kindFiltered && claims.IsTemporary(k.reasons[v.reason].text) {
 			c, i := k.board.fleet.at(row)
 			list = append(list, target{c.hash[i], c.id[i]})
 		}

@@ -75,7 +75,7 @@ var mutants = []mutant{
 	{"a volume is given to a second writer", "model/claims/claims.go", "if a := l.conflicting(in, c, n.ID); a != nil {", "if a := l.conflicting(in, c, n.ID); a != nil && false {", simulator},
 	{"a volume's next writer starts before the previous one has ended", "agent/client/alloc/judge.go", "|| writesAfter(a, b))", "|| writesAfter(a, b) && false)", simulator},
 	{"a stopped job's service loses its address", "fsm/addresses.go", "if j.ParentID != \"\" {", "if j.ParentID != \"\" || j.Stop {", simulator},
-	{"a system job does not wait for a volume that is taken", "sched/place/metrics.go", "v.kind == kindFiltered && claims.IsTaken(", "false && claims.IsTaken(", tests("./sched")},
+	{"a system job does not wait for a volume that is taken", "sched/place/metrics.go", "v.kind == kindFiltered && claims.IsTemporary(", "false && claims.IsTemporary(", tests("./sched")},
 	// Launches.
 	{"overlap is not prohibited", "fsm/launches.go", "children.Pending+children.Running > 0", "children.Pending+children.Running > 1000", simulator},
 	{"a slot is decided on and not noted", "fsm/launches.go", "next.Slot, next.ModifyIndex = c.Slot, x.index", "next.ModifyIndex = x.index", tests("./fsm/...")},

@@ -22,7 +22,7 @@ const DefaultHostNetwork = "default"
 const UniquePrefix = "unique."
 
 // Computed returns the class of a node. It is a hash of the datacenter, pool and node class, the attributes and
-// meta that do not begin with "unique.", the drivers with their detection and health, the names of host networks
+// meta that do not begin with "unique.", the drivers and CSI plugins with their health, the names of host networks
 // and volumes, and the names and attributes of devices. Capacity is not part of it.
 func Computed(n *model.Node) string {
 	w := &classWriter{h: sha256.New()}
@@ -39,6 +39,11 @@ func Computed(n *model.Node) string {
 	}
 	w.names("host networks", networkNames(n))
 	w.names("host volumes", sortedKeys(n.HostVolumes))
+	for _, id := range sortedKeys(n.CSINodePlugins) {
+		w.section("CSI plugin", 1)
+		w.text(id)
+		w.flag(n.CSINodePlugins[id] != nil && n.CSINodePlugins[id].Healthy)
+	}
 	if n.NodeResources != nil {
 		w.section("devices", len(n.NodeResources.Devices))
 		for _, d := range n.NodeResources.Devices {
