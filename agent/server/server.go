@@ -45,6 +45,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/certificates"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
 	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/csi"
 	"github.com/steppe-project/steppe/agent/server/enroll"
 	"github.com/steppe-project/steppe/agent/server/events"
 	"github.com/steppe-project/steppe/agent/server/features"
@@ -158,6 +159,7 @@ type Server struct {
 	watches   *watch.Handlers
 	logins    *logins.Handlers
 	certs     *certificates.Handlers
+	volumes   *csi.Handlers
 	turns     *turns.Handlers
 	worlds    *whatif.Source
 	metrics   *metrics
@@ -189,6 +191,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Reach: s.reachPeer, Logger: deps.Logger})
 	s.watches = watch.New(watch.Config{Store: deps.Store, Host: deps.Host, Open: s.secrets.OpenLocal, Logger: deps.Logger})
 	s.logins = &logins.Handlers{Store: deps.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
+	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
 	s.turns = turns.New(deps.Store, deps.Host.Leadership)
 	s.access = access.New(cfg.ACL, access.Deps{
 		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
@@ -249,6 +252,7 @@ func (s *Server) register() {
 	s.watches.Register(srv)
 	s.logins.Register(srv)
 	s.certs.Register(srv)
+	s.volumes.Register(srv)
 	s.turns.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
 	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Open: s.secrets.OpenSigningKey, Now: d.Now}).Sign)

@@ -51,6 +51,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	g.Go(func() error { s.autopilot.Run(ctx); return nil })
 	g.Go(func() error { loop.RunTasks(ctx, s.deps.Store, s.deps.Logger, s.leaderTasks()...); return nil })
 	g.Go(func() error { s.certs.Lead(ctx); return nil })
+	g.Go(func() error { s.volumes.Lead(ctx); return nil })
 	puller := prepull.New(prepull.Config{
 		Store: s.deps.Store, Proposer: s.deps.Host, Node: s.deps.RPC.ReadyNode, Login: s.logins.LoginAhead, Now: s.deps.Now, Logger: s.deps.Logger,
 	})

@@ -61,6 +61,10 @@ func (h *Handlers) nodeRegister(ctx context.Context, r *msg.NodeRegisterRequest)
 	if snap.FeatureLevel() < feature.Order {
 		node.ReportsFrom = 0
 	}
+	if snap.FeatureLevel() < feature.CSI {
+		node.CSIControllerPlugins = nil
+		node.CSINodePlugins = nil
+	}
 	node.ComputedClass = class.Computed(&node)
 	if now != nil {
 		same, err := sameNode(now, &node)

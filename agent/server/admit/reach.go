@@ -11,8 +11,8 @@ import (
 	"github.com/steppe-project/steppe/model/acl"
 )
 
-// checkReach refuses a job that uses a host volume, or depends on a job in another namespace, that its submitter
-// has no access to.
+// checkReach refuses a job that uses a volume, runs a CSI plugin or depends on a job in another namespace, unless
+// its submitter may do that.
 func checkReach(ctx context.Context, job *model.Job) error {
 	who := rpc.PrincipalOf(ctx)
 	if who.Management || job == nil {
@@ -20,10 +20,12 @@ func checkReach(ctx context.Context, job *model.Job) error {
 	}
 	for _, g := range job.TaskGroups {
 		for _, v := range g.VolumeRequests() {
-			if err := rpc.Can(acl.Namespace, acl.HostVolumeCreate).Check(who, job.Namespace); v.Create && err != nil {
+			if err := checkVolume(who, job.Namespace, v); err != nil {
 				return err
 			}
-			if err := checkMount(who, v); err != nil {
+		}
+		if g.HasCSIPlugin() {
+			if err := rpc.Can(acl.Namespace, acl.CSIRegisterPlugin).Check(who, job.Namespace); err != nil {
 				return err
 			}
 		}
@@ -38,7 +40,20 @@ func checkReach(ctx context.Context, job *model.Job) error {
 	return nil
 }
 
-func checkMount(who *acl.Principal, v *model.VolumeRequest) error {
+// checkVolume refuses a volume block that the submitter may not create or mount.
+func checkVolume(who *acl.Principal, namespace string, v *model.VolumeRequest) error {
+	create := acl.HostVolumeCreate
+	if v.IsCSI() {
+		create = acl.CSIWriteVolume
+	}
+	if v.Create {
+		if err := rpc.Can(acl.Namespace, create).Check(who, namespace); err != nil {
+			return err
+		}
+	}
+	if v.IsCSI() {
+		return rpc.Can(acl.Namespace, acl.CSIMountVolume).Check(who, namespace)
+	}
 	needs := rpc.Can(acl.HostVolume, acl.MountReadWrite)
 	if v.ReadOnly {
 		needs = rpc.Can(acl.HostVolume, acl.MountReadOnly, acl.MountReadWrite)

@@ -129,6 +129,14 @@ func (t *blockedTable) observeAlloc(before, after *model.Allocation, index uint6
 	if n, ok := t.nodes[before.NodeID]; ok && n.ready {
 		t.free(n.class, index)
 	}
+	if hasCSIVolume(before) {
+		t.observeAll(index)
+	}
+}
+
+// hasCSIVolume reports whether the end of an allocation frees something for every node, not only for its own.
+func hasCSIVolume(a *model.Allocation) bool {
+	return slices.ContainsFunc(a.Volumes, (*model.VolumeClaim).IsCSI)
 }
 
 func (t *blockedTable) free(class string, index uint64) {
@@ -142,6 +150,9 @@ func (t *blockedTable) readHistory(snap *state.Snapshot) {
 		if !a.Terminal() {
 			t.place(a, a.CreateIndex)
 			continue
+		}
+		if hasCSIVolume(a) {
+			t.allAt = max(t.allAt, a.ModifyIndex)
 		}
 		if n, ok := t.nodes[a.NodeID]; ok && n.ready && a.ModifyIndex > t.freedAt[n.class] {
 			t.freedAt[n.class] = a.ModifyIndex

@@ -96,7 +96,7 @@ func (b *Broker) Name() string { return "broker" }
 
 // Reads implements loop.Component.
 func (b *Broker) Reads() []state.Table {
-	return []state.Table{state.TableEvals, state.TableNodes, state.TableAllocs, state.TableJobs, state.TableConfig, state.TableVolumes}
+	return []state.Table{state.TableEvals, state.TableNodes, state.TableAllocs, state.TableJobs, state.TableConfig, state.TableVolumes, state.TableCSIVolumes}
 }
 
 // Reset implements loop.Component.
@@ -104,7 +104,8 @@ func (b *Broker) Reset(snap *state.Snapshot) {
 	b.clear()
 	config := snap.SchedulerConfig()
 	b.observeConfig(config)
-	b.blocked.allAt, b.level = max(config.ModifyIndex, snap.TableIndex(state.TableVolumes)), snap.FeatureLevel()
+	b.blocked.allAt = max(config.ModifyIndex, snap.TableIndex(state.TableVolumes), snap.TableIndex(state.TableCSIVolumes))
+	b.level = snap.FeatureLevel()
 	for n := range snap.Nodes(state.Range{}) {
 		b.blocked.observeNode(n.ID, n, n.ModifyIndex)
 	}
@@ -149,7 +150,7 @@ func (b *Broker) Observe(changes []state.Change) {
 				// those that a partitioned update skips. They may have become preemptible.
 				b.blocked.observeAll(c.Index)
 			}
-		case state.TableVolumes:
+		case state.TableVolumes, state.TableCSIVolumes:
 			b.blocked.observeAll(c.Index)
 		case state.TableConfig:
 			switch after := c.After.(type) {

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/reconcile"
@@ -19,8 +20,11 @@ import (
 // the size limit of a log entry.
 const maxTransitions = 1024
 
-// Drainer empties draining nodes. Services migrate a few at a time, batch jobs finish, and system
-// jobs leave last. At the deadline all remaining allocations are stopped.
+// unmountTime is how long after a drain's deadline the node may still take to let go of its CSI volumes.
+const unmountTime = 2 * time.Minute
+
+// Drainer empties draining nodes. Services migrate a few at a time, batch jobs finish, then system
+// jobs leave, and CSI plugins last. At the deadline all remaining allocations are stopped.
 //
 // Invariants:
 //
@@ -29,6 +33,7 @@ const maxTransitions = 1024
 //     drain at once.
 //   - A drain completes only when the node reports that every task has ended. It never completes
 //     while the node is down.
+//   - Plugins stay, and the drain goes on, until the node's CSI volumes are detached or unmountTime is over.
 type Drainer struct {
 	draining map[string]bool
 }
@@ -41,7 +46,7 @@ func (d *Drainer) Name() string { return "drain" }
 
 // Reads implements loop.Component.
 func (d *Drainer) Reads() []state.Table {
-	return []state.Table{state.TableNodes, state.TableAllocs, state.TableJobs}
+	return []state.Table{state.TableNodes, state.TableAllocs, state.TableJobs, state.TableAttachments}
 }
 
 // Reset implements loop.Component.
@@ -99,30 +104,57 @@ func (p *drainPass) node(n *model.Node) {
 	if !forced && strategy.Deadline > 0 {
 		p.wakeAt(strategy.ForceDeadline)
 	}
-	var system []*model.Allocation
+	var system, plugins, staying []*model.Allocation
 	left := 0
 	for a := range p.snap.AllocsByNode(n.ID) {
-		if a.ClientTerminal() {
-			continue
-		}
-		if isSystemAlloc(a) {
+		switch {
+		case a.ClientTerminal():
+		case isSystemAlloc(a) && strategy.IgnoreSystemJobs:
+			staying = append(staying, a)
+		case a.Job.Group(a.TaskGroup).HasCSIPlugin():
+			plugins = append(plugins, a)
+		case isSystemAlloc(a):
 			system = append(system, a)
-			continue
+		default:
+			left++
+			p.alloc(a, forced)
 		}
-		left++
-		p.alloc(a, forced)
-	}
-	if strategy.IgnoreSystemJobs {
-		system = nil
 	}
 	if left == 0 || forced {
 		for _, a := range system {
 			p.move(a, forced)
 		}
 	}
-	if left+len(system) == 0 {
+	if p.awaitsVolumes(n, slices.Concat(staying, plugins)) {
+		return
+	}
+	if left+len(system) == 0 || forced {
+		for _, a := range plugins {
+			p.move(a, forced)
+		}
+	}
+	if left+len(system)+len(plugins) == 0 {
 		p.done = append(p.done, proposal.Of(&fsm.NodeDrain{NodeID: n.ID, Complete: true, StartedAt: strategy.StartedAt}))
 	}
+}
+
+// awaitsVolumes reports whether a draining node has yet to let go of a CSI volume that none of the given
+// allocations uses.
+func (p *drainPass) awaitsVolumes(n *model.Node, users []*model.Allocation) bool {
+	attached := seq.Any(p.snap.NodeAttachments(n.ID), func(at *model.CSIAttachment) bool {
+		return !slices.ContainsFunc(users, func(a *model.Allocation) bool {
+			return a.Namespace == at.Namespace && len(a.CSIClaims(at.VolumeID)) > 0
+		})
+	})
+	if !attached || !n.DrainStrategy.Forced(p.now) {
+		return attached
+	}
+	limit := cmp.Or(n.DrainStrategy.ForceDeadline, n.DrainStrategy.StartedAt).Add(unmountTime)
+	if !p.now.Before(limit) {
+		return false
+	}
+	p.wakeAt(limit)
+	return true
 }
 
 func isSystemAlloc(a *model.Allocation) bool {

@@ -23,6 +23,8 @@ const (
 	contextPools       = "node_pools"
 	contextNamespaces  = "namespaces"
 	contextVariables   = "vars"
+	contextVolumes     = "volumes"
+	contextPlugins     = "plugins"
 	contextGroups      = "groups"
 	contextTasks       = "tasks"
 	contextServices    = "services"
@@ -37,6 +39,7 @@ var aliases = map[string]string{"": contextAll, "deployments": contextDeployment
 // prefixContexts are searched by prefix in this order.
 var prefixContexts = []string{
 	contextAllocs, contextDeployments, contextEvals, contextJobs, contextNodes, contextPools, contextNamespaces, contextVariables,
+	contextVolumes, contextPlugins,
 }
 
 // search finds IDs by prefix or, in a fuzzy search, names by substring.
@@ -128,6 +131,10 @@ func (f *finding) candidates(snap *state.Snapshot, context string, fuzzy bool) i
 		return ids(f.nodes(snap, r), func(n *model.Node) string { return n.ID })
 	case contextVariables:
 		return f.variables(snap, r, fuzzy)
+	case contextVolumes:
+		return ids(permitted(f.ctx, msg.CSIVolumeList.Needs, snap.CSIVolumes(r)), func(v *model.CSIVolume) string { return v.ID })
+	case contextPlugins:
+		return ids(f.plugins(snap), func(p *model.CSIPlugin) string { return p.ID })
 	case contextPools:
 		return ids(permitted(f.ctx, seePool, snap.NodePools(r)), func(p *model.NodePool) string { return p.Name })
 	default:

@@ -159,7 +159,7 @@ func (h *Handlers) importKey(ctx context.Context, r *msg.VariableKeyRequest) (*m
 		return nil, err
 	}
 	snap := h.cfg.Store.Snapshot()
-	if id := snap.VariableKeyID(); id != k.id && !seals(snap, k.id, acl.Tokens, acl.AuthMethods) {
+	if id := snap.VariableKeyID(); id != k.id && !seals(snap, k.id, acl.Tokens, acl.AuthMethods) && !sealsVolumes(snap, k.id) {
 		return nil, model.Errorf(model.CodeInvalid, "this is key %q, and the cluster's is %q; a snapshot's key goes to steppe operator snapshot restore -key", k.id, id)
 	}
 	err = h.spread(ctx, k)
@@ -174,7 +174,7 @@ func WithKey(ctx context.Context, text string) context.Context {
 	return context.WithValue(ctx, givenKey{}, text)
 }
 
-// CheckSnapshot refuses a state whose variables or client secrets the cluster could not read. It stores nothing.
+// CheckSnapshot refuses a state whose variables or other secrets the cluster could not read. It stores nothing.
 func (h *Handlers) CheckSnapshot(ctx context.Context, snap *state.Snapshot) error {
 	_, err := h.keyOf(ctx, snap)
 	return err
@@ -194,7 +194,7 @@ func (h *Handlers) AdoptSnapshot(ctx context.Context, snap *state.Snapshot) (ado
 func (h *Handlers) keyOf(ctx context.Context, snap *state.Snapshot) (*key, error) {
 	text, _ := ctx.Value(givenKey{}).(string)
 	id := snap.VariableKeyID()
-	needed := snap.Count(state.TableVariables) > 0 || seals(snap, id, acl.AuthMethods)
+	needed := snap.Count(state.TableVariables) > 0 || seals(snap, id, acl.AuthMethods) || sealsVolumes(snap, id)
 	if id == "" || text == "none" || text == "" && !needed {
 		return nil, nil
 	}
@@ -202,7 +202,7 @@ func (h *Handlers) keyOf(ctx context.Context, snap *state.Snapshot) (*key, error
 		if k := h.fetch(ctx, id); k != nil {
 			return k, nil
 		}
-		return nil, model.Errorf(model.CodeInvalid, "its variables or OIDC client secrets need key %s, which this cluster lacks. Nothing was changed. "+
+		return nil, model.Errorf(model.CodeInvalid, "its variables or other secrets need key %s, which this cluster lacks. Nothing was changed. "+
 			"Add -key FILE with what steppe var key export wrote on the snapshot's cluster, or -without-key to leave them unreadable", id)
 	}
 	k, err := parseKey(text)

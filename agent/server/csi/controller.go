@@ -1,0 +1,148 @@
+package csi
+
+import (
+	"context"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+)
+
+// callTimeout bounds a call to a node. It is above the node's own limit for its plugin, whose error says more.
+const callTimeout = 3 * time.Minute
+
+type nodeMethod = rpc.Method[msg.ClientCSIRequest, msg.ClientCSIResponse]
+
+// controller is a plugin's controller on one node.
+type controller struct {
+	pluginID string
+	nodeID   string
+	can      *model.CSIControllerInfo
+}
+
+// findController returns a healthy controller of a plugin. It prefers the one on the given node, and then one on a
+// node that reaches v, because a plugin for local disks only knows those of its own node. v may be nil.
+func findController(snap *state.Snapshot, pluginID string, v *model.CSIVolume, nodeID string) (*controller, error) {
+	var best *controller
+	bestRank := 0
+	problem := "none runs: start a job with a csi_plugin block of type controller or monolith"
+	for n := range snap.Nodes(state.Range{}) {
+		info := n.ControllerPlugin(pluginID)
+		switch {
+		case info == nil:
+			continue
+		case n.Status != model.NodeStatusReady:
+			problem = "its node " + n.Name + " is " + n.Status
+			continue
+		case !info.Healthy || info.ControllerInfo == nil:
+			problem = "on node " + n.Name + ": " + info.HealthDescription
+			continue
+		}
+		rank := 1
+		if here := n.NodePlugin(pluginID); v != nil && here != nil && here.NodeInfo != nil && v.Reaches(here.NodeInfo.AccessibleTopology) {
+			rank = 2
+		}
+		if n.ID == nodeID {
+			rank = 3
+		}
+		if rank > bestRank {
+			best = &controller{pluginID: pluginID, nodeID: n.ID, can: info.ControllerInfo}
+			bestRank = rank
+		}
+	}
+	if best == nil {
+		return nil, model.Errorf(model.CodeConflict, "plugin %.128q has no healthy controller (%s); see steppe plugin status", pluginID, problem)
+	}
+	return best, nil
+}
+
+// require returns an error unless the controller has a capability.
+func (c *controller) require(has bool, what string) error {
+	if has {
+		return nil
+	}
+	return model.Errorf(model.CodeInvalid, "plugin %s cannot %s", c.pluginID, what)
+}
+
+// pluginExists reports whether any node has the plugin, healthy or not.
+func pluginExists(snap *state.Snapshot, id string) bool {
+	return seq.Any(snap.Nodes(state.Range{}), func(n *model.Node) bool { return n.NodePlugin(id) != nil || n.ControllerPlugin(id) != nil })
+}
+
+// callController makes a call of a plugin's controller.
+func (h *Handlers) callController(ctx context.Context, c *controller, m nodeMethod, r msg.ClientCSIRequest) (*msg.ClientCSIResponse, error) {
+	r.PluginID = c.pluginID
+	return h.callNode(ctx, c.nodeID, m, r)
+}
+
+// callNode makes a call of a node. It decrypts the secrets of the request's volume.
+func (h *Handlers) callNode(ctx context.Context, nodeID string, m nodeMethod, r msg.ClientCSIRequest) (_ *msg.ClientCSIResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if r.Volume != nil {
+		if r.Volume, err = h.cfg.Secrets.OpenVolume(ctx, *r.Volume); err != nil {
+			return nil, err
+		}
+	}
+	return m.Call(ctx, h.cfg.Node(nodeID), &r)
+}
+
+// provision has a controller make a volume, and fills in what it answers.
+func (h *Handlers) provision(ctx context.Context, c *controller, v *model.CSIVolume) error {
+	if err := c.require(c.can.SupportsCreateDelete, "create volumes: make the volume in the storage system, and use steppe volume register"); err != nil {
+		return err
+	}
+	out, err := h.callController(ctx, c, msg.ClientCSICreate, msg.ClientCSIRequest{Volume: v})
+	if err != nil {
+		return err
+	}
+	if out.Volume == nil || out.Volume.ExternalID == "" {
+		return model.Errorf(model.CodeInternal, "plugin %s made volume %q without giving it an id", c.pluginID, v.ID)
+	}
+	v.ExternalID = out.Volume.ExternalID
+	v.Capacity = out.Volume.Capacity
+	v.Context = merged(v.Context, out.Volume.Context)
+	v.Topologies = out.Volume.Topologies
+	v.NeedsAttach = c.can.SupportsAttachDetach
+	v.State = model.VolumeReady
+	return nil
+}
+
+// tooSmall reports whether a volume is known to be smaller than was asked for.
+func tooSmall(v *model.CSIVolume) bool { return v.Capacity > 0 && v.Capacity < v.RequestedCapacityMin }
+
+// expand grows a volume to its requested capacity: in the storage system, and then on the nodes that have mounted it.
+// It changes v only if both have worked, so that a failure can be repeated.
+func (h *Handlers) expand(ctx context.Context, v *model.CSIVolume) error {
+	snap := h.cfg.Store.Snapshot()
+	c, err := findController(snap, v.PluginID, v, "")
+	if err != nil {
+		return err
+	}
+	if err := c.require(c.can.SupportsExpand, "expand volumes"); err != nil {
+		return err
+	}
+	out, err := h.callController(ctx, c, msg.ClientCSIExpand, msg.ClientCSIRequest{Volume: v})
+	if err != nil {
+		return err
+	}
+	if out.Volume == nil || out.Volume.Capacity < v.RequestedCapacityMin {
+		return model.Errorf(model.CodeInternal, "plugin %s left volume %q smaller than capacity_min", c.pluginID, v.ID)
+	}
+	grown := *v
+	grown.Capacity = out.Volume.Capacity
+	grown.GrowsOnNode = v.GrowsOnNode || out.Volume.GrowsOnNode
+	for a := range h.cfg.Store.Snapshot().CSIAttachments(v) {
+		if !grown.GrowsOnNode || a.State != model.Attached {
+			continue
+		}
+		if _, err := h.callNode(ctx, a.NodeID, msg.ClientCSIGrow, msg.ClientCSIRequest{PluginID: v.PluginID, Volume: &grown, Attachment: a}); err != nil {
+			return model.Errorf(model.CodeConflict, "volume %q has grown, but not yet on node %s: %v", v.ID, a.NodeName, err)
+		}
+	}
+	*v = grown
+	return nil
+}
