@@ -18,7 +18,7 @@ const module = "github.com/steppe-project/steppe/"
 // "/..." : all below). Tests are not bound.
 type rule struct {
 	pkgs   string
-	but    string   // a package with a rule of its own
+	but    string   // packages with rules of their own
 	ban    []string // prefixes; ours without the module path
 	except []string
 	only   []string // of ours: nothing else but these
@@ -43,7 +43,8 @@ var rules = []rule{
 	{pkgs: "plugins/serve", only: []string{"plugins"}, why: "what a driver author links"},
 	{pkgs: "plugins/host", only: []string{"plugins", "internal/hclmeter"}, why: "the process host knows nothing of jobs"},
 	{pkgs: "drivers/network/cni", only: []string{"plugins", "drivers/network/resolvconf", "internal/durable", "internal/wake"}, why: "it runs inside the agent, and still knows only its contract"},
-	{pkgs: "drivers/...", but: "drivers/network/cni", only: []string{"plugins", "model/tenancy/footprint", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall", "drivers/network/vip", "drivers/network/dns", "drivers/network/resolvconf"}, why: "drivers know their contract and the OS, not the house and not one another"},
+	{pkgs: "drivers/storage/csi", only: []string{"model"}, why: "CSI is its contract, and the model has the specification's nouns"},
+	{pkgs: "drivers/...", but: "drivers/network/cni drivers/storage/csi", only: []string{"plugins", "model/tenancy/footprint", "drivers/shim", "drivers/entry", "drivers/oci", "drivers/container/image", "drivers/network/firewall", "drivers/network/vip", "drivers/network/dns", "drivers/network/resolvconf"}, why: "drivers know their contract and the OS, not the house and not one another"},
 	{pkgs: "api/...", only: []string{"model", "api", "internal/textfile", "internal/hclmeter", "internal/hcltree"}, ban: []string{"github.com/hashicorp/go-memdb", "google.golang.org/grpc"}, why: "the public SDK speaks model over HTTP"},
 	{pkgs: "internal/subpath", only: []string{"-"}, ban: []string{"os", "io", "path/filepath"}, why: "the pure core imports it"},
 	{pkgs: "internal/seq", only: []string{"-"}, ban: []string{"os", "io", "time", "sync"}, why: "the pure core imports it"},
@@ -109,7 +110,7 @@ func list(t *testing.T) []pkg {
 
 func (r rule) covers(rel string) bool {
 	if base, ok := strings.CutSuffix(r.pkgs, "/..."); ok {
-		return subpath.Within(rel, base) && rel != r.but
+		return subpath.Within(rel, base) && !contains(strings.Fields(r.but), rel)
 	}
 	return rel == r.pkgs
 }
