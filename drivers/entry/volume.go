@@ -37,7 +37,7 @@ func fillVolume(root int, path, dir string, finish func(draft string) error) err
 	if err := os.RemoveAll(draft); err != nil {
 		return err
 	}
-	if have, err := os.ReadDir(dir); err != nil || len(have) > 0 {
+	if empty, err := isNew(dir); !empty {
 		return err
 	}
 	from, err := openInRoot(root, path, unix.O_RDONLY|unix.O_DIRECTORY)
@@ -57,6 +57,24 @@ func fillVolume(root int, path, dir string, finish func(draft string) error) err
 		return err
 	}
 	return moveIn(whole, dir)
+}
+
+// isNew reports whether a volume has no files. It removes the empty lost+found of a new file system, at which
+// programs such as initdb refuse a directory. fsck makes it again when it needs it.
+func isNew(dir string) (bool, error) {
+	d, err := os.Open(dir)
+	if err != nil {
+		return false, err
+	}
+	defer d.Close()
+	names, err := d.Readdirnames(2)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return false, err
+	}
+	if len(names) == 1 && names[0] == "lost+found" {
+		return unix.Rmdir(filepath.Join(dir, names[0])) == nil, nil
+	}
+	return len(names) == 0, nil
 }
 
 // share makes a new volume writable for the last of groups, if the image's directory belongs to a user other than
