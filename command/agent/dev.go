@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/moby/sys/mountinfo"
+
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/model"
 )
@@ -15,7 +17,9 @@ func devDirs(cfg *config.Config) (remove func(), err error) {
 	var made []string
 	remove = func() {
 		for _, dir := range made {
-			_ = os.RemoveAll(dir) // the agent has ended, and a leftover harms nobody
+			if !hasMounts(dir) {
+				_ = os.RemoveAll(dir) // the agent has ended, and a leftover harms nobody
+			}
 		}
 	}
 	if cfg.DataDir == "" {
@@ -35,6 +39,17 @@ func devDirs(cfg *config.Config) (remove func(), err error) {
 		made = append(made, *dir)
 	}
 	return remove, nil
+}
+
+// hasMounts reports whether something may be mounted below a directory. Removing it would then delete the files of a
+// volume that could not be unmounted.
+func hasMounts(dir string) bool {
+	real, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		return true
+	}
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(real))
+	return err != nil || len(mounts) > 0
 }
 
 func newDirBelow(parent string) (string, error) {
