@@ -167,6 +167,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	conf.StateDir = cmp.Or(cl.StateDir, filepath.Join(a.cfg.DataDir, "client"))
 	conf.AllocDir = withoutLinks(cmp.Or(cl.AllocDir, filepath.Join(a.cfg.DataDir, "alloc")))
 	conf.VolumesDir = cmp.Or(cl.HostVolumesDir, filepath.Join(a.cfg.DataDir, "host_volumes"))
+	conf.CSIDir = Machine{Config: a.cfg}.csiDir()
 	conf.ImageDir = filepath.Join(a.cfg.DataDir, "images")
 	conf.PluginDir = cmp.Or(a.cfg.PluginDir, filepath.Join(a.cfg.DataDir, "plugins"))
 	conf.Dev = a.cfg.Dev

@@ -47,6 +47,8 @@ type Machine struct {
 
 func (m Machine) path(name string) string { return filepath.Join(m.Config.DataDir, name) }
 
+func (m Machine) csiDir() string { return withoutLinks(m.path("csi")) }
+
 func (m Machine) stateDir() string { return cmp.Or(m.Config.Client.StateDir, m.path("client")) }
 
 func (m Machine) allocDir() string {
@@ -139,7 +141,7 @@ func (m Machine) ForgetNode(ctx context.Context) error {
 // forgetTasks stops the tasks of a client that does not run, and keeps it from starting them again.
 func (m Machine) forgetTasks(ctx context.Context) error {
 	c := m.Config.Client
-	err := leftover.Remove(ctx, leftover.Client{StateDir: m.stateDir(), AllocDir: m.allocDir(), Bridge: c.BridgeNetworkName, Subnet: c.BridgeNetworkSubnet, CNIPath: c.CNIDirs()})
+	err := leftover.Remove(ctx, leftover.Client{StateDir: m.stateDir(), AllocDir: m.allocDir(), CSIDir: m.csiDir(), Bridge: c.BridgeNetworkName, Subnet: c.BridgeNetworkSubnet, CNIPath: c.CNIDirs()})
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/agent/client/catalog"
 	"github.com/steppe-project/steppe/agent/client/coldstart"
+	"github.com/steppe-project/steppe/agent/client/csi"
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/client/device"
 	"github.com/steppe-project/steppe/agent/client/driverset"
@@ -75,6 +76,7 @@ type Client struct {
 	storage    volume.External
 	place      *network.Place // this agent's bridge, subnet and state directory
 	volumes    *volume.Attacher
+	csi        *csi.Manager
 	catalog    *catalog.Catalog
 	proxy      *ingress.Runner
 	routes     *routes.Manager
@@ -109,6 +111,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	cfg.ImageDir = cmp.Or(cfg.ImageDir, filepath.Join(cfg.StateDir, "images"))
 	cfg.VolumesDir = filepath.Clean(cmp.Or(cfg.VolumesDir, filepath.Join(cfg.StateDir, "volumes")))
+	cfg.CSIDir = cmp.Or(cfg.CSIDir, filepath.Join(cfg.StateDir, "csi"))
 	c := &Client{
 		cfg: cfg, log: cfg.Logger, reports: report.New(), tasks: stats.NewTasks(),
 		streams: make(chan struct{}, maxStreams), execSlots: make(chan struct{}, maxExecSessions), started: make(chan struct{}),
@@ -144,6 +147,7 @@ func (c *Client) warnIfUnusable(have *model.NodeResources) {
 // Close releases a client that will not run.
 func (c *Client) Close() error {
 	c.place.Close()
+	c.csi.Close()
 	return c.closeState()
 }
 
@@ -194,10 +198,10 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.nets.Exposure = network.Exposure{Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public}
 	c.watcher = watch.New(watch.Config{Node: msg.NodeProof{NodeID: id, SecretID: secret}, Server: c.server, Logger: c.log})
 	c.allocs = alloc.NewSet(alloc.Deps{
-		Devices: c.devices, Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet),
+		Devices: c.devices, CSI: c.csi, Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet),
 		DB: c.store, Drivers: c.drivers, Reports: c.reports, Node: c.description.current, Region: cfg.Region, Base: cfg.AllocDir, Artifacts: cfg.Artifacts,
 		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout, ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()),
-		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Attacher: attach.Set{c.volumes, c.nets}, FetchDisk: c.fetchDisk,
+		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk,
 		Sweep: driverset.Sweep, Processes: driverset.Processes, Place: driverset.Place, Logger: c.log,
 		TaskConns: cfg.TaskConns, Sign: atServer(c, msg.IdentitySign), Withdrawn: func(ctx context.Context, allocID string, ids []string) { c.session.Withdrawn(ctx, allocID, ids) },
 	})
@@ -253,7 +257,10 @@ func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology
 		Sources: found.Sources, OnDemand: found.OnDemand, Aliases: found.Aliases, Absent: found.Absent,
 		Changed: c.describe, Event: func(e *plugins.TaskEvent) { c.allocs.Note(e) }, Logger: c.log,
 	})
-	return c.assembleDevices(&local, found.Devices)
+	if err := c.assembleDevices(&local, found.Devices); err != nil {
+		return err
+	}
+	return c.assembleCSI(found.Mounters)
 }
 
 // remember saves how to reach a driver's process. It waits for the disk, because a process without a record would
@@ -302,6 +309,7 @@ func (c *Client) describe() {
 	maps.Copy(attrs, c.networks.Attributes())
 	maps.Copy(attrs, c.named.Attributes())
 	c.storage.Announce(attrs)
+	c.csi.Announce(attrs)
 	attrs[model.AttrServices] = "1"
 	attrs[model.AttrServicesSearch] = "1"
 	if problem := c.catalog.Problem(); problem != "" {
@@ -336,39 +344,6 @@ func (c *Client) Servers() (all []string, current string) {
 	return c.session.Servers(), c.session.Server()
 }
 
-// layer is a group of goroutines that are stopped together.
-type layer struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	mu     sync.Mutex
-	err    error
-}
-
-func newLayer(parent context.Context) *layer {
-	ctx, cancel := context.WithCancel(parent)
-	return &layer{ctx: ctx, cancel: cancel}
-}
-
-// run starts f in the layer, and calls failed if it returns an error.
-func (l *layer) run(f func(context.Context) error, failed func()) {
-	l.wg.Go(func() {
-		if err := f(l.ctx); err != nil {
-			l.mu.Lock()
-			l.err = errors.Join(l.err, err)
-			l.mu.Unlock()
-			failed()
-		}
-	})
-}
-
-// end stops the layer's goroutines and returns their errors.
-func (l *layer) end() error {
-	l.cancel()
-	l.wg.Wait()
-	return l.err
-}
-
 // Run runs the client until ctx ends or a component fails. Components stop in reverse order of their dependencies,
 // so the state file is closed last.
 func (c *Client) Run(ctx context.Context) error {
@@ -386,6 +361,7 @@ func (c *Client) Run(ctx context.Context) error {
 	drivers.run(c.drivers.Run, stop)
 	drivers.run(c.networks.Run, stop)
 	drivers.run(c.devices.Run, stop)
+	drivers.run(c.runCSI, stop)
 	for _, p := range c.named {
 		drivers.run(p.Run, stop)
 	}
@@ -425,7 +401,7 @@ func (c *Client) Run(ctx context.Context) error {
 	away.Wait()
 	errs = append(errs, state.end())
 	if forGood {
-		errs = append(errs, driverset.RemoveGroups(), c.place.Leave())
+		errs = append(errs, driverset.RemoveGroups(), c.place.Leave(), csi.Remove(c.cfg.CSIDir))
 	}
 	return errors.Join(errs...)
 }

@@ -34,6 +34,8 @@ type Config struct {
 	ImageDir string
 	// VolumesDir is where volumes are made; default StateDir/volumes.
 	VolumesDir string
+	// CSIDir is where CSI volumes are mounted; default StateDir/csi. It has no symbolic links.
+	CSIDir string
 	// Dev makes the client stop and remove all its tasks when it ends.
 	Dev bool
 

@@ -43,6 +43,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ClientImageLoad, c.loadImages)
 	rpc.Handle(srv, msg.ClientVolume, c.applyVolume)
 	rpc.HandleStream(srv, msg.ClientDisk, c.sendDisk)
+	c.csi.Handle(srv)
 }
 
 // files opens an allocation's directory.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/artifact"
 	"github.com/steppe-project/steppe/agent/client/attach"
+	"github.com/steppe-project/steppe/agent/client/csi"
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/client/device"
 	"github.com/steppe-project/steppe/agent/client/driverset"
@@ -71,6 +72,8 @@ type Deps struct {
 	Gate Gate
 	// Devices reserves the devices of tasks. It may be nil if no task has any.
 	Devices *device.Set
+	// CSI runs plugins and mounts volumes. It may be nil if no allocation has any. Attacher must include it.
+	CSI *csi.Manager
 	// Attacher sets up the networks and volumes of allocations. It may be nil.
 	Attacher attach.Provider
 	// Withdrawn waits, with a timeout of its own, until all nodes have stopped routing to these service

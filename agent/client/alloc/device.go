@@ -36,7 +36,7 @@ func (d *taskDevices) Install(ctx context.Context, p *startPlan) error {
 	if caps.NoMounts && caps.FSIsolation == plugins.FSNone {
 		return nil // the task sees the machine's own files
 	}
-	p.config.Devices = got.Devices
+	p.config.Devices = append(p.config.Devices, got.Devices...)
 	p.config.Mounts = append(p.config.Mounts, got.Mounts...)
 	p.config.ContainerEdits = got.Edits
 	if got.Partial && !p.ran {

@@ -2,8 +2,10 @@ package alloc
 
 import (
 	"context"
+	"slices"
 
 	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/model"
 )
 
 // A preparer provides one kind of thing that a task needs besides its process, such as tokens, files
@@ -29,6 +31,14 @@ type preparer interface {
 // preparersFor returns the preparers that a task needs. A new kind is added here.
 func (r *Runner) preparersFor(t *taskRun) []preparer {
 	var list []preparer
+	if t.task.CSIPluginConfig != nil { // before templates, which see its variable
+		list = append(list, &csiPlugin{r: r, t: t})
+	}
+	// A plugin does not wait for the volumes of its group unless it mounts one, because they may be its own.
+	waits := t.task.CSIPluginConfig == nil || len(t.task.VolumeMounts) > 0
+	if waits && slices.ContainsFunc(r.assigned.Alloc.Volumes, (*model.VolumeClaim).IsCSI) {
+		list = append(list, csiVolumes{})
+	}
 	if hook.SecretsMB(t.task) > 0 {
 		list = append(list, &secretsDir{r: r, task: t.task.Name})
 	}

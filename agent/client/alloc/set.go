@@ -1,6 +1,7 @@
 package alloc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -373,16 +374,25 @@ func (s *Set) Remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// StopAll stops every task at once and waits for that. It is for an agent that leaves for good.
+// StopAll stops every task at once and waits for that. It is for an agent that leaves for good. CSI plugins stop
+// after the others, whose volumes they unmount.
 func (s *Set) StopAll(ctx context.Context) error {
 	s.mu.Lock()
 	// Until this node is gone, the servers may place the replacements on it.
 	s.closed = true
-	runners := make([]*Runner, 0, len(s.runners))
+	var first, last []*Runner
 	for _, r := range s.runners {
-		runners = append(runners, r)
+		if groupOf(r.Assigned()).HasCSIPlugin() {
+			last = append(last, r)
+		} else {
+			first = append(first, r)
+		}
 	}
 	s.mu.Unlock()
+	return cmp.Or(stopAll(ctx, first), stopAll(ctx, last))
+}
+
+func stopAll(ctx context.Context, runners []*Runner) error {
 	for _, r := range runners {
 		r.end()
 	}

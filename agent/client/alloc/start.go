@@ -32,6 +32,8 @@ type startPlan struct {
 
 	// These are filled in as the start proceeds.
 	attached *attach.Result
+	volumes  *attach.Task      // its CSI volumes; nil if the allocation has none
+	plugin   *attach.Task      // what it needs as a CSI plugin; nil if it is none
 	tokenEnv map[string]string // identity tokens, by environment variable
 	laid     *hook.Build       // see layOut
 	driver   *driverset.Driver
@@ -76,7 +78,7 @@ func (p *startPlan) run(wait, call context.Context) {
 		return
 	}
 	driver := p.driver
-	defer p.r.deps.release()
+	defer p.holdSlot()()
 	pump, err := p.prepareForPlugin(driver, p.config)
 	if err != nil {
 		p.fail(task.SetupFailed, plugins.Recoverable(err))
@@ -172,7 +174,7 @@ func (p *startPlan) describe(ctx context.Context) (*driverset.Driver, *hook.Buil
 	}
 	b := &hook.Build{
 		TaskID: p.id, Alloc: p.assigned.alloc, Job: p.assigned.job, Group: p.assigned.group, Task: p.task,
-		Node: r.deps.Node(), Region: r.deps.Region, Dir: r.dir, Caps: driver.Caps, Schema: driver.Schema, HostEnv: r.deps.HostEnv, Attached: p.attached.Task(p.task.Name),
+		Node: r.deps.Node(), Region: r.deps.Region, Dir: r.dir, Caps: driver.Caps, Schema: driver.Schema, HostEnv: r.deps.HostEnv, Attached: p.attachments(),
 		Tokens: p.tokenEnv,
 	}
 	return driver, b, nil

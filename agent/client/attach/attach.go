@@ -112,7 +112,9 @@ type Task struct {
 	// Host is the host's address as seen from the task's network; "" on the host's network.
 	Host   string
 	Mounts []*plugins.Mount
-	Env    map[string]string
+	// Devices are the volumes that the task gets as block devices.
+	Devices []*plugins.DeviceNode
+	Env     map[string]string
 }
 
 // Task returns the network, mounts and environment of one task. The result is never nil.
@@ -140,6 +142,7 @@ func (g *Result) merge(more *Result) {
 		t.Host = cmp.Or(add.Host, t.Host)
 		t.Ports, t.Env = join(t.Ports, add.Ports), join(t.Env, add.Env)
 		t.Mounts = append(t.Mounts, add.Mounts...)
+		t.Devices = append(t.Devices, add.Devices...)
 		g.Tasks[name] = t
 	}
 }

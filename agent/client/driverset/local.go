@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/csi"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/drivers/container"
@@ -81,6 +82,8 @@ type Found struct {
 	// Networks and Storage are the plugins of those kinds in the plugin directory, by name.
 	Networks map[string]*network.Provider
 	Storage  volume.External
+	// Mounters are those of Storage that mount CSI volumes.
+	Mounters map[string]csi.Direct
 }
 
 // Find discovers the built-in drivers, and the programs in the plugin directory that have a plugin block. A
@@ -89,6 +92,7 @@ func (l *Local) Find(ctx context.Context) (*Found, error) {
 	found := &Found{Aliases: map[string]string{}, Absent: map[string]string{}}
 	found.Networks = map[string]*network.Provider{}
 	found.Storage = volume.External{}
+	found.Mounters = map[string]csi.Direct{}
 	absent := found.Absent
 	byName := map[string]Source{}
 	var err error

@@ -25,5 +25,10 @@ func applyAttachments(_ context.Context, b *Build) error {
 			return err
 		}
 	}
+	for _, d := range g.Devices {
+		if err := b.device(*d); err != nil {
+			return err
+		}
+	}
 	return nil
 }

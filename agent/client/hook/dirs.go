@@ -15,8 +15,8 @@ import (
 func directories(_ context.Context, b *Build) error {
 	b.Config.AllocDir = b.Dir.Path()
 	owner := allocdir.Owner{
-		User: b.Env.Replace(b.Task.User), Isolated: isolated(b.Caps),
-		Mounted:   isolated(b.Caps) && b.Caps.RotatesLogs, // third-party drivers may mount without root
+		User: b.Env.Replace(b.Task.User), Isolated: Isolated(b.Caps),
+		Mounted:   Isolated(b.Caps) && b.Caps.RotatesLogs, // third-party drivers may mount without root
 		SecretsMB: SecretsMB(b.Task),
 	}
 	if owner.SecretsMB > 0 {
@@ -46,7 +46,7 @@ func SecretsMB(t *model.Task) int {
 	return 0
 }
 
-// isolated reports whether tasks of the driver have a root file system of their own.
-func isolated(c *plugins.Capabilities) bool {
+// Isolated reports whether tasks of the driver have a root file system of their own.
+func Isolated(c *plugins.Capabilities) bool {
 	return c.FSIsolation == plugins.FSChroot || c.FSIsolation == plugins.FSImage
 }

@@ -205,7 +205,7 @@ func (e *Env) addIdentity(b *Build) {
 
 // addPaths names the directories as the task sees them.
 func (e *Env) addPaths(b *Build) {
-	if b.Caps != nil && isolated(b.Caps) {
+	if b.Caps != nil && Isolated(b.Caps) {
 		e.set("NOMAD_ALLOC_DIR", "/"+allocdir.Shared)
 		e.set("NOMAD_TASK_DIR", "/"+allocdir.Local)
 		e.set("NOMAD_SECRETS_DIR", "/"+allocdir.Secrets)

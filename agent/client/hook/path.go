@@ -25,7 +25,7 @@ func Lay(ctx context.Context, b *Build) error {
 func (b *Build) Path(destination string) (string, error) {
 	name := path.Clean(b.Env.Replace(destination))
 	rel, onMachine := strings.CutPrefix(name, b.Dir.Path()+"/")
-	if name = strings.TrimPrefix(name, "/"); subpath.Within(name, allocdir.Shared) && isolated(b.Caps) {
+	if name = strings.TrimPrefix(name, "/"); subpath.Within(name, allocdir.Shared) && Isolated(b.Caps) {
 		rel = name // an isolated task sees the shared directory at /alloc
 	} else if !onMachine {
 		rel = path.Join(b.Task.Name, name)

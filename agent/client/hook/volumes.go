@@ -16,7 +16,7 @@ func (b *Build) mount(m plugins.Mount) error {
 	case m.Named != "":
 	case !b.Caps.NoMounts:
 		m.TaskPath = path.Clean("/" + b.Env.Replace(m.TaskPath))
-	case isolated(b.Caps):
+	case Isolated(b.Caps):
 		return fmt.Errorf("the driver %s cannot mount volumes", b.Task.Driver)
 	default:
 		if err := b.link(&m); err != nil {
@@ -25,6 +25,16 @@ func (b *Build) mount(m plugins.Mount) error {
 		return nil
 	}
 	b.Config.Mounts = append(b.Config.Mounts, &m)
+	return nil
+}
+
+// device passes a volume that is a block device to the driver, or links it like a mount.
+func (b *Build) device(d plugins.DeviceNode) error {
+	if b.Caps.NoMounts {
+		return b.mount(plugins.Mount{HostPath: d.HostPath, TaskPath: d.TaskPath, RequestName: "block device"})
+	}
+	d.TaskPath = path.Clean("/" + b.Env.Replace(d.TaskPath))
+	b.Config.Devices = append(b.Config.Devices, &d)
 	return nil
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 
 	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/agent/client/csi"
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/drivers/network/bridge"
@@ -40,6 +41,8 @@ const stopTime = 10 * time.Second
 // Client identifies a stopped client agent by its directories.
 type Client struct {
 	StateDir, AllocDir string
+	// CSIDir is where CSI volumes are mounted; "" if nowhere.
+	CSIDir string
 	// Bridge and Subnet are the values from its configuration, if any.
 	Bridge, Subnet string
 	// CNIPath lists the directories of the CNI programs.
@@ -86,7 +89,10 @@ func Remove(ctx context.Context, c Client) error {
 	if err := bridge.Remove(ctx, place.Dir, cmp.Or(c.Bridge, place.Bridge), cmp.Or(c.Subnet, place.Subnet)); err != nil {
 		return fmt.Errorf("remove the network: %w", err)
 	}
-	return errors.Join(place.Leave(), c.removeDirs(), driverset.RemoveGroups())
+	if c.CSIDir != "" {
+		err = csi.Remove(c.CSIDir)
+	}
+	return errors.Join(err, place.Leave(), c.removeDirs(), driverset.RemoveGroups())
 }
 
 // owns reports whether a process is a plugin or the ingress proxy of the client, or reads a task's output for it.

@@ -3,7 +3,7 @@
 //
 // Invariants:
 //
-//   - The agent mounts nothing. Drivers mount a volume in the task's own mount namespace,
+//   - This package mounts nothing. Drivers mount a host volume in the task's own mount namespace,
 //     so removing an allocation's directory cannot reach a volume's data.
 //   - Only Delete removes data, and only of volumes that a storage plugin made.
 //   - The provider's process runs only during a call.
@@ -29,7 +29,7 @@ import (
 	"github.com/steppe-project/steppe/plugins"
 )
 
-// Attacher turns an allocation's claims into mounts.
+// Attacher turns an allocation's claims on host volumes into mounts.
 type Attacher struct {
 	// Provider runs use with the storage plugin.
 	Provider func(ctx context.Context, use func(plugins.Storage) error) error
@@ -71,10 +71,13 @@ func (h *Attacher) Attach(ctx context.Context, a attach.Alloc) (*attach.Result, 
 		given.Tasks[t.Name] = &attach.Task{}
 	}
 	for _, claim := range a.Alloc.Volumes {
+		if claim.IsCSI() {
+			continue
+		}
 		c := *claim
 		err := h.find(ctx, &c)
 		for _, t := range a.Group.Tasks {
-			list := mounts(t, &c)
+			list := Mounts(t, &c)
 			given.Tasks[t.Name].Mounts = append(given.Tasks[t.Name].Mounts, list...)
 			if err == nil && len(list) > 0 && t.Driver == "raw_exec" && t.User != "" {
 				err = allowTraversal(&c)
@@ -127,7 +130,8 @@ func allowTraversal(c *model.VolumeClaim) error {
 	return nil
 }
 
-func mounts(t *model.Task, c *model.VolumeClaim) (out []*plugins.Mount) {
+// Mounts returns the places at which a task asks for a claim's volume.
+func Mounts(t *model.Task, c *model.VolumeClaim) (out []*plugins.Mount) {
 	if c.Request == "" && slices.ContainsFunc(t.NamedVolumes(), func(r *model.VolumeRequest) bool { return r.Source == c.Name }) {
 		return []*plugins.Mount{{Named: c.Name, HostPath: c.HostPath, ReadOnly: c.ReadOnly, Seed: c.Seed}}
 	}

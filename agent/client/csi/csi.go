@@ -1,0 +1,186 @@
+// Package csi is a node's part in CSI volumes. It watches the tasks that are CSI plugins, mounts the volumes that
+// allocations claim, and answers the leader's calls. The NFS client and the storage plugins of plugin_dir are used
+// in the same way, although they are not tasks.
+//
+// All of it is below one directory, which exists only once it is needed:
+//
+//	run/TASK/s/csi.sock                 a plugin task's socket; run/TASK/task.json describes the task
+//	records/VOLUME.json                 what may be staged and published; no secrets, no mount flags
+//	plugins/PLUGIN/                     a shared mount; a node plugin's stage_publish_base_dir
+//	plugins/PLUGIN/VOLUME/staging/mount once for each node
+//	plugins/PLUGIN/VOLUME/ALLOC/mount   once for each allocation
+//
+// Invariants:
+//
+//   - Release does not succeed while a volume is mounted or staged, and it voids the grants that are on their way.
+//   - A record is on disk before the call that it describes, and is removed after the call that undoes it.
+//   - A volume has one operation at a time, which runs to its end even if its caller stops waiting. No lock that
+//     other volumes need is held meanwhile.
+//   - Nothing is removed recursively at or above a mount point. What is mounted is read from the mount table, which
+//     cannot hang.
+//   - Only mounting needs a server.
+//
+// Example:
+//
+//	m, err := csi.New(csi.Config{Dir: dir, Grant: ask, Live: isLive, Changed: publish, Logger: log})
+//	m.Start()
+//	defer m.Close()
+//	path, err := m.Mount(ctx, csi.Use{AllocID: id, Claim: claim, Report: note})
+package csi
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/attach"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// detachPatience is how long the end of an allocation waits for its volumes to be unmounted. After that the
+	// unmount goes on in the background, and Release keeps the volume on this node.
+	detachPatience = 10 * time.Second
+	// closePatience is how long Close waits for operations. A system call on storage that hangs cannot be cancelled.
+	closePatience = 2 * time.Second
+)
+
+// Config configures a Manager.
+type Config struct {
+	// Dir is an absolute path without symbolic links, outside of alloc_dir.
+	Dir string
+	// BootID tells records of this boot from stale ones.
+	BootID   string
+	NodeName string
+	// Direct holds the plugins that are not tasks, by id.
+	Direct map[string]Direct
+	// Grant asks the leader whether an allocation may mount the volume of one of its volume blocks.
+	Grant func(ctx context.Context, allocID, request string) (*msg.CSIGrantResponse, error)
+	// Live reports whether tasks of an allocation may be running on this node.
+	Live func(allocID string) bool
+	// Changed receives the state of the plugin tasks, by plugin id, whenever it may have changed. It must not call
+	// the Manager.
+	Changed func(nodes, controllers map[string]*model.CSIInfo)
+	Logger  *slog.Logger
+}
+
+// Manager holds the plugins and the CSI volumes of a node.
+type Manager struct {
+	cfg Config
+	// ctx ends with Close. Operations use it in place of their caller's.
+	ctx    context.Context
+	cancel context.CancelFunc
+	wg     sync.WaitGroup
+	// dirs serializes making and removing the directories that plugins and volumes share.
+	dirs sync.Mutex
+
+	// mu guards what follows, and the fields of the plugins and volumes. It is never held during I/O.
+	mu      sync.Mutex
+	plugins map[string]*plugin // by the name of their directory
+	volumes map[string]*volume // by VolumeClaim.ID
+	// changed is closed and replaced when a plugin's state changes.
+	changed chan struct{}
+}
+
+var _ attach.Provider = (*Manager)(nil)
+
+// New finds the plugin tasks and the volumes of an earlier run of the agent.
+func New(cfg Config) (*Manager, error) {
+	m := &Manager{cfg: cfg, plugins: map[string]*plugin{}, volumes: map[string]*volume{}, changed: make(chan struct{})}
+	m.ctx, m.cancel = context.WithCancel(context.Background())
+	if err := errors.Join(m.loadVolumes(), m.loadPlugins()); err != nil {
+		m.Close()
+		return nil, model.Errorf(model.CodeInvalid, "the records of CSI volumes cannot be read: %w", err)
+	}
+	return m, nil
+}
+
+// Start begins to clean up what the earlier run has left unfinished.
+func (m *Manager) Start() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, v := range m.volumes {
+		m.sweepSoon(v)
+	}
+}
+
+// Close ends the manager's work. Volumes stay mounted, and plugins keep running.
+func (m *Manager) Close() {
+	m.mu.Lock()
+	m.cancel()
+	for _, p := range m.plugins {
+		_ = p.client.Close() // it only fails if it is closed already
+	}
+	m.mu.Unlock()
+	done := make(chan struct{})
+	go func() {
+		m.wg.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-time.After(closePatience):
+		m.cfg.Logger.Warn("an operation on a CSI volume hangs; the next start of the agent takes it up")
+	}
+}
+
+// spawn runs f in a goroutine that Close waits for, unless the manager is closed. The caller holds mu.
+func (m *Manager) spawn(f func()) bool {
+	if m.ctx.Err() != nil {
+		return false
+	}
+	m.wg.Go(f)
+	return true
+}
+
+// Attach implements attach.Provider. It only asks for a call of Detach: a volume may take long, so each task waits
+// for it in Mount.
+func (m *Manager) Attach(_ context.Context, a attach.Alloc) (*attach.Result, error) {
+	return &attach.Result{NeedsDetach: a.Group.HasCSIPlugin() || slices.ContainsFunc(a.Alloc.Volumes, (*model.VolumeClaim).IsCSI)}, nil
+}
+
+// Detach implements attach.Provider. It forgets an ended allocation's plugins, and unmounts its volumes. An unmount
+// that fails or takes long is no error, because it is repeated until it succeeds.
+func (m *Manager) Detach(ctx context.Context, allocID string) error {
+	err := m.removePlugins(allocID)
+	var tried []<-chan struct{}
+	m.mu.Lock()
+	for _, v := range m.volumes {
+		if u := v.Users[allocID]; u != nil {
+			u.ended = true
+			tried = append(tried, m.sweepSoon(v))
+		}
+	}
+	m.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, detachPatience)
+	defer cancel()
+	for _, c := range tried {
+		select {
+		case <-c:
+		case <-ctx.Done():
+		}
+	}
+	return err
+}
+
+// Attached implements attach.Provider.
+func (m *Manager) Attached(context.Context) ([]string, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var ids []string
+	for _, p := range m.plugins {
+		ids = append(ids, p.AllocID)
+	}
+	for _, v := range m.volumes {
+		for id, u := range v.Users {
+			if !u.ended {
+				ids = append(ids, id)
+			}
+		}
+	}
+	return ids, nil
+}

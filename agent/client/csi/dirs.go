@@ -1,0 +1,191 @@
+package csi
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/subpath"
+)
+
+// The names in Config.Dir and below.
+const (
+	runDir      = "run"
+	recordsDir  = "records"
+	pluginsDir  = "plugins"
+	stagingName = "staging"
+	targetName  = "mount"
+)
+
+// passable lets a task of another user reach a path that it knows.
+const passable = 0o711
+
+// fileName turns an id into a name that people recognize in a mount table, and that no other id has.
+func fileName(id string) string {
+	plain := strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
+			return r
+		}
+		return '-'
+	}, id)
+	sum := sha256.Sum256([]byte(id))
+	return fmt.Sprintf("%.32s-%x", plain, sum[:8])
+}
+
+// sharedDir returns the directory in which a plugin stages and publishes volumes.
+func (m *Manager) sharedDir(pluginID string) string {
+	return filepath.Join(m.cfg.Dir, pluginsDir, fileName(pluginID))
+}
+
+// makeDirs makes directories in order, with a mode that does not depend on the umask. Existing ones keep theirs.
+func makeDirs(mode fs.FileMode, dirs ...string) error {
+	for _, dir := range dirs {
+		err := os.Mkdir(dir, mode)
+		if err == nil {
+			err = os.Chmod(dir, mode)
+		}
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// makeShared makes a plugin's directory and the given ones below it.
+func (m *Manager) makeShared(pluginID string, below ...string) error {
+	m.dirs.Lock()
+	defer m.dirs.Unlock()
+	return makeDirs(passable, append([]string{m.cfg.Dir, filepath.Join(m.cfg.Dir, pluginsDir), m.sharedDir(pluginID)}, below...)...)
+}
+
+// shareMounts makes a plugin's directory a shared mount of its own. Then the mounts of a plugin in a container
+// reach the machine, whatever the propagation of the disk is.
+func (m *Manager) shareMounts(pluginID string) error {
+	m.dirs.Lock()
+	defer m.dirs.Unlock()
+	dir := m.sharedDir(pluginID)
+	mounted, err := isMounted(dir)
+	if err != nil {
+		return err
+	}
+	if !mounted {
+		if err := unix.Mount(dir, dir, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+			return fmt.Errorf("mount %s: %w", dir, err)
+		}
+		// As a peer of the disk's mount it would get every mount twice.
+		err = unix.Mount("", dir, "", unix.MS_PRIVATE, "")
+	}
+	if err := cmp.Or(err, unix.Mount("", dir, "", unix.MS_SHARED, "")); err != nil {
+		return fmt.Errorf("share the mounts in %s: %w", dir, err)
+	}
+	return nil
+}
+
+// dropShared removes a plugin's directory if no task and no volume needs it.
+func (m *Manager) dropShared(pluginID string) {
+	m.dirs.Lock()
+	defer m.dirs.Unlock()
+	m.mu.Lock()
+	used := m.best(pluginID, nodeService) != nil
+	for _, v := range m.volumes {
+		used = used || v.PluginID == pluginID
+	}
+	m.mu.Unlock()
+	if !used {
+		// Both fail, as intended, if anything is left in the directory.
+		_ = unix.Unmount(m.sharedDir(pluginID), unix.UMOUNT_NOFOLLOW)
+		_ = unix.Rmdir(m.sharedDir(pluginID))
+	}
+}
+
+// mountsIn lists the mount points at and below a path, the latest first.
+func mountsIn(path string) ([]string, error) {
+	list, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return !subpath.Within(m.Mountpoint, path), false })
+	if err != nil {
+		return nil, fmt.Errorf("read the mount table: %w", err)
+	}
+	var points []string
+	for _, m := range slices.Backward(list) {
+		points = append(points, m.Mountpoint)
+	}
+	return points, nil
+}
+
+func isMounted(path string) (bool, error) {
+	points, err := mountsIn(path)
+	return slices.Contains(points, path), err
+}
+
+// unmountIn unmounts everything at and below a path. With flags 0 it waits for the last writes, and fails if a
+// process still uses a mount.
+func unmountIn(path string, flags int) error {
+	points, err := mountsIn(path)
+	if len(points) == 0 {
+		return err
+	}
+	var first error
+	for _, point := range points {
+		if err := unix.Unmount(point, flags|unix.UMOUNT_NOFOLLOW); err != nil && first == nil {
+			first = fmt.Errorf("unmount %s: %w", point, err)
+		}
+	}
+	// An unmount may have taken others with it, so only the mount table tells the outcome.
+	if points, err = mountsIn(path); len(points) > 0 {
+		return cmp.Or(first, fmt.Errorf("%s is still mounted", points[0]))
+	}
+	return err
+}
+
+// removeTargetDir removes an allocation's directory of a volume, in which nothing is mounted. Files in the target
+// itself stay, and fail the call: they are somebody's data.
+func removeTargetDir(dir string) error {
+	if err := os.Remove(filepath.Join(dir, targetName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	entries, _ := os.ReadDir(dir) // device files, and what an interrupted seeding has left
+	for _, e := range entries {
+		if e.Name() != targetName {
+			_ = os.RemoveAll(filepath.Join(dir, e.Name())) // a failure shows below
+		}
+	}
+	if err := os.Remove(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Remove unmounts all volumes below the Config.Dir of a node that leaves for good, and removes the directory. Its
+// tasks must have ended. No plugin is called, and no file of a volume is deleted.
+func Remove(dir string) error {
+	if err := unmountIn(filepath.Join(dir, pluginsDir), unix.MNT_DETACH); err != nil {
+		return err
+	}
+	volumes, _ := filepath.Glob(filepath.Join(dir, pluginsDir, "*", "*"))
+	for _, volume := range volumes {
+		entries, _ := os.ReadDir(volume)
+		for _, e := range entries {
+			_ = removeTargetDir(filepath.Join(volume, e.Name())) // it keeps files that are not the agent's
+		}
+		removeEmpty(volume)
+	}
+	shared, _ := filepath.Glob(filepath.Join(dir, pluginsDir, "*"))
+	err := errors.Join(os.RemoveAll(filepath.Join(dir, runDir)), os.RemoveAll(filepath.Join(dir, recordsDir)))
+	removeEmpty(append(shared, filepath.Join(dir, pluginsDir), dir)...)
+	return err
+}
+
+// removeEmpty removes those of the directories that are empty, in order.
+func removeEmpty(dirs ...string) {
+	for _, dir := range dirs {
+		_ = unix.Rmdir(dir)
+	}
+}

@@ -1,0 +1,164 @@
+package csi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+)
+
+// watcher probes one run of a plugin task.
+type watcher struct {
+	m      *Manager
+	p      *plugin
+	starts int
+	kind   string
+	// described is the plugin's answer to Describe; nil until it has answered, and after a failed probe.
+	described *model.CSIInfo
+}
+
+// watcher returns a watcher of a task's current run, or nil if the task is not known.
+func (m *Manager) watcher(name string) *watcher {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p := m.plugins[name]
+	if p == nil {
+		return nil
+	}
+	return &watcher{m: m, p: p, starts: p.starts, kind: p.Type}
+}
+
+// Watch probes a plugin task that runs, until ctx ends. It returns an error, and the task is to be restarted, if the
+// plugin has not been healthy for its health_timeout.
+func (m *Manager) Watch(ctx context.Context, allocID string, t *model.Task) error {
+	name := taskName(allocID, t.Name)
+	w := m.watcher(name)
+	if w == nil {
+		return fmt.Errorf("the directory of CSI plugin %q, %s, was lost", t.CSIPluginConfig.ID, m.taskDir(name))
+	}
+	defer w.set(nil, notRunningDescription)
+	timeout := cmp.Or(t.CSIPluginConfig.HealthTimeout, defaultHealthTimeout)
+	for {
+		if err := w.awaitHealth(ctx, timeout); ctx.Err() != nil {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("CSI plugin %q was not healthy within its health_timeout of %v: %w", t.CSIPluginConfig.ID, timeout, err)
+		}
+		if !wake.Sleep(ctx, min(probeInterval, timeout)) {
+			return nil
+		}
+	}
+}
+
+// awaitHealth probes until the plugin is healthy, and returns the most telling error if it does not become so.
+func (w *watcher) awaitHealth(ctx context.Context, timeout time.Duration) error {
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var last error
+	for pause := firstProbe; ; pause = min(2*pause, slowestProbe) {
+		err := w.probe(limited)
+		if err == nil {
+			return nil
+		}
+		if last == nil || limited.Err() == nil {
+			last = err
+		}
+		if !wake.Sleep(limited, pause) {
+			return last
+		}
+	}
+}
+
+// probe asks the plugin once, and publishes the outcome.
+func (w *watcher) probe(ctx context.Context) error {
+	err := w.p.client.Probe(ctx)
+	if err == nil && w.described == nil {
+		w.described, err = w.p.client.Describe(ctx, w.kind)
+	}
+	switch {
+	case err == nil:
+		w.set(w.described, healthyDescription)
+	case !errors.Is(ctx.Err(), context.Canceled):
+		w.described = nil
+		w.set(nil, err.Error())
+	}
+	return err
+}
+
+func (w *watcher) set(described *model.CSIInfo, description string) {
+	w.m.mu.Lock()
+	defer w.m.mu.Unlock()
+	if w.p.starts == w.starts {
+		w.m.setHealth(w.p, described, description)
+	}
+}
+
+// setHealth updates a plugin's state. It is healthy if described is set, and otherwise keeps what it has said about
+// itself before. The caller holds mu.
+func (m *Manager) setHealth(p *plugin, described *model.CSIInfo, description string) {
+	next := *cmp.Or(described, p.info)
+	next.PluginID = p.PluginID
+	next.AllocID = p.AllocID
+	next.Healthy = described != nil
+	next.HealthDescription = description
+	next.UpdateTime = p.info.UpdateTime
+	if reflect.DeepEqual(&next, p.info) {
+		return
+	}
+	next.UpdateTime = time.Now().UTC()
+	p.info = &next
+	m.publish()
+}
+
+// best returns the task that provides a service of a plugin, or nil. During an update there are two: a healthy one
+// comes first, and then the newer one. The caller holds mu.
+func (m *Manager) best(pluginID string, s service) (best *plugin) {
+	for _, p := range m.plugins {
+		switch {
+		case p.PluginID != pluginID || !p.provides(s):
+		case best == nil, p.info.Healthy && !best.info.Healthy:
+			best = p
+		case p.info.Healthy == best.info.Healthy && cmp.Or(p.Since.Compare(best.Since), strings.Compare(p.AllocID, best.AllocID)) > 0:
+			best = p
+		}
+	}
+	return best
+}
+
+// publish passes on the state of all plugins, and wakes those who wait for one. The caller holds mu.
+func (m *Manager) publish() {
+	close(m.changed)
+	m.changed = make(chan struct{})
+	if m.ctx.Err() == nil {
+		m.cfg.Changed(m.infos(nodeService), m.infos(controllerService))
+	}
+}
+
+func (m *Manager) infos(s service) (out map[string]*model.CSIInfo) {
+	for _, each := range m.plugins {
+		p := m.best(each.PluginID, s)
+		if p == nil {
+			continue
+		}
+		info := *p.info
+		if s == nodeService {
+			info.ControllerInfo = nil
+		} else {
+			info.NodeInfo = nil
+		}
+		if s == controllerService && info.Provider != "" && !info.RequiresControllerPlugin {
+			continue // a monolith without a controller service
+		}
+		if out == nil {
+			out = map[string]*model.CSIInfo{}
+		}
+		out[p.PluginID] = &info
+	}
+	return out
+}

@@ -1,0 +1,296 @@
+package csi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/storage/csi"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// firstRetry and slowestMount bound the pause between two attempts to mount a volume. It doubles.
+	firstRetry   = 100 * time.Millisecond
+	slowestMount = 5 * time.Second
+	// grantTimeout bounds one request for a grant, which the leader holds for a few seconds.
+	grantTimeout = 30 * time.Second
+	// slowNotice is how long a plugin may take before the task is told that it waits for it.
+	slowNotice = 5 * time.Second
+)
+
+// Use is an allocation's use of one volume.
+type Use struct {
+	AllocID string
+	// Claim is one that writes, if the allocation has several on the volume.
+	Claim *model.VolumeClaim
+	// Options are those of the claim's volume block.
+	Options *model.CSIMountOptions
+	// Report is told, in a sentence, why the task waits.
+	Report func(string)
+}
+
+// errAskAgain means that a grant was overtaken by a release.
+var errAskAgain = model.Errorf(model.CodeUnavailable, "it is being detached from this node")
+
+// notGranted is the leader's reason for withholding a grant.
+type notGranted string
+
+func (e notGranted) Error() string { return string(e) }
+
+// mounting is one call of Mount.
+type mounting struct {
+	Use
+	m *Manager
+	v *volume
+	u *user
+	// told holds the latest reports, which are not repeated.
+	toldWaiting string
+	toldSlow    bool
+}
+
+// Mount returns the path at which a volume is mounted for an allocation. It waits for the plugin, the leader's
+// grant and the storage system until ctx ends. If the volume is mounted already, it needs none of them.
+func (m *Manager) Mount(ctx context.Context, use Use) (string, error) {
+	t := m.beginMount(use)
+	defer t.end()
+	for pause := firstRetry; ; pause = min(2*pause, slowestMount) {
+		changed := m.pluginChange()
+		target, err := t.try(ctx)
+		var withheld notGranted
+		switch {
+		case ctx.Err() != nil:
+			return "", ctx.Err()
+		case err == nil:
+			return target, nil
+		case errors.As(err, &withheld):
+			pause = firstRetry // the leader has waited already
+		case model.CodeOf(err) != model.CodeUnavailable:
+			return "", plugins.Recoverable(fmt.Errorf("volume %q cannot be mounted: %w", use.Claim.Name, err))
+		}
+		if words := fmt.Sprintf("Waiting for volume %q: %v", use.Claim.Name, err); words != t.toldWaiting {
+			t.toldWaiting = words
+			use.Report(words)
+		}
+		select {
+		case <-changed:
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return "", ctx.Err()
+		}
+	}
+}
+
+func (m *Manager) beginMount(use Use) *mounting {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v := m.volumes[use.Claim.ID]
+	if v == nil {
+		v = newVolume(use.Claim.ID)
+		m.volumes[v.ID] = v
+	}
+	u := v.Users[use.AllocID]
+	if u == nil {
+		u = &user{}
+		v.Users[use.AllocID] = u
+	}
+	u.waiting++
+	return &mounting{Use: use, m: m, v: v, u: u}
+}
+
+// end has what a failed or abandoned mount has left cleaned up.
+func (t *mounting) end() {
+	t.m.mu.Lock()
+	defer t.m.mu.Unlock()
+	t.u.waiting--
+	if t.u.abandoned() {
+		t.m.sweepSoon(t.v)
+	}
+}
+
+// try makes one attempt. It asks for the grant outside of an operation, so that Release does not wait for the leader.
+func (t *mounting) try(ctx context.Context) (string, error) {
+	m, v := t.m, t.v
+	if target, err := t.existing(); target != "" || err != nil {
+		return target, err
+	}
+	if _, err := m.endpoint(t.Claim.PluginID); err != nil {
+		return "", inPlugin(t.Claim.PluginID, err)
+	}
+	m.mu.Lock()
+	releases := v.releases
+	m.mu.Unlock()
+	grant, err := t.ask(ctx)
+	if err != nil {
+		return "", err
+	}
+	if !t.toldSlow {
+		notice := time.AfterFunc(slowNotice, func() {
+			t.Report(fmt.Sprintf("Waiting for volume %q: plugin %q is mounting it", t.Claim.Name, t.Claim.PluginID))
+		})
+		defer func() { t.toldSlow = !notice.Stop() }()
+	}
+	err = m.operate(ctx, v, func() error {
+		m.mu.Lock()
+		void := v.releases != releases
+		m.mu.Unlock()
+		if void || ctx.Err() != nil {
+			return errAskAgain
+		}
+		return inPlugin(t.Claim.PluginID, t.mount(grant))
+	})
+	return v.below(m.sharedDir(t.Claim.PluginID)).target(t.AllocID), err
+}
+
+func inPlugin(id string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("plugin %q: %w", id, err)
+}
+
+// existing returns the target if the allocation has it mounted, and otherwise "".
+func (t *mounting) existing() (string, error) {
+	t.m.mu.Lock()
+	ready := t.u.Ready
+	block := t.v.Block
+	target := t.m.onMachine(t.v).target(t.AllocID)
+	t.m.mu.Unlock()
+	if !ready {
+		return "", nil
+	}
+	if there, err := isPublished(target, block); !there {
+		return "", err
+	}
+	return target, nil
+}
+
+// isPublished reports whether a volume is at its target. A plugin may make a device file in place of mounting one.
+func isPublished(target string, block bool) (bool, error) {
+	if !block {
+		return isMounted(target)
+	}
+	info, err := os.Stat(target)
+	return err == nil && info.Mode()&os.ModeDevice != 0, nil
+}
+
+// ask requests the grant. Only a refusal of the request itself ends the wait.
+func (t *mounting) ask(ctx context.Context) (*msg.CSIGrantResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
+	defer cancel()
+	grant, err := t.m.cfg.Grant(ctx, t.AllocID, t.Claim.Request)
+	switch code := model.CodeOf(err); {
+	case code == model.CodeInvalid:
+		return nil, err
+	case err != nil:
+		return nil, model.Errorf(model.CodeUnavailable, "the servers have not granted it: %v", err)
+	case grant.Volume == nil || grant.Attachment == nil:
+		return nil, notGranted(cmp.Or(grant.Waiting, "it is not attached yet"))
+	}
+	return grant, nil
+}
+
+// mount stages and publishes a volume. It runs as an operation.
+func (t *mounting) mount(grant *msg.CSIGrantResponse) error {
+	m, v := t.m, t.v
+	if target, err := t.existing(); target != "" || err != nil { // another task of the allocation was first
+		return err
+	}
+	e, err := m.endpoint(t.Claim.PluginID)
+	if err != nil {
+		return err
+	}
+	first, err := t.record(grant, e)
+	if err != nil {
+		return err
+	}
+	at := m.onMachine(v)
+	if err := cmp.Or(m.makeShared(v.PluginID, string(at)), makeDirs(0o700, at.targetDir(t.AllocID))); err != nil {
+		return err
+	}
+	args := v.arguments(e, t.AllocID)
+	args.Context = grant.Volume.Context
+	args.Secrets = grant.Volume.Secrets
+	args.PublishContext = grant.Attachment.PublishContext
+	if v.Staged && first {
+		args.Options = cmp.Or(grant.Attachment.MountOptions, grant.Volume.MountOptions)
+		if err := makeDirs(0o700, at.targetDir(stagingName), at.staging()); err != nil {
+			return err
+		}
+		if err := e.Stage(m.ctx, args); err != nil {
+			return err
+		}
+	}
+	args.ReadOnly = t.Claim.ReadOnly
+	args.Options = t.Options.Over(grant.Volume.MountOptions)
+	if err := t.publish(e, args, grant.Volume); err != nil {
+		return err
+	}
+	return m.update(v, func() { t.u.Ready = true })
+}
+
+// record notes on disk that the volume is about to be mounted, after removing what is in the way. first is true if
+// no other allocation has it mounted.
+func (t *mounting) record(grant *msg.CSIGrantResponse, e *endpoint) (first bool, err error) {
+	m, v := t.m, t.v
+	want := identity{
+		PluginID: t.Claim.PluginID, ExternalID: grant.Volume.ExternalID,
+		AccessMode: cmp.Or(grant.Attachment.AccessMode, t.Claim.AccessMode), Block: t.Claim.AttachmentMode == model.AttachBlockDevice,
+	}
+	if options := cmp.Or(grant.Attachment.MountOptions, grant.Volume.MountOptions); options != nil {
+		want.FSType = options.FSType
+	}
+	// A plugin may refuse a second target, and stages a volume in only one way.
+	err = m.clean(v, func(id string, u *user) bool {
+		return id != t.AllocID && u.abandoned() || !u.Ready && u.Begun && v.identity != want
+	})
+	if err != nil && (v.identity != want || !model.SpansNodes(want.AccessMode)) {
+		return false, model.Errorf(model.CodeUnavailable, "an earlier mount on this node is not undone yet: %v", err)
+	}
+	first = true
+	m.mu.Lock()
+	inUse := v.Staged || v.begun()
+	for id, u := range v.Users {
+		first = first && (id == t.AllocID || !u.Ready)
+	}
+	m.mu.Unlock()
+	if inUse && (v.PluginID != want.PluginID || v.ExternalID != want.ExternalID || v.Block != want.Block) {
+		return false, model.Errorf(model.CodeUnavailable, "another allocation on this node still has it mounted with other settings")
+	}
+	return first, m.update(v, func() {
+		if !inUse {
+			v.identity = want
+		}
+		first = first || !v.Staged
+		v.stale = false
+		v.Staged = v.Staged || e.stages
+		t.u.Begun = true
+		t.u.ReadOnly = t.Claim.ReadOnly
+	})
+}
+
+// publish has the plugin mount the target, and checks the result. Without a mount the task would write to the
+// node's own disk.
+func (t *mounting) publish(e *endpoint, args *csi.Mount, granted *model.CSIVolume) error {
+	if err := e.Publish(t.m.ctx, args); err != nil {
+		return err
+	}
+	target := t.m.onMachine(t.v).target(t.AllocID)
+	there, err := isPublished(target, t.v.Block)
+	if !there {
+		return cmp.Or(err, fmt.Errorf("it reports success, but nothing is mounted at %s: a plugin in a container needs privileged = true, "+
+			"and a stage_publish_base_dir that no other mount covers", target))
+	}
+	if !granted.GrowsOnNode || t.Claim.ReadOnly {
+		return nil
+	}
+	if err := e.Grow(t.m.ctx, args, granted.Capacity); err != nil { // a volume that is too small is better than none
+		t.Report(fmt.Sprintf("Volume %q is mounted, but plugin %q could not expand it: %v", t.Claim.Name, t.Claim.PluginID, err))
+	}
+	return nil
+}

@@ -1,0 +1,261 @@
+package csi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// slowestSweep is the longest pause between two attempts to unmount a volume.
+	slowestSweep = time.Minute
+	// releasePatience is how long Release waits for an operation before it says so. The leader calls again.
+	releasePatience = 15 * time.Second
+)
+
+// sweeper unmounts what nobody uses of one volume, until that has succeeded.
+type sweeper struct {
+	wake chan struct{}
+	// tried is closed at the end of the next attempt that begins.
+	tried chan struct{}
+}
+
+// sweepSoon has a volume cleaned up, and returns a channel that is closed once that has been tried. The caller
+// holds mu.
+func (m *Manager) sweepSoon(v *volume) <-chan struct{} {
+	if v.sweeper != nil {
+		wake.Signal(v.sweeper.wake)
+		return v.sweeper.tried
+	}
+	s := &sweeper{wake: make(chan struct{}, 1), tried: make(chan struct{})}
+	if m.spawn(func() { m.sweep(v, s) }) {
+		v.sweeper = s
+	} else {
+		close(s.tried)
+	}
+	return s.tried
+}
+
+func (m *Manager) sweep(v *volume, s *sweeper) {
+	logged := ""
+	for pause := firstRetry; ; pause = min(2*pause, slowestSweep) {
+		m.mu.Lock()
+		changed := m.changed
+		tried := s.tried
+		s.tried = make(chan struct{})
+		m.mu.Unlock()
+		err := m.operate(m.ctx, v, func() error { return m.clean(v, func(_ string, u *user) bool { return u.abandoned() }) })
+		over := m.endSweep(v, s, err)
+		close(tried)
+		if over {
+			return
+		}
+		if err != nil && err.Error() != logged {
+			logged = err.Error()
+			m.cfg.Logger.Warn("cannot unmount a CSI volume; this is tried again", "volume", v.ID, "error", err)
+		}
+		select {
+		case <-s.wake:
+		case <-changed:
+		case <-time.After(pause):
+		case <-m.ctx.Done():
+		}
+	}
+}
+
+// endSweep reports whether a sweeper's work is done, and then forgets a volume that has no users.
+func (m *Manager) endSweep(v *volume, s *sweeper, err error) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	more := err != nil || len(v.Users) == 0 && v.PluginID != "" || slices.ContainsFunc(slices.Collect(maps.Values(v.Users)), (*user).abandoned)
+	if more && m.ctx.Err() == nil {
+		return false
+	}
+	v.sweeper = nil
+	close(s.tried)
+	if len(v.Users) == 0 && v.PluginID == "" && m.volumes[v.ID] == v {
+		delete(m.volumes, v.ID)
+	}
+	return true
+}
+
+// clean unpublishes a volume for the users that pick selects, and unstages it after the last one. It runs as an
+// operation, and calls pick with mu held.
+func (m *Manager) clean(v *volume, pick func(allocID string, u *user) bool) error {
+	picked := map[string]*user{}
+	m.mu.Lock()
+	for id, u := range v.Users {
+		if pick(id, u) {
+			picked[id] = u
+			u.Ready = false
+		}
+	}
+	m.mu.Unlock()
+	var first error
+	for id, u := range picked {
+		if u.Begun {
+			if err := m.unpublish(v, id); err != nil {
+				first = cmp.Or(first, err)
+				continue
+			}
+		}
+		m.forget(v, func() {
+			u.Begun = false
+			if u.waiting == 0 {
+				delete(v.Users, id)
+			}
+		})
+	}
+	m.mu.Lock()
+	published := v.begun()
+	m.mu.Unlock()
+	if published {
+		return first
+	}
+	return m.unstage(v)
+}
+
+// unpublish removes one allocation's mount. If the plugin's job has left the node, the agent unmounts by itself, so
+// that the last writes reach the storage.
+func (m *Manager) unpublish(v *volume, allocID string) error {
+	dir := m.onMachine(v).targetDir(allocID)
+	e, err := m.endpoint(v.PluginID)
+	if err == nil {
+		err = e.Unpublish(m.ctx, v.arguments(e, allocID))
+	}
+	if err != nil && !errors.Is(err, errNoPlugin) {
+		return err
+	}
+	if err := unmountIn(dir, 0); err != nil { // also what a plugin that has lost its state has left
+		return err
+	}
+	if err := removeTargetDir(dir); err != nil {
+		m.cfg.Logger.Warn("files are left where a CSI volume was mounted", "volume", v.ID, "error", err)
+	}
+	return nil
+}
+
+// unstage undoes the staging of a volume that is not published. Only the plugin knows what that takes beside a
+// mount, such as a session with the storage system, so without it only a boot ends the staging.
+func (m *Manager) unstage(v *volume) error {
+	if v.PluginID == "" {
+		return nil // it has not been granted, or is cleaned up already
+	}
+	at := m.onMachine(v)
+	if v.Staged {
+		e, err := m.endpoint(v.PluginID)
+		if err == nil {
+			err = e.Unstage(m.ctx, v.arguments(e, ""))
+		}
+		if err != nil && !errors.Is(err, errNoPlugin) {
+			return err
+		}
+		if err := unmountIn(at.staging(), 0); err != nil {
+			return err
+		}
+		if err != nil && !v.stale {
+			return model.Errorf(model.CodeUnavailable, "the volume is unmounted, but only its plugin can unstage it: %v", err)
+		}
+		m.forget(v, func() { v.Staged = false })
+	}
+	removeEmpty(at.staging(), at.targetDir(stagingName), string(at))
+	pluginID := v.PluginID
+	m.mu.Lock()
+	v.identity = identity{}
+	m.mu.Unlock()
+	m.dropShared(pluginID)
+	return nil
+}
+
+// Release lets go of a volume, or with writersOnly of its writable mounts. It fails while an allocation has such a
+// mount, and cleans up what others have left.
+func (m *Manager) Release(ctx context.Context, pluginID, id string, writersOnly bool) error {
+	m.mu.Lock()
+	v := m.volumes[id]
+	if v != nil {
+		v.releases++
+	}
+	m.mu.Unlock()
+	if v == nil {
+		return m.checkUnrecorded(newVolume(id), pluginID)
+	}
+	defer func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.sweepSoon(v) // it forgets the volume, or goes on where this call has failed
+	}()
+	limited, cancel := context.WithTimeout(ctx, releasePatience)
+	defer cancel()
+	err := m.operate(limited, v, func() error { return m.release(v, pluginID, writersOnly) })
+	if err != nil && limited.Err() != nil {
+		return model.Errorf(model.CodeUnavailable, "the plugin or the storage has not finished a mount or unmount of the volume within %v", releasePatience)
+	}
+	return err
+}
+
+// release runs as an operation.
+func (m *Manager) release(v *volume, pluginID string, writersOnly bool) error {
+	var holders []string
+	m.mu.Lock()
+	for id, u := range v.Users {
+		if u.Ready && !u.ended && !(writersOnly && u.ReadOnly) {
+			holders = append(holders, id)
+		}
+	}
+	m.mu.Unlock()
+	slices.Sort(holders)
+	if i := slices.IndexFunc(holders, m.cfg.Live); i >= 0 {
+		return model.Errorf(model.CodeConflict, "allocation %.8s still has the volume mounted", holders[i])
+	}
+	err := m.clean(v, func(_ string, u *user) bool { return !writersOnly || !u.ReadOnly })
+	if err != nil || writersOnly {
+		return err
+	}
+	return m.checkUnrecorded(v, pluginID)
+}
+
+// checkUnrecorded fails if a volume is mounted although no record says so, because the record was lost.
+func (m *Manager) checkUnrecorded(v *volume, pluginID string) error {
+	points, err := mountsIn(string(v.below(m.sharedDir(pluginID))))
+	if len(points) > 0 {
+		return fmt.Errorf("the volume is mounted at %s without a record: stop what uses it, and unmount it", points[0])
+	}
+	return err
+}
+
+// Grow expands a volume that is mounted for a writer. Any other is expanded when it is next mounted.
+func (m *Manager) Grow(ctx context.Context, id string, grown *model.CSIVolume) error {
+	m.mu.Lock()
+	v := m.volumes[id]
+	m.mu.Unlock()
+	if v == nil {
+		return nil
+	}
+	return m.operate(ctx, v, func() error {
+		var writers []string
+		m.mu.Lock()
+		for id, u := range v.Users {
+			if u.Ready && !u.ReadOnly {
+				writers = append(writers, id)
+			}
+		}
+		m.mu.Unlock()
+		if len(writers) == 0 {
+			return nil
+		}
+		e, err := m.endpoint(v.PluginID)
+		if err != nil {
+			return err
+		}
+		args := v.arguments(e, slices.Min(writers))
+		args.Secrets = grown.Secrets
+		return e.Grow(m.ctx, args, grown.Capacity)
+	})
+}
