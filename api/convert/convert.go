@@ -38,6 +38,10 @@ type Options struct {
 	Exposed func(image string) (ports []int, known bool)
 	// Volumes, if set, looks up the paths in an image's VOLUME instructions.
 	Volumes func(image string) (paths []string, known bool)
+	// Plugins, if set, lists the cluster's plugins for CSI volumes.
+	Plugins func() []*model.CSIPlugin
+	// Stored, if set, looks up the cluster's volumes of a name.
+	Stored func(VolumeQuery) Stored
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
 	Env, EnvFiles, Profiles []string
 	Project                 string

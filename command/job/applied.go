@@ -149,5 +149,5 @@ func recordName(variable string) (kind, name string, shown bool) {
 		return "variable", variable, true
 	}
 	kind = path.Dir(rest)
-	return kind, path.Base(rest), slices.Contains([]string{"Service", "PodDisruptionBudget", "PersistentVolumeClaim", "Ingress", "Gateway", "HTTPRoute"}, kind)
+	return kind, path.Base(rest), slices.Contains([]string{"Service", "PodDisruptionBudget", "PersistentVolume", "PersistentVolumeClaim", "Ingress", "Gateway", "HTTPRoute"}, kind)
 }

@@ -158,6 +158,8 @@ func (b *bundleOptions) read(ctx context.Context, o *base.IO, files fileOptions,
 		Namespace: namespaceOf(o), Exposed: all.images.ports, Volumes: all.images.volumes,
 		Env: os.Environ(), EnvFiles: b.envFiles, Profiles: b.profiles, Project: b.project,
 	}
+	storage := &storageIndex{ctx: ctx, o: o}
+	storage.offer(&options)
 	files.strict = false // a -var may apply to only some of the files
 	for _, path := range paths {
 		info, err := os.Stat(path)
@@ -183,7 +185,7 @@ func (b *bundleOptions) read(ctx context.Context, o *base.IO, files fileOptions,
 	if err := all.convert(convert.Compose, project, options); err != nil { // Compose first, because the project's name determines the set's
 		return nil, err
 	}
-	if err := cmp.Or(all.convert(convert.Kubernetes, manifests, options), all.parse(o)); err != nil {
+	if err := cmp.Or(all.convert(convert.Kubernetes, manifests, options), storage.failure(b.into != nil), all.parse(o)); err != nil {
 		return nil, err
 	}
 	if len(all.jobs)+len(all.Variables)+len(all.Notes) == 0 {

@@ -6,6 +6,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
 	"github.com/steppe-project/steppe/api/jobspec"
 	"github.com/steppe-project/steppe/internal/watchdog"
+	"github.com/steppe-project/steppe/model"
 )
 
 // The parsers enforce the limits that they can. These wrappers add a watchdog for time and memory spent inside
@@ -41,7 +42,7 @@ func convertWatched(run func([]convert.Source, convert.Options) (*convert.Result
 		}
 		o.Exposed = offTheClock(clock, o.Exposed)
 		o.Volumes = offTheClock(clock, o.Volumes)
-		return run(sources, o)
+		return run(sources, storageOffTheClock(clock, o))
 	})
 }
 
@@ -54,6 +55,23 @@ func offTheClock[T any](clock *watchdog.Clock, ask func(image string) (T, bool))
 		defer clock.Pause()()
 		return ask(image)
 	}
+}
+
+// storageOffTheClock pauses the watchdog's clock while the agent is asked for volumes and plugins.
+func storageOffTheClock(clock *watchdog.Clock, o convert.Options) convert.Options {
+	stored, plugins := o.Stored, o.Plugins
+	if stored == nil {
+		return o
+	}
+	o.Stored = func(q convert.VolumeQuery) convert.Stored {
+		defer clock.Pause()()
+		return stored(q)
+	}
+	o.Plugins = func() []*model.CSIPlugin {
+		defer clock.Pause()()
+		return plugins()
+	}
+	return o
 }
 
 // chosenComposeFiles returns the files that COMPOSE_FILE names.

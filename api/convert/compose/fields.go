@@ -64,7 +64,7 @@ var rules = []rule{
 }
 
 const (
-	noVolumeDrivers = "volumes are directories of a node: mount the storage there, offer it with steppe volume register, and write external: true"
+	noVolumeDrivers = "only NFS is mounted: make the volume with a CSI plugin, or mount the storage on a node and offer it with steppe volume register; then write external: true"
 	noDockerAPI     = "nodes have no Docker API: delete it; the ingress serves Traefik's labels, and Prometheus finds services with nomad_sd_configs"
 	ofService       = ".services.*."
 )

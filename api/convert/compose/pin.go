@@ -154,7 +154,7 @@ func (s *service) sharedVolumes() []string {
 	for _, v := range s.Volumes {
 		if b := s.binds[v.Target]; b != nil && !b.ofNode && s.p.inVolume(b) {
 			names = append(names, s.p.volumeName())
-		} else if v.Type == types.VolumeTypeVolume && v.Source != "" {
+		} else if v.Type == types.VolumeTypeVolume && v.Source != "" && !s.p.isShared(s.p.Volumes[v.Source]) {
 			names = append(names, cmp.Or(s.p.Volumes[v.Source].Name, v.Source))
 		}
 	}

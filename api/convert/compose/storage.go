@@ -93,10 +93,17 @@ func (s *service) declareVolumes() {
 		seen[mount.Source] = true
 		v, at := s.p.Volumes[mount.Source], s.p.at("volumes", mount.Source)
 		b := s.host.group.Add("volume", mount.Source).Set("type", "host").Set("source", v.Name)
+		if s.p.isShared(v) {
+			s.p.declareShared(b, mount.Source)
+			continue
+		}
 		setNonZero(b, "create", !bool(v.External))
 		switch u := s.host.Deploy.UpdateConfig; {
 		case bool(v.External):
 			s.p.note(at, differs, "Docker's volumes are not seen, and jobs wait for this one: steppe volume create %s", v.Name)
+		case isNFS(v):
+			s.p.note(s.p.at("volumes", mount.Source, "driver_opts"), refused, "driver_opts: %s is a host volume, which may hold data: give the NFS volume another name, "+
+				"or remove its jobs with steppe stop -purge and the volume with steppe volume delete", v.Name)
 		case len(v.DriverOpts) > 0:
 			s.p.note(s.p.at("volumes", mount.Source, "driver_opts"), refused, "driver_opts: %s", noVolumeDrivers)
 		case v.Driver != "" && v.Driver != "local":

@@ -25,6 +25,7 @@ const (
 	recordPorts    = "image_ports"
 	recordSecrets  = "tls_secrets"
 	recordGuard    = "refused_guard"
+	recordVolumes  = "volumes"
 )
 
 // Cluster gives access to the objects and variables that were applied earlier.
@@ -67,6 +68,15 @@ func Apply(sources []convert.Source, o convert.Options, cluster Cluster) (*Appli
 		}
 		records = append(records, more...)
 	}
+	// PersistentVolumes have no namespace, and are recorded in that of the command.
+	if home := cmp.Or(o.Namespace, model.DefaultNamespace); !namespaces[home] && c.hasClaims(records) {
+		more, err := cluster.Records(home)
+		if err != nil {
+			return nil, err
+		}
+		isOther := func(v *model.Variable) bool { return !strings.HasPrefix(v.Path, Records+"PersistentVolume/") }
+		records = append(records, slices.DeleteFunc(more, isOther)...)
+	}
 	c.pruned = cluster.Pruned
 	before.recall(records)
 	c.recall(records)
@@ -74,6 +84,12 @@ func Apply(sources []convert.Source, o convert.Options, cluster Cluster) (*Appli
 		return nil, err
 	}
 	return c.since(before)
+}
+
+func (c *converter) hasClaims(records []*model.Variable) bool {
+	const kind = "PersistentVolumeClaim"
+	return slices.ContainsFunc(c.documents, func(d *document) bool { return d.Kind == kind }) ||
+		slices.ContainsFunc(records, func(v *model.Variable) bool { return strings.HasPrefix(v.Path, Records+kind+"/") })
 }
 
 // since returns the conversion's result without the notes and jobs of previously applied objects that are the same
@@ -124,6 +140,9 @@ func (c *converter) recall(records []*model.Variable) {
 		}
 		d.age, d.job = len(records)-i, v.Items[RecordJob]
 		c.jobs[d.sibling("", d.job)] = true
+		if json.Unmarshal([]byte(cmp.Or(v.Items[recordVolumes], "{}")), &d.backings) != nil {
+			d.fail(0, "the variable %s is not the record of an applied object", v.Path)
+		}
 	}
 }
 
@@ -183,6 +202,10 @@ func (d *document) record() (*model.Variable, error) {
 	}
 	if len(d.secrets) > 0 {
 		items[recordSecrets] = strings.Join(d.secrets, " ")
+	}
+	if len(d.backings) > 0 && err == nil {
+		text, err = json.Marshal(d.backings)
+		items[recordVolumes] = string(text)
 	}
 	if len(d.exposed) > 0 && err == nil {
 		text, err = json.Marshal(d.exposed)

@@ -27,7 +27,7 @@ import (
 )
 
 // kinds are read in this order, so that an object finds those that it refers to.
-var kinds = strings.Fields(`Namespace ConfigMap Secret PersistentVolumeClaim
+var kinds = strings.Fields(`Namespace ConfigMap Secret PersistentVolume PersistentVolumeClaim
 	Deployment StatefulSet DaemonSet ReplicaSet ReplicationController CronJob Job Pod Service PodDisruptionBudget Ingress Gateway HTTPRoute`)
 
 // kindGroups has the API groups of the kinds that are not in a group of Kubernetes' core.
@@ -37,22 +37,24 @@ type identity struct{ kind, namespace, name string }
 
 // converter is the state of one conversion.
 type converter struct {
-	options   convert.Options
-	cluster   Cluster // may be nil
-	pruned    func(namespace, path string) bool
-	files     []string
-	result    convert.Result
-	err       error
-	noted     map[convert.Note]bool
-	fields    map[reflect.Type]map[string]reflect.StructField
-	documents []*document
-	unknown   []*document // objects of other controllers, which are refused
-	named     map[identity]*document
-	stores    map[identity]*store
-	services  map[identity]*service
-	workloads []*workload
-	jobs      map[identity]bool
-	published map[int]bool // the nodes' ports that Services have taken
+	options    convert.Options
+	cluster    Cluster // may be nil
+	pruned     func(namespace, path string) bool
+	files      []string
+	result     convert.Result
+	err        error
+	noted      map[convert.Note]bool
+	fields     map[reflect.Type]map[string]reflect.StructField
+	documents  []*document
+	unknown    []*document // objects of other controllers, which are refused
+	named      map[identity]*document
+	stores     map[identity]*store
+	services   map[identity]*service
+	workloads  []*workload
+	jobs       map[identity]bool
+	published  map[int]bool // the nodes' ports that Services have taken
+	classes    map[string]*storageClass
+	persistent []*persistentVolume
 	routeSet
 }
 
@@ -62,15 +64,16 @@ type document struct {
 	all             *converter
 	place           convert.Place
 	namespace, name string
-	onePod          bool   // a claim with access mode ReadWriteOncePod
+	claim           *claim // of a PersistentVolumeClaim
 	stray           string // its first unknown field, which often explains a later error
 
-	earlier bool             // it was applied earlier, and comes from a record
-	age     int              // higher for older records; 0 for new objects
-	job     string           // the job id, for a workload
-	exposed map[string][]int // exposed ports by image
-	secrets []string         // TLS Secrets that only the cluster had, as variables
-	guard   string           // a refused object that guarded its routes
+	earlier  bool                // it was applied earlier, and comes from a record
+	age      int                 // higher for older records; 0 for new objects
+	job      string              // the job id, for a workload
+	exposed  map[string][]int    // exposed ports by image
+	secrets  []string            // TLS Secrets that only the cluster had, as variables
+	guard    string              // a refused object that guarded its routes
+	backings map[string]*backing // the CSI and NFS volumes of its claims, by their names
 }
 
 // Convert converts the objects of all sources together.
@@ -90,6 +93,7 @@ func newConverter(o convert.Options, cluster Cluster) *converter {
 		cluster: cluster, pruned: func(_, _ string) bool { return false },
 		options: o, noted: map[convert.Note]bool{}, fields: map[reflect.Type]map[string]reflect.StructField{}, named: map[identity]*document{},
 		stores: map[identity]*store{}, services: map[identity]*service{}, jobs: map[identity]bool{}, published: map[int]bool{}, routeSet: newRouteSet(),
+		classes: map[string]*storageClass{},
 	}
 }
 
@@ -121,6 +125,7 @@ func (c *converter) run() error {
 		}
 	}
 	if c.err == nil {
+		c.noteUnbound()
 		c.placeRoutes()
 	}
 	for _, w := range c.workloads {
@@ -153,6 +158,12 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 		c.collect(file, child(n, "items"), strings.TrimSuffix(d.Kind, "List"))
 	case d.Kind == "":
 		d.fail(0, "the document has no kind: write one such as kind: Deployment, or check the indentation; a chart needs helm template first")
+	case d.Kind == "StorageClass":
+		d.readClass()
+	case d.Kind == "PersistentVolume" && isSharedVolume(n):
+		d.read(n, "the object", &d.object)
+		d.Metadata.Namespace = "" // Kubernetes ignores it
+		d.register()
 	case r != nil && d.harmless():
 	case r != nil:
 		d.note(0, r.verdict, "%s", r.text)
@@ -237,8 +248,9 @@ func (d *document) convert() {
 	case "PersistentVolumeClaim":
 		var spec claimSpec
 		d.read(d.Spec, "spec", &spec)
-		d.note(0, mapped, "volume %q, made when a job first uses it", d.name)
-		d.checkClaim(spec)
+		d.claim = d.readClaim(spec, d.name, false)
+	case "PersistentVolume":
+		d.readPersistentVolume()
 	case "Service":
 		d.readService()
 	case "PodDisruptionBudget":

@@ -31,7 +31,12 @@ func read(t testing.TB, file string) string {
 // outcome is the error, or the report and the job files, which must be valid.
 func outcome(t *testing.T, text string) string {
 	t.Helper()
-	r, err := run(text)
+	return outcomeWith(t, text, convert.Options{})
+}
+
+func outcomeWith(t *testing.T, text string, o convert.Options) string {
+	t.Helper()
+	r, err := Convert([]convert.Source{{Name: "f", Data: []byte(text)}}, o)
 	if err != nil {
 		return "error " + err.Error()
 	}
@@ -120,7 +125,7 @@ func TestOutcomes(t *testing.T) {
 		{"{apiVersion: serving.knative.dev/v1, kind: Service}", "needs its controller"},
 		{"kind: GRPCRoute", "refused f:1: GRPCRoute: only Ingress and HTTPRoute"},
 		{"{kind: PersistentVolume, spec: {hostPath: {path: /mnt}}}", `differs f:1: PersistentVolume: its claim gets a new directory`},
-		{"{kind: PersistentVolume, spec: {nfs: {path: /mnt}}}", "refused"},
+		{"{kind: PersistentVolume, spec: {iscsi: {lun: 0}}}", "refused"},
 		{"{kind: NetworkPolicy, spec: {egress: [{}], ingress: [{ports: [{port: 1}]}]}}", "differs"},
 		{"{kind: NetworkPolicy, spec: {policyTypes: [Egress], ingress: [{}]}}", "refused"},
 		{"{kind: NetworkPolicy, spec: {ingress: [{from: [{podSelector: {}}]}]}}", "refused"},
@@ -166,7 +171,7 @@ func TestOutcomes(t *testing.T) {
 		{container("resources: {limits: {memory: 129e6, cpu: 1.1, nvidia.com/gpu: 2}}"), `cpu = 1100 memory = 124 device "nvidia/gpu" { count = 2 }`},
 		{container("lifecycle: {preStop: {exec: {command: [drain]}}}"), "refused f:6: Deployment web: a preStop hook"},
 		{container("env: [{name: A, value: x}" + strings.Repeat(", {name: A, value: $(A)$(A)}", 60) + "]"), "makes the value longer"},
-		{volume("nfs: {server: a}", ""), "refused f:5: Deployment web: nfs"},
+		{volume("iscsi: {lun: 0}", ""), "refused f:5: Deployment web: iscsi"},
 		{volume("secret: {secretName: tls}", ""), "steppe var put secrets/tls KEY=VALUE"},
 		{volume("hostPath: {path: /srv}", ""), `volumes = ["/srv:/v"]`},
 		{"{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {volumes: [{name: m, emptyDir: {medium: Memory, sizeLimit: 1Gi}}], containers: [" +

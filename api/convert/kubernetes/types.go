@@ -12,7 +12,7 @@ type object struct {
 	APIVersion string `key:"apiVersion"`
 	Kind       string
 	Metadata   metadata
-	Spec       *yaml.Node        `of:"Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob Pod Service PersistentVolumeClaim Namespace PodDisruptionBudget Ingress Gateway HTTPRoute"`
+	Spec       *yaml.Node        `of:"Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob Pod Service PersistentVolume PersistentVolumeClaim Namespace PodDisruptionBudget Ingress Gateway HTTPRoute"`
 	Data       map[string]string `of:"ConfigMap Secret"`
 	BinaryData map[string]string `of:"ConfigMap"`
 	StringData map[string]string `of:"Secret"`
@@ -243,6 +243,7 @@ type volume struct {
 		DefaultMode *int
 		Sources     []projection
 	}
+	NFS                   *nfsSource `key:"nfs"`
 	PersistentVolumeClaim *struct {
 		ClaimName string
 		ReadOnly  bool
@@ -275,7 +276,35 @@ type claimTemplate struct {
 
 type claimSpec struct {
 	origin
-	AccessModes []string
+	AccessModes      []string
+	StorageClassName *string
+	VolumeName       string
+	Selector         *selector
+	Resources        resources
+}
+
+// volumeSpec is the spec of a PersistentVolume.
+type volumeSpec struct {
+	origin
+	AccessModes, MountOptions []string
+	Capacity                  map[string]string
+	StorageClassName          string
+	ClaimRef                  *yaml.Node
+	NFS                       *nfsSource `key:"nfs"`
+	CSI                       *csiSource `key:"csi"`
+}
+
+type nfsSource struct {
+	origin
+	Server, Path string
+	ReadOnly     bool
+}
+
+type csiSource struct {
+	origin
+	Driver, VolumeHandle, FsType string
+	VolumeAttributes             map[string]string
+	ReadOnly                     bool
 }
 
 type selector struct {

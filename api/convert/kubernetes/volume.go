@@ -22,17 +22,6 @@ type mount struct {
 	claim  string // the label of the group's volume block
 }
 
-func (d *document) checkClaim(s claimSpec) {
-	for _, mode := range s.AccessModes {
-		switch d.oneOf(s.origin, "accessModes", mode, "ReadWriteOnce", "ReadWriteOncePod", "ReadWriteMany", "ReadOnlyMany") {
-		case "ReadWriteMany", "ReadOnlyMany":
-			d.note(s.line("accessModes"), differs, "%s: all pods that use the volume run on its node", mode)
-		case "ReadWriteOncePod":
-			d.onePod = true
-		}
-	}
-}
-
 // within reports whether a path is dir or lies below it. If dir is "", every path is within it.
 func within(name, dir string) bool { return dir == "" || subpath.Within(name, dir) }
 
@@ -47,7 +36,7 @@ func (d *document) relative(line int, key, name string) string {
 // volumes writes the group's volume blocks, and returns the mounts of each container.
 func (w *workload) volumes(g *convert.Block) map[string][]mount {
 	named := map[string]volume{}
-	own := map[string]bool{}
+	own := map[string]*claim{}
 	written := map[string]bool{}
 	for _, v := range w.pod.Volumes {
 		w.checkName(v.line("name"), "the volume's name", v.Name)
@@ -62,9 +51,8 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 	for _, c := range w.spec.VolumeClaimTemplates {
 		w.checkName(c.line("metadata"), "the claim's name", c.Metadata.Name)
 		w.dropMetadata(c.Metadata, true)
-		w.checkClaim(c.Spec)
 		named[c.Metadata.Name] = volume{}
-		own[c.Metadata.Name] = true
+		own[c.Metadata.Name] = w.readClaim(c.Spec, c.Metadata.Name+"-"+w.name, true)
 	}
 	mounts := map[string][]mount{}
 	disk := 0
@@ -88,8 +76,8 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 				w.note(m.line("mountPath"), dropped, "the service account's files: %s", noAPI)
 				continue
 			}
-			if own[m.Name] || v.PersistentVolumeClaim != nil {
-				w.claim(g, &m, written)
+			if own[m.Name] != nil || v.PersistentVolumeClaim != nil || v.NFS != nil {
+				w.declare(g, &m, own[m.Name], written)
 			}
 			mounts[c.Name] = append(mounts[c.Name], m)
 		}
@@ -111,41 +99,22 @@ func (w *workload) uses(volume string) (n int) {
 	return n
 }
 
-// claim gives a mount its volume block.
-func (w *workload) claim(g *convert.Block, m *mount, written map[string]bool) {
-	source, ref := m.Name+"-"+w.name, m.volume.PersistentVolumeClaim
-	if ref != nil {
-		line := m.volume.line("persistentVolumeClaim")
-		source, m.ReadOnly = ref.ClaimName, m.ReadOnly || ref.ReadOnly
-		w.checkName(line, "claimName", source)
-		if w.all.named[w.sibling("PersistentVolumeClaim", source)] == nil {
-			w.note(line, differs, "the claim %q is not in these files: a volume of that name is used, or made empty", source)
-		}
-	}
-	if m.claim = m.Name; written[m.claim] {
-		return
+// declare gives a mount of a claim or of an NFS export its volume block. template is the StatefulSet's claim of the
+// mount's name, or nil.
+func (w *workload) declare(g *convert.Block, m *mount, template *claim, written map[string]bool) {
+	v := m.volume
+	m.claim = m.Name
+	m.ReadOnly = m.ReadOnly || v.NFS != nil && v.NFS.ReadOnly || v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ReadOnly
+	switch {
+	case written[m.claim]:
+	case template != nil:
+		w.declareClaim(g, m.claim, template)
+	case v.NFS != nil:
+		w.declareNFS(g, v)
+	default:
+		w.declareClaim(g, m.claim, w.claimOf(v))
 	}
 	written[m.claim] = true
-	b := g.Add("volume", m.claim).Set("type", "host").Set("source", source).Set("create", true)
-	if ref == nil {
-		b.Set("per_alloc", true)
-	} else if w.onlyWriter(source) {
-		b.Set("access_mode", model.AccessSingleWriter)
-	}
-}
-
-// onlyWriter reports whether a single pod has exclusive use of a claim. Its replacement must then wait until it
-// has stopped.
-func (w *workload) onlyWriter(claim string) bool {
-	if d := w.all.named[w.sibling("PersistentVolumeClaim", claim)]; d != nil && d.onePod {
-		return true
-	}
-	claims := func(v volume) bool {
-		return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == claim
-	}
-	return w.count == 1 && !w.batch() && !slices.ContainsFunc(w.all.workloads, func(o *workload) bool {
-		return o != w && o.namespace == w.namespace && slices.ContainsFunc(o.pod.Volumes, claims)
-	})
 }
 
 func (t *task) mount(mounts []mount) {

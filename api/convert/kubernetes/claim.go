@@ -1,0 +1,288 @@
+package kubernetes
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+)
+
+// backing is the CSI or NFS volume that a claim stands for. A claim without one is a host volume. It is kept in the
+// claim's record, so that a workload which is applied later gets what the claim's report said.
+type backing struct {
+	// PluginID, or else NFS, says how a job makes the volume. With neither, it is registered by other means.
+	PluginID string   `json:",omitempty"`
+	NFS      string   `json:",omitempty"`
+	Options  []string `json:",omitempty"`
+	FSType   string   `json:",omitempty"`
+	ReadOnly bool     `json:",omitempty"`
+	// Volume is the name of the PersistentVolume that the claim is bound to.
+	Volume string `json:",omitempty"`
+}
+
+// claim is a PersistentVolumeClaim, or one of a StatefulSet's templates.
+type claim struct {
+	claimSpec
+	source   string // the volume's name
+	perAlloc bool
+	backing  *backing
+	sizeMB   int
+	// outcome says which volume the claim has become.
+	outcome string
+}
+
+func (c *claim) has(mode string) bool { return slices.Contains(c.AccessModes, mode) }
+
+func (c *claim) class() string { return valueOr(c.StorageClassName, "") }
+
+// readClaim decides which volume a claim becomes, and reports it.
+func (d *document) readClaim(spec claimSpec, source string, perAlloc bool) *claim {
+	c := &claim{claimSpec: spec, source: source, perAlloc: perAlloc}
+	for _, mode := range c.AccessModes {
+		d.oneOf(c.origin, "accessModes", mode, "ReadWriteOnce", "ReadWriteOncePod", "ReadWriteMany", "ReadOnlyMany")
+	}
+	if !perAlloc {
+		c.backing = d.bind(c)
+	}
+	if c.backing == nil && d.earlier {
+		c.backing = d.backings[source]
+	}
+	if c.backing == nil {
+		c.backing = d.provision(c)
+	}
+	asked := c.backing != nil
+	d.keepData(c)
+	if c.backing == nil {
+		delete(d.backings, source)
+		d.noteHostClaim(c, asked)
+		return c
+	}
+	if d.backings == nil {
+		d.backings = map[string]*backing{}
+	}
+	d.backings[source] = c.backing
+	d.noteSharedClaim(c)
+	return c
+}
+
+// provision returns the backing that the claim's storage class chooses, or nil.
+func (d *document) provision(c *claim) *backing {
+	class := d.all.classes[c.class()]
+	if c.StorageClassName == nil {
+		class = d.all.defaultClass()
+	}
+	id := d.all.options.PluginFor(c.class())
+	if class == nil {
+		class = &storageClass{}
+	} else if id == "" {
+		id = d.all.options.PluginFor(class.provisioner)
+	}
+	if id == "" || c.VolumeName != "" { // the latter names data that exists, and a new volume would be empty
+		return nil
+	}
+	if len(class.parameters) > 0 {
+		class.note(class.line("parameters"), refused, "parameters: a volume that is made on first use gets none (%s): make it with steppe volume create FILE, and delete them here",
+			strings.Join(class.parameters, ", "))
+	}
+	return &backing{PluginID: id, Options: class.options, FSType: class.fsType}
+}
+
+// keepData changes the claim's backing to the volume that the cluster has already, because that may hold data.
+func (d *document) keepData(c *claim) {
+	stored := d.all.options.Existing(convert.VolumeQuery{Namespace: d.namespace, Name: c.source, PerAlloc: c.perAlloc, WantsCSI: c.backing != nil})
+	have, want := stored.CSI, c.backing
+	switch {
+	case have == nil && stored.Host && want != nil:
+		d.note(c.line("storageClassName"), differs, "the claim stays the host volume %q, which exists and may hold data. To change to an empty CSI or NFS volume, "+
+			"remove its jobs with steppe stop -purge, and the volume with steppe volume delete", c.source)
+		c.backing = nil
+	case have == nil, want == nil && stored.Host:
+	case want == nil && (c.class() == "" && !c.perAlloc || have.PluginID == model.NFSPlugin):
+		c.backing = &backing{}
+	case want == nil:
+		d.note(c.line("storageClassName"), differs, "storageClassName: it chooses no plugin at the moment, and the claim stays the CSI volume %q, which exists", c.source)
+		c.backing = cmp.Or(d.backings[c.source], &backing{PluginID: have.PluginID})
+	case want.NFS != "" && (have.PluginID != model.NFSPlugin || have.ExternalID != want.NFS):
+		d.note(0, refused, "the volume %q exists, and is not %s: stop its jobs, and run steppe volume deregister %s", c.source, want.NFS, c.source)
+	case want.PluginID != "" && have.PluginID == model.NFSPlugin:
+		d.note(c.line("storageClassName"), differs, "storageClassName: the claim stays the NFS volume %q, which exists", c.source)
+		c.backing = &backing{}
+	case want.PluginID != "" && have.PluginID != want.PluginID:
+		d.note(c.line("storageClassName"), differs, "storageClassName: the volume %q exists, and stays with the plugin %q", c.source, have.PluginID)
+		c.backing = &backing{PluginID: have.PluginID}
+	}
+	if c.backing == nil || c.backing.PluginID == "" {
+		return
+	}
+	c.sizeMB = units(d.quantity(c.Resources.lineOf("requests", "storage"), "storage", c.Resources.Requests["storage"]), mebibyte)
+	if have != nil && have.Capacity > 0 && have.Capacity < int64(c.sizeMB)<<20 {
+		d.note(c.line("resources"), differs, "resources: the volume exists and is smaller; steppe volume create with a larger capacity_min expands it")
+	}
+}
+
+// noteHostClaim reports a claim that is a host volume. asked is set if the files ask for another.
+func (d *document) noteHostClaim(c *claim, asked bool) {
+	c.outcome = fmt.Sprintf("host volume %q", c.source)
+	if !c.perAlloc {
+		d.note(0, mapped, "volume %q, made when a job first uses it", c.source)
+	}
+	for _, mode := range []string{"ReadWriteMany", "ReadOnlyMany"} {
+		if c.has(mode) {
+			d.note(c.line("accessModes"), differs, "%s: all pods that use the volume run on its node", mode)
+		}
+	}
+	if len(c.Resources.Requests)+len(c.Resources.Limits) > 0 {
+		d.note(c.line("resources"), differs, "resources: the volume is a directory on one node, and its size is not limited")
+	}
+	if asked {
+		return
+	}
+	if c.class() != "" && c.VolumeName == "" {
+		d.note(c.line("storageClassName"), dropped, "storageClassName: no CSI plugin with the id %q is known, so the claim is a host volume", c.class())
+	}
+	const beginsEmpty = "%s: the volume begins empty, unless one of the claim's name exists"
+	if c.VolumeName != "" {
+		d.note(c.line("volumeName"), differs, beginsEmpty, "volumeName")
+	}
+	if c.Selector != nil {
+		d.note(c.line("selector"), differs, beginsEmpty, "selector")
+	}
+}
+
+func (d *document) noteSharedClaim(c *claim) {
+	switch b := c.backing; {
+	case b.NFS != "":
+		c.outcome = fmt.Sprintf("NFS volume %q, which is %s", c.source, b.NFS)
+	case b.PluginID != "" && c.perAlloc:
+		c.outcome = fmt.Sprintf("CSI volumes %q and so on, made by the plugin %q when their instances first run", c.source+"[0]", b.PluginID)
+	case b.PluginID != "":
+		c.outcome = fmt.Sprintf("CSI volume %q, made by the plugin %q when a job first uses it", c.source, b.PluginID)
+	case b.Volume != "":
+		c.outcome = fmt.Sprintf("CSI volume %q, which is the PersistentVolume %q", c.source, b.Volume)
+	default:
+		c.outcome = fmt.Sprintf("the cluster's CSI or NFS volume %q", c.source)
+	}
+	line := 0
+	if c.perAlloc {
+		line = c.line("storageClassName")
+	}
+	d.note(line, mapped, "%s", c.outcome)
+	if c.backing.PluginID != "" && c.Selector != nil {
+		d.note(c.line("selector"), differs, "selector: it matches no PersistentVolume, so the volume begins empty")
+	}
+}
+
+// claimOf returns the claim that a pod's volume names.
+func (w *workload) claimOf(v volume) *claim {
+	name, line := v.PersistentVolumeClaim.ClaimName, v.line("persistentVolumeClaim")
+	w.checkName(line, "claimName", name)
+	if d := w.all.named[w.sibling("PersistentVolumeClaim", name)]; d != nil {
+		if d.earlier && !w.earlier && (d.claim.backing != nil || d.claim.class() != "") { // the claim's own notes are not repeated
+			w.note(line, mapped, "the claim is: %s", d.claim.outcome)
+		}
+		return d.claim
+	}
+	c := &claim{source: name}
+	if stored := w.all.options.Existing(convert.VolumeQuery{Namespace: w.namespace, Name: name}); stored.CSI != nil && !stored.Host {
+		w.note(line, mapped, "the claim %q is not in these files: the cluster's CSI or NFS volume of that name is used", name)
+		c.backing = &backing{}
+	} else {
+		w.note(line, differs, "the claim %q is not in these files: a volume of that name is used, or made empty", name)
+	}
+	return c
+}
+
+// declareClaim writes the volume block of a claim.
+func (w *workload) declareClaim(g *convert.Block, label string, c *claim) {
+	b := g.Add("volume", label)
+	if c.backing == nil {
+		b.Set("type", model.VolumeTypeHost).Set("source", c.source).Set("create", true)
+		if c.perAlloc {
+			b.Set("per_alloc", true)
+		} else if w.onlyWriter(c) {
+			b.Set("access_mode", model.AccessSingleWriter)
+		}
+		return
+	}
+	b.Set("type", model.VolumeTypeCSI).Set("source", c.source)
+	if c.backing.NFS != "" {
+		b.SetNFS(c.backing.NFS, c.backing.Options)
+	} else if c.backing.PluginID != "" {
+		b.Set("create", true).Set("plugin_id", c.backing.PluginID)
+		if c.sizeMB > 0 {
+			b.Set("size", c.sizeMB)
+		}
+		if len(c.backing.Options) > 0 || c.backing.FSType != "" {
+			b.Add("mount_options").Set("fs_type", c.backing.FSType).Set("mount_flags", c.backing.Options)
+		}
+	}
+	if c.perAlloc {
+		b.Set("per_alloc", true)
+	}
+	mode := w.accessMode(c)
+	b.Set("access_mode", mode)
+	if c.backing.ReadOnly || model.OnlyReads(mode) {
+		b.Set("read_only", true)
+	}
+}
+
+// accessMode returns the mode in which the workload uses a CSI or NFS volume; "" for the volume's own default.
+func (w *workload) accessMode(c *claim) string {
+	b := c.backing
+	switch {
+	case b.PluginID == "" && b.NFS == "" && b.Volume == "":
+		return ""
+	case c.has("ReadWriteMany"):
+		return model.AccessMultiNodeMultiWriter
+	case c.has("ReadOnlyMany") && len(c.AccessModes) == 1:
+		return model.AccessMultiNodeReader
+	case c.perAlloc || w.onlyWriter(c):
+		return model.AccessWriter // every plugin has this mode, and on a CSI volume it allows one writer
+	case b.NFS != "": // Kubernetes does not keep an NFS volume to one node either
+		return model.AccessMultiNodeMultiWriter
+	}
+	return model.AccessMultiWriter
+}
+
+// onlyWriter reports whether a single pod has exclusive use of a claim. Its replacement must then wait until it
+// has stopped.
+func (w *workload) onlyWriter(c *claim) bool {
+	if c.has("ReadWriteOncePod") {
+		return true
+	}
+	claims := func(v volume) bool {
+		return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == c.source
+	}
+	return w.count == 1 && !w.batch() && !slices.ContainsFunc(w.all.workloads, func(o *workload) bool {
+		return o != w && o.namespace == w.namespace && slices.ContainsFunc(o.pod.Volumes, claims)
+	})
+}
+
+var notInVolumeName = regexp.MustCompile(`[^a-zA-Z0-9.]+`)
+
+// declareNFS writes the volume block of a pod's nfs volume. The volume is named after its export, so that all pods
+// which mount the export share it.
+func (w *workload) declareNFS(g *convert.Block, v volume) {
+	export := w.export(v.NFS)
+	name := fmt.Sprintf("nfs-%.80s-%08x", strings.Trim(notInVolumeName.ReplaceAllString(export, "-"), "-"), crc32.ChecksumIEEE([]byte(export)))
+	g.Add("volume", v.Name).Set("type", model.VolumeTypeCSI).Set("source", name).SetNFS(export, nil)
+	w.note(v.line("nfs"), mapped, "NFS volume %q, which is %s", name, export)
+}
+
+func (d *document) export(s *nfsSource) string {
+	export, err := convert.NFSExport(s.Server, s.Path)
+	if s.Server == "" || !strings.HasPrefix(s.Path, "/") {
+		d.fail(s.line(""), "nfs needs a server and an absolute path")
+	} else if err != nil {
+		d.fail(s.line("server"), "nfs: %v", err)
+	}
+	if strings.HasSuffix(s.Server, ".svc") || strings.Contains(s.Server, ".svc.") {
+		d.note(s.line("server"), differs, "server: the node looks this name up, and may not know the names of services: write an address that the nodes reach")
+	}
+	return export
+}

@@ -1,0 +1,192 @@
+package kubernetes
+
+import (
+	"cmp"
+	"encoding/json"
+	"path"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+)
+
+// nfsDriver is the CSI driver whose static volumes are plain exports, which the built-in client mounts.
+const nfsDriver = "nfs.csi.k8s.io"
+
+// persistentVolume is a PersistentVolume with nfs or csi. The others have no counterpart.
+type persistentVolume struct {
+	*document
+	spec  volumeSpec
+	bound bool
+}
+
+func isSharedVolume(n *yaml.Node) bool {
+	return child(n, "spec", "nfs").Kind == yaml.MappingNode || child(n, "spec", "csi").Kind == yaml.MappingNode
+}
+
+func (d *document) readPersistentVolume() {
+	v := &persistentVolume{document: d}
+	d.read(d.Spec, "spec", &v.spec)
+	switch c := v.spec.CSI; {
+	case v.spec.NFS != nil:
+		d.export(v.spec.NFS)
+	case c == nil || c.Driver == "" || c.VolumeHandle == "":
+		d.fail(v.spec.line("csi"), "csi needs a driver and a volumeHandle")
+	case c.Driver == nfsDriver:
+		dir := path.Join("/", c.VolumeAttributes["share"], cmp.Or(c.VolumeAttributes["subDir"], c.VolumeAttributes["subdir"]))
+		v.spec.NFS = &nfsSource{origin: c.origin, Server: c.VolumeAttributes["server"], Path: dir, ReadOnly: c.ReadOnly}
+		d.export(v.spec.NFS)
+	}
+	d.all.persistent = append(d.all.persistent, v)
+}
+
+// noteUnbound reports the PersistentVolumes that no claim has taken.
+func (c *converter) noteUnbound() {
+	for _, v := range c.persistent {
+		if !v.bound {
+			v.note(0, differs, "no claim is bound to it, so it has no effect yet: name it as the volumeName of one")
+		}
+	}
+}
+
+// isFor reports whether the claim or the volume names the other, and neither names a third.
+func (v *persistentVolume) isFor(d *document, c *claim) bool {
+	ref := v.spec.ClaimRef
+	if ref == nil {
+		return c.VolumeName == v.name
+	}
+	return child(ref, "name").Value == d.name && cmp.Or(child(ref, "namespace").Value, d.namespace) == d.namespace && cmp.Or(c.VolumeName, v.name) == v.name
+}
+
+// suits reports whether Kubernetes would bind a claim that names no volume to this one.
+func (v *persistentVolume) suits(d *document, c *claim) bool {
+	if v.bound || v.spec.ClaimRef != nil || c.VolumeName != "" || v.spec.StorageClassName != c.class() {
+		return false
+	}
+	if v.earlier && v.namespace != d.namespace || v.isNamed() { // a claim that this conversion does not see may have it
+		return false
+	}
+	lacksMode := slices.ContainsFunc(c.AccessModes, func(mode string) bool { return !slices.Contains(v.spec.AccessModes, mode) })
+	asked := d.quantity(c.line("resources"), "storage", c.Resources.Requests["storage"])
+	return !lacksMode && v.size() >= asked && (c.Selector == nil || d.matches(c.Selector, v.Metadata.Labels))
+}
+
+// isNamed reports whether some claim has the volume as its volumeName, or was bound to it earlier.
+func (v *persistentVolume) isNamed() bool {
+	return slices.ContainsFunc(v.all.documents, func(d *document) bool {
+		b := d.backings[d.name]
+		return d.Kind == "PersistentVolumeClaim" && (child(d.node, "spec", "volumeName").Value == v.name || b != nil && b.Volume == v.name)
+	})
+}
+
+func (v *persistentVolume) size() float64 {
+	return v.quantity(v.spec.line("capacity"), "storage", v.spec.Capacity["storage"])
+}
+
+// volumeFor returns the PersistentVolume of a claim, or nil. before is the one that it had when it was last applied.
+func (d *document) volumeFor(c *claim, before string) *persistentVolume {
+	var best *persistentVolume
+	for _, v := range d.all.persistent {
+		switch {
+		case v.isFor(d, c), v.name == before && c.VolumeName == "":
+			return v
+		case before == "" && v.suits(d, c) && (best == nil || v.size() < best.size()):
+			best = v
+		}
+	}
+	return best
+}
+
+// bind returns the backing that the claim's PersistentVolume gives it, or nil if it has none.
+func (d *document) bind(c *claim) *backing {
+	before := cmp.Or(d.backings[c.source], &backing{})
+	v := d.volumeFor(c, before.Volume)
+	if v == nil && before.Volume != "" && (d.earlier || cmp.Or(c.VolumeName, before.Volume) == before.Volume) {
+		return before // the volume's own record is in another namespace
+	}
+	if v == nil {
+		return nil
+	}
+	v.bound = true
+	v.note(0, mapped, "the volume of the claim %q", d.name)
+	if s := v.spec.NFS; s != nil {
+		var options []string
+		for _, option := range v.spec.MountOptions {
+			options = append(options, strings.Split(option, ",")...)
+		}
+		return &backing{NFS: v.export(s), Options: options, ReadOnly: s.ReadOnly, Volume: v.name}
+	}
+	if d.all.options.Existing(convert.VolumeQuery{Namespace: d.namespace, Name: c.source, WantsCSI: true}).CSI == nil {
+		v.note(v.spec.line("csi"), differs, "csi: jobs wait until the volume is registered: echo '%s' | steppe volume register -", v.volumeFile(d, c))
+	}
+	return &backing{ReadOnly: v.spec.CSI.ReadOnly, Volume: v.name}
+}
+
+// volumeFile returns the file that registers a CSI volume for a claim. A job file cannot name existing storage.
+func (v *persistentVolume) volumeFile(d *document, c *claim) string {
+	source := v.spec.CSI
+	modes := []string{model.AccessWriter, model.AccessMultiWriter}
+	if c.has("ReadWriteMany") {
+		modes = []string{model.AccessMultiNodeMultiWriter}
+	} else if c.has("ReadOnlyMany") && len(c.AccessModes) == 1 {
+		modes = []string{model.AccessMultiNodeReader}
+	}
+	var capabilities []map[string]string
+	for _, mode := range modes {
+		capabilities = append(capabilities, map[string]string{"access_mode": mode})
+	}
+	file := map[string]any{
+		"type": model.VolumeTypeCSI, "id": c.source, "namespace": d.namespace, "external_id": source.VolumeHandle, "capability": capabilities,
+		"plugin_id": cmp.Or(d.all.options.PluginFor(source.Driver), source.Driver),
+	}
+	if len(source.VolumeAttributes) > 0 {
+		file["context"] = source.VolumeAttributes
+	}
+	if source.FsType != "" || len(v.spec.MountOptions) > 0 {
+		file["mount_options"] = map[string]any{"fs_type": source.FsType, "mount_flags": v.spec.MountOptions}
+	}
+	text, _ := json.Marshal(file) // it holds only strings
+	return strings.ReplaceAll(string(text), "'", `\u0027`)
+}
+
+// storageClass is what a StorageClass says about the volumes of its claims.
+type storageClass struct {
+	*document
+	provisioner, fsType string
+	options             []string
+	parameters          []string // the names of those that cannot be passed on
+}
+
+// readClass notes a StorageClass for the claims in the same files. It is not recorded, because they are.
+func (d *document) readClass() {
+	class := &storageClass{document: d, provisioner: child(d.node, "provisioner").Value}
+	for _, option := range child(d.node, "mountOptions").Content {
+		class.options = append(class.options, resolve(option).Value)
+	}
+	for _, p := range pairs(child(d.node, "parameters")) {
+		if hasWord("csi.storage.k8s.io/fstype fstype", strings.ToLower(p.key.Value)) {
+			class.fsType = p.value.Value
+		} else {
+			class.parameters = append(class.parameters, p.key.Value)
+		}
+	}
+	d.all.classes[d.name] = class
+	if id := cmp.Or(d.all.options.PluginFor(d.name), d.all.options.PluginFor(class.provisioner)); id != "" {
+		d.note(0, mapped, "its claims in these files are volumes of the CSI plugin %q", id)
+	} else {
+		d.note(0, dropped, "no CSI plugin is known that has its name or is its provisioner, so its claims are host volumes")
+	}
+}
+
+// defaultClass returns the class of claims that name none, or nil.
+func (c *converter) defaultClass() *storageClass {
+	for _, name := range keys(c.classes) {
+		if child(c.classes[name].node, "metadata", "annotations", "storageclass.kubernetes.io/is-default-class").Value == "true" {
+			return c.classes[name]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,70 @@
+package convert
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// VolumeQuery asks which volumes of a name a cluster has.
+type VolumeQuery struct {
+	Namespace, Name string
+	// PerAlloc asks for NAME[0], NAME[1] and so on.
+	PerAlloc bool
+	// WantsCSI is set if the files ask for a CSI or NFS volume. The answer must then not overlook a host volume.
+	WantsCSI bool
+}
+
+// Stored says which volumes of a name a cluster has. They may hold data, so a conversion never turns from one type
+// to the other without a note.
+type Stored struct {
+	Host bool
+	// CSI has at least PluginID, and for NFS ExternalID. It is nil if there is no such volume.
+	CSI *model.CSIVolume
+}
+
+// Existing returns the volumes that the cluster has of a name; none if there is no cluster to ask.
+func (o Options) Existing(q VolumeQuery) Stored {
+	if o.Stored == nil {
+		return Stored{}
+	}
+	return o.Stored(q)
+}
+
+// PluginFor returns the id of the cluster's plugin that has this id, or else reports it as its provider. It returns
+// "" if there is none.
+func (o Options) PluginFor(name string) string {
+	if o.Plugins == nil || name == "" {
+		return ""
+	}
+	plugins := o.Plugins()
+	i := slices.IndexFunc(plugins, func(p *model.CSIPlugin) bool { return p.ID == name })
+	if i < 0 {
+		i = slices.IndexFunc(plugins, func(p *model.CSIPlugin) bool { return p.Provider == name })
+	}
+	if i < 0 || plugins[i].ID == model.NFSPlugin { // it mounts exports, and cannot make one
+		return ""
+	}
+	return plugins[i].ID
+}
+
+// SetNFS makes a volume block an NFS export, with options as in nfs(5).
+func (b *Block) SetNFS(export string, options []string) *Block {
+	b.Set("create", true).Set("nfs", export)
+	if len(options) > 0 {
+		b.Add("mount_options").Set("mount_flags", options)
+	}
+	return b
+}
+
+// NFSExport joins a server and a path as "server:/path", and checks them.
+func NFSExport(server, dir string) (string, error) {
+	if strings.Contains(server, ":") && !strings.HasPrefix(server, "[") {
+		server = "[" + server + "]"
+	}
+	export := server + ":" + path.Clean("/"+dir)
+	_, _, err := model.ParseNFS(export)
+	return export, err
+}
