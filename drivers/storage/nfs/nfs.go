@@ -19,6 +19,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -68,11 +69,11 @@ func (c *client) MountVolume(ctx context.Context, v *plugins.SharedVolume, targe
 }
 
 func (c *client) mountVolume(ctx context.Context, v *plugins.SharedVolume, target string) error {
-	server, path, ok := strings.Cut(v.ID, ":/")
-	if !ok || server == "" {
-		return errors.New("an NFS volume is written as server:/export")
+	server, export, err := model.ParseNFS(v.ID)
+	if err != nil {
+		return err
 	}
-	req, err := newRequest(strings.Trim(server, "[]"), "/"+path, v)
+	req, err := newRequest(server, export, v)
 	if err != nil {
 		return err
 	}
@@ -97,7 +98,12 @@ func (c *client) mountVolume(ctx context.Context, v *plugins.SharedVolume, targe
 		return err
 	}
 	defer m.close()
-	if err := m.attach(target); err != nil {
+	err = m.attach(target)
+	if errors.Is(err, unix.EINVAL) {
+		// Version 4 also mounts a file, but not on a directory.
+		return errors.New("the export is not a directory")
+	}
+	if err != nil {
 		return fmt.Errorf("mount point %s: %w", target, err)
 	}
 	return nil
