@@ -314,6 +314,14 @@ func (d draw) certificate() fsm.Body {
 
 func (d draw) volume() fsm.Body {
 	id := d.of("v1", "v2")
+	switch d.count(6) {
+	case 4:
+		return &fsm.PutCSIVolume{Volume: model.CSIVolume{Namespace: d.namespace(), ID: id, ExternalID: d.of("a", "b"), State: model.VolumeReady}}
+	case 5:
+		return &fsm.PutAttachment{Attachment: model.CSIAttachment{Namespace: d.namespace(), VolumeID: id, NodeID: d.node(), AccessMode: d.of(model.CSIAccessModes...)}}
+	case 6:
+		return &fsm.DeleteCSIVolume{Namespace: d.namespace(), ID: id, Begin: d.yes(), Force: d.yes()}
+	}
 	if d.yes() {
 		return &fsm.DeleteVolume{ID: id, Begin: d.yes()}
 	}
@@ -436,6 +444,12 @@ func rowsOf(s *state.Snapshot) map[row]any {
 	}
 	for v := range s.Volumes(state.Range{}) {
 		rows[row{state.TableVolumes, v.ID}] = v
+	}
+	for v := range s.CSIVolumes(state.Range{}) {
+		rows[row{state.TableCSIVolumes, v.Namespace + "/" + v.ID}] = v
+		for a := range s.CSIAttachments(v) {
+			rows[row{state.TableAttachments, v.Namespace + "/" + v.ID + "/" + a.NodeID}] = a
+		}
 	}
 	for v := range s.Variables(state.Range{}) {
 		rows[row{state.TableVariables, v.Namespace + "/" + v.Path}] = v

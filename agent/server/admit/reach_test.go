@@ -17,3 +17,20 @@ func TestMountsNeedTheirCapability(t *testing.T) {
 		}
 	}
 }
+
+func TestCSIJobsNeedTheirCapabilities(t *testing.T) {
+	mounts := &model.TaskGroup{Volumes: map[string]*model.VolumeRequest{"v": {Type: model.VolumeTypeCSI, Source: "data"}}}
+	creates := &model.TaskGroup{Volumes: map[string]*model.VolumeRequest{"v": {Type: model.VolumeTypeCSI, Source: "data", Create: true}}}
+	plugin := &model.TaskGroup{Tasks: []*model.Task{{CSIPluginConfig: &model.TaskCSIPluginConfig{ID: "disks"}}}}
+	for g, needs := range map[*model.TaskGroup][]acl.Capability{
+		mounts: {acl.CSIMountVolume}, creates: {acl.CSIMountVolume, acl.CSIWriteVolume}, plugin: {acl.CSIRegisterPlugin},
+	} {
+		for n := range len(needs) + 1 {
+			who := &acl.Principal{Rules: acl.Rules{{Resource: acl.Namespace, Name: "team", Capabilities: needs[:n]}}}
+			err := checkReach(rpc.WithPrincipal(t.Context(), who), &model.Job{Namespace: "team", TaskGroups: []*model.TaskGroup{g}})
+			if (err == nil) != (n == len(needs)) {
+				t.Errorf("with %v of %v: %v", needs[:n], needs, err)
+			}
+		}
+	}
+}

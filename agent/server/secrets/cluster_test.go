@@ -221,3 +221,18 @@ func TestLeaderKeepsAUsableSigningKey(t *testing.T) {
 		}
 	}
 }
+
+func TestSealedVolumeIsBoundToItsID(t *testing.T) {
+	h := newCluster("").servers["a"]
+	sealed, err := h.SealVolume(t.Context(), model.CSIVolume{Namespace: "a", ID: "data", Secrets: map[string]string{"key": plainText}})
+	if err != nil || sealed.Secrets != nil || strings.Contains(sealed.SealedSecrets, plainText) {
+		t.Fatalf("sealed as %+v: %v", sealed, err)
+	}
+	if opened, err := h.OpenVolume(t.Context(), sealed); err != nil || opened.Secrets["key"] != plainText {
+		t.Errorf("opened as %+v: %v", opened, err)
+	}
+	sealed.Namespace = "b"
+	if _, err := h.OpenVolume(t.Context(), sealed); err == nil {
+		t.Error("the secrets open for a volume of another namespace")
+	}
+}
