@@ -118,7 +118,7 @@ func (d Direct) Delete(ctx context.Context, v *model.CSIVolume) error {
 		return cannot("delete volumes")
 	}
 	return d.call(ctx, "DeleteVolume", nil, func(ctx context.Context, p plugins.VolumeMounter) error {
-		return p.(plugins.Storage).DeleteVolume(ctx, cmp.Or(v.Name, v.ID))
+		return p.(plugins.Storage).DeleteVolume(ctx, v.ExternalID)
 	})
 }
 

@@ -43,7 +43,7 @@ func (m *Manager) Watch(ctx context.Context, allocID string, t *model.Task) erro
 		return fmt.Errorf("the directory of CSI plugin %q, %s, was lost", t.CSIPluginConfig.ID, m.taskDir(name))
 	}
 	defer w.set(nil, notRunningDescription)
-	timeout := cmp.Or(t.CSIPluginConfig.HealthTimeout, defaultHealthTimeout)
+	timeout := withDefaults(t.CSIPluginConfig).HealthTimeout
 	for {
 		if err := w.awaitHealth(ctx, timeout); ctx.Err() != nil {
 			return nil

@@ -33,8 +33,7 @@ const (
 	slowestProbe  = time.Second
 	// restorePatience is how long a starting agent waits for the plugins that it has found. Without their answer
 	// it would announce them as unhealthy for a moment.
-	restorePatience      = 500 * time.Millisecond
-	defaultHealthTimeout = 30 * time.Second
+	restorePatience = 500 * time.Millisecond
 )
 
 // The values of CSIInfo.HealthDescription that are not a plugin's error.
@@ -81,6 +80,15 @@ type plugin struct {
 
 func (p *plugin) provides(s service) bool { return p.Type == string(s) || p.Type == model.CSIMonolith }
 
+// withDefaults fills in what a job in JSON may leave empty.
+func withDefaults(given *model.TaskCSIPluginConfig) *model.TaskCSIPluginConfig {
+	block := *given
+	block.MountDir = cmp.Or(block.MountDir, "/csi")
+	block.StagePublishBaseDir = cmp.Or(block.StagePublishBaseDir, "/local/csi")
+	block.HealthTimeout = cmp.Or(block.HealthTimeout, 30*time.Second)
+	return &block
+}
+
 // taskName names a task's directory. It is short, because it is a part of the socket's path.
 func taskName(allocID, task string) string {
 	sum := sha256.Sum256([]byte(allocID + "/" + task))
@@ -95,7 +103,7 @@ func (m *Manager) socket(name string) string {
 
 // Prepare makes the directories of a plugin task before each of its starts, and returns its mounts and variables.
 func (m *Manager) Prepare(t Task) (*attach.Task, error) {
-	block := t.Task.CSIPluginConfig
+	block := withDefaults(t.Task.CSIPluginConfig)
 	name := taskName(t.AllocID, t.Task.Name)
 	rec := taskRecord{AllocID: t.AllocID, PluginID: block.ID, Type: block.Type, Base: m.sharedDir(block.ID), Since: time.Now()}
 	given := &attach.Task{}
@@ -130,7 +138,7 @@ func (m *Manager) Prepare(t Task) (*attach.Task, error) {
 
 // mountsOf returns the mounts of a plugin that has a root file system of its own.
 func (m *Manager) mountsOf(t *model.Task, name string) []*plugins.Mount {
-	block := t.CSIPluginConfig
+	block := withDefaults(t.CSIPluginConfig)
 	mounts := []*plugins.Mount{{HostPath: filepath.Dir(m.socket(name)), TaskPath: block.MountDir}}
 	if block.Type == model.CSIController {
 		return mounts

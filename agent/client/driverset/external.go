@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/csi"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/model"
@@ -29,10 +30,28 @@ func (l *Local) addNetwork(found *Found, name string, c host.SupervisorConfig) e
 	return nil
 }
 
+// inspect asks a program of the plugin directory what it is, and a storage plugin also what it can do.
+func inspect(ctx context.Context, c host.SupervisorConfig) (d *host.Description, can plugins.StorageCapabilities, err error) {
+	err = host.Use(ctx, c.Options, c.Config, func(p *host.Process, found *host.Description) (err error) {
+		d = found
+		if d.Info.Type == plugins.TypeStorage {
+			can, err = proxy.NewStorage(p.Conn()).Capabilities(ctx)
+		}
+		return err
+	})
+	return d, can, err
+}
+
 // addStorage notes a storage plugin of the plugin directory. Its process runs for the time of one use.
-func addStorage(found *Found, name string, c host.SupervisorConfig) error {
-	if !model.IsPluginName(name) || name == model.VolumePlugin {
-		return fmt.Errorf("its name %q must have up to 128 letters, digits and _ . -, and differ from %q", name, model.VolumePlugin)
+func addStorage(found *Found, name string, c host.SupervisorConfig, can plugins.StorageCapabilities) error {
+	if !model.IsPluginName(name) || name == model.VolumePlugin || name == model.NFSPlugin {
+		return fmt.Errorf("its name %q must have up to 128 letters, digits and _ . -, and differ from %q and %q", name, model.VolumePlugin, model.NFSPlugin)
+	}
+	if can.Mount {
+		use := func(ctx context.Context, use func(context.Context, plugins.VolumeMounter) error) error {
+			return host.Use(ctx, c.Options, c.Config, func(p *host.Process, _ *host.Description) error { return use(ctx, proxy.NewStorage(p.Conn())) })
+		}
+		found.Mounters[name] = csi.Direct{Use: use, Creates: true, Attaches: can.Attach}
 	}
 	found.Storage[name] = volume.Launcher(func(ctx context.Context, use func(context.Context, plugins.Storage) error) error {
 		ctx, cancel := context.WithTimeout(ctx, storageTimeout)

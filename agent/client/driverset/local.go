@@ -305,7 +305,7 @@ func (l *Local) external(ctx context.Context, others *Found) (map[string]host.Su
 				Options: host.Options{Name: c.Name, Path: c.Path, Args: l.Blocks[c.Name].Args, Log: l.Logger, SocketDir: l.SocketDir},
 				Config:  l.Blocks[c.Name].Config, Build: buildOf(c.Path, l.Blocks[c.Name].Config),
 			}
-			d, err := host.Inspect(ctx, config.Options, config.Config)
+			d, can, err := inspect(ctx, config)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -315,7 +315,7 @@ func (l *Local) external(ctx context.Context, others *Found) (map[string]host.Su
 			case d.Info.Type == plugins.TypeNetwork:
 				err = l.addNetwork(others, d.Info.Name, config)
 			case d.Info.Type == plugins.TypeStorage:
-				err = addStorage(others, d.Info.Name, config)
+				err = addStorage(others, d.Info.Name, config, can)
 			default:
 				out[d.Info.Name] = config
 			}
