@@ -12,6 +12,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/test/faults"
 )
 
 // cniRounds is how often the script cni repeats its round; "make accept" has 50.
@@ -65,6 +67,7 @@ func runAlone(t *testing.T, file string) {
 	all := commands()
 	all["fill"] = cmdFill
 	all["examples"] = cmdExamples
+	all["csiplugin"] = cmdCSIPlugin
 	testscript.Run(t, testscript.Params{Dir: dir, Cmds: all, Setup: setup(""), Condition: condition})
 }
 
@@ -74,6 +77,17 @@ func cmdFill(ts *testscript.TestScript, neg bool, args []string) {
 	for _, name := range args {
 		ts.Check(os.WriteFile(ts.MkAbs(name), []byte(strings.ReplaceAll(ts.ReadFile(name), "@WORK@", ts.Getenv("WORK"))), 0o600))
 	}
+}
+
+// cmdCSIPlugin builds the strict CSI plugin, and writes an image that has it.
+func cmdCSIPlugin(ts *testscript.TestScript, neg bool, args []string) {
+	usage(ts, neg, args, 3, "csiplugin PROGRAM ARCHIVE IMAGE")
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", ts.MkAbs(args[0]), "../csiplugin")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		ts.Fatalf("%v\n%s", err, out)
+	}
+	ts.Check(faults.WriteImage(ts.MkAbs(args[1]), args[2], ts.MkAbs(args[0])))
 }
 
 // cmdExamples builds programs of examples/plugins.
