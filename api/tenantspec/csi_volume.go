@@ -124,7 +124,6 @@ func CSIVolume(name string, src []byte) (*model.CSIVolume, error) {
 		v.ExternalID = export
 	}
 	v.ID = cmp.Or(v.ID, v.Name)
-	v.Name = cmp.Or(v.Name, v.ID)
 	if v.ID == "" || v.PluginID == "" {
 		return nil, model.Errorf(model.CodeInvalid, `%s: a volume of type "csi" needs an id, and either a plugin_id or nfs = "server:/export"`, name)
 	}

@@ -20,6 +20,7 @@ func TestCSIVolumeInEveryForm(t *testing.T) {
 	}
 	for form, src := range map[string]string{
 		"blocks": `id = "pg[0]"
+name = "pg[0]"
 type = "csi"
 plugin_id = "ceph"
 capacity_min = "1GiB"
@@ -38,7 +39,7 @@ mount_options = { fs_type : "ext4", mount_flags : "noatime" }
 secrets = { key = "s" }
 parameters = { "a.io/b" = "$${pv.name}", replicas = 3 }
 topology_request = { required = { topology = [{ segments = { rack = 1 } }] } }`,
-		"JSON": `{"ID": "pg[0]", "Type": "csi", "PluginID": "ceph", "capacity_min": "1GiB", "capacity_max": "2G", "context": null,
+		"JSON": `{"ID": "pg[0]", "Name": "pg[0]", "Type": "csi", "PluginID": "ceph", "capacity_min": "1GiB", "capacity_max": "2G", "context": null,
 "capability": [{"access_mode": "single-node-writer"}], "mount_options": [{"fs_type": "ext4", "mount_flags": ["noatime"]}],
 "secrets": [{"key": "s"}], "parameters": {"a.io/b": "${pv.name}", "replicas": 3},
 "topology_request": [{"required": [{"topology": [{"segments": {"rack": "1"}}]}]}]}`,

@@ -135,7 +135,7 @@ func (p *put) putCSI(ctx context.Context, o *base.IO, v *model.CSIVolume) error 
 
 // nfsVolume returns the volume that -nfs and -o describe.
 func (p *put) nfsVolume(name string) *model.CSIVolume {
-	v := &model.CSIVolume{ID: name, Name: name, PluginID: model.NFSPlugin, ExternalID: p.nfs}
+	v := &model.CSIVolume{ID: name, PluginID: model.NFSPlugin, ExternalID: p.nfs}
 	if len(p.options) > 0 {
 		v.MountOptions = &model.CSIMountOptions{MountFlags: strings.Split(p.options.String(), ",")}
 	}
@@ -288,7 +288,7 @@ func detach(ctx context.Context, o *base.IO, args []string) error {
 	if err := o.Client.CSI().Detach(ctx, v.Namespace, v.ID, a.NodeID); err != nil {
 		return err
 	}
-	o.Say("Volume %s is being detached from node %s. To follow it: steppe volume status %[1]s", base.Clean(v.ID), base.Clean(a.NodeName))
+	o.Say("Volume %s is detached from node %s", base.Clean(v.ID), base.Clean(a.NodeName))
 	return nil
 }
 

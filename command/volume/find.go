@@ -103,7 +103,7 @@ func (all volumes) rows(o *base.IO, verbose bool) (out [][]string) {
 			nodes = append(nodes, a.NodeName)
 		}
 		slices.Sort(nodes)
-		out = append(out, []string{v.ID, o.Name(v.Namespace, v.Name), base.Dash(strings.Join(nodes, ",")), csiKind(v), csiState(v)})
+		out = append(out, []string{v.ID, o.Name(v.Namespace, v.ID), base.Dash(strings.Join(nodes, ",")), csiKind(v), csiState(v)})
 	}
 	slices.SortFunc(out, func(a, b []string) int { return slices.Compare(a[1:], b[1:]) })
 	return out

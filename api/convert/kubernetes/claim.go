@@ -32,6 +32,8 @@ type claim struct {
 	perAlloc bool
 	backing  *backing
 	sizeMB   int
+	// modes are the access modes that the volume has, if it exists and limits them.
+	modes []string
 	// outcome says which volume the claim has become.
 	outcome string
 }
@@ -116,13 +118,15 @@ func (d *document) keepData(c *claim) {
 		d.note(c.line("storageClassName"), differs, "storageClassName: the volume %q exists, and stays with the plugin %q", c.source, have.PluginID)
 		c.backing = &backing{PluginID: have.PluginID}
 	}
+	if have != nil {
+		for _, capability := range have.RequestedCapabilities {
+			c.modes = append(c.modes, capability.AccessMode)
+		}
+	}
 	if c.backing == nil || c.backing.PluginID == "" {
 		return
 	}
 	c.sizeMB = units(d.quantity(c.Resources.lineOf("requests", "storage"), "storage", c.Resources.Requests["storage"]), mebibyte)
-	if have != nil && have.Capacity > 0 && have.Capacity < int64(c.sizeMB)<<20 {
-		d.note(c.line("resources"), differs, "resources: the volume exists and is smaller; steppe volume create with a larger capacity_min expands it")
-	}
 }
 
 // noteHostClaim reports a claim that is a host volume. asked is set if the files ask for another.
@@ -225,6 +229,11 @@ func (w *workload) declareClaim(g *convert.Block, label string, c *claim) {
 		b.Set("per_alloc", true)
 	}
 	mode := w.accessMode(c)
+	if mode != "" && c.modes != nil && !slices.Contains(c.modes, mode) {
+		w.note(0, differs, "the volume %q has only the access mode %s, and not %s: its pods may wait for one another; add a capability with steppe volume create FILE",
+			c.source, strings.Join(c.modes, ", "), mode)
+		mode = c.modes[0]
+	}
 	b.Set("access_mode", mode)
 	if c.backing.ReadOnly || model.OnlyReads(mode) {
 		b.Set("read_only", true)

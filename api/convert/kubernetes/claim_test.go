@@ -34,7 +34,7 @@ func withStorage(stored convert.Stored) convert.Options {
 
 func TestClaimsChooseTheirVolumes(t *testing.T) {
 	none, host := withStorage(convert.Stored{}), withStorage(convert.Stored{Host: true})
-	gone := withStorage(convert.Stored{CSI: &model.CSIVolume{PluginID: "gone", Capacity: 1 << 20}})
+	gone := withStorage(convert.Stored{CSI: &model.CSIVolume{PluginID: "gone", RequestedCapabilities: []*model.CSIVolumeCapability{{AccessMode: model.AccessMultiWriter}}}})
 	share := withStorage(convert.Stored{CSI: &model.CSIVolume{PluginID: model.NFSPlugin, ExternalID: "other:/x"}})
 	templates := manifest("StatefulSet", "volumeClaimTemplates: [{metadata: {name: d}, spec: {storageClassName: ceph}}],", "", "volumeMounts: [{name: d, mountPath: /d}]")
 	many := claimWith("accessModes: [ReadWriteMany]") + usesClaim
@@ -64,7 +64,7 @@ func TestClaimsChooseTheirVolumes(t *testing.T) {
 		{host, claimWith("storageClassName: ceph") + usesClaim, []string{`type = "host"`, "differs f:1: PersistentVolumeClaim pg: the claim stays the host volume"}},
 		{host, templates, []string{`type = "host"`, "stays the host volume"}},
 		{host, persistent("a", nfsExport) + many, []string{`type = "host"`, "stays the host volume"}},
-		{gone, claimWith("storageClassName: gone") + usesClaim, []string{`plugin_id = "gone"`, "stays the CSI volume", "exists and is smaller"}},
+		{gone, claimWith("storageClassName: gone") + usesClaim, []string{`plugin_id = "gone"`, "stays the CSI volume", `access_mode = "single-node-multi-writer"`}},
 		{gone, claimWith("storageClassName: ceph") + usesClaim, []string{`plugin_id = "gone"`, `stays with the plugin "gone"`}},
 		{share, usesClaim, []string{`type = "csi" source = "pg" }`}},
 		{share, persistent("a", nfsExport) + many, []string{`refused f:3: PersistentVolumeClaim pg: the volume "pg" exists, and is not nas:/pg`}},

@@ -29,10 +29,11 @@ const (
 // binary is the program under test, built by TestMain.
 var binary string
 
-// build builds the program, unless STEPPE_BIN names it, the one of the test's image, and the example device plugin.
+// build builds the program, unless STEPPE_BIN names it, the one of the test's image, the example device plugin and the CSI plugin.
 func build(dir string) error {
 	for _, b := range []struct{ name, source, cgo string }{
 		{"steppe", "../../..", "1"}, {"guest", "./testdata/guest", "0"}, {"licences", "../../../examples/plugins/device", "1"},
+		{"csiplugin", "../csiplugin", "0"},
 	} {
 		if ready := os.Getenv("STEPPE_BIN"); ready != "" && b.name == "steppe" {
 			if out, err := exec.Command("cp", ready, filepath.Join(dir, b.name)).CombinedOutput(); err != nil {
