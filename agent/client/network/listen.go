@@ -9,6 +9,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/netns"
 )
 
 // The states in /proc/net/{tcp,udp} of a socket that accepts traffic from any peer.
@@ -20,7 +22,7 @@ const (
 // Open reports whether a TCP socket listens at the target, or a UDP socket is bound to it.
 // It reads the kernel's tables, because some programs log or count an empty connection.
 func (t *Target) Open() (open bool) {
-	err := within(t.Path, func() error {
+	err := netns.Within(t.Path, func() error {
 		open = t.listed("tcp", tcpListening) || t.listed("tcp6", tcpListening) || t.listed("udp", udpUnconnected) || t.listed("udp6", udpUnconnected)
 		return nil
 	})

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -188,54 +188,15 @@ func (t *Target) dial(ctx context.Context, address string) (*net.TCPConn, error)
 	if t.Path == "" {
 		err = connect()
 	} else {
-		err = within(t.Path, connect)
+		err = netns.Within(t.Path, connect)
 	}
 	tcp, _ := conn.(*net.TCPConn)
 	return tcp, err
 }
 
-// within runs f on one thread in a network namespace; "" is the machine's.
-func within(path string, f func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread()
-		home, err := unix.Open("/proc/thread-self/ns/net", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-		if err != nil {
-			runtime.UnlockOSThread()
-			done <- fmt.Errorf("the agent's network namespace: %w", err)
-			return
-		}
-		defer unix.Close(home)
-		if path != "" {
-			err = enter(path)
-		}
-		if err == nil {
-			err = f()
-		}
-		if path == "" || unix.Setns(home, unix.CLONE_NEWNET) == nil {
-			runtime.UnlockOSThread() // else the thread ends with the goroutine
-		}
-		done <- err
-	}()
-	return <-done
-}
-
-// enter moves the calling thread into a network namespace.
-func enter(path string) error {
-	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return fmt.Errorf("its network namespace: %w", err)
-	}
-	defer unix.Close(fd)
-	if err := unix.Setns(fd, unix.CLONE_NEWNET); err != nil {
-		return fmt.Errorf("entering its network namespace: %w", err)
-	}
-	return nil
-}
-
 // Listen listens at a TCP port in the network namespace at path.
 func Listen(path string, port int) (l net.Listener, err error) {
-	err = within(path, func() error {
+	err = netns.Within(path, func() error {
 		l, err = net.Listen("tcp4", ":"+strconv.Itoa(port))
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -190,7 +191,7 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 	if err != nil {
 		return err
 	}
-	if !isNamespace(d.files.namespace(n.id)) {
+	if !netns.Exists(d.files.namespace(n.id)) {
 		n.inside = firewall.Inside{}
 	}
 	if err := d.connect(n.id, next.Address, bridge); err != nil {
@@ -202,7 +203,7 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 // isolate creates a namespace that has only a loopback interface.
 func (d *Driver) isolate(id string) error {
 	path := d.files.namespace(id)
-	return onLockedThread(func() error {
+	return netns.OnThread(func() error {
 		if err := enterOrMake(path); err != nil {
 			return err
 		}
@@ -211,10 +212,10 @@ func (d *Driver) isolate(id string) error {
 }
 
 func enterOrMake(path string) error {
-	if isNamespace(path) {
-		return enter(path)
+	if netns.Exists(path) {
+		return netns.Enter(path)
 	}
-	return newNamespace(path)
+	return netns.New(path)
 }
 
 // connect creates a network's namespace if necessary and connects it to the bridge.
@@ -225,7 +226,7 @@ func (d *Driver) connect(id string, addr netip.Addr, b bridge) error {
 	}
 	defer h.close()
 	path := d.files.namespace(id)
-	return onLockedThread(func() error {
+	return netns.OnThread(func() error {
 		if err := enterOrMake(path); err != nil {
 			return err
 		}
@@ -361,7 +362,7 @@ func (d *Driver) detach(n *network) error {
 	if r := n.record; r != nil && !r.Isolated {
 		errs = append(errs, d.sweeper.remove(r.Address, keys(r.Ports)))
 	}
-	errs = append(errs, removeNamespace(d.files.namespace(n.id)))
+	errs = append(errs, netns.Remove(d.files.namespace(n.id)))
 	n.releasePortsExcept(nil)
 	if err := errors.Join(errs...); err != nil {
 		return err

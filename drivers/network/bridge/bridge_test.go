@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
 	"github.com/steppe-project/steppe/plugins/suite"
@@ -109,8 +110,8 @@ func machine(t *testing.T, here, there string) string {
 		t.Fatal(err)
 	}
 	defer h.close()
-	err = onLockedThread(func() error {
-		if err := newNamespace(path); err != nil {
+	err = netns.OnThread(func() error {
+		if err := netns.New(path); err != nil {
 			return err
 		}
 		veth := netlink.NewVeth(netlink.LinkAttrs{Name: "up0", TxQLen: -1})
@@ -134,7 +135,7 @@ func machine(t *testing.T, here, there string) string {
 		if lan, err := netlink.LinkByName("lan0"); err != nil || netlink.LinkDel(lan) != nil {
 			t.Errorf("link to the other machine: %v", err)
 		}
-		if err := removeNamespace(path); err != nil {
+		if err := netns.Remove(path); err != nil {
 			t.Error(err)
 		}
 	})
@@ -192,8 +193,8 @@ func TestAgentPorts(t *testing.T) {
 	d := started(t, nil)
 	s := attach(t, d, "a", port(4647, 80))
 	suite.Greet(t, s.Path, 80, "web")
-	suite.Greet(t, threadNamespace, 4646, "agent")
-	suite.Greet(t, threadNamespace, 4650, "other")
+	suite.Greet(t, netns.Thread, 4646, "agent")
+	suite.Greet(t, netns.Thread, 4650, "other")
 	for _, addr := range []string{s.Gateway, "127.0.0.1"} {
 		if got, err := asks(s.Path, "tcp4", addr+":4646"); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("a container reaches the agent at %s: %q, %v", addr, got, err)
@@ -719,7 +720,7 @@ func TestBothWays(t *testing.T) {
 	machine(t, "192.0.2.1/24", "192.0.2.2/24")
 	web, client := attach(t, d, "web", port(8080, 80)), attach(t, d, "client")
 	suite.Greet(t, web.Path, 80, "web")
-	suite.Greet(t, threadNamespace, 90, "machine")
+	suite.Greet(t, netns.Thread, 90, "machine")
 	const bridged = "net/bridge/bridge-nf-call-iptables"
 	for _, mode := range []string{"1", "0"} {
 		if err := sysctl(bridged, mode); err != nil {

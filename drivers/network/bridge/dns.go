@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/network/dns"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/drivers/network/resolvconf"
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -114,7 +115,7 @@ func (d *Driver) newForwarder(id string, addrs []string) *dns.Forwarder {
 	if len(servers) == 0 {
 		return nil
 	}
-	return dns.NewForwarder(servers, d.log.With("network", id), func(dial func() error) error { return within(d.files.namespace(id), dial) })
+	return dns.NewForwarder(servers, d.log.With("network", id), func(dial func() error) error { return netns.Within(d.files.namespace(id), dial) })
 }
 
 // ranges returns the address ranges of containers and services.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -138,14 +139,14 @@ func (d *Driver) Check(_ context.Context, id string) error {
 // missing describes each part of a network that is missing.
 func (d *Driver) missing(n *network) []string {
 	path := d.files.namespace(n.id)
-	if !isNamespace(path) {
+	if !netns.Exists(path) {
 		return []string{"its namespace is gone"}
 	}
 	var out []string
 	if n.record.Isolated {
 		return out
 	}
-	if err := within(path, func() error { return d.inside(n.record) }); err != nil {
+	if err := netns.Within(path, func() error { return d.inside(n.record) }); err != nil {
 		out = append(out, err.Error())
 	}
 	out = append(append(out, d.compare()...), firewall.Legacy(d.settings().bridge)...)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -146,7 +147,7 @@ func (d *Driver) load() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for id, r := range found {
-		if isNamespace(d.files.namespace(id)) {
+		if netns.Exists(d.files.namespace(id)) {
 			d.firewall.Know(elements(id, r))
 		}
 		d.networks[id] = &network{id: id, record: r, reserved: map[netip.AddrPort]*portReservation{}}

@@ -14,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -94,7 +95,7 @@ type prober struct {
 }
 
 func (p prober) dial(network string, to netip.Addr, port uint16) (conn net.Conn, err error) {
-	err = within(p.path, func() error {
+	err = netns.Within(p.path, func() error {
 		conn, err = (&net.Dialer{Deadline: p.deadline}).Dial(network, netip.AddrPortFrom(to, port).String())
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
 )
 
 const (
@@ -182,7 +183,7 @@ func (d *Driver) broken(whole map[string]bool) []string {
 func (d *Driver) repair(id string) (string, error) {
 	n := d.lockNetwork(id)
 	defer d.unlockNetwork(n)
-	if n.record == nil || n.record.Isolated || !isNamespace(d.files.namespace(id)) {
+	if n.record == nil || n.record.Isolated || !netns.Exists(d.files.namespace(id)) {
 		return "", nil
 	}
 	var words []string

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -59,5 +60,5 @@ func (d *Driver) removeTrial() error {
 	if d.files.read(d.files.record(trialID), &r) && r.Address.IsValid() {
 		err = removeLinks(map[netip.Addr]bool{r.Address: true})
 	}
-	return errors.Join(err, removeNamespace(d.files.namespace(trialID)), remove(d.files.record(trialID)))
+	return errors.Join(err, netns.Remove(d.files.namespace(trialID)), remove(d.files.record(trialID)))
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
@@ -135,7 +136,7 @@ func TestStaleRuleset(t *testing.T) {
 			}
 			shell(t, load+"; iptables-nft-restore < "+iptables+"; "+prepare)
 			defer run(t, "sh", "-c", "ip link del steppe0 || true")
-			_, _ = quickly(threadNamespace, "192.0.2.1:8080")
+			_, _ = quickly(netns.Thread, "192.0.2.1:8080")
 			if seen := run(t, "nft", "list", "table", "ip", "steppe-mine"); !strings.Contains(seen, "packets 0") {
 				t.Errorf("a stale port leads out of the machine:\n%s", seen)
 			}

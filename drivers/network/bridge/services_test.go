@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
@@ -70,13 +71,13 @@ func TestServiceTargets(t *testing.T) {
 	d := started(t, nil)
 	other := machine(t, "192.0.2.1/24", "192.0.2.2/24")
 	suite.Greet(t, other, 90, "other")
-	suite.Greet(t, threadNamespace, 90, "machine")
+	suite.Greet(t, netns.Thread, 90, "machine")
 	offer(t, d, service(1, "192.0.2.2:90"), service(2, "127.0.0.1:90"), service(3, "192.0.2.1:90"))
 	wants(t, "", "240.96.0.1:80", "other 192.0.2.1")
 	web := attach(t, d, "web")
 	suite.Greet(t, web.Path, 80, "web")
 	offer(t, d, service(4, web.Address+":80"), service(5, web.Address+":80", "192.0.2.2:90"))
-	for _, path := range []string{threadNamespace, web.Path} { // first, because the kernel limits the rate of ICMP
+	for _, path := range []string{netns.Thread, web.Path} { // first, because the kernel limits the rate of ICMP
 		if _, err := asks(path, "udp4", "240.96.0.9:80"); err == nil || os.IsTimeout(err) {
 			t.Errorf("a datagram to no service from %s: %v", path, err)
 		}
@@ -85,7 +86,7 @@ func TestServiceTargets(t *testing.T) {
 		if err := sysctl("net/bridge/bridge-nf-call-iptables", mode); err != nil {
 			t.Fatal(err)
 		}
-		for _, path := range []string{threadNamespace, web.Path} {
+		for _, path := range []string{netns.Thread, web.Path} {
 			for i, want := range []string{"other", "machine", "machine", "web"} {
 				for _, protocol := range []string{"tcp4", "udp4"} {
 					if got, err := asks(path, protocol, fmt.Sprintf("240.96.0.%d:80", i+1)); err != nil || !strings.HasPrefix(got, want) {
@@ -177,7 +178,7 @@ func TestServiceRepair(t *testing.T) {
 			t.Errorf("%s: not noticed", command)
 		}
 		wants(t, "", "240.96.0.1:80", "other 192.0.2.1")
-		resolves(t, threadNamespace, plugins.HostResolver, "s1", "240.96.0.1")
+		resolves(t, netns.Thread, plugins.HostResolver, "s1", "240.96.0.1")
 		run(t, "nft", "add table other; delete table other")
 		if again := d.repairServices(); len(again) > 0 {
 			t.Errorf("%s: repaired twice: %q", command, again)
@@ -188,7 +189,7 @@ func TestServiceRepair(t *testing.T) {
 // TestManyServices: a large catalogue is installed, and changed without replacing the table.
 func TestManyServices(t *testing.T) {
 	d := started(t, nil)
-	suite.Greet(t, threadNamespace, 90, "machine")
+	suite.Greet(t, netns.Thread, 90, "machine")
 	var targets []string
 	for i := range 1000 {
 		targets = append(targets, fmt.Sprintf("127.1.%d.%d:90", i/250, i%250+1))
@@ -322,7 +323,7 @@ func TestResolverAmongOthers(t *testing.T) {
 	suite.Greet(t, s.Path, 53, "job")
 	wants(t, "", "127.0.0.1:53", "job "+s.Gateway)
 	resolves(t, s.Path, plugins.BridgeResolver, "s1", "240.96.0.1")
-	resolves(t, threadNamespace, plugins.HostResolver, "s1", "240.96.0.1")
+	resolves(t, netns.Thread, plugins.HostResolver, "s1", "240.96.0.1")
 }
 
 // TestHostDNS: a task on the machine's network has the name server without any service or bridge.
@@ -334,7 +335,7 @@ func TestHostDNS(t *testing.T) {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	update(t, d, plugins.ServiceUpdate{Full: true})
-	resolves(t, threadNamespace, s.DNS.Servers[0], "c0000201.addr.steppe", "192.0.2.1")
+	resolves(t, netns.Thread, s.DNS.Servers[0], "c0000201.addr.steppe", "192.0.2.1")
 	if err := d.Detach(t.Context(), "a"); err != nil || state(t, d.files.dir) != before {
 		t.Errorf("Detach: %v, left\n%s", err, state(t, d.files.dir))
 	}
@@ -351,7 +352,7 @@ func TestNodePorts(t *testing.T) {
 	d := started(t, nil)
 	other := machine(t, "192.0.2.1/24", "192.0.2.2/24")
 	suite.Greet(t, other, 90, "other")
-	suite.Greet(t, threadNamespace, 90, "machine")
+	suite.Greet(t, netns.Thread, 90, "machine")
 	run(t, "nft", "add table strict; add chain strict through { type filter hook forward priority 0; policy drop; }")
 	defer run(t, "nft", "delete table strict")
 	offer(t, d, atNodePort(1, "192.0.2.2:90"), atNodePort(2, "192.0.2.1:90"))
@@ -363,7 +364,7 @@ func TestNodePorts(t *testing.T) {
 
 	sibling := started(t, map[string]any{"bridge_network_name": "steppe1", "bridge_network_subnet": "172.27.0.0/24"})
 	offer(t, sibling, atNodePort(1, "192.0.2.2:90"))
-	suite.Greet(t, threadNamespace, 30004, "owner")
+	suite.Greet(t, netns.Thread, 30004, "owner")
 	err := d.SyncServices(t.Context(), &plugins.ServiceUpdate{Services: []*plugins.Service{atNodePort(4, "192.0.2.2:90")}})
 	if !strings.HasPrefix(fmt.Sprint(err), plugins.NodePortsClosed+`port 30004 ("s4") is taken`) {
 		t.Errorf("a taken port: %v", err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -153,7 +154,7 @@ func (d *Driver) tryNetwork(n *network) trialResult {
 	}
 	began := time.Now()
 	if err := d.attach(n, &plugins.NetworkRequest{ID: trialID}); err != nil {
-		if cause := onLockedThread(func() error { return checkKernel(d.settings()) }); cause != nil {
+		if cause := netns.OnThread(func() error { return checkKernel(d.settings()) }); cause != nil {
 			return trialResult{err: cause}
 		}
 		return trialResult{err: fmt.Errorf("a network cannot be made: %w", err)}
@@ -266,6 +267,6 @@ func (d *Driver) tryBeside(b bridge) trialResult {
 	if err == nil {
 		found = d.probe(addr, b.sharedState, time.Since(began))
 	}
-	found.err = errors.Join(found.err, removeLinks(map[netip.Addr]bool{addr: true}), removeNamespace(d.files.namespace(trialID)))
+	found.err = errors.Join(found.err, removeLinks(map[netip.Addr]bool{addr: true}), netns.Remove(d.files.namespace(trialID)))
 	return found
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -80,7 +81,7 @@ func (d *Driver) ruleInside(n *network) error {
 	if maps.Equal(in.Upstreams, n.inside.Upstreams) && slices.Equal(in.Loopback, n.inside.Loopback) {
 		return nil
 	}
-	err := within(d.files.namespace(n.id), func() error {
+	err := netns.Within(d.files.namespace(n.id), func() error {
 		if err := in.Install(); err != nil {
 			return err
 		}
@@ -131,7 +132,7 @@ func (d *Driver) followUpstreams() {
 		all.Go(func() error {
 			n := d.lockNetwork(id)
 			defer d.unlockNetwork(n)
-			if n.record == nil || !isNamespace(d.files.namespace(id)) {
+			if n.record == nil || !netns.Exists(d.files.namespace(id)) {
 				return nil
 			}
 			if err := d.ruleInside(n); err != nil {

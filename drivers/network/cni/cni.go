@@ -29,7 +29,9 @@ import (
 	"time"
 
 	"github.com/containernetworking/cni/pkg/utils"
+	"github.com/vishvananda/netlink"
 
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -139,7 +141,7 @@ func (p *Provider) attach(ctx context.Context, r *plugins.NetworkRequest, args [
 		return nil, err
 	}
 	next := &record{ID: r.ID, Path: p.config.Path, Args: args, Ports: mappings(r.Ports)}
-	existed := isNamespace(p.namespace(r.ID))
+	existed := netns.Exists(p.namespace(r.ID))
 	switch {
 	case old != nil && old.Status != nil && existed && (old.Status.Direct || slices.Equal(old.Ports, next.Ports)):
 		return old.Status, nil
@@ -164,7 +166,7 @@ func (p *Provider) attach(ctx context.Context, r *plugins.NetworkRequest, args [
 	next.Status = nil
 	err = errors.Join(err, p.disconnect(context.WithoutCancel(ctx), next))
 	if !existed { // otherwise tasks may be running in it
-		err = errors.Join(err, removeNamespace(p.namespace(r.ID)))
+		err = errors.Join(err, netns.Remove(p.namespace(r.ID)))
 	}
 	return nil, err
 }
@@ -173,7 +175,7 @@ func (p *Provider) attach(ctx context.Context, r *plugins.NetworkRequest, args [
 func (p *Provider) connect(ctx context.Context, r *record, hasNamespace bool) error {
 	path := p.namespace(r.ID)
 	if !hasNamespace {
-		if err := newNamespace(path); err != nil {
+		if err := makeNamespace(path); err != nil {
 			return err
 		}
 	}
@@ -204,7 +206,7 @@ func (p *Provider) disconnect(ctx context.Context, r *record) error {
 		return err
 	}
 	path := p.namespace(r.ID)
-	if !isNamespace(path) {
+	if !netns.Exists(path) {
 		path = "" // the specification's way to say that it is gone
 	}
 	run := &runner{timeout: p.delTimeout, keepGoing: true}
@@ -233,7 +235,7 @@ func (p *Provider) Check(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	if r == nil || r.Status == nil || !isNamespace(p.namespace(id)) {
+	if r == nil || r.Status == nil || !netns.Exists(p.namespace(id)) {
 		return fmt.Errorf("network %s is not attached", id)
 	}
 	return p.check(ctx, r)
@@ -258,7 +260,7 @@ func (p *Provider) Detach(ctx context.Context, id string) error {
 		p.config.Logger.Error("DEL cannot be run for a network, so its address may stay reserved", "error", err)
 		err = remove(p.recordPath(id))
 	}
-	return errors.Join(err, remove(p.recordPath(id)+".new"), removeNamespace(p.namespace(id))) // a crash during save leaves the former
+	return errors.Join(err, remove(p.recordPath(id)+".new"), netns.Remove(p.namespace(id))) // a crash during save leaves the former
 }
 
 // Attached implements plugins.NetworkAttacher.
@@ -289,3 +291,16 @@ func (p *Provider) DetachAll(ctx context.Context) error {
 }
 
 func (p *Provider) namespace(id string) string { return filepath.Join(p.config.NamespaceDir, id) }
+
+// makeNamespace mounts a new network namespace at path, with its loopback interface up.
+func makeNamespace(path string) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil {
+		return err
+	}
+	return netns.OnThread(func() error {
+		if err := netns.New(path); err != nil {
+			return err
+		}
+		return netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}})
+	})
+}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
 )
@@ -150,10 +151,10 @@ func TestBoot(t *testing.T) {
 	s := newSite(t)
 	s.conflist(ptp, "10.3.0.0/24")
 	for _, id := range []string{"ends", "returns"} {
-		s.must(removeNamespace(s.attach(&plugins.NetworkRequest{ID: id}).Path))
+		s.must(netns.Remove(s.attach(&plugins.NetworkRequest{ID: id}).Path))
 	}
 	s.restart()
-	if got := s.attach(&plugins.NetworkRequest{ID: "returns"}); !isNamespace(got.Path) || len(s.addresses()) != 2 {
+	if got := s.attach(&plugins.NetworkRequest{ID: "returns"}); !netns.Exists(got.Path) || len(s.addresses()) != 2 {
 		t.Errorf("%+v, with the addresses %q", got, s.addresses())
 	}
 	s.must(os.Remove(s.path("config/net.conflist")))
@@ -194,7 +195,7 @@ func TestFailedDeleteIsTriedAgain(t *testing.T) {
 	if err := s.Detach(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), `"extra" is not in cni_path`) {
 		t.Errorf("Detach without its program: %v", err)
 	}
-	if ids, _ := s.Attached(t.Context()); len(ids) != 1 || isNamespace(got.Path) || len(s.addresses()) > 0 {
+	if ids, _ := s.Attached(t.Context()); len(ids) != 1 || netns.Exists(got.Path) || len(s.addresses()) > 0 {
 		t.Errorf("networks %q, addresses %q", ids, s.addresses())
 	}
 	s.write("bin/extra", works)

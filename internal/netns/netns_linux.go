@@ -1,24 +1,26 @@
-package bridge
+// Package netns makes, enters and removes network namespaces that are kept alive by a mount.
+package netns
 
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"runtime"
 
 	"golang.org/x/sys/unix"
 )
 
-// threadNamespace is the network namespace of the calling thread.
-const threadNamespace = "/proc/thread-self/ns/net"
+// Thread is the network namespace of the calling thread.
+const Thread = "/proc/thread-self/ns/net"
 
-// onLockedThread runs f on a locked thread, so that f may change its network namespace. Afterwards the namespace is
+// OnThread runs f on a locked thread, so that f may change its network namespace. Afterwards the namespace is
 // restored, or the thread is discarded if that fails.
-func onLockedThread(f func() error) error {
+func OnThread(f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
-		home, err := unix.Open(threadNamespace, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		home, err := unix.Open(Thread, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 		if err != nil {
 			done <- fmt.Errorf("network namespace of this process: %w", err)
 			return
@@ -33,18 +35,21 @@ func onLockedThread(f func() error) error {
 	return <-done
 }
 
-// within runs f in the network namespace that is mounted at path.
-func within(path string, f func() error) error {
-	return onLockedThread(func() error {
-		if err := enter(path); err != nil {
+// Within runs f in the network namespace that is mounted at path; "" is the machine's.
+func Within(path string, f func() error) error {
+	if path == "" {
+		return f()
+	}
+	return OnThread(func() error {
+		if err := Enter(path); err != nil {
 			return err
 		}
 		return f()
 	})
 }
 
-// enter moves the calling thread into the network namespace mounted at path.
-func enter(path string) error {
+// Enter moves the calling thread into the network namespace mounted at path.
+func Enter(path string) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("its network namespace: %w", err)
@@ -56,8 +61,8 @@ func enter(path string) error {
 	return nil
 }
 
-// isNamespace reports whether a namespace is mounted at path. After a reboot only the empty file remains.
-func isNamespace(path string) bool {
+// Exists reports whether a namespace is mounted at path. After a reboot only the empty file remains.
+func Exists(path string) bool {
 	var s unix.Statfs_t
 	return unix.Statfs(path, &s) == nil && s.Type == unix.NSFS_MAGIC
 }
@@ -69,8 +74,8 @@ var innerSettings = map[string]string{
 	"net/ipv4/ping_group_range":           "0 2147483647",
 }
 
-// newNamespace gives the calling thread a network namespace and mounts it at path.
-func newNamespace(path string) error {
+// New gives the calling thread a network namespace and mounts it at path. Call it inside OnThread.
+func New(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDONLY, 0o444)
 	if err != nil {
 		return fmt.Errorf("file for a network namespace: %w", err)
@@ -80,26 +85,30 @@ func newNamespace(path string) error {
 		return fmt.Errorf("new network namespace: %w", err)
 	}
 	for name, value := range innerSettings {
-		if err := sysctl(name, value); err != nil {
-			return err
+		if err := os.WriteFile("/proc/sys/"+name, []byte(value), 0); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("setting %s: %w", name, err)
 		}
 	}
-	if err := unix.Mount(threadNamespace, path, "", unix.MS_BIND, ""); err != nil {
+	if err := unix.Mount(Thread, path, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("mounting a network namespace at %s: %w", path, err)
 	}
 	return nil
 }
 
-// removeNamespace unmounts the namespace at path. Deleting the file also detaches copies of the mount in other
+// Remove unmounts the namespace at path. Deleting the file also detaches copies of the mount in other
 // mount namespaces.
-func removeNamespace(path string) error {
+func Remove(path string) error {
 	for {
 		err := unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) {
-			return remove(path)
+			break
 		}
 		if err != nil {
 			return fmt.Errorf("unmounting the network namespace %s: %w", path, err)
 		}
 	}
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
