@@ -93,6 +93,21 @@ type CSIVolume struct {
 // ACLScope returns the volume's namespace.
 func (v *CSIVolume) ACLScope() string { return v.Namespace }
 
+// RedactedFlags stands for the mount flags of a plugin's volume, which may hold a password.
+const RedactedFlags = "[REDACTED]"
+
+// Public returns a copy of the volume with only what users may see.
+func (v *CSIVolume) Public() *CSIVolume {
+	public := *v
+	public.Secrets = nil
+	public.SealedSecrets = ""
+	public.Jobs = nil
+	if o := v.MountOptions; o != nil && len(o.MountFlags) > 0 && v.PluginID != NFSPlugin {
+		public.MountOptions = &CSIMountOptions{FSType: o.FSType, MountFlags: []string{RedactedFlags}}
+	}
+	return &public
+}
+
 // Reaches reports whether a node with the given topology can use the volume.
 func (v *CSIVolume) Reaches(node *CSITopology) bool {
 	return len(v.Topologies) == 0 || slices.ContainsFunc(v.Topologies, func(t *CSITopology) bool { return t != nil && t.Covers(node) })

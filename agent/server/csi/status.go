@@ -8,9 +8,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// redacted stands for mount flags, which may hold a password.
-const redacted = "[REDACTED]"
-
 // Plugins sums up the plugins of all nodes, by id. With details, each has its state on every node, and its
 // allocations.
 func Plugins(snap *state.Snapshot, details bool) map[string]*model.CSIPlugin {
@@ -72,12 +69,7 @@ func detail(snap *state.Snapshot, p *model.CSIPlugin, byNode map[string]*model.C
 // Status returns what users may see of a volume. plugin is its entry in Plugins, or nil. With details it lists
 // the allocations.
 func Status(snap *state.Snapshot, v *model.CSIVolume, plugin *model.CSIPlugin, details bool) *model.CSIVolumeStatus {
-	s := &model.CSIVolumeStatus{CSIVolume: *v, Attachments: []*model.CSIAttachment{}, ControllerRequired: v.NeedsAttach}
-	s.SealedSecrets = ""
-	s.Jobs = nil
-	if o := v.MountOptions; o != nil && len(o.MountFlags) > 0 && v.PluginID != model.NFSPlugin {
-		s.MountOptions = &model.CSIMountOptions{FSType: o.FSType, MountFlags: []string{redacted}}
-	}
+	s := &model.CSIVolumeStatus{CSIVolume: *v.Public(), Attachments: []*model.CSIAttachment{}, ControllerRequired: v.NeedsAttach}
 	if plugin != nil {
 		s.Provider = plugin.Provider
 		s.ProviderVersion = plugin.Version

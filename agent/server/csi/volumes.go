@@ -169,7 +169,7 @@ func (h *Handlers) update(ctx context.Context, now, asked *model.CSIVolume) (*mo
 	v.RequestedCapacityMin = asked.RequestedCapacityMin
 	v.RequestedCapacityMax = asked.RequestedCapacityMax
 	v.Context = merged(now.Context, asked.Context)
-	if asked.MountOptions == nil || !slices.Equal(asked.MountOptions.MountFlags, []string{redacted}) {
+	if asked.MountOptions == nil || !slices.Equal(asked.MountOptions.MountFlags, []string{model.RedactedFlags}) {
 		v.MountOptions = asked.MountOptions
 	}
 	v.Problem = ""

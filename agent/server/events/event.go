@@ -50,6 +50,8 @@ func of(c *state.Change) (model.Event, bool) {
 		}
 	case state.TableVariables:
 		return ofVariable(c), true
+	case state.TableCSIVolumes:
+		return ofVolume(c), true
 	case state.TableNodePools:
 		return ofPool(c)
 	case state.TableRegistrations:
@@ -81,7 +83,24 @@ func ofACL(c *state.Change) (model.Event, bool) {
 	return e, topic != ""
 }
 
-const topicVariable = "Variable"
+const (
+	topicVariable = "Variable"
+	topicVolume   = "CSIVolume"
+)
+
+// ofVolume returns the event for a change of a CSI volume.
+func ofVolume(c *state.Change) model.Event {
+	kind := "CSIVolumeRegistered"
+	before, v := state.Rows[model.CSIVolume](c)
+	if v == nil {
+		kind = "CSIVolumeDeregistered"
+		v = before
+	}
+	return model.Event{
+		Topic: topicVolume, Type: kind, Key: v.ID, Namespace: v.Namespace, FilterKeys: []string{v.PluginID},
+		Index: c.Index, Payload: map[string]any{"Volume": v.Public()},
+	}
+}
 
 // ofVariable returns the event for a change of a variable. It contains neither the items nor their ciphertext.
 func ofVariable(c *state.Change) model.Event {

@@ -51,6 +51,7 @@ const (
 var tables = []state.Table{
 	state.TableJobs, state.TableAllocs, state.TableEvals, state.TableNodes, state.TableDeployments, state.TableNodePools, state.TableRegistrations,
 	state.TableACLPolicies, state.TableACLRoles, state.TableACLTokens, state.TableACLMethods, state.TableACLBindings, state.TableVariables,
+	state.TableCSIVolumes,
 }
 
 // Config is what Streams need.
@@ -204,7 +205,7 @@ func matches(keys []string, e *model.Event) bool {
 var topicNeeds = map[string]rpc.Needs{
 	model.TopicJob: msg.JobGet.Needs, model.TopicAllocation: msg.AllocGet.Needs, model.TopicEvaluation: msg.EvalGet.Needs,
 	model.TopicDeployment: msg.DeploymentGet.Needs, model.TopicService: msg.ServiceList.Needs, model.TopicNode: msg.NodeGet.Needs,
-	model.TopicNodePool: rpc.Can(acl.NodePool, acl.Read),
+	model.TopicNodePool: rpc.Can(acl.NodePool, acl.Read), topicVolume: msg.CSIVolumeGet.Needs,
 }
 
 func mayRead(who *acl.Principal, e *model.Event) bool {

@@ -76,6 +76,8 @@ var mutants = []mutant{
 	{"a volume's next writer starts before the previous one has ended", "agent/client/alloc/judge.go", "|| writesAfter(a, b))", "|| writesAfter(a, b) && false)", simulator},
 	{"a stopped job's service loses its address", "fsm/addresses.go", "if j.ParentID != \"\" {", "if j.ParentID != \"\" || j.Stop {", simulator},
 	{"a system job does not wait for a volume that is taken", "sched/place/metrics.go", "v.kind == kindFiltered && claims.IsTemporary(", "false && claims.IsTemporary(", tests("./sched")},
+	{"a CSI volume leaves a node that nothing fences", "agent/server/csi/plan.go", "case a.Fence == 0:", "case a.Fence < 0:", tests("./agent/server/csi")},
+	{"a CSI volume is attached to two nodes", "fsm/state/csi.go", "&& other.Excludes(a) {", "&& other.Excludes(a) && false {", tests("./agent/server/csi")},
 	// Launches.
 	{"overlap is not prohibited", "fsm/launches.go", "children.Pending+children.Running > 0", "children.Pending+children.Running > 1000", simulator},
 	{"a slot is decided on and not noted", "fsm/launches.go", "next.Slot, next.ModifyIndex = c.Slot, x.index", "next.ModifyIndex = x.index", tests("./fsm/...")},
