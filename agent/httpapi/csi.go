@@ -236,15 +236,15 @@ func (s *Server) deleteCSISnapshot(q *request) (any, error) {
 }
 
 func (s *Server) listCSIPlugins(q *request) (any, error) {
-	if cmp.Or(q.param("type"), model.VolumeTypeCSI) != model.VolumeTypeCSI {
-		return nil, bad("type must be csi, not %q", q.param("type"))
-	}
 	out, err := msg.CSIPluginList.Call(q.r.Context(), q.servers(), &msg.IDQuery{QueryOptions: q.query})
 	if rpc.IsUnknownMethod(err) {
 		return q.emptyList()
 	}
 	if err != nil {
 		return nil, err
+	}
+	if cmp.Or(q.param("type"), model.VolumeTypeCSI) != model.VolumeTypeCSI {
+		return nil, bad("type must be csi, not %q", q.param("type"))
 	}
 	q.meta(out.QueryMeta)
 	return orEmpty(out.Plugins), nil

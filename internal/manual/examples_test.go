@@ -71,6 +71,8 @@ func checkExample(dir, src string) error {
 		err = checkAgentFile(dir, src)
 	case "namespace":
 		_, err = config.ParsePolicy("example.hcl", []byte(src))
+	case "type":
+		_, err = tenantspec.CSIVolume("example.hcl", []byte(src))
 	case "node_pool":
 		_, err = tenantspec.NodePool("example.hcl", []byte(src))
 	case "name":
