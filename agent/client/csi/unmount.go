@@ -51,7 +51,7 @@ func (m *Manager) sweep(v *volume, s *sweeper) {
 		tried := s.tried
 		s.tried = make(chan struct{})
 		m.mu.Unlock()
-		err := m.operate(m.ctx, v, func() error { return m.clean(v, func(_ string, u *user) bool { return u.abandoned() }) })
+		err := m.operate(m.ctx, v, func() error { return m.dropAbandoned(v) })
 		over := m.endSweep(v, s, err)
 		close(tried)
 		if over {
@@ -68,6 +68,15 @@ func (m *Manager) sweep(v *volume, s *sweeper) {
 		case <-m.ctx.Done():
 		}
 	}
+}
+
+// dropAbandoned runs as an operation. It is the only one that removes users, so a mount that is under way keeps its own.
+func (m *Manager) dropAbandoned(v *volume) error {
+	err := m.clean(v, func(_ string, u *user) bool { return u.abandoned() })
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(v.Users, func(_ string, u *user) bool { return !u.Begun && u.waiting == 0 })
+	return err
 }
 
 // endSweep reports whether a sweeper's work is done, and then forgets a volume that has no users.
@@ -92,7 +101,7 @@ func (m *Manager) clean(v *volume, pick func(allocID string, u *user) bool) erro
 	picked := map[string]*user{}
 	m.mu.Lock()
 	for id, u := range v.Users {
-		if pick(id, u) {
+		if u.Begun && pick(id, u) {
 			picked[id] = u
 			u.Ready = false
 		}
@@ -100,18 +109,11 @@ func (m *Manager) clean(v *volume, pick func(allocID string, u *user) bool) erro
 	m.mu.Unlock()
 	var first error
 	for id, u := range picked {
-		if u.Begun {
-			if err := m.unpublish(v, id); err != nil {
-				first = cmp.Or(first, err)
-				continue
-			}
+		if err := m.unpublish(v, id); err != nil {
+			first = cmp.Or(first, err)
+			continue
 		}
-		m.forget(v, func() {
-			u.Begun = false
-			if u.waiting == 0 {
-				delete(v.Users, id)
-			}
-		})
+		m.forget(v, func() { u.Begun = false })
 	}
 	m.mu.Lock()
 	published := v.begun()
@@ -121,6 +123,10 @@ func (m *Manager) clean(v *volume, pick func(allocID string, u *user) bool) erro
 	}
 	return m.unstage(v)
 }
+
+// errStaged means that a volume cannot be cleaned up without its plugin. Only the plugin knows what staging takes
+// beside a mount, such as a session with the storage system, so without it only a boot ends the staging.
+var errStaged = model.Errorf(model.CodeUnavailable, "no task uses the volume, but only its plugin can unstage it: %v", errNoPlugin)
 
 // unpublish removes one allocation's mount. If the plugin's job has left the node, the agent unmounts by itself, so
 // that the last writes reach the storage.
@@ -136,14 +142,27 @@ func (m *Manager) unpublish(v *volume, allocID string) error {
 	if err := unmountIn(dir, 0); err != nil { // also what a plugin that has lost its state has left
 		return err
 	}
+	if err != nil && v.Staged && !v.stale { // the plugin will want to unpublish before it unstages
+		return cmp.Or(m.unmountStaging(v), error(errStaged))
+	}
 	if err := removeTargetDir(dir); err != nil {
 		m.cfg.Logger.Warn("files are left where a CSI volume was mounted", "volume", v.ID, "error", err)
 	}
 	return nil
 }
 
-// unstage undoes the staging of a volume that is not published. Only the plugin knows what that takes beside a
-// mount, such as a session with the storage system, so without it only a boot ends the staging.
+// unmountStaging unmounts the staging path in place of the plugin, unless an allocation still uses the volume.
+func (m *Manager) unmountStaging(v *volume) error {
+	m.mu.Lock()
+	used := slices.ContainsFunc(slices.Collect(maps.Values(v.Users)), func(u *user) bool { return u.Ready })
+	m.mu.Unlock()
+	if used {
+		return nil
+	}
+	return unmountIn(m.onMachine(v).staging(), 0)
+}
+
+// unstage undoes the staging of a volume that is not published.
 func (m *Manager) unstage(v *volume) error {
 	if v.PluginID == "" {
 		return nil // it has not been granted, or is cleaned up already
@@ -157,11 +176,11 @@ func (m *Manager) unstage(v *volume) error {
 		if err != nil && !errors.Is(err, errNoPlugin) {
 			return err
 		}
-		if err := unmountIn(at.staging(), 0); err != nil {
+		if err := m.unmountStaging(v); err != nil {
 			return err
 		}
 		if err != nil && !v.stale {
-			return model.Errorf(model.CodeUnavailable, "the volume is unmounted, but only its plugin can unstage it: %v", err)
+			return errStaged
 		}
 		m.forget(v, func() { v.Staged = false })
 	}
@@ -186,14 +205,14 @@ func (m *Manager) Release(ctx context.Context, pluginID, id string, writersOnly 
 	if v == nil {
 		return m.checkUnrecorded(newVolume(id), pluginID)
 	}
-	defer func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.sweepSoon(v) // it forgets the volume, or goes on where this call has failed
-	}()
 	limited, cancel := context.WithTimeout(ctx, releasePatience)
 	defer cancel()
 	err := m.operate(limited, v, func() error { return m.release(v, pluginID, writersOnly) })
+	m.mu.Lock()
+	if err == nil || v.sweeper == nil {
+		m.sweepSoon(v) // it forgets the volume, or goes on where this call has failed
+	}
+	m.mu.Unlock()
 	if err != nil && limited.Err() != nil {
 		return model.Errorf(model.CodeUnavailable, "the plugin or the storage has not finished a mount or unmount of the volume within %v", releasePatience)
 	}
