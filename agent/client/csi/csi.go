@@ -152,7 +152,8 @@ func (m *Manager) Detach(ctx context.Context, allocID string) error {
 	for _, v := range m.volumes {
 		if u := v.Users[allocID]; u != nil {
 			u.ended = true
-			if c := m.sweepSoon(v); u.Ready { // otherwise a mount may hang, and no task has written anything
+			c := m.sweepSoon(v)
+			if u.Ready { // otherwise a mount may hang, and no task has written anything
 				tried = append(tried, c)
 			}
 		}

@@ -3,6 +3,7 @@ package csi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -121,6 +122,21 @@ func TestMountWaitsForAPluginThatHasCrashed(t *testing.T) {
 	must(t, <-done)
 	n.end("a")
 	eventually(t, "nothing is left", n.isClean)
+}
+
+func TestDisconnectedFUSEMountIsReplaced(t *testing.T) {
+	n, _ := attachedNode(t, model.AccessWriter)
+	target := n.mount("a")
+	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	if err != nil {
+		t.Skip("the kernel has no FUSE")
+	}
+	must(t, unix.Unmount(target, 0))
+	must(t, unix.Mount("test", target, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fd)))
+	must(t, unix.Close(fd))
+	must(t, os.WriteFile(filepath.Join(n.mount("a"), "file"), nil, 0o600))
+	n.awaitReport("is mounted again")
+	n.wantCalls("Stage Publish Unpublish Unstage Stage Publish")
 }
 
 func TestFailedMountIsUndone(t *testing.T) {

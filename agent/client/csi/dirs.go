@@ -125,6 +125,11 @@ func isMounted(path string) (bool, error) {
 	return slices.Contains(points, path), err
 }
 
+func isFUSE(path string) bool {
+	list, _ := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != path, false })
+	return len(list) > 0 && strings.HasPrefix(list[len(list)-1].FSType, "fuse")
+}
+
 // unmountIn unmounts everything at and below a path. With flags 0 it waits for the last writes, and fails if a
 // process still uses a mount.
 func unmountIn(path string, flags int) error {

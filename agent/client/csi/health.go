@@ -45,9 +45,8 @@ func (m *Manager) Watch(ctx context.Context, allocID string, t *model.Task) erro
 	defer w.set(nil, notRunningDescription)
 	timeout := withDefaults(t.CSIPluginConfig).HealthTimeout
 	for {
-		if err := w.awaitHealth(ctx, timeout); ctx.Err() != nil {
-			return nil
-		} else if err != nil {
+		err := w.awaitHealth(ctx, timeout)
+		if err != nil && ctx.Err() == nil {
 			return fmt.Errorf("CSI plugin %q was not healthy within its health_timeout of %v: %w", t.CSIPluginConfig.ID, timeout, err)
 		}
 		if !wake.Sleep(ctx, min(probeInterval, timeout)) {

@@ -8,6 +8,8 @@ import (
 	"os"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/storage/csi"
 	"github.com/steppe-project/steppe/model"
@@ -116,6 +118,9 @@ func (t *mounting) end() {
 // try makes one attempt. It asks for the grant outside of an operation, so that Release does not wait for the leader.
 func (t *mounting) try(ctx context.Context) (string, error) {
 	m, v := t.m, t.v
+	if err := t.dropDisconnected(ctx); err != nil {
+		return "", err
+	}
 	if target, err := t.existing(); target != "" || err != nil {
 		return target, err
 	}
@@ -168,6 +173,25 @@ func (t *mounting) existing() (string, error) {
 		return "", err
 	}
 	return target, nil
+}
+
+// dropDisconnected undoes the allocation's mount if it is a FUSE file system whose process has ended, as happens
+// when its plugin restarts. Such a mount never works again, so a task that restarts gets a new one.
+func (t *mounting) dropDisconnected(ctx context.Context) error {
+	target, err := t.existing()
+	if target == "" || !isFUSE(target) {
+		return err
+	}
+	return t.m.operate(ctx, t.v, func() error {
+		if !errors.Is(unix.Statfs(target, new(unix.Statfs_t)), unix.ENOTCONN) {
+			return nil
+		}
+		t.Report(fmt.Sprintf("Volume %q is mounted again, because the process of its file system has ended", t.Claim.Name))
+		if err := unmountIn(target, unix.MNT_DETACH); err != nil { // many plugins fail at a path that they cannot stat
+			return err
+		}
+		return inPlugin(t.Claim.PluginID, t.m.clean(t.v, func(id string, _ *user) bool { return id == t.AllocID }))
+	})
 }
 
 // isPublished reports whether a volume is at its target. A plugin may make a device file in place of mounting one.
