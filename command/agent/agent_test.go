@@ -1,11 +1,13 @@
 package agent
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/config"
@@ -29,6 +31,26 @@ func TestDevKeepsGivenDirectories(t *testing.T) {
 		if left, err := os.ReadDir(dir); err != nil || len(left) != want {
 			t.Errorf("%s holds %v: %v", dir, left, err)
 		}
+	}
+}
+
+// A volume that could not be unmounted loses no file when a dev agent ends.
+func TestDevRemovesNothingThroughAMount(t *testing.T) {
+	cfg := config.Default()
+	cfg.SetDev(t.TempDir())
+	remove, err := devDirs(cfg)
+	volume := t.TempDir()
+	target := filepath.Join(cfg.DataDir, "mount")
+	if err := errors.Join(err, os.Mkdir(target, 0o700), os.WriteFile(volume+"/file", nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Mount(volume, target, "", syscall.MS_BIND, ""); err != nil {
+		t.Skip("mounts need root: ", err)
+	}
+	defer syscall.Unmount(target, 0)
+	remove()
+	if _, err := os.Stat(volume + "/file"); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -51,3 +51,16 @@ func TestAnInterruptedFillIsCompleted(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAnEmptyLostAndFoundCountsAsNew(t *testing.T) {
+	for path, want := range map[string]bool{"lost+found": true, "lost+found/#12": false, "data": false} {
+		dir := t.TempDir()
+		if err := os.MkdirAll(dir+"/"+path, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		got, err := isNew(dir)
+		if _, gone := os.Stat(dir + "/" + path); err != nil || got != want || (gone != nil) != want {
+			t.Errorf("%s: new is %v (%v), and stat says %v", path, got, err, gone)
+		}
+	}
+}

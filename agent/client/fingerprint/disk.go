@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -54,12 +55,21 @@ func usage(dir string, until time.Time) (bytes uint64) {
 	if syscall.Stat(dir, &top) != nil {
 		return 0
 	}
-	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
+	// Mounts are not even looked at: one may be a volume whose server hangs.
+	mounts, _ := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
+	mounted := map[string]bool{}
+	for _, m := range mounts {
+		mounted[m.Mountpoint] = m.Mountpoint != dir
+	}
+	_ = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if time.Now().After(until) {
 			return fs.SkipAll
 		}
 		if err != nil {
 			return nil
+		}
+		if mounted[path] && e.IsDir() {
+			return fs.SkipDir
 		}
 		info, err := e.Info()
 		if err != nil {
