@@ -2,6 +2,7 @@
 package plugin
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -101,11 +102,11 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	names := nodeNames(ctx, o)
 	header := []string{"Node", "Allocation", "Healthy", "Message"}
+	o.Section("Controllers", header, s.instances(p.Controllers, names, false))
 	if s.Verbose {
 		header = append(header, "External ID", "Topology")
 	}
-	o.Section("Controllers", header, s.instances(p.Controllers, names))
-	o.Section("Nodes", header, s.instances(p.Nodes, names))
+	o.Section("Nodes", header, s.instances(p.Nodes, names, s.Verbose))
 	o.Section("Allocations", []string{"ID", "Name", "Node", "Desired", "Status"}, base.Rows(p.Allocations, func(a *model.AllocListStub) []string {
 		return []string{base.ShortID(a.ID, s.Verbose), a.Name, a.NodeName, a.DesiredStatus, a.ClientStatus}
 	}))
@@ -122,7 +123,7 @@ func nodeNames(ctx context.Context, o *base.IO) map[string]string {
 	return names
 }
 
-func (s *status) instances(byNode map[string]*model.CSIInfo, names map[string]string) [][]string {
+func (s *status) instances(byNode map[string]*model.CSIInfo, names map[string]string, withTopology bool) [][]string {
 	var rows [][]string
 	for id, info := range byNode {
 		node, ok := names[id]
@@ -130,8 +131,9 @@ func (s *status) instances(byNode map[string]*model.CSIInfo, names map[string]st
 			node = base.ShortID(id, s.Verbose)
 		}
 		row := []string{node, base.Dash(base.ShortID(info.AllocID, s.Verbose)), base.YesNo(info.Healthy), base.Dash(info.HealthDescription)}
-		if s.Verbose && info.NodeInfo != nil {
-			row = append(row, base.Dash(info.NodeInfo.ID), base.Dash(Topology(info.NodeInfo.AccessibleTopology)))
+		if withTopology {
+			own := cmp.Or(info.NodeInfo, &model.CSINodeInfo{})
+			row = append(row, base.Dash(own.ID), base.Dash(Topology(own.AccessibleTopology)))
 		}
 		rows = append(rows, row)
 	}

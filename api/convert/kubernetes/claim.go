@@ -32,6 +32,7 @@ type claim struct {
 	perAlloc bool
 	backing  *backing
 	sizeMB   int
+	chosenBy *storageClass // nil unless a class has chosen a plugin
 	// modes are the access modes that the volume has, if it exists and limits them.
 	modes []string
 	// outcome says which volume the claim has become.
@@ -87,10 +88,7 @@ func (d *document) provision(c *claim) *backing {
 	if id == "" || c.VolumeName != "" { // the latter names data that exists, and a new volume would be empty
 		return nil
 	}
-	if len(class.parameters) > 0 {
-		class.note(class.line("parameters"), refused, "parameters: a volume that is made on first use gets none (%s): make it with steppe volume create FILE, and delete them here",
-			strings.Join(class.parameters, ", "))
-	}
+	c.chosenBy = class
 	return &backing{PluginID: id, Options: class.options, FSType: class.fsType}
 }
 
@@ -125,6 +123,10 @@ func (d *document) keepData(c *claim) {
 	}
 	if c.backing == nil || c.backing.PluginID == "" {
 		return
+	}
+	if class := c.chosenBy; have == nil && class != nil && len(class.parameters) > 0 {
+		class.note(class.line("parameters"), refused, "parameters: a volume that is made on first use cannot have them (%s): first make %q with steppe volume create FILE",
+			strings.Join(class.parameters, ", "), c.source)
 	}
 	c.sizeMB = units(d.quantity(c.Resources.lineOf("requests", "storage"), "storage", c.Resources.Requests["storage"]), mebibyte)
 }

@@ -78,6 +78,15 @@ func TestClaimsChooseTheirVolumes(t *testing.T) {
 	}
 }
 
+func TestParametersOfAClassMatterOnlyForNewVolumes(t *testing.T) {
+	files := strings.Replace(fastClass, "xfs", "xfs, pool: a", 1) + claimWith("storageClassName: fast") + usesClaim
+	for _, stored := range []convert.Stored{{Host: true}, {CSI: &model.CSIVolume{PluginID: "ceph"}}} {
+		if got := outcomeWith(t, files, withStorage(stored)); strings.Contains(got, "refused") {
+			t.Errorf("%+v:\n%s", stored, got)
+		}
+	}
+}
+
 func TestVolumeAndClaimFileByFile(t *testing.T) {
 	volume, claim := persistent("a", nfsExport), claimWith("accessModes: [ReadWriteMany]")
 	want := applied(t, volume+claim+usesClaim)["web"]
