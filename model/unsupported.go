@@ -58,7 +58,7 @@ var supported = map[string]string{
 	"TaskArtifact":     "GetterSource GetterOptions GetterHeaders GetterMode GetterInsecure RelativeDest Chown",
 	"WorkloadIdentity": "Name Audience ChangeMode ChangeSignal Env File Filepath TTL",
 	"TaskLifecycle":    "Hook Sidecar",
-	"Resources":        "CPU Cores MemoryMB Devices NUMA Networks IOPS SecretsMB",
+	"Resources":        "CPU Cores MemoryMB DiskMB Devices NUMA Networks IOPS SecretsMB",
 	"NUMAResource":     "Affinity",
 	"RequestedDevice":  "Name Count Constraints Affinities",
 	"LogConfig":        "MaxFiles MaxFileSizeMB Disabled",
@@ -107,7 +107,6 @@ var refusals = []refusal{
 	{field: "Task.Schedule WorkloadIdentity.ServiceName WorkloadIdentity.ExtraClaims", hint: usePlain},
 
 	{field: "Resources.MemoryMaxMB", accepted: notNegative, hint: "write a limit in MB"},
-	{field: "Resources.DiskMB", hint: "ephemeral_disk of the group sets the disk"},
 
 	{field: "Service.Identity", hint: usePlain},
 	{field: "Service.Cluster Consul.Cluster Consul.Namespace Consul.Partition", accepted: defaultCluster, hint: useCatalogue},

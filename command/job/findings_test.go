@@ -37,6 +37,7 @@ func TestValidateFinds(t *testing.T) {
 		{config: `command = "${NOMAD_PORT_http}"`, line: 8, want: `no variable "NOMAD_PORT_http"`},
 		{task: "kill_timeout = 30", line: 10, want: `means 30ns: write "30s"`},
 		{task: "resources { memory = 536870912 }", line: 10, want: "write 512"},
+		{task: "resources { disk = 64 }", line: 10, want: "disk of task"},
 		{task: "resources { iops = 5 }", line: 10, want: "no effect"},
 		{task: "restart { attempts = 500 }", line: 10, want: "never fails"},
 		{group: "restart { attempts = -1 }", line: 4, want: "without limit"},

@@ -51,6 +51,9 @@ func (c *checker) noEffect(p model.Path, g *model.TaskGroup) {
 		if len(t.ScalingPolicies) > 0 {
 			c.warn(p.Label("task", t.Name).Index("scaling", 0), "scaling in task %q has no effect: a task has the cpu and memory that its resources say", t.Name)
 		}
+		if t.Resources != nil && t.Resources.DiskMB != 0 {
+			c.warn(p.Label("task", t.Name).Attr("resources").Attr("disk"), "disk of task %q has no effect: the size in the group's ephemeral_disk counts", t.Name)
+		}
 		if t.Resources != nil && t.Resources.IOPS != 0 {
 			c.warn(p.Label("task", t.Name).Attr("resources").Attr("iops"), "iops of task %q has no effect: disk operations are not shared out", t.Name)
 		}
