@@ -1,6 +1,8 @@
 package node
 
 import (
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
@@ -16,8 +18,12 @@ func (s *status) devices(o *base.IO, n *model.Node, allocs []*model.Allocation) 
 			group := g.Vendor + "/" + g.Type + "/" + g.Name
 			for _, d := range g.Instances {
 				rows = append(rows, []string{group, d.ID, base.YesNo(d.Healthy), base.Dash(users[[2]string{group, d.ID}]), base.Dash(d.HealthDescription)})
+				delete(users, [2]string{group, d.ID})
 			}
 		}
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(users), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
+		rows = append(rows, []string{key[0], key[1], base.YesNo(false), users[key], "no CDI file or device plugin offers it any more"})
 	}
 	o.Section("Devices", []string{"Device", "ID", "Healthy", "Used By", "Message"}, rows)
 }

@@ -54,14 +54,19 @@ func (s *Spec) prepareHooks(report *shim.Report) (done func(), err error) {
 	// the job's PATH, which they would inherit without an environment of their own.
 	s.Config.Labels = []string{"bundle=" + s.Root}
 	limit := hookGrace
+	var programs []string
 	for _, list := range s.Config.Hooks {
 		for _, h := range list {
-			limit += completeHook(h.(configs.CommandHook).Command) // JSON decodes to no other type
+			command := h.(configs.CommandHook).Command // JSON decodes to no other type
+			limit += completeHook(command)
+			programs = append(programs, command.Path)
 		}
 	}
+	slices.Sort(programs)
 	// libcontainer kills a hook that is late, but then waits for any child that has inherited its output.
 	timer := time.AfterFunc(limit, func() {
-		report.Failed(fmt.Errorf("the container did not start: a hook of its devices has not ended within %v", limit))
+		report.Failed(fmt.Errorf("the container did not start: a hook of its devices (%s), or a child of it, has not ended within %v",
+			strings.Join(slices.Compact(programs), ", "), limit))
 		_ = unix.Kill(-os.Getpid(), unix.SIGKILL) // the launcher leads the process group of its hooks
 	})
 	return func() { timer.Stop() }, nil

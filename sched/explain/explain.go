@@ -117,14 +117,19 @@ func (s *search) add(cost float64, format string, args ...any) {
 
 // fits tests a modified ask. It returns the number of nodes on which it fits, and the name of one.
 func (s *search) fits(a *place.Ask) (int, string) {
-	if s.trials++; s.trials > maxTrials {
-		return 0, ""
-	}
-	n, on := s.board.CountFits(a)
+	n, on := s.fitsOn(a)
 	if n == 0 {
 		return 0, ""
 	}
 	return n, on.Name
+}
+
+// fitsOn is like fits, but returns the node itself.
+func (s *search) fitsOn(a *place.Ask) (int, *model.Node) {
+	if s.trials++; s.trials > maxTrials {
+		return 0, nil
+	}
+	return s.board.CountFits(a)
 }
 
 func (s *search) unready() {
@@ -210,13 +215,17 @@ func (s *search) ports() {
 
 func (s *search) devices() {
 	for i, d := range s.ask.Devices {
-		n, on := s.fits(s.ask.WithoutDevice(i))
-		switch {
-		case n == 0:
-		case d.Count == 1:
-			s.add(CostDevice, "let task %q do without device %s (fits on node %s)", d.Task, d.Name, on)
-		default:
-			s.add(CostDevice, "let task %q ask for fewer than %d of device %s, or for none (fits on node %s)", d.Task, d.Count, d.Name, on)
+		n, on := s.fitsOn(s.ask.WithoutDevice(i))
+		if n == 0 {
+			continue
+		}
+		if problem, _, _ := strings.Cut(on.Attributes[model.AttrDeviceProblems], "\n"); problem != "" {
+			s.add(CostWait, "repair node %s: %s", on.Name, problem)
+		}
+		if d.Count == 1 {
+			s.add(CostDevice, "let task %q do without device %s (fits on node %s)", d.Task, d.Name, on.Name)
+		} else {
+			s.add(CostDevice, "let task %q ask for fewer than %d of device %s, or for none (fits on node %s)", d.Task, d.Count, d.Name, on.Name)
 		}
 	}
 }

@@ -72,6 +72,9 @@ func TestRemedies(t *testing.T) {
 		"failed network": {with(container), []*model.Node{changed(func(n *model.Node) {
 			n.Attributes = map[string]string{"driver.docker": "1", model.AttrNetworkFailed: "1", model.AttrNetworkProblem: "run ufw"}
 		})}, "repair node n1: run ufw"},
+		"broken CDI file": {job(&model.Resources{CPU: 100, MemoryMB: 100, Devices: []*model.RequestedDevice{{Name: "gpu", Count: 1}}}), []*model.Node{changed(func(n *model.Node) {
+			n.Attributes = map[string]string{"driver.exec": "1", model.AttrDeviceProblems: "CDI file /etc/cdi/x.yaml: broken"}
+		})}, "repair node n1: CDI file /etc/cdi/x.yaml"},
 		"missing CNI network": {with(func(j *model.Job) { j.TaskGroups[0].Networks = []*model.NetworkResource{{Mode: "cni/lan"}} }), []*model.Node{changed(func(n *model.Node) {
 			n.Attributes = map[string]string{"driver.exec": "1", model.AttrNetwork: "1", model.AttrNetworkMode + "cni/other": "1"}
 		})}, `repair node n1: it lacks the network "cni/lan": put a conflist`},

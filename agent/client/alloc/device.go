@@ -49,13 +49,22 @@ func (d *taskDevices) Install(ctx context.Context, p *startPlan) error {
 // Follow implements preparer. It reports changes of the devices' health as task events, and never stops the task.
 func (d *taskDevices) Follow(in *instance) {
 	r := d.r
-	granted := r.GrantedDevices(d.t.task.Name)
+	name := d.t.task.Name
+	granted := r.GrantedDevices(name)
 	index := d.t.index
 	note := func(words string) { r.post(event{task: index, note: task.SetupEvent(time.Now(), words)}) }
 	r.wg.Go(func() {
 		if !d.await(in, r.deps.Devices.Ready()) {
 			return
 		}
+		release := r.deps.Devices.Hold(r.id+"/"+name, granted, in.restored)
+		defer func() {
+			select {
+			case <-in.ended:
+				release()
+			default: // the agent ends, and the task goes on
+			}
+		}()
 		reserved := !in.restored // plugins end with the agent, and new ones do not know what is in use
 		for last := ""; ; {
 			why, changed := r.deps.Devices.Trouble(granted)

@@ -5,6 +5,7 @@
 //   - Nothing here stops a task. The devices of a plugin that fails stay listed as unhealthy, also over a restart of
 //     the agent, until its plugin block is removed.
 //   - A vendor's type of device comes from a plugin or from CDI files, never from both, so no card counts twice.
+//   - A card that a task has is given to no other, whatever a changed CDI file calls it.
 //   - Only the scheduler's grant selects devices. Nothing of a job's environment or config is read.
 //
 // Example:
@@ -66,12 +67,16 @@ type Set struct {
 	catalog   *cdi.Catalog // nil until the files have been read
 	described []*plugins.DeviceGroup
 	changed   chan struct{} // closed and replaced with every change
+	// held has the CDI devices of the running tasks, and heldBefore those of the agent's earlier run, by task.
+	held       map[string]*holdings
+	heldBefore map[string]holdings
 }
 
 // New returns a Set. Nothing runs until Run is called.
 func New(cfg Config) *Set {
 	cfg.Patience = cmp.Or(cfg.Patience, defaultPatience)
-	s := &Set{cfg: cfg, ready: make(chan struct{}), changed: make(chan struct{})}
+	s := &Set{cfg: cfg, ready: make(chan struct{}), changed: make(chan struct{}), held: map[string]*holdings{}}
+	s.loadHeld()
 	var saved map[string][]*plugins.DeviceGroup
 	data, err := os.ReadFile(cfg.File)
 	if err == nil {
@@ -176,13 +181,25 @@ func (s *Set) Fingerprint() (groups []*model.NodeDeviceResource, problems []stri
 	}
 	for _, g := range s.described {
 		if !slices.ContainsFunc(s.plugins, func(p *plugin) bool { return p.mayOffer(g.Vendor, g.Type) }) {
-			groups = append(groups, toModel(g, ""))
+			groups = append(groups, s.describe(g))
 		}
 	}
 	if s.catalog != nil {
 		problems = append(problems, s.catalog.Problems...)
 	}
 	return groups, problems
+}
+
+// describe converts a group of the CDI files. The caller holds mu.
+func (s *Set) describe(g *plugins.DeviceGroup) *model.NodeDeviceResource {
+	out := toModel(g, "")
+	for _, d := range out.Instances {
+		if err := s.heldAsOther(s.catalog.Qualified(g.Vendor, g.Type, d.ID)); err != nil {
+			d.Healthy = false
+			d.HealthDescription = err.Error()
+		}
+	}
+	return out
 }
 
 // owner returns the plugin that offers a group, or nil. The caller holds mu.

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/steppe-project/steppe/drivers/device/cdi"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
@@ -207,5 +208,29 @@ func TestDevicesOutliveTheirPlugin(t *testing.T) {
 	r, err := n.Reserve(t.Context(), grant("cdi", "GPU-a"), false)
 	if err != nil || len(r.Devices) != 1 || r.Devices[0].HostPath != "/dev/zero" {
 		t.Errorf("the file's card for another driver: %+v, %v", r, err)
+	}
+}
+
+func TestRenamedDeviceIsNotGivenTwice(t *testing.T) {
+	dir := t.TempDir()
+	before := start(t, dir, "", "", 0)
+	before.Hold("train", grant(cdi.Name, "GPU-a"), false)
+	before.stop()
+
+	n := start(t, dir, "", "", 0)
+	if err := os.WriteFile(filepath.Join(dir, "nvidia.yaml"), []byte(strings.Replace(cdiFile, "GPU-a", "GPU-z", 1)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n.stop() // so that only this test reads the files
+	n.readFiles(cdi.Read([]string{dir}))
+	release := n.Hold("train", grant(cdi.Name, "GPU-a"), true)
+	_, err := n.Reserve(t.Context(), grant(cdi.Name, "GPU-z"), true)
+	wantError(t, err, "has this device as nvidia.com/gpu=GPU-a")
+	if groups, _ := n.Fingerprint(); groups[0].Instances[0].Healthy {
+		t.Error("the scheduler may grant the card under its new name")
+	}
+	release()
+	if _, err := n.Reserve(t.Context(), grant(cdi.Name, "GPU-z"), true); err != nil {
+		t.Errorf("after its task has ended: %v", err)
 	}
 }

@@ -119,6 +119,9 @@ func (s *Set) sources(granted []*model.AllocatedDeviceResource) (asks, error) {
 			if name == "" {
 				return asks{}, fmt.Errorf("no CDI file or device plugin of this node offers device %s of %s any more: see steppe node status", id, label(want.Vendor, want.Type, want.Name))
 			}
+			if err := s.heldAsOther(name); err != nil {
+				return asks{}, fmt.Errorf("device %s: %w", name, err)
+			}
 			found.described = append(found.described, name)
 		}
 	}

@@ -198,7 +198,7 @@ func (s *service) privileges() {
 			devices = append(devices, d.Source+":"+d.Target+":"+d.Permissions)
 			s.note("devices", differs, needs, fmt.Sprintf("allow_devices = [%q]", d.Source))
 		} else {
-			s.oneOf("devices", d.Source, "a path in /dev")
+			s.note("devices", refused, "the scheduler grants CDI devices: write gpus: [{count: 1}] for a GPU, or a path in /dev")
 		}
 	}
 	s.config.Set("cap_add", s.CapAdd).Set("cap_drop", s.CapDrop).Set("security_opt", options).Set("group_add", s.GroupAdd).Set("devices", devices)

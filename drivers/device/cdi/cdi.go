@@ -165,6 +165,15 @@ func (c *Catalog) Qualified(vendor, class, id string) string {
 	return ""
 }
 
+// Identity returns a text that is equal for the names of one card, also in different catalogs. It is "" for a
+// qualified name that no file has.
+func (c *Catalog) Identity(name string) string {
+	if d := c.devices[name]; d != nil {
+		return identity(d)
+	}
+	return ""
+}
+
 // distinct returns each physical device of one kind once, sorted by name. Of several names it keeps the longest,
 // which is the UUID: an index may mean another card after a boot.
 func distinct(all []*library.Device) []*library.Device {

@@ -1,0 +1,88 @@
+package device
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+
+	"github.com/steppe-project/steppe/drivers/device/cdi"
+	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/model"
+)
+
+// holdings are the CDI devices of one running task: for each qualified name, the identity that it had at the task's
+// start. The scheduler knows only names, and a file that is generated again may give them to other cards.
+type holdings map[string]string
+
+// Hold notes that a running task has its granted devices, until release is called. For a task that was restored,
+// it takes what the agent's earlier run has noted. Call it only once Ready is closed.
+func (s *Set) Hold(task string, granted []*model.AllocatedDeviceResource, restored bool) (release func()) {
+	s.mu.Lock()
+	held := s.heldBefore[task]
+	delete(s.heldBefore, task)
+	if !restored || held == nil {
+		held = holdings{}
+		for _, want := range granted {
+			for _, id := range want.DeviceIDs {
+				if name := s.catalog.Qualified(want.Vendor, want.Type, id); name != "" && want.Name == cdi.Name {
+					held[name] = s.catalog.Identity(name)
+				}
+			}
+		}
+	}
+	s.mu.Unlock()
+	if len(held) == 0 {
+		return func() {}
+	}
+	s.update(func() { s.held[task] = &held })
+	s.saveHeld()
+	return func() {
+		s.update(func() {
+			if s.held[task] == &held { // otherwise the task has started again
+				delete(s.held, task)
+			}
+		})
+		s.saveHeld()
+	}
+}
+
+// heldAsOther returns an error if a task has the card of a qualified name under another name. The caller holds mu.
+func (s *Set) heldAsOther(name string) error {
+	identity := s.catalog.Identity(name)
+	for _, held := range s.held {
+		for other, was := range *held {
+			if other != name && was == identity {
+				return fmt.Errorf("a running task has this device as %s, its name before the CDI file changed: restart or stop that task", other)
+			}
+		}
+	}
+	return nil
+}
+
+func (s *Set) heldFile() string { return s.cfg.File + ".held" }
+
+func (s *Set) loadHeld() {
+	data, err := os.ReadFile(s.heldFile())
+	if err == nil {
+		err = json.Unmarshal(data, &s.heldBefore)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.cfg.Logger.Warn("the record of the devices in use is damaged, and the present CDI files count", "file", s.heldFile(), "error", err)
+	}
+}
+
+func (s *Set) saveHeld() {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	s.mu.Lock()
+	data, err := json.Marshal(s.held)
+	s.mu.Unlock()
+	if err == nil {
+		err = durable.WriteFile(s.heldFile(), data, 0o600)
+	}
+	if err != nil {
+		s.cfg.Logger.Warn("cannot record the devices in use", "error", err)
+	}
+}
