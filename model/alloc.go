@@ -135,6 +135,17 @@ type AllocNetworkStatus struct {
 	Address       string
 	AddressIPv6   string
 	DNS           *DNSConfig
+	// Direct says that the node publishes no ports, because others reach Address itself. Only the networks of
+	// feature level Extensions set it.
+	Direct bool `msg:",omitempty" json:",omitempty"`
+}
+
+// ReachedAt returns the host and port at which others reach one of the allocation's ports. The status may be nil.
+func (s *AllocNetworkStatus) ReachedAt(p PortMapping) (host string, port int) {
+	if s == nil || !s.Direct || s.Address == "" {
+		return p.HostIP, p.Value
+	}
+	return s.Address, cmp.Or(max(0, p.To), p.Value)
 }
 
 // RescheduleTracker remembers earlier attempts of the same instance.

@@ -278,16 +278,20 @@ func (z *AllocDeploymentStatus) Msgsize() (s int) {
 func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(29)
-	var zb0001Mask uint32 /* 29 bits */
+	zb0001Len := uint32(30)
+	var zb0001Mask uint32 /* 30 bits */
 	_ = zb0001Mask
+	if z.NetworkStatus == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
 	if z.UnknownSince == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x8000000
+		zb0001Mask |= 0x10000000
 	}
 	if z.FailingCheck == "" {
 		zb0001Len--
-		zb0001Mask |= 0x10000000
+		zb0001Mask |= 0x20000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -333,6 +337,19 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 			if err != nil {
 				err = msgp.WrapError(err, "AllocatedResources")
 				return
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "NetworkStatus"
+			o = append(o, 0xad, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+			if z.NetworkStatus == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.NetworkStatus.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "NetworkStatus")
+					return
+				}
 			}
 		}
 		// string "DesiredStatus"
@@ -431,12 +448,12 @@ func (z *AllocListStub) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "ModifyTime"
 		o = append(o, 0xaa, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x54, 0x69, 0x6d, 0x65)
 		o = msgp.AppendInt64(o, z.ModifyTime)
-		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
 			// string "UnknownSince"
 			o = append(o, 0xac, 0x55, 0x6e, 0x6b, 0x6e, 0x6f, 0x77, 0x6e, 0x53, 0x69, 0x6e, 0x63, 0x65)
 			o = msgp.AppendInt64(o, z.UnknownSince)
 		}
-		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
 			// string "FailingCheck"
 			o = append(o, 0xac, 0x46, 0x61, 0x69, 0x6c, 0x69, 0x6e, 0x67, 0x43, 0x68, 0x65, 0x63, 0x6b)
 			o = msgp.AppendString(o, z.FailingCheck)
@@ -537,6 +554,23 @@ func (z *AllocListStub) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				bts, err = z.AllocatedResources.UnmarshalMsg(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "AllocatedResources")
+					return
+				}
+			}
+		case "NetworkStatus":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.NetworkStatus = nil
+			} else {
+				if z.NetworkStatus == nil {
+					z.NetworkStatus = new(AllocNetworkStatus)
+				}
+				bts, err = z.NetworkStatus.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "NetworkStatus")
 					return
 				}
 			}
@@ -789,6 +823,12 @@ func (z *AllocListStub) Msgsize() (s int) {
 	} else {
 		s += z.AllocatedResources.Msgsize()
 	}
+	s += 14
+	if z.NetworkStatus == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.NetworkStatus.Msgsize()
+	}
 	s += 14 + msgp.StringPrefixSize + len(z.DesiredStatus) + 19 + msgp.StringPrefixSize + len(z.DesiredDescription) + 18 + z.DesiredTransition.Msgsize() + 13 + msgp.StringPrefixSize + len(z.ClientStatus) + 18 + msgp.StringPrefixSize + len(z.ClientDescription) + 11 + msgp.MapHeaderSize
 	if z.TaskStates != nil {
 		for za0001, za0002 := range z.TaskStates {
@@ -832,25 +872,43 @@ func (z *AllocListStub) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *AllocNetworkStatus) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
-	// string "InterfaceName"
-	o = append(o, 0x84, 0xad, 0x49, 0x6e, 0x74, 0x65, 0x72, 0x66, 0x61, 0x63, 0x65, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.InterfaceName)
-	// string "Address"
-	o = append(o, 0xa7, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
-	o = msgp.AppendString(o, z.Address)
-	// string "AddressIPv6"
-	o = append(o, 0xab, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x49, 0x50, 0x76, 0x36)
-	o = msgp.AppendString(o, z.AddressIPv6)
-	// string "DNS"
-	o = append(o, 0xa3, 0x44, 0x4e, 0x53)
-	if z.DNS == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.DNS.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "DNS")
-			return
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Direct == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "InterfaceName"
+		o = append(o, 0xad, 0x49, 0x6e, 0x74, 0x65, 0x72, 0x66, 0x61, 0x63, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.InterfaceName)
+		// string "Address"
+		o = append(o, 0xa7, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
+		o = msgp.AppendString(o, z.Address)
+		// string "AddressIPv6"
+		o = append(o, 0xab, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x49, 0x50, 0x76, 0x36)
+		o = msgp.AppendString(o, z.AddressIPv6)
+		// string "DNS"
+		o = append(o, 0xa3, 0x44, 0x4e, 0x53)
+		if z.DNS == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.DNS.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "DNS")
+				return
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Direct"
+			o = append(o, 0xa6, 0x44, 0x69, 0x72, 0x65, 0x63, 0x74)
+			o = msgp.AppendBool(o, z.Direct)
 		}
 	}
 	return
@@ -909,6 +967,12 @@ func (z *AllocNetworkStatus) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Direct":
+			z.Direct, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Direct")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -929,6 +993,7 @@ func (z *AllocNetworkStatus) Msgsize() (s int) {
 	} else {
 		s += z.DNS.Msgsize()
 	}
+	s += 7 + msgp.BoolSize
 	return
 }
 

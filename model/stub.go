@@ -52,6 +52,7 @@ type AllocListStub struct {
 	JobVersion            uint64
 	TaskGroup             string
 	AllocatedResources    *AllocatedResources `json:",omitempty"`
+	NetworkStatus         *AllocNetworkStatus `msg:",omitempty" json:",omitempty"` // with AllocatedResources, if its ports are not the node's
 	DesiredStatus         string
 	DesiredDescription    string
 	DesiredTransition     DesiredTransition
@@ -91,6 +92,9 @@ func (a *Allocation) Stub(resources, taskStates bool) *AllocListStub {
 	}
 	if resources {
 		s.AllocatedResources = a.AllocatedResources
+	}
+	if resources && a.NetworkStatus != nil && a.NetworkStatus.Direct {
+		s.NetworkStatus = a.NetworkStatus
 	}
 	if taskStates {
 		s.TaskStates = a.TaskStates

@@ -92,6 +92,8 @@ func findAction(job *model.Job, group, task, name string) (*model.JobAction, err
 		return &found[0], nil
 	case len(all) == 0:
 		return nil, model.Errorf(model.CodeNotFound, "job %q has no actions: add an action block to a task, or use steppe exec", job.ID)
+	case len(found) == 0 && slices.ContainsFunc(all, func(a model.JobAction) bool { return a.Name == name }):
+		return nil, model.Errorf(model.CodeNotFound, "action %q is in another group or task; job %q has: %s", name, job.ID, describeActions(all))
 	case len(found) == 0:
 		return nil, model.Errorf(model.CodeNotFound, "action %q not found; job %q has: %s", name, job.ID, describeActions(all))
 	}

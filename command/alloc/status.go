@@ -102,7 +102,8 @@ func ports(o *base.IO, a *model.Allocation) {
 		if p.To > 0 {
 			to = fmt.Sprint(p.To)
 		}
-		rows = append(rows, []string{p.Label, fmt.Sprintf("%s:%d", p.HostIP, p.Value), to})
+		host, port := a.NetworkStatus.ReachedAt(p)
+		rows = append(rows, []string{p.Label, fmt.Sprintf("%s:%d", host, port), to})
 	}
 	o.Table([]string{"Label", "Address", "To"}, rows)
 }

@@ -166,11 +166,14 @@ func taskPorts(a *model.AllocListStub, task string) []string {
 	var out []string
 	for _, p := range a.AllocatedResources.Shared.Ports {
 		if p.For(task) {
-			out = append(out, address(p)+"->"+strconv.Itoa(cmp.Or(max(0, p.To), p.Value)))
+			out = append(out, address(a, p)+"->"+strconv.Itoa(cmp.Or(max(0, p.To), p.Value)))
 		}
 	}
 	return out
 }
 
 // address returns where a published port is reached.
-func address(p model.PortMapping) string { return net.JoinHostPort(p.HostIP, strconv.Itoa(p.Value)) }
+func address(a *model.AllocListStub, p model.PortMapping) string {
+	host, port := a.NetworkStatus.ReachedAt(p)
+	return net.JoinHostPort(host, strconv.Itoa(port))
+}

@@ -271,7 +271,7 @@ func (r *runAny) addresses(ctx context.Context, o *base.IO, job *model.Job) erro
 			continue
 		}
 		for _, p := range a.AllocatedResources.Shared.Ports {
-			o.Print("%s -> %d", address(p), p.To)
+			o.Print("%s -> %d", address(a, p), p.To)
 		}
 	}
 	return nil

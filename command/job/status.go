@@ -177,7 +177,7 @@ func (s *status) addresses(o *base.IO, list []*model.AllocListStub) {
 			continue
 		}
 		for _, p := range a.AllocatedResources.Shared.Ports {
-			rows = append(rows, []string{a.Name, p.Label, address(p), fmt.Sprint(cmp.Or(max(0, p.To), p.Value)), a.NodeName, base.ShortID(a.ID, s.Verbose)})
+			rows = append(rows, []string{a.Name, p.Label, address(a, p), fmt.Sprint(cmp.Or(max(0, p.To), p.Value)), a.NodeName, base.ShortID(a.ID, s.Verbose)})
 		}
 	}
 	o.Section("Addresses", []string{"Instance", "Label", "Address", "To", "Node", "Allocation"}, rows)

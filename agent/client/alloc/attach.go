@@ -9,14 +9,16 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/agent/client/task"
 	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
-	// detachTries and detachPause bound the attempts to detach an ended allocation. After the last one, its end is
-	// reported to the servers anyway.
+	// detachTries, detachPause and detachTime bound the attempts to detach an ended allocation. After the last one,
+	// its end is reported to the servers anyway.
 	detachTries = 5
 	detachPause = 200 * time.Millisecond
+	detachTime  = 10 * time.Second
 )
 
 // attachments is the state of an allocation's network and volumes. Tasks start concurrently, and the first one
@@ -138,13 +140,16 @@ func (r *Runner) restoreAttachments() {
 // detach releases the allocation's network and volumes. It runs before the servers learn of the end, since they
 // may then assign its ports and volumes to others.
 func (r *Runner) detach(ctx context.Context) {
+	began := time.Now()
 	for try := 1; ctx.Err() == nil; try++ {
 		err := r.detachOnce(ctx)
 		if err == nil {
 			return
 		}
-		if try == detachTries {
+		if try == detachTries || time.Since(began) >= detachTime {
 			r.log.Error("cannot release the network and volumes of the allocation; this is tried again when its directory is removed", "error", err)
+			words := fmt.Sprintf("Failed to %v. This is tried again when the allocation is garbage collected", err)
+			r.handle(ctx, event{task: 0, note: task.SetupEvent(time.Now(), words)})
 			return
 		}
 		wake.Sleep(ctx, detachPause)

@@ -106,6 +106,8 @@ func (v *resolver) target(s *serviceSpec, need network.Need, c *model.ServiceChe
 	case at.Path != "" && (c.Expose || need.Sidecar || number > 0 || at.Address == ""):
 		// Without a sidecar, a service that listens only on localhost is unreachable, so its check must fail.
 		return insideTarget(at, need.Sidecar || port != need.Port), nil
+	case at.Path != "" && v.of.Group.NamedNetwork() != "": // a node cannot reach its own macvlan allocations
+		return insideTarget(at, false), nil
 	case at.Address != "" && (at.Path != "" || at.HostPort == 0 || c.AddressMode == "driver" || advertise && c.AddressMode != "host"):
 		return &network.Target{Hosts: []string{at.Address}, Port: at.Port}, nil
 	}

@@ -110,7 +110,9 @@ type Task struct {
 	// Ports are the ports that the task listens on, by label, where these differ from the allocated ones.
 	Ports map[string]int
 	// Host is the host's address as seen from the task's network; "" on the host's network.
-	Host   string
+	Host string
+	// Direct is the address at which others reach the task's ports, if the node does not publish them.
+	Direct string
 	Mounts []*plugins.Mount
 	// Devices are the volumes that the task gets as block devices.
 	Devices []*plugins.DeviceNode
@@ -140,6 +142,7 @@ func (g *Result) merge(more *Result) {
 		t.Network = cmp.Or(add.Network, t.Network)
 		t.DNS = cmp.Or(add.DNS, t.DNS)
 		t.Host = cmp.Or(add.Host, t.Host)
+		t.Direct = cmp.Or(add.Direct, t.Direct)
 		t.Ports, t.Env = join(t.Ports, add.Ports), join(t.Env, add.Env)
 		t.Mounts = append(t.Mounts, add.Mounts...)
 		t.Devices = append(t.Devices, add.Devices...)

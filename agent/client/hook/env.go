@@ -263,6 +263,10 @@ func (e *Env) addPorts(task string, ports []model.PortMapping, given *attach.Tas
 		if addr, err := netip.ParseAddr(ip); err == nil && addr.IsLoopback() && given.Host != "" {
 			ip = given.Host // the machine's loopback is not the task's
 		}
+		if given.Direct != "" {
+			ip = given.Direct
+			host = inside
+		}
 		names := []string{p.Label}
 		if p.Task != "" {
 			names = []string{p.Task + "_" + p.Label}

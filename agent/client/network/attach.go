@@ -164,6 +164,9 @@ func joinTasks(given *attach.Result, a attach.Alloc, n *Net, got *plugins.Networ
 		t.DNS = dns
 		t.Ports = n.Inside
 		t.Host = got.Gateway
+		if got.Direct {
+			t.Direct = address
+		}
 		t.Env = map[string]string{"NOMAD_ALLOC_IP": address}
 		maps.Copy(t.Env, upstreamEnv(n.Request.Upstreams))
 	}
@@ -190,7 +193,7 @@ func groupDNS(g *model.TaskGroup) *plugins.DNSConfig {
 
 func status(s *plugins.NetworkStatus) *model.AllocNetworkStatus {
 	address, _, _ := strings.Cut(s.Address, "/")
-	out := &model.AllocNetworkStatus{InterfaceName: s.Interface, Address: address}
+	out := &model.AllocNetworkStatus{InterfaceName: s.Interface, Address: address, Direct: s.Direct}
 	if s.DNS != nil {
 		out.DNS = &model.DNSConfig{Servers: s.DNS.Servers, Searches: s.DNS.Searches, Options: s.DNS.Options}
 	}
