@@ -359,12 +359,12 @@ func (l *Ledger) Book(in *Instance, n *model.Node, seed string) Booking {
 }
 
 // Remedies suggests what to do about the volumes of an instance that could not be placed. The result is empty if
-// adding a node would solve the problem.
-func (l *Ledger) Remedies(in *Instance) (out []string) {
+// adding a node would solve the problem. nodes yields those that take work.
+func (l *Ledger) Remedies(in *Instance, nodes iter.Seq[*model.Node]) (out []string) {
 	for _, r := range in.Requests {
 		name := r.SourceFor(in.Index)
 		if r.IsCSI() {
-			out = append(out, l.csiRemedies(in, r)...)
+			out = append(out, l.csiRemedies(in, r, nodes)...)
 			continue
 		}
 		all := l.named(in.Job.Namespace, name)

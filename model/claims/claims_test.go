@@ -42,7 +42,7 @@ func TestRemedyNamesTheRealObstacle(t *testing.T) {
 		s.writer = &model.Allocation{
 			Name: c.writer, DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning, Volumes: []*model.VolumeClaim{claim(request, s.volume, s.node)},
 		}
-		if got := strings.Join(New(s).Remedies(in), "; "); !strings.Contains(got, c.want) {
+		if got := strings.Join(New(s).Remedies(in, nil), "; "); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}

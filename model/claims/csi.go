@@ -3,6 +3,7 @@ package claims
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -231,7 +232,7 @@ func (l *Ledger) bookCSI(b *Booking, in *Instance, r *model.VolumeRequest, holde
 }
 
 // csiRemedies suggests what to do about a CSI volume of an instance that could not be placed.
-func (l *Ledger) csiRemedies(in *Instance, r *model.VolumeRequest) []string {
+func (l *Ledger) csiRemedies(in *Instance, r *model.VolumeRequest, nodes iter.Seq[*model.Node]) []string {
 	v := l.csiRecord(in, r)
 	if why, remedy := l.csiMismatch(in, r, v); why != "" {
 		return []string{remedy}
@@ -244,5 +245,36 @@ func (l *Ledger) csiRemedies(in *Instance, r *model.VolumeRequest) []string {
 				v.ID, why, model.AccessMultiNodeMultiWriter)}
 		}
 	}
+	if remedy := pluginRemedy(v, nodes); remedy != "" {
+		return []string{remedy}
+	}
 	return nil
+}
+
+// pluginRemedy says what to do if a volume's plugin works on none of the nodes that reach the volume, or else "".
+func pluginRemedy(v *model.CSIVolume, nodes iter.Seq[*model.Node]) string {
+	var example *model.Node
+	anyNode := false
+	for n := range nodes {
+		anyNode = true
+		plugin := n.NodePlugin(v.PluginID)
+		switch {
+		case plugin == nil:
+		case plugin.Healthy && plugin.NodeInfo != nil && v.Reaches(plugin.NodeInfo.AccessibleTopology):
+			return ""
+		case example == nil || n.ID < example.ID:
+			example = n
+		}
+	}
+	switch {
+	case !anyNode:
+		return ""
+	case example == nil && v.PluginID == model.NFSPlugin:
+		return "upgrade the agent of a client: none has the NFS client"
+	case example == nil:
+		return fmt.Sprintf("run plugin %s on the nodes, as a system job with a csi_plugin block of type node or monolith; steppe plugin status lists the plugins", v.PluginID)
+	case example.NodePlugin(v.PluginID).Healthy:
+		return fmt.Sprintf("bring back or add a node in the topology of volume %s, which steppe volume status shows", v.ID)
+	}
+	return fmt.Sprintf("repair plugin %s on a node such as %s: %s", v.PluginID, example.Name, example.NodePlugin(v.PluginID).HealthDescription)
 }

@@ -98,7 +98,14 @@ func (b *Board) VolumeRemedies(a *Ask) []string {
 	if !a.HasVolumes() || b.ledger() == nil {
 		return nil
 	}
-	return b.claims.Remedies(&b.indexed(a).volumes)
+	ready := func(yield func(*model.Node) bool) {
+		for row := range int32(b.fleet.rows()) {
+			if c, i := b.fleet.at(row); c.info[i] != nil && c.unready[i] == "" && !yield(c.info[i].node) {
+				return
+			}
+		}
+	}
+	return b.claims.Remedies(&b.indexed(a).volumes, ready)
 }
 
 // PinnedByVolume reports whether a volume pins the instance with the given index to this node.

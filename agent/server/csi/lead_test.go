@@ -175,6 +175,12 @@ func TestUnplacedInstancesSayWhy(t *testing.T) {
 			s.create(volume(model.AccessWriter))
 			s.register("a", func(n *model.Node) { n.CSINodePlugins[plugin].Healthy = false })
 		},
+		"run plugin disks on the nodes": func(s *stage) {
+			s.create(volume(model.AccessWriter))
+			for _, name := range nodeNames {
+				s.register(name, func(n *model.Node) { n.CSINodePlugins = nil })
+			}
+		},
 		"mounts at most 1 volumes": func(s *stage) {
 			s.create(volume(model.AccessWriter))
 			other := volume(model.AccessWriter)
