@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -148,6 +149,7 @@ func (m *Manager) unpublish(v *volume, allocID string) error {
 	if err := removeTargetDir(dir); err != nil {
 		m.cfg.Logger.Warn("files are left where a CSI volume was mounted", "volume", v.ID, "error", err)
 	}
+	removeEmpty(filepath.Dir(dir)) // the record of a volume that is not staged ends with its last user
 	return nil
 }
 
@@ -182,9 +184,9 @@ func (m *Manager) unstage(v *volume) error {
 		if err != nil && !v.stale {
 			return errStaged
 		}
+		removeEmpty(at.staging(), at.targetDir(stagingName), string(at)) // while a record still leads here
 		m.forget(v, func() { v.Staged = false })
 	}
-	removeEmpty(at.staging(), at.targetDir(stagingName), string(at))
 	pluginID := v.PluginID
 	m.mu.Lock()
 	v.identity = identity{}
