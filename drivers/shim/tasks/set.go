@@ -48,13 +48,15 @@ type Set struct {
 
 	mu    sync.Mutex
 	tasks map[string]*Task
-	mhz   float64 // speed of one core
+	// starting has a channel for each start that is under way, which is closed at its end.
+	starting map[string]chan struct{}
+	mhz      float64 // speed of one core
 }
 
 // NewSet returns an empty registry for the named driver. cleanup, if not nil, frees the driver's own resources for
 // an ended task; the Set removes the shim's directory and the cgroup.
 func NewSet(driver string, tree *cgroup.Tree, cleanup func(*Task) error) *Set {
-	return &Set{driver: driver, tree: tree, events: newEvents(), cleanup: cleanup, tasks: map[string]*Task{}}
+	return &Set{driver: driver, tree: tree, events: newEvents(), cleanup: cleanup, tasks: map[string]*Task{}, starting: map[string]chan struct{}{}}
 }
 
 // Tree is the control group tree that the driver's tasks live in.
@@ -69,9 +71,13 @@ func (s *Set) Reserve(id string) (done func(), err error) {
 		return nil, fmt.Errorf("task %s has already been started", id)
 	}
 	s.tasks[id] = nil
+	over := make(chan struct{})
+	s.starting[id] = over
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		close(over)
+		delete(s.starting, id)
 		if s.tasks[id] == nil {
 			delete(s.tasks, id)
 		}
@@ -161,8 +167,28 @@ func (t *Task) kill(ctx context.Context) error {
 	return t.Shim.Kill(ctx)
 }
 
-// DestroyTask implements plugins.TaskRunner.
+// awaitStart waits for the end of a task's start, if one is under way.
+func (s *Set) awaitStart(ctx context.Context, id string) error {
+	s.mu.Lock()
+	over := s.starting[id]
+	s.mu.Unlock()
+	if over == nil {
+		return nil
+	}
+	select {
+	case <-over:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("the task is still being started: %w", ctx.Err())
+	}
+}
+
+// DestroyTask implements plugins.TaskRunner. A new agent may call it while the start that its predecessor asked for
+// is still under way. That run would otherwise appear afterwards, and keep the next one from starting.
 func (s *Set) DestroyTask(ctx context.Context, id string, force bool) error {
+	if err := s.awaitStart(ctx, id); err != nil {
+		return err
+	}
 	t, err := s.Get(id)
 	if err != nil {
 		return err

@@ -191,3 +191,20 @@ func TestRecoverDamaged(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestDestroyWaitsForAStart(t *testing.T) {
+	s := NewSet("test", nil, nil)
+	done, err := s.Reserve("task")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := s.DestroyTask(ended, "task", true); !errors.Is(err, context.Canceled) {
+		t.Errorf("during the start: %v", err)
+	}
+	done()
+	if err := s.DestroyTask(t.Context(), "task", true); !errors.Is(err, plugins.ErrTaskNotFound) {
+		t.Errorf("after a start that has failed: %v", err)
+	}
+}
