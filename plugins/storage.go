@@ -17,7 +17,7 @@ type Storage interface {
 
 // VolumeMounter is optional for a Storage plugin whose volumes can be reached from several machines. Jobs use them
 // in volume blocks of type "csi". What CreateVolume returns for such a volume need not be a path: it becomes
-// SharedVolume.ID. DeleteVolume may then be called on another machine than CreateVolume.
+// SharedVolume.ID. DeleteVolume still gets the id that CreateVolume got, and may be called on another machine.
 //
 // Both calls are idempotent. The host makes one call at a time for a volume.
 type VolumeMounter interface {

@@ -42,7 +42,7 @@ func (e *sharedEnv) create(t *testing.T, name string) *plugins.SharedVolume {
 		t.Fatalf("CreateVolume returns %q, and then %q: %v", id, again, err)
 	}
 	v := &plugins.SharedVolume{ID: id, AccessMode: "single-node-multi-writer"}
-	t.Cleanup(func() { e.remove(t, v) })
+	t.Cleanup(func() { e.remove(t, name, v) })
 	if e.attacher == nil {
 		return v
 	}
@@ -55,14 +55,14 @@ func (e *sharedEnv) create(t *testing.T, name string) *plugins.SharedVolume {
 	return v
 }
 
-func (e *sharedEnv) remove(t *testing.T, v *plugins.SharedVolume) {
+func (e *sharedEnv) remove(t *testing.T, name string, v *plugins.SharedVolume) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if e.attacher != nil {
 		shouldSucceed(t, "DetachVolume", e.attacher.DetachVolume(ctx, v, suiteNode))
 	}
-	shouldSucceed(t, "DeleteVolume", e.DeleteVolume(ctx, v.ID))
+	shouldSucceed(t, "DeleteVolume", e.DeleteVolume(ctx, name))
 }
 
 // target returns a new mount point, which is unmounted when the test ends.
@@ -135,7 +135,7 @@ func (e *sharedEnv) caseDelete(t *testing.T) {
 	must(t, os.WriteFile(file, []byte("data"), 0o600))
 	mustSucceed(t, "UnmountVolume", e.UnmountVolume(deadline(t), v.ID, target))
 	for range 2 {
-		e.remove(t, v)
+		e.remove(t, "deleted", v)
 	}
 	if e.DeleteVolume(deadline(t), "") == nil {
 		t.Error("an empty id is accepted")
