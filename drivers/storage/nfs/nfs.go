@@ -63,7 +63,7 @@ func New() plugins.VolumeMounter {
 // MountVolume implements plugins.VolumeMounter.
 func (c *client) MountVolume(ctx context.Context, v *plugins.SharedVolume, target string) error {
 	if err := c.mountVolume(ctx, v, target); err != nil {
-		return fmt.Errorf("cannot mount %s: %w", v.ID, err)
+		return fmt.Errorf("%s: %w", v.ID, err)
 	}
 	return nil
 }

@@ -239,12 +239,12 @@ func TestAbandonedMount(t *testing.T) {
 	c, k := newClient(t)
 	for calls := ""; !strings.Contains(calls, "hangs"); calls = k.takeCalls() {
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		wantError(t, c.MountVolume(ctx, k.volume("/hangs"), "/late"), "cannot mount")
+		wantError(t, c.MountVolume(ctx, k.volume("/hangs"), "/late"), "127.0.0.1:/hangs: the server")
 		cancel()
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	wantError(t, c.MountVolume(ctx, k.volume("/hangs"), "/late"), "cannot mount")
+	wantError(t, c.MountVolume(ctx, k.volume("/hangs"), "/late"), "127.0.0.1:/hangs: the server")
 	if calls := k.takeCalls(); calls != "" {
 		t.Errorf("a retry enters the kernel beside the mount that hangs: %s", calls)
 	}

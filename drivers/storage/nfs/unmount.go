@@ -38,7 +38,7 @@ func (c *client) UnmountVolume(ctx context.Context, id, target string) error {
 	select {
 	case <-r.done:
 	case <-ctx.Done():
-		return plugins.Recoverable(fmt.Errorf("unmounting %s: still waiting for the server to take the last writes: %w", id, ctx.Err()))
+		return plugins.Recoverable(fmt.Errorf("%s: still waiting for the server to take the last writes: %w", id, ctx.Err()))
 	}
 	c.mu.Lock()
 	if c.removals[target] == r {
@@ -46,7 +46,7 @@ func (c *client) UnmountVolume(ctx context.Context, id, target string) error {
 	}
 	c.mu.Unlock()
 	if r.err != nil {
-		return plugins.Recoverable(fmt.Errorf("unmounting %s: %w", id, r.err))
+		return plugins.Recoverable(fmt.Errorf("%s: %w", id, r.err))
 	}
 	return nil
 }
