@@ -51,7 +51,7 @@ accept: accept-hosts ## what takes long: virtual machines, a thousand simulated 
 	./compat/suite.sh
 	$(GO) test ./internal/test/faults -run '^TestPackageUpgrade$$' -count=1 -v -timeout 30m -upgrades 20 -upgrade-pause 10s
 
-accept-hosts: build ## run the package on a stock Debian server, and the arm64 binary on Linux for arm64, both under qemu; needs root
+accept-hosts: build ## run the package on a stock Debian server, also with NFS, and the arm64 binary on Linux for arm64, all under qemu; needs root
 	@./internal/test/vm/server.sh
 	@./internal/test/vm/arm64.sh
 

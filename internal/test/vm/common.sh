@@ -1,4 +1,4 @@
-# What server.sh and arm64.sh share. They source it.
+# What server.sh, nfs.sh and arm64.sh share. They source it.
 cd "$(dirname "$0")/../../.." || exit 1
 if [ "$(id -u)" -ne 0 ]; then
   echo "vm: building the machines' disks needs root" >&2
@@ -28,4 +28,55 @@ boot() {
   unshare --net timeout "$seconds" "$@" -m 2G -smp 2 -display none -monitor none -serial stdio -no-reboot </dev/null |
     tr -d '\r' | tee "$work/console" || true
   grep -aq '^vm: all passed' "$work/console"
+}
+
+# debian_server SCRIPT [PACKAGE,...]: a stock Debian server in $root, which runs SCRIPT of this folder when it has
+# booted. The script starts in $files, beside Steppe's package.
+debian_server() {
+  ./internal/setup/setup.sh qemu-system-x86 mmdebstrap e2fsprogs
+  root=$work/root
+  files=$root/root/files
+  echo "vm: building a Debian server"
+  debian "$root" --architectures=amd64 --variant=minbase --include="linux-image-cloud-amd64,systemd-sysv,udev,dbus,apparmor,curl,iproute2,nftables,procps${2:+,$2}"
+  mkdir -p "$files"
+  DIST=$files ./packaging/build.sh linux/amd64 >/dev/null
+  rm "$files"/*.tar.gz
+  cp "internal/test/vm/$1" "$files/guest.sh"
+  cp internal/test/vm/common-guest.sh "$files/"
+
+  echo server >"$root/etc/hostname"
+  echo '127.0.0.1 localhost server' >"$root/etc/hosts"
+  : >"$root/etc/resolv.conf"
+  cat >"$root/etc/systemd/network/uplink.network" <<'END'
+[Match]
+Driver=virtio_net
+[Network]
+Address=10.0.2.15/24
+Gateway=10.0.2.2
+END
+  cat >"$root/etc/systemd/system/acceptance.service" <<'END'
+[Unit]
+Wants=network-online.target
+After=network-online.target
+SuccessAction=poweroff-force
+FailureAction=poweroff-force
+[Service]
+User=root
+WorkingDirectory=/root/files
+ExecStart=/root/files/guest.sh
+StandardOutput=tty
+TTYPath=/dev/ttyS0
+[Install]
+WantedBy=multi-user.target
+END
+  systemctl -q --root "$root" enable acceptance systemd-networkd
+  systemctl -q --root "$root" mask serial-getty@ttyS0
+}
+
+# boot_server SECONDS: boots what debian_server has built.
+boot_server() {
+  mke2fs -q -t ext4 -d "$root" "$work/disk" 8G >/dev/null
+  echo "vm: booting"
+  boot "$1" qemu-system-x86_64 -kernel "$root"/boot/vmlinuz-* -initrd "$root"/boot/initrd.img-* \
+    -append 'root=/dev/vda rw panic=1 mitigations=off' -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -nic user,restrict=on,model=virtio
 }

@@ -1,18 +1,7 @@
 #!/usr/bin/env bash
 # Runs on the server of server.sh: what a new user does, and what must hold afterwards.
-set -Eeuo pipefail
-trap 'echo "vm: failed at line $LINENO: $BASH_COMMAND"; steppe node status -self; steppe ps; journalctl -u steppe -n 40 --no-pager; sleep 1' ERR
-exec </dev/null > >(cat) 2>&1 # on a terminal the commands would draw their progress
-step() { echo "vm: ${SECONDS}s: $*"; }
+. ./common-guest.sh
 
-# eventually COMMAND...: the emulated machine is slow, so the command has three minutes to succeed.
-eventually() {
-  local deadline=$((SECONDS + 180))
-  until "$@" >/dev/null 2>&1; do
-    [ $SECONDS -lt $deadline ] || return 1
-    sleep 1
-  done
-}
 sql() { steppe exec db psql -Atc "$1"; }
 page_answers() { curl -fsm 5 "http://$(steppe service info -t '{{with index . 0}}{{.Address}}:{{.Port}}{{end}}' web)/" | cmp -s - "$shop/index.html"; }
 route_answers() { curl -fskm 10 -o /dev/null --resolve site.test:443:127.0.0.1 https://site.test/; }
