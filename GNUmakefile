@@ -48,11 +48,14 @@ accept: accept-hosts ## what takes long: virtual machines, a thousand simulated 
 	$(GO) test ./internal/test/faults -run '^TestRoutes$$' -count=1 -v -timeout 30m -route-upgrades 10
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
 	./internal/test/csiplugin/sanity.sh
+	./internal/setup/setup.sh postgresql
+	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50
 	./compat/suite.sh
 	$(GO) test ./internal/test/faults -run '^TestPackageUpgrade$$' -count=1 -v -timeout 30m -upgrades 20 -upgrade-pause 10s
 
 accept-hosts: build ## run the package on a stock Debian server, also with NFS, and the arm64 binary on Linux for arm64, all under qemu; needs root
 	@./internal/test/vm/server.sh
+	@./internal/test/vm/nfs.sh
 	@./internal/test/vm/arm64.sh
 
 test-cgroup2: setup ## run the drivers' tests on cgroup v2, in User-Mode-Linux

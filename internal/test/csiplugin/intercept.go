@@ -38,6 +38,9 @@ func stateOf(ctx context.Context) *state { return ctx.Value(stateKey{}).(*state)
 func (p *plugin) intercept(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	call := path.Base(info.FullMethod)
 	fault, file := p.fault(call)
+	if fault == "hang" {
+		p.record("calls", "%s %s - Hangs", p.node, call)
+	}
 	for fault == "hang" {
 		select {
 		case <-ctx.Done():

@@ -27,9 +27,9 @@
 //	faults/CALL        a fault for a call, such as faults/NodeStageVolume
 //	faults/CALL@NODE   the same for one node
 //
-// A fault is one word. With "hang" the call waits until the file is gone. With "fail" it is refused, and with
-// "fail-after" it reports an error after it has done its work. "crash" and "crash-after" end the process at the same
-// moments, and remove the file.
+// A fault is one word. With "hang" the call is logged as "Hangs", and waits until the file is gone. With "fail" it is
+// refused, and with "fail-after" it reports an error after it has done its work. "crash" and "crash-after" end the
+// process at the same moments, and remove the file.
 package main
 
 import (

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 )
 
@@ -22,10 +25,66 @@ func (s *Site) PowerFails() {
 	}
 	for _, a := range s.agents {
 		a.reap()
-		a.boot++
-		if err := os.WriteFile(a.bootPath(), fmt.Appendf(nil, "%s-boot-%d\n", s.tag, a.boot), 0o644); err != nil {
-			s.t.Fatal(err)
+		a.newBoot()
+	}
+}
+
+// PowerOff kills all processes of one machine at once, and removes its mounts. Its next start sees a new boot ID.
+// The site must use Namespaces.
+func (a *Agent) PowerOff() {
+	s := a.site
+	s.t.Helper()
+	s.Await(a.Name+" is off", Patience, func() error {
+		pids := a.machinePIDs()
+		for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
+			for _, pid := range pids {
+				_ = syscall.Kill(pid, signal) // it may have ended; the next round tells
+			}
 		}
+		if len(pids) > 0 {
+			return fmt.Errorf("processes are left: %v", pids)
+		}
+		return nil
+	})
+	a.reap()
+	for _, path := range slices.Backward(s.Mounts()) {
+		if strings.HasPrefix(path, a.DataDir+"/") {
+			_ = syscall.Unmount(path, syscall.MNT_DETACH) // it may have gone with another one
+		}
+	}
+	a.newBoot()
+}
+
+// machinePIDs lists the agent's own processes and those of its tasks.
+func (a *Agent) machinePIDs() (pids []int) {
+	isOurs := func(allocID string) bool {
+		_, err := os.Stat(filepath.Join(a.DataDir, "alloc", allocID))
+		return allocID != "" && err == nil
+	}
+	for _, p := range a.site.processes() {
+		if id, _, _ := strings.Cut(p.task, "/"); p.agent == a.Name || isOurs(id) {
+			pids = append(pids, p.pid)
+		}
+	}
+	// Some programs, such as postgres, overwrite their environment and with it the site's mark.
+	for _, group := range a.site.Groups() {
+		if id, _, _ := strings.Cut(filepath.Base(group), "."); !isOurs(id) {
+			continue
+		}
+		text, _ := os.ReadFile(filepath.Join(group, "cgroup.procs"))
+		for field := range strings.FieldsSeq(string(text)) {
+			if pid, _ := strconv.Atoi(field); pid > 0 {
+				pids = append(pids, pid)
+			}
+		}
+	}
+	return pids
+}
+
+func (a *Agent) newBoot() {
+	a.boot++
+	if err := os.WriteFile(a.bootPath(), fmt.Appendf(nil, "%s-boot-%d\n", a.site.tag, a.boot), 0o644); err != nil {
+		a.site.t.Fatal(err)
 	}
 }
 
