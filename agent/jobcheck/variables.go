@@ -25,6 +25,9 @@ func variablesOf(j *model.Job, g *model.TaskGroup, t *model.Task) func(name stri
 		if has(slices.Collect(maps.Keys(t.Env)), name) || slices.ContainsFunc(t.Templates, func(t *model.Template) bool { return t.Envvars }) {
 			return true
 		}
+		if name == "CSI_ENDPOINT" {
+			return t.CSIPluginConfig != nil
+		}
 		own, ok := strings.CutPrefix(name, "NOMAD_")
 		if !ok { // containers inherit nothing of the agent
 			return !slices.Contains(containerDrivers, t.Driver) && has([]string{"PATH", "HOME", "USER", "LOGNAME"}, name)

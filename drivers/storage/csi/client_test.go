@@ -171,7 +171,7 @@ func TestWritersAreCountedOnlyForPluginsThatCan(t *testing.T) {
 
 func TestErrorsHideSecretsAndMountFlags(t *testing.T) {
 	f, c := serve(t)
-	f.answer("NodeStageVolume", status.Error(codes.Internal, "mount -o noatime,pass=swordfish failed for key hunter2 (swordfish)"))
+	f.answer("NodeStageVolume", status.Error(codes.Internal, "mount -o noatime,pass=swordfish failed\nfor key hunter2 (swordfish)"))
 	err := c.Stage(t.Context(), &Mount{
 		Secrets: map[string]string{"key": "hunter2"}, Options: &model.CSIMountOptions{MountFlags: []string{"noatime,pass=swordfish"}},
 	})

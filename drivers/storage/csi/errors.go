@@ -57,7 +57,7 @@ func meaning(code codes.Code) (model.Code, string) {
 func explain(name string, err error, hide []string) error {
 	s := status.Convert(err)
 	code, words := meaning(s.Code())
-	message := Redact(s.Message(), hide)
+	message := strings.Join(strings.Fields(Redact(s.Message(), hide)), " ") // an event is one line
 	switch {
 	case strings.Contains(message, errNoListener.Error()):
 		message = errNoListener.Error()
