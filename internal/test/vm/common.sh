@@ -26,7 +26,7 @@ boot() {
   local seconds=$1
   shift
   unshare --net timeout "$seconds" "$@" -m 2G -smp 2 -display none -monitor none -serial stdio -no-reboot </dev/null |
-    tr -d '\r' | tee "$work/console" || true
+    stdbuf -oL tr -d '\r' | tee "$work/console" || true
   grep -aq '^vm: all passed' "$work/console"
 }
 

@@ -3,4 +3,4 @@
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
 debian_server nfs-guest.sh nfs-kernel-server,busybox-static
-boot_server 900
+boot_server 1500
