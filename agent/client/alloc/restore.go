@@ -13,6 +13,8 @@ func (r *Runner) restore(ctx context.Context) {
 	for _, t := range r.tasks {
 		rec := &t.recorder.record
 		switch {
+		case t.status.Phase == task.Waiting && !t.status.Started && rec.Handle == nil:
+			r.disposeFirstStart(ctx, t)
 		case !t.status.Alive():
 			if rec.Handle != nil {
 				r.disposeLeftover(ctx, t)
@@ -59,6 +61,21 @@ func (r *Runner) restartInterrupted(ctx context.Context, t *taskRun) {
 			return
 		}
 		r.post(event{task: index, seen: task.Observed{Kind: task.Vanished, Err: fmt.Sprintf("the agent ended while %s was being started", name)}})
+	})
+}
+
+// disposeFirstStart destroys what a task's first start may have left. That start does not wait for its phase to reach
+// the disk, so a task that is recorded as waiting may be running.
+func (r *Runner) disposeFirstStart(ctx context.Context, t *taskRun) {
+	t.gone = make(chan struct{})
+	gone := t.gone
+	driver := t.task.Driver
+	name := t.task.Name
+	id := t.recorder.record.ID
+	r.wg.Go(func() {
+		defer r.post(event{task: -1})
+		defer close(gone)
+		r.destroy(ctx, driver, name, id)
 	})
 }
 
