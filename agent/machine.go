@@ -18,6 +18,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 
 	"github.com/steppe-project/steppe/agent/admin"
+	"github.com/steppe-project/steppe/agent/client/csi"
 	"github.com/steppe-project/steppe/agent/client/leftover"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/keyring"
@@ -71,6 +72,9 @@ func (m Machine) Volumes() []string {
 	}
 	return ids
 }
+
+// CSIVolumes returns how many CSI and NFS volumes may be mounted on the machine.
+func (m Machine) CSIVolumes() int { return csi.CountVolumes(m.csiDir()) }
 
 // uuidsIn returns the UUIDs in a file. The file may be missing or damaged.
 func uuidsIn(path string) []string {

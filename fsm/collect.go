@@ -57,7 +57,7 @@ func (c *Collect) apply(x *tx) (result, error) {
 	}
 	for _, id := range c.Nodes {
 		if n := x.Node(id); n != nil {
-			x.collect(n, id, n.Status == model.NodeStatusDown && !x.NodeInUse(id), &out.Nodes, out)
+			x.collect(n, id, n.Status == model.NodeStatusDown && !x.liveOnNode(id), &out.Nodes, out)
 		}
 	}
 	for _, v := range c.Versions {
@@ -116,4 +116,8 @@ func (x *tx) collectJob(id model.NamespacedID, out *Collected) {
 func (x *tx) hasLiveWork(job *model.Job) bool {
 	return seq.Any(x.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool { return !a.Terminal() }) ||
 		seq.Any(x.EvalsByJob(job.Namespace, job.ID), func(e *model.Evaluation) bool { return !e.Terminal() })
+}
+
+func (x *tx) liveOnNode(id string) bool {
+	return seq.Any(x.AllocsByNode(id), func(a *model.Allocation) bool { return !a.ClientTerminal() })
 }

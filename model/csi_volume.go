@@ -205,6 +205,9 @@ func (a *CSIAttachment) Excludes(o *CSIAttachment) bool {
 	return a.Writes && o.Writes && (HasOneWriter(a.AccessMode) || HasOneWriter(o.AccessMode))
 }
 
+// WaitingForVolume begins the message of a task's event that says why its CSI volume is not mounted yet.
+const WaitingForVolume = "Waiting for volume"
+
 // CSIVolumeStatus is a volume with what is derived from its plugin and its allocations. It has no secrets.
 type CSIVolumeStatus struct {
 	CSIVolume

@@ -45,6 +45,9 @@ func volumeOf(name string, src []byte) (*model.HostVolume, error) {
 	if cmp.Or(f.Type, "host") != "host" {
 		return nil, model.Errorf(model.CodeInvalid, `%s: type = %q is not the type of a host volume: write "host", or "csi" for a CSI or NFS volume`, name, f.Type)
 	}
+	if err != nil && f.Type == "" && f.PluginID != "" && f.PluginID != model.VolumePlugin {
+		return nil, model.Errorf(model.CodeInvalid, "%w\nWithout type = \"csi\", the file describes a host volume", err)
+	}
 	if err == nil && f.AsBlock != nil {
 		f.Parameters, err = f.AsBlock.values(name)
 	}

@@ -25,7 +25,7 @@ import (
 var Reset = &base.Command{
 	Name: "reset", Synopsis: "Take this machine out of its cluster, and keep its volumes", Offline: true, StopsSlowly: true,
 	Long: `The agent leaves the cluster and exits. Its tasks are stopped, and its certificate, keys and state are deleted. Volumes, images and your settings are kept. Afterwards, steppe join brings the machine back with its volumes, or steppe init starts a new cluster.
-The command asks for confirmation, and also works if the agent is not running or cannot start. Without -force, it refuses to run on the last server, or if the remaining servers would have no majority.`,
+The command asks for confirmation, and also works if the agent is not running or cannot start. Without -force, it refuses to run on the last server, if the remaining servers would have no majority, or while CSI or NFS volumes are mounted.`,
 	Example: "sudo steppe reset\nsudo steppe reset -yes",
 	New:     func() base.Runner { return &reset{} },
 }
@@ -34,7 +34,7 @@ The command asks for confirmation, and also works if the agent is not running or
 var Uninstall = &base.Command{
 	Name: "uninstall", Synopsis: "Remove Steppe from this machine", Offline: true, StopsSlowly: true,
 	Long: `Does everything that steppe reset does, and also removes the images, the logs, the systemd service, and the configuration that init or join wrote. No task, process, firewall rule, route, network interface, control group or mount is left. Volumes are kept unless you give -volumes. The steppe program itself is not deleted, so remove its package or its file afterwards.
-The command lists what it will remove and asks for confirmation. Without -force, it refuses to run on the last server, or if the remaining servers would have no majority.`,
+The command lists what it will remove and asks for confirmation. Without -force, it refuses to run on the last server, if the remaining servers would have no majority, or while CSI or NFS volumes are mounted.`,
 	Example: "sudo steppe uninstall\nsudo steppe uninstall -yes -force -volumes",
 	New:     func() base.Runner { return &reset{uninstall: true} },
 }
@@ -49,7 +49,7 @@ func (r *reset) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&r.configDir, "config-dir", "", "The `directory` of the agent's configuration. Default: that of steppe init.")
 	fs.StringVar(&r.dataDir, "data-dir", "", "The `directory` of the agent's state. Default: the configuration's.")
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask for confirmation.")
-	fs.BoolVar(&r.force, "force", false, "Proceed even on the last server, or if the other servers would have no majority.")
+	fs.BoolVar(&r.force, "force", false, "Proceed even on the last server, if the other servers would have no majority, or with CSI or NFS volumes mounted.")
 	if r.uninstall {
 		fs.BoolVar(&r.volumes, "volumes", false, "Also delete the data of the volumes that Steppe has made.")
 		fs.BoolVar(&r.keepConfig, "keep-config", false, "Keep the settings, as steppe reset does.")
@@ -148,9 +148,14 @@ func (m *machine) checkOwner() error {
 	return nil
 }
 
-// guard refuses the reset if the cluster still depends on this server.
+// guard refuses the reset if the cluster still depends on this server, or waits for this node to let go of volumes.
 func (r *reset) guard(ctx context.Context, o *base.IO, m agent.Machine) error {
 	why := r.needed(ctx, m)
+	advice := "steppe operator snapshot save and steppe var key export keep the cluster's state"
+	if count := m.CSIVolumes(); why == "" && count > 0 {
+		why = fmt.Sprintf("CSI or NFS volumes are mounted here (%d), and would stay attached to this node until steppe volume detach", count)
+		advice = "steppe node drain -enable -self hands them to other nodes"
+	}
 	if why == "" || ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -162,7 +167,7 @@ func (r *reset) guard(ctx context.Context, o *base.IO, m agent.Machine) error {
 	if r.uninstall {
 		name = "uninstall"
 	}
-	return refuse("%s.\nNothing was changed. steppe operator snapshot save and steppe var key export keep the cluster's state. To go on anyway: steppe %s -force", why, name)
+	return refuse("%s.\nNothing was changed. %s. To go on anyway: steppe %s -force", why, advice, name)
 }
 
 func (r *reset) needed(ctx context.Context, m agent.Machine) string {

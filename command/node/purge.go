@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
@@ -11,7 +12,7 @@ import (
 // Purge is "node purge".
 var Purge = &base.Command{
 	Name: "node purge", Synopsis: "Forget a node that is gone for good", Args: "NODE", MinArgs: 1, MaxArgs: 1,
-	Long:    "Declares that nothing runs on the node any more. All of its allocations are replaced, including those that were waiting for the node to come back. Its CSI volumes are detached, so that other nodes can use them. Its host volumes stay registered, and jobs that need them wait. You cannot purge a node that is ready, because it would register again at once.",
+	Long:    "Declares that nothing runs on the node any more. All of its allocations are replaced, including those that were waiting for the node to come back. A CSI volume that allows one writer or one node may still need steppe volume detach. Its host volumes stay registered, and jobs that need them wait. You cannot purge a node that is ready, because it would register again at once.",
 	Example: "steppe node purge node-3",
 	New:     base.Plain(purge),
 }
@@ -28,7 +29,15 @@ func purge(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	o.Say("Node %s (%s) is forgotten", base.Clean(n.Name), base.ShortID(n.ID, false))
-	volumes, _, _ := o.Client.Volumes().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"node_id": n.ID}}) // the token may not read them
+	onNode := &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"node_id": n.ID}}
+	attached, _, _ := o.Client.CSI().Volumes(ctx, onNode) // the token may not read them
+	for _, v := range attached {
+		if slices.ContainsFunc(v.Attachments, func(a *model.CSIAttachment) bool { return a.NodeID == n.ID && a.Exclusive() && a.Fence == 0 }) {
+			o.Say("Warning: volume %s stays attached to it, and its jobs wait. Make sure that the machine is off, and run: steppe volume detach -namespace %s '%s' %s",
+				base.Clean(o.Name(v.Namespace, v.ID)), v.Namespace, base.Clean(v.ID), base.Clean(n.Name))
+		}
+	}
+	volumes, _, _ := o.Client.Volumes().List(ctx, onNode)
 	for _, v := range volumes {
 		o.Say("Warning: volume %s was on it, and its jobs wait. Run steppe join on that machine, or copy the data to another node and run: steppe volume adopt %.8s",
 			base.Clean(o.Name(v.Namespace, v.Name)), v.ID)

@@ -125,6 +125,8 @@ func (p *put) putCSI(ctx context.Context, o *base.IO, v *model.CSIVolume) error 
 	switch {
 	case isNFS(out):
 		o.Say("Volume %s is the NFS export %s. It is mounted when a job uses it", name, base.Clean(out.ExternalID))
+	case out.State == model.VolumePending:
+		o.Say("Volume %s is changed. Plugin %s makes it when its job needs it", name, base.Clean(out.PluginID))
 	case out.Capacity > 0:
 		o.Say("Volume %s is ready: %s of plugin %s, with %s", name, base.Clean(out.ExternalID), base.Clean(out.PluginID), base.Bytes(out.Capacity))
 	default:

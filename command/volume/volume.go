@@ -151,13 +151,16 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 		return p.putFile(ctx, o, args[0])
 	}
 	if p.node == "" { // a second volume of this name would be empty, and jobs could land on it
-		all, _, err := o.Client.Volumes().List(ctx, nil)
+		all, err := listVolumes(ctx, o, "", nil)
 		if err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(all, func(other *model.HostVolume) bool { return other.Name == args[0] }); i >= 0 {
-			o.Say("Volume %s exists on node %s", args[0], base.Clean(all[i].NodeName))
+		switch same := all.where(func(name string) bool { return name == args[0] }); {
+		case len(same.host) > 0:
+			o.Say("Volume %s exists on node %s", args[0], base.Clean(same.host[0].NodeName))
 			return nil
+		case len(same.csi) > 0:
+			return model.Errorf(model.CodeConflict, "volume %s exists as a CSI or NFS volume: choose another name, or give -node to make a host volume beside it", args[0])
 		}
 	}
 	return p.putHost(ctx, o, &model.HostVolume{Name: args[0]})

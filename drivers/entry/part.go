@@ -88,7 +88,7 @@ func (p *Part) prepare(image, uid, gid int) error {
 	}
 	defer dir.Close()
 	if _, err := dir.ReadDir(1); errors.Is(err, io.EOF) && uid != 0 { // a database must own the directory that it initializes
-		return dir.Chown(uid, gid)
+		return unlessSquashed(dir.Chown(uid, gid))
 	}
 	return nil
 }
@@ -105,7 +105,16 @@ func (c *copier) makeDir(name string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(dir.Chown(c.uid, c.gid), dir.Chmod(0o777), dir.Close())
+	return errors.Join(unlessSquashed(dir.Chown(c.uid, c.gid)), dir.Chmod(0o777), dir.Close())
+}
+
+// unlessSquashed drops the error of a change of owner that an NFS export with root_squash refuses. The task then
+// depends on the file's mode.
+func unlessSquashed(err error) error {
+	if errors.Is(err, unix.EPERM) {
+		return nil
+	}
+	return err
 }
 
 func isWithin(name, dir string) bool { return dir == "." || subpath.Within(name, dir) }
@@ -246,7 +255,8 @@ func (c *copier) draftCopy(from *os.Root, source string) error {
 	}
 	return c.draft(func(f *os.File) error {
 		st := info.Sys().(*syscall.Stat_t)
-		err := errors.Join(readRegular(from, source, copyTo(f)), f.Chown(cmp.Or(c.uid, int(st.Uid)), cmp.Or(c.gid, int(st.Gid))), f.Chmod(info.Mode().Perm()))
+		owned := unlessSquashed(f.Chown(cmp.Or(c.uid, int(st.Uid)), cmp.Or(c.gid, int(st.Gid))))
+		err := errors.Join(readRegular(from, source, copyTo(f)), owned, f.Chmod(info.Mode().Perm()))
 		if err != nil || c.FromImage {
 			return err
 		}

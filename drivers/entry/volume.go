@@ -42,7 +42,7 @@ func fillVolume(root int, path, dir string, finish func(draft string) error) err
 	}
 	from, err := openInRoot(root, path, unix.O_RDONLY|unix.O_DIRECTORY)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return finishEmpty(dir, finish)
 	}
 	if err != nil {
 		return err
@@ -57,6 +57,16 @@ func fillVolume(root int, path, dir string, finish func(draft string) error) err
 		return err
 	}
 	return moveIn(whole, dir)
+}
+
+// finishEmpty calls finish for a volume that gets nothing from the image, unless everybody may write to it already.
+// The root of a new file system is root's alone.
+func finishEmpty(dir string, finish func(string) error) error {
+	info, err := os.Stat(dir)
+	if err != nil || info.Mode().Perm()&0o002 != 0 {
+		return err
+	}
+	return unlessSquashed(finish(dir))
 }
 
 // isNew reports whether a volume has no files. It removes the empty lost+found of a new file system, at which

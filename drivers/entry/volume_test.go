@@ -64,3 +64,18 @@ func TestOnlyAnEmptyLostAndFoundCountsAsNew(t *testing.T) {
 		}
 	}
 }
+
+func TestAVolumeThatTheImageLacksIsShared(t *testing.T) {
+	dir := t.TempDir()
+	root, err := os.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	err = fillVolume(int(root.Fd()), "/absent", dir+"/v/data", func(at string) error {
+		return share(at, os.Getuid()+1, []string{strconv.Itoa(os.Getgid())})
+	})
+	if info, _ := os.Stat(dir + "/v/data"); err != nil || info.Mode().Perm()&0o070 != 0o070 {
+		t.Errorf("the volume has the mode %v: %v", info.Mode(), err)
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -111,13 +110,6 @@ func (s *Snapshot) CSIAttachments(v *model.CSIVolume) iter.Seq[*model.CSIAttachm
 func (s *Snapshot) NodeAttachments(nodeID string) iter.Seq[*model.CSIAttachment] {
 	in := func(a *model.CSIAttachment) int { return strings.Compare(a.NodeID, nodeID) }
 	return attachmentSchema.tree(s, attachmentsByNode).Scan(in, nil, false)
-}
-
-// NodeInUse reports whether a node has an allocation that has not ended, or an exclusive attachment. Forgetting
-// the node would release that attachment, which only an operator may decide.
-func (s *Snapshot) NodeInUse(nodeID string) bool {
-	return seq.Any(s.AllocsByNode(nodeID), func(a *model.Allocation) bool { return !a.ClientTerminal() }) ||
-		seq.Any(s.NodeAttachments(nodeID), (*model.CSIAttachment).Exclusive)
 }
 
 // ConflictingAttachment returns an attachment of the same volume to another node that excludes a, or nil.

@@ -102,6 +102,12 @@ func csiClaim(r *model.VolumeRequest, v *model.CSIVolume) *model.VolumeClaim {
 	}
 }
 
+// HasOneWriter reports whether a request makes its allocation the only writer of a CSI volume.
+func HasOneWriter(r *model.VolumeRequest, v *model.CSIVolume) bool {
+	c := csiClaim(r, v)
+	return c != nil && c.Excludes(c)
+}
+
 // writersCapability returns the capability that writers beside a reader would use, or nil. The reader takes that
 // one too, because a volume is attached in one access mode at a time.
 func writersCapability(all []*model.CSIVolumeCapability, reader *model.CSIVolumeCapability) *model.CSIVolumeCapability {

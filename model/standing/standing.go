@@ -207,15 +207,18 @@ func OfJob(job *model.Job, allocs []*model.AllocListStub) Standing {
 	return runningStanding(job, allocs, s)
 }
 
-// runningStanding adds failing checks or outdated templates to the standing of a job whose tasks all run.
+// runningStanding adds failing checks, outdated templates or missing volumes to the standing of a running job.
 func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) Standing {
-	var unhealthy, outdated []string // a cause for each instance
+	var waiting, unhealthy, outdated []string // a cause for each instance
 	total := 0
 	for _, a := range Newest(allocs) {
 		if !Wanted(job, a) || !Live(a) || a.DesiredStatus != model.DesiredRun {
 			continue
 		}
 		total++
+		if why := awaitedVolume(a); why != "" {
+			waiting = append(waiting, why)
+		}
 		if a.FailingCheck != "" {
 			unhealthy = append(unhealthy, a.FailingCheck)
 		}
@@ -227,12 +230,28 @@ func runningStanding(job *model.Job, allocs []*model.AllocListStub, s Standing) 
 		}
 	}
 	switch {
+	case len(waiting) > 0:
+		return Standing{fmt.Sprintf("%s (%d of %d waiting)", s.Word, len(waiting), total), waiting[0]}
 	case len(unhealthy) > 0:
 		return Standing{fmt.Sprintf("%s (%d of %d unhealthy)", s.Word, len(unhealthy), total), unhealthy[0]}
 	case len(outdated) > 0:
 		return Standing{fmt.Sprintf("%s (%d of %d with old values)", s.Word, len(outdated), total), outdated[0]}
 	}
 	return s
+}
+
+// awaitedVolume says why a task of the allocation waits for a CSI volume, or returns "".
+func awaitedVolume(a *model.AllocListStub) string {
+	for _, task := range slices.Sorted(maps.Keys(a.TaskStates)) {
+		st := a.TaskStates[task]
+		if st == nil || st.State != model.TaskPending || len(st.Events) == 0 {
+			continue
+		}
+		if last := st.Events[len(st.Events)-1].DisplayMessage; strings.HasPrefix(last, model.WaitingForVolume) {
+			return last
+		}
+	}
+	return ""
 }
 
 func instanceStanding(job *model.Job, allocs []*model.AllocListStub) Standing {

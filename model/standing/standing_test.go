@@ -93,3 +93,15 @@ func TestRunningJobNamesItsTrouble(t *testing.T) {
 	allocs[0].FailingCheck = "check fails"
 	expect("running (1 of 2 unhealthy): check fails")
 }
+
+func TestJobNamesTheVolumeThatItWaitsFor(t *testing.T) {
+	job := &model.Job{Type: model.JobTypeService, Status: "running", TaskGroups: []*model.TaskGroup{{Name: "g", Count: 1}}}
+	a := instance(0, "run", "pending", "pending", "")
+	for _, state := range a.TaskStates {
+		state.Events = []*model.TaskEvent{{Type: model.EventTaskSetup, DisplayMessage: model.WaitingForVolume + ` "data": it is on node m3`}}
+	}
+	const want = `running (1 of 1 waiting): Waiting for volume "data": it is on node m3`
+	if got := OfJob(job, []*model.AllocListStub{a}).String(); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -443,7 +443,7 @@ func (d *decision) choice(a *model.Allocation, ask *place.Ask) *insight.Choice {
 		b.Add(other)
 	}
 	b.Free(a)
-	sel := b.Select(ask)
+	sel := b.Select(ask.ForIndex(a.Index()))
 	defer sel.Close()
 	c.Now = d.scores(sel.Scores(a.NodeID), a.NodeID)
 	if !slices.ContainsFunc(c.Now, func(s *insight.Score) bool { return s.Chosen }) {

@@ -168,6 +168,12 @@ func removeTargetDir(dir string) error {
 	return nil
 }
 
+// CountVolumes returns how many volumes may be mounted below a Config.Dir.
+func CountVolumes(dir string) int {
+	records, _ := os.ReadDir(filepath.Join(dir, recordsDir)) // it is made with the first volume
+	return len(records)
+}
+
 // Remove unmounts all volumes below the Config.Dir of a node that leaves for good, and removes the directory. Its
 // tasks must have ended. No plugin is called, and no file of a volume is deleted.
 func Remove(dir string) error {

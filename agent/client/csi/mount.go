@@ -75,7 +75,7 @@ func (m *Manager) Mount(ctx context.Context, use Use) (string, error) {
 		case model.CodeOf(err) != model.CodeUnavailable:
 			return "", plugins.Recoverable(fmt.Errorf("volume %q cannot be mounted: %w", use.Claim.Name, err))
 		}
-		if words := fmt.Sprintf("Waiting for volume %q: %v", use.Claim.Name, err); words != t.toldWaiting {
+		if words := fmt.Sprintf(model.WaitingForVolume+" %q: %v", use.Claim.Name, err); words != t.toldWaiting {
 			t.toldWaiting = words
 			use.Report(words)
 		}
@@ -136,7 +136,7 @@ func (t *mounting) try(ctx context.Context) (string, error) {
 	}
 	if !t.toldSlow {
 		notice := time.AfterFunc(slowNotice, func() {
-			t.Report(fmt.Sprintf("Waiting for volume %q: plugin %q is mounting it", t.Claim.Name, t.Claim.PluginID))
+			t.Report(fmt.Sprintf(model.WaitingForVolume+" %q: plugin %q is mounting it", t.Claim.Name, t.Claim.PluginID))
 		})
 		defer func() { t.toldSlow = !notice.Stop() }()
 	}

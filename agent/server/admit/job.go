@@ -110,6 +110,9 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := job.CheckConditions(snap.Job); err != nil {
 		return err
 	}
+	if err := checkCanaries(snap, job); err != nil {
+		return err
+	}
 	if err := checkNodePorts(snap, job); err != nil {
 		return err
 	}

@@ -172,3 +172,19 @@ func (h *Handlers) volumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 	}
 	return h.write(ctx, r.RequestID, &fsm.DeleteVolume{ID: v.ID})
 }
+
+// checkCanaries refuses a canary on a CSI volume that allows one writer. The job's own rules cannot see that if
+// the volume block leaves the access mode to the volume.
+func checkCanaries(snap *state.Snapshot, job *model.Job) error {
+	for _, g := range job.TaskGroups {
+		if g.Update == nil || g.Update.Canary == 0 {
+			continue
+		}
+		for _, r := range g.VolumeRequests() {
+			if v := snap.CSIVolume(job.Namespace, r.Source); r.IsCSI() && v != nil && claims.HasOneWriter(r, v) {
+				return model.Errorf(model.CodeInvalid, "group %q: volume %q allows one writer, and a canary would run beside it: write canary = 0", g.Name, v.ID)
+			}
+		}
+	}
+	return nil
+}

@@ -49,7 +49,7 @@ func DefaultGC() GCConfig {
 //   - an evaluation while one of its allocations stays;
 //   - an allocation until it has ended on its node and the scheduler no longer needs it;
 //   - a job while it has a live evaluation or allocation;
-//   - a node while an allocation may run on it, or a volume waits for it to let go.
+//   - a node while an allocation may run on it.
 //
 // The state machine checks the choices again when it applies them.
 type Collector struct {
@@ -277,7 +277,7 @@ func (s *gcPass) nodes() {
 		if n.Status != model.NodeStatusDown || !s.old(n.StatusUpdatedAt*int64(time.Second), s.cfg.Node) {
 			continue
 		}
-		if !s.snap.NodeInUse(n.ID) {
+		if !seq.Any(s.snap.AllocsByNode(n.ID), func(a *model.Allocation) bool { return !a.ClientTerminal() }) {
 			s.next.Nodes = append(s.next.Nodes, n.ID)
 			s.count(1)
 		}

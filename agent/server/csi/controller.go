@@ -28,7 +28,7 @@ type controller struct {
 func findController(snap *state.Snapshot, pluginID string, v *model.CSIVolume, nodeID string) (*controller, error) {
 	var best *controller
 	bestRank := 0
-	problem := "none runs: start a job with a csi_plugin block of type controller or monolith"
+	problem := "none runs under this id: check the id, or start a job with a csi_plugin block of type controller or monolith"
 	for n := range snap.Nodes(state.Range{}) {
 		info := n.ControllerPlugin(pluginID)
 		switch {

@@ -7,8 +7,8 @@
 //     changes, and repeats every step until it has worked (see plan).
 //   - An attachment is recorded before the node gets access, and deleted after it has lost access. The state machine
 //     refuses two attachments that exclude each other.
-//   - A node loses an attachment only once it has confirmed that it let go, is fenced or purged, or an operator
-//     says so.
+//   - A node loses an attachment only once it has confirmed that it let go, is fenced, or an operator says so.
+//     A node that is forgotten also loses those that keep nobody else out.
 //   - A plugin's controller gets one call at a time for a volume.
 //
 // Example:

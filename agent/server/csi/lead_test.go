@@ -67,9 +67,9 @@ func TestWriterOnANodeThatIsDown(t *testing.T) {
 		play(t, func(s *stage) {
 			node := begin(s, nil)
 			wantText(t, s.pass(48*time.Hour), "run: steppe volume detach 'data' "+node)
-			s.Must(&fsm.Collect{Nodes: []string{node}})
-			s.pass(time.Hour)
-			s.want("without a fence, even after garbage collection")
+			s.Must(&fsm.DeregisterNodes{NodeIDs: []string{node}})
+			wantText(t, s.pass(time.Hour), "the node is forgotten, but its tasks may still use the volume")
+			s.want("without a fence, even after a purge")
 			if _, err := s.h.detach(s.t.Context(), &msg.CSIVolumeIDRequest{ID: "data", NodeID: node}); err != nil {
 				t.Fatal(err)
 			}
@@ -78,11 +78,11 @@ func TestWriterOnANodeThatIsDown(t *testing.T) {
 			wantText(t, err, "uses volume")
 		})
 	})
-	t.Run("purge", func(t *testing.T) {
+	t.Run("purge with a fence", func(t *testing.T) {
 		play(t, func(s *stage) {
-			node := begin(s, nil)
+			node := begin(s, fenced)
 			s.Must(&fsm.DeregisterNodes{NodeIDs: []string{node}})
-			s.pass(purgeFence / 2)
+			s.pass(20 * time.Second)
 			s.want("right after the purge")
 			moved(s, node)
 		})

@@ -10,12 +10,8 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-const (
-	// endedFence is the fence of a node that has itself reported the end of all tasks that used a volume.
-	endedFence = time.Second
-	// purgeFence is the least time that a purged node gets to notice this and stop its tasks.
-	purgeFence = time.Minute
-)
+// endedFence is the fence of a node that has itself reported the end of all tasks that used a volume.
+const endedFence = time.Second
 
 // action is a kind of step.
 type action string
@@ -215,9 +211,11 @@ func (p *planner) release(a *model.CSIAttachment) {
 		byHand = fmt.Sprintf("if the machine is off, run: steppe volume detach '%s' %s", a.VolumeID, a.NodeName)
 	}
 	switch n := p.snap.Node(a.NodeID); {
+	case n == nil && a.Fence == 0 && a.Exclusive():
+		problem = "the node is forgotten, but its tasks may still use the volume; " + byHand
 	case n == nil:
-		at = time.Unix(0, a.ModifyTime).Add(max(a.Fence, purgeFence))
-		problem = "the node was purged, and gets time to stop its tasks"
+		at = time.Unix(0, a.ModifyTime).Add(a.Fence)
+		problem = "the node is forgotten, and gets time to stop its tasks"
 	case n.Status == model.NodeStatusReady || n.Status == model.NodeStatusInit:
 		p.add(doRelease, a)
 		return

@@ -149,7 +149,7 @@ func (d *document) noteHostClaim(c *claim, asked bool) {
 		return
 	}
 	if c.class() != "" && c.VolumeName == "" {
-		d.note(c.line("storageClassName"), dropped, "storageClassName: no CSI plugin with the id %q is known, so the claim is a host volume", c.class())
+		d.note(c.line("storageClassName"), dropped, "storageClassName: no CSI plugin with the id %q is known or may be listed, so the claim is a host volume", c.class())
 	}
 	const beginsEmpty = "%s: the volume begins empty, unless one of the claim's name exists"
 	if c.VolumeName != "" {
