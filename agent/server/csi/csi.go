@@ -21,7 +21,6 @@ package csi
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -29,6 +28,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -60,15 +60,12 @@ type Config struct {
 type Handlers struct {
 	cfg    Config
 	writer proposal.Writer
-
-	mu sync.Mutex
-	// busy has a channel for each volume that is locked. It is closed on unlocking.
-	busy map[model.NamespacedID]chan struct{}
+	busy   keylock.Set[model.NamespacedID]
 }
 
 // New makes the handlers.
 func New(cfg Config) *Handlers {
-	return &Handlers{cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Host}, busy: map[model.NamespacedID]chan struct{}{}}
+	return &Handlers{cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Host}}
 }
 
 // Register adds the handlers to srv.
@@ -98,28 +95,10 @@ func handle[Req, Resp any](h *Handlers, srv *rpc.Server, m rpc.Method[Req, Resp]
 
 // lock waits until no other call of a controller is under way for a volume.
 func (h *Handlers) lock(ctx context.Context, volume model.NamespacedID) (unlock func(), err error) {
-	for {
-		h.mu.Lock()
-		held, taken := h.busy[volume]
-		if !taken {
-			held = make(chan struct{})
-			h.busy[volume] = held
-		}
-		h.mu.Unlock()
-		if !taken {
-			return func() {
-				h.mu.Lock()
-				defer h.mu.Unlock()
-				delete(h.busy, volume)
-				close(held)
-			}, nil
-		}
-		select {
-		case <-held:
-		case <-ctx.Done():
-			return nil, model.Errorf(model.CodeUnavailable, "the plugin of volume %q has not answered an earlier call yet: %w", volume.ID, ctx.Err())
-		}
+	if unlock, err = h.busy.Lock(ctx, volume); err != nil {
+		return nil, model.Errorf(model.CodeUnavailable, "the plugin of volume %q has not answered an earlier call yet: %w", volume.ID, err)
 	}
+	return unlock, nil
 }
 
 // await waits until the state satisfies done, and reports whether it does. It gives up after limit.

@@ -25,12 +25,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/containernetworking/cni/pkg/utils"
 	"github.com/vishvananda/netlink"
 
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -61,8 +61,8 @@ type Provider struct {
 	config                               Config
 	addTimeout, delTimeout, scanInterval time.Duration
 
-	mu   sync.Mutex
-	busy map[string]chan struct{} // by network id; closed when the call for it has ended
+	// busy allows one call at a time for a network id, as the CNI specification requires.
+	busy keylock.Set[string]
 }
 
 var _ plugins.Network = (*Provider)(nil)
@@ -70,7 +70,7 @@ var _ plugins.Network = (*Provider)(nil)
 // New returns a provider. It creates no file until a network is attached.
 func New(c Config) *Provider {
 	c.Logger = cmp.Or(c.Logger, slog.Default())
-	return &Provider{config: c, addTimeout: addTimeout, delTimeout: delTimeout, scanInterval: scanInterval, busy: map[string]chan struct{}{}}
+	return &Provider{config: c, addTimeout: addTimeout, delTimeout: delTimeout, scanInterval: scanInterval}
 }
 
 // PluginInfo implements plugins.Base.
@@ -86,33 +86,6 @@ func (*Provider) SetConfig(context.Context, *plugins.Config) error { return nil 
 
 func validID(id string) bool { return len(id) <= maxIDLength && utils.ValidateContainerID(id) == nil }
 
-// lock waits until no other call works on the network.
-func (p *Provider) lock(ctx context.Context, id string) (unlock func(), err error) {
-	done := make(chan struct{})
-	for {
-		p.mu.Lock()
-		other := p.busy[id]
-		if other == nil {
-			p.busy[id] = done
-		}
-		p.mu.Unlock()
-		if other == nil {
-			break
-		}
-		select {
-		case <-other:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-	return func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		delete(p.busy, id)
-		close(done)
-	}, nil
-}
-
 // Attach implements plugins.NetworkAttacher. If the ports of an attached network differ, as they do when the node's
 // address has changed, its namespace is connected anew and may get another address.
 func (p *Provider) Attach(ctx context.Context, r *plugins.NetworkRequest) (*plugins.NetworkStatus, error) {
@@ -123,7 +96,7 @@ func (p *Provider) Attach(ctx context.Context, r *plugins.NetworkRequest) (*plug
 	if err != nil {
 		return nil, fmt.Errorf("network cni/%s: %w", r.Name, err)
 	}
-	unlock, err := p.lock(ctx, r.ID)
+	unlock, err := p.busy.Lock(ctx, r.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -226,7 +199,7 @@ func (p *Provider) Check(ctx context.Context, id string) error {
 	if !validID(id) {
 		return fmt.Errorf("%q is not the id of a network", id)
 	}
-	unlock, err := p.lock(ctx, id)
+	unlock, err := p.busy.Lock(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -247,7 +220,7 @@ func (p *Provider) Detach(ctx context.Context, id string) error {
 	if !validID(id) {
 		return nil
 	}
-	unlock, err := p.lock(ctx, id)
+	unlock, err := p.busy.Lock(ctx, id)
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -43,9 +44,11 @@ type client struct {
 	// rpcbindPort is where a server of version 3 tells the ports of its services.
 	rpcbindPort uint16
 
+	// mounting is held for a volume until the kernel has returned, so that retries do not pile up threads.
+	mounting keylock.Set[string]
+
 	mu       sync.Mutex
-	mounting map[string]chan struct{} // by volume; closed when the kernel has returned
-	removals map[string]*removal      // by target
+	removals map[string]*removal // by target
 }
 
 // New returns the NFS client. The ID of a volume is "server:/export", and its MountFlags are those of nfs(5).
@@ -55,7 +58,6 @@ func New() plugins.VolumeMounter {
 		kernel:      linux{},
 		timeouts:    timeouts{ping: 5 * time.Second, mount: time.Minute, silence: 15 * time.Second, flush: 2 * time.Minute, busy: 2 * time.Second},
 		rpcbindPort: 111,
-		mounting:    map[string]chan struct{}{},
 		removals:    map[string]*removal{},
 	}
 }
@@ -120,7 +122,7 @@ func checkIsNFS(m *mountinfo.Info) error {
 // appears anywhere, and is only closed.
 func (c *client) open(ctx context.Context, id string, req *request, p *peer) (detachedMount, error) {
 	stuck := plugins.Recoverable(fmt.Errorf("the server %s has not finished the mount in time: check the server and the disk of the export", req.server))
-	release, err := c.reserve(ctx, id)
+	release, err := c.mounting.Lock(ctx, id)
 	if err != nil {
 		return nil, stuck
 	}
@@ -146,33 +148,6 @@ func (c *client) open(ctx context.Context, id string, req *request, p *peer) (de
 	case <-ctx.Done():
 		return nil, stuck
 	}
-}
-
-// reserve waits until no other mount of the volume is in the kernel, so that retries do not pile up threads.
-func (c *client) reserve(ctx context.Context, id string) (release func(), err error) {
-	mine := make(chan struct{})
-	for {
-		c.mu.Lock()
-		other := c.mounting[id]
-		if other == nil {
-			c.mounting[id] = mine
-		}
-		c.mu.Unlock()
-		if other == nil {
-			break
-		}
-		select {
-		case <-other:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.mounting, id)
-		close(mine)
-	}, nil
 }
 
 // negotiate tries the request's versions in order. It reports the first refusal that is not about the version.
