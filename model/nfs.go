@@ -7,8 +7,8 @@ import (
 	"unicode"
 )
 
-// maxNFSSource bounds a "server:/export". The kernel takes no longer export.
-const maxNFSSource = 1024
+// maxNFSSource bounds a "server:/export". The kernel takes no longer one.
+const maxNFSSource = 255
 
 // ParseNFS splits "server:/export". An IPv6 address is written in brackets, and returned without them.
 func ParseNFS(source string) (server, export string, err error) {
@@ -20,7 +20,7 @@ func ParseNFS(source string) (server, export string, err error) {
 	case !found || strings.Contains(source, "://"):
 		return invalid("write the server, a colon and the exported path")
 	case len(source) > maxNFSSource || strings.ContainsFunc(export, unicode.IsControl):
-		return invalid("write a path of ordinary length and characters")
+		return invalid("write at most 255 bytes, and no control characters")
 	}
 	export = path.Clean("/" + export)
 	if inner, ok := strings.CutPrefix(server, "["); ok {

@@ -82,6 +82,26 @@ run reader media 1 "$idle" 'read_only = true'
 eventually inside reader cat /data/pair-0
 if inside reader touch /data/forbidden; then false; fi
 
+step "a pod that is not root writes to a subPath, although the export squashes root"
+cat >pod.yaml <<END
+apiVersion: v1
+kind: Pod
+metadata: {name: part}
+spec:
+  securityContext: {runAsUser: 1000, fsGroup: 2000}
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: share, nfs: {server: $server, path: /srv/media}}]
+  containers:
+    - name: t
+      image: busybox
+      imagePullPolicy: IfNotPresent
+      command: [busybox, sh, -c, "echo written >/data/file; $idle"]
+      volumeMounts: [{name: share, mountPath: /data, subPath: part}]
+END
+steppe apply -detach pod.yaml >/dev/null
+eventually grep -qx written /srv/media/part/file
+steppe job stop -purge -detach part >/dev/null
+
 step "version 3, from a second address"
 steppe volume create old -nfs localhost:/srv/old -o vers=3,proto=tcp,noatime
 run old old 1 "$counts_up"
