@@ -24,11 +24,15 @@ var ClientFaults = []Fault{
 		time.Sleep(d / 2)
 		a.Start()
 	}},
-	{"kill the drivers", func(i *Injector, _ time.Duration) { i.killDrivers(i.client()) }},
+	{"kill the drivers", func(i *Injector, _ time.Duration) {
+		a := i.client()
+		i.killDrivers(a, a.Drivers())
+	}},
 	{"kill a client agent and its drivers", func(i *Injector, d time.Duration) {
 		a := i.client()
+		drivers := a.Drivers() // first, because on a busy machine the search outlasts the node's lease
 		a.Signal(syscall.SIGKILL)
-		i.killDrivers(a)
+		i.killDrivers(a, drivers)
 		time.Sleep(d / 2)
 		a.Start()
 	}},
@@ -36,8 +40,8 @@ var ClientFaults = []Fault{
 
 func (i *Injector) client() *faults.Agent { return i.c.Clients[i.r.IntN(len(i.c.Clients))] }
 
-func (i *Injector) killDrivers(a *faults.Agent) {
-	for _, pid := range a.Drivers() {
+func (i *Injector) killDrivers(a *faults.Agent, drivers map[string]int) {
+	for _, pid := range drivers {
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 			i.say("a driver of %s was gone already: %v", a.Name, err)
 		}
