@@ -155,7 +155,7 @@ func TestHangingMountOutlivesItsCallerAndIsUndone(t *testing.T) {
 	n.fault("NodePublishVolume", "hang")
 	ctx, stop := context.WithCancel(t.Context())
 	done := n.mountLater(ctx, "a")
-	eventually(t, "it is staged", func() bool { return n.calls() == "Stage" })
+	eventually(t, "the plugin hangs", func() bool { return n.calls() == "Stage Publish" })
 	stop()
 	wantError(t, <-done, "canceled")
 	n.end("a")
@@ -164,7 +164,7 @@ func TestHangingMountOutlivesItsCallerAndIsUndone(t *testing.T) {
 	wantError(t, n.Release(soon, "strict", "default/data", false), "has not finished")
 	n.fault("NodePublishVolume", "")
 	eventually(t, "nothing is left", n.isClean)
-	n.wantCalls("Stage Publish Unpublish Unstage")
+	n.wantCalls("Stage Publish Publish Unpublish Unstage") // the plugin logs a call that hangs twice
 }
 
 func TestFailedUnmountKeepsTheVolumeAndItsNextWriterWaiting(t *testing.T) {

@@ -134,8 +134,8 @@ var mutants = []mutant{
 	{"a forecast is made on the state of long ago", "agent/server/whatif/source.go", "	return view.At(ctx, 0)\n", "	_ = view\n\treturn fleet.New(state.New()).At(ctx, 0)\n", tests("./agent/server/whatif")},
 	// Drains.
 	{"a drain takes more than max_parallel", "sched/disruption/disruption.go", "room := healthy - (g.Count - parallel)", "room := healthy", tests("./agent/server/control")},
-	{"a drain is complete when the servers want it", "agent/server/control/drain.go", "if a.ClientTerminal() {\n\t\t\tcontinue", "if a.Terminal() {\n\t\t\tcontinue", tests("./agent/server/control")},
-	{"a drain is complete before its tasks have ended", "agent/server/control/drain.go", "if a.ClientTerminal() {\n\t\t\tcontinue", "if a.Terminal() {\n\t\t\tcontinue", simulator},
+	{"a drain is complete when the servers want it", "agent/server/control/drain.go", "case a.ClientTerminal():", "case a.Terminal():", tests("./agent/server/control")},
+	{"a drain is complete before its tasks have ended", "agent/server/control/drain.go", "case a.ClientTerminal():", "case a.Terminal():", simulator},
 	{"a drain is complete while its node is down", "agent/server/control/drain.go", "if n.Status == model.NodeStatusDown {", "if n.Status == model.NodeStatusDown && false {", tests("./agent/server/control")},
 	{"what is drained stops before it has a place", "sched/reconcile/job.go", "return !n.DrainStrategy.Forced(r.in.Now)", "return false", tests("./agent/server/control")},
 	{"what may move stops though it has no better place", "sched/reconcile/job.go", "return n != nil && a.Rebalancing()", "return false", tests("./sched")},
