@@ -29,7 +29,7 @@ var firstScreen = []helpSection{
 		{"job", "Scale, restart, revert and inspect jobs"},
 	}},
 	{"See what is happening", []helpRow{
-		{"ps", "List running tasks"},
+		{"ps, stats", "List running tasks; show what jobs and nodes use"},
 		{"status", "List jobs, or show a job, node or allocation"},
 		{"logs", "Print or follow the output of tasks"},
 		{"exec", "Run a command, such as a shell, inside a task"},

@@ -32,6 +32,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/client/session"
 	"github.com/steppe-project/steppe/agent/client/stats"
+	"github.com/steppe-project/steppe/agent/client/usage"
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/ingress"
@@ -90,6 +91,8 @@ type Client struct {
 	gc         *gc.Collector
 	host       *stats.Host
 	tasks      *stats.Tasks
+	sampler    *usage.Sampler
+	builtIn    func(driver string) bool
 	streams    chan struct{} // semaphore for file and log streams
 	execSlots  chan struct{} // semaphore for exec sessions and forwarded connections
 	started    chan struct{} // closed when the first session is established
@@ -125,6 +128,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	if err := c.assemble(ctx); err != nil {
 		return nil, errors.Join(err, c.closeState())
 	}
+	c.assembleUsage()
 	return c, nil
 }
 
@@ -248,6 +252,7 @@ func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology
 	}
 	c.volumes = &volume.Attacher{Provider: local.Storage(c.cfg.VolumesDir), Static: c.cfg.HostVolumes, Seen: filepath.Join(c.cfg.StateDir, "volumes-seen")}
 	c.storage = found.Storage
+	c.builtIn = found.BuiltIn
 	c.networks.Changed(c.describe)
 	c.named = network.NewNamed(network.NewCNI(c.cfg.StateDir, c.place, c.cfg.CNIConfigDir, c.cfg.CNIPath, c.log), found.Networks, c.log)
 	for _, p := range c.named {
@@ -369,6 +374,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.gc.Run, stop)
 	talk.run(c.watchDisk, stop)
 	talk.run(c.watchPressure, stop)
+	talk.run(c.sampler.Run, stop)
 	talk.run(c.runSession, stop)
 	talk.run(c.catalog.Run, stop)
 	talk.run(c.routes.Run, stop)

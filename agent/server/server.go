@@ -59,6 +59,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/secrets"
 	"github.com/steppe-project/steppe/agent/server/session"
 	"github.com/steppe-project/steppe/agent/server/turns"
+	"github.com/steppe-project/steppe/agent/server/usage"
 	"github.com/steppe-project/steppe/agent/server/watch"
 	"github.com/steppe-project/steppe/agent/server/whatif"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -161,6 +162,7 @@ type Server struct {
 	certs     *certificates.Handlers
 	volumes   *csi.Handlers
 	turns     *turns.Handlers
+	usage     *usage.Keeper
 	worlds    *whatif.Source
 	metrics   *metrics
 
@@ -193,6 +195,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.logins = &logins.Handlers{Store: deps.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
 	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
 	s.turns = turns.New(deps.Store, deps.Host.Leadership)
+	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers})
 	s.access = access.New(cfg.ACL, access.Deps{
 		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
 		Federated: func() bool { return len(deps.Federated()) > 0 },
@@ -254,6 +257,7 @@ func (s *Server) register() {
 	s.certs.Register(srv)
 	s.volumes.Register(srv)
 	s.turns.Register(srv)
+	s.usage.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
 	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Open: s.secrets.OpenSigningKey, Now: d.Now}).Sign)
 	s.hub.Register(srv)
@@ -294,6 +298,7 @@ func (s *Server) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.hub.Run(ctx) })
 	g.Go(func() error { return s.catalog.Run(ctx) })
+	g.Go(func() error { return s.usage.Run(ctx) })
 	g.Go(func() error { loop.RunTasks(ctx, s.deps.Store, s.deps.Logger, s.secrets.FetchTask()); return nil })
 	g.Go(func() error { s.returnMemory(ctx); return nil })
 	g.Go(func() error { return s.terms(ctx) })

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/command/deployment"
 	"github.com/steppe-project/steppe/command/route"
 	"github.com/steppe-project/steppe/command/service"
+	"github.com/steppe-project/steppe/command/stats"
 	"github.com/steppe-project/steppe/command/why"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/standing"
@@ -152,6 +153,7 @@ func (s *status) details(ctx context.Context, o *base.IO, job *model.Job, list [
 	waits(o, job, evals)
 	s.changes(o, job, list)
 	placementNotes(ctx, o, job, list)
+	stats.Advise(ctx, o, job)
 	s.retries(o, list, evals)
 	d, _, err := o.Client.Jobs().Deployment(ctx, job.ID, q)
 	if err != nil {

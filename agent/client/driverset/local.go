@@ -1,6 +1,7 @@
 package driverset
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -84,6 +85,11 @@ type Found struct {
 	Storage  volume.External
 	// Mounters are those of Storage that mount CSI volumes.
 	Mounters map[string]csi.Direct
+}
+
+// BuiltIn reports whether a task's driver of this name is Steppe's own.
+func (f *Found) BuiltIn(name string) bool {
+	return slices.Contains(f.OnDemand, cmp.Or(f.Aliases[name], name))
 }
 
 // Find discovers the built-in drivers, and the programs in the plugin directory that have a plugin block. A

@@ -46,6 +46,8 @@ func (t *Routes) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientFSStat, call(t, msg.ClientFSStat, fileNode))
 	rpc.Handle(srv, msg.ClientAllocChecks, call(t, msg.ClientAllocChecks, fileNode))
 	rpc.Handle(srv, msg.ClientAllocStats, call(t, msg.ClientAllocStats, fileNode))
+	rpc.Handle(srv, msg.ClientAllocUsage, call(t, msg.ClientAllocUsage,
+		func(r *msg.AllocUsageRequest) (string, string) { return r.AllocID, "" }))
 	rpc.Handle(srv, msg.ClientAllocRestart, call(t, msg.ClientAllocRestart,
 		func(r *msg.AllocRestartRequest) (string, string) { return r.AllocID, "" }))
 	rpc.Handle(srv, msg.ClientAllocSignal, call(t, msg.ClientAllocSignal,

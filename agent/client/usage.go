@@ -1,0 +1,89 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/alloc"
+	sampling "github.com/steppe-project/steppe/agent/client/usage"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/usage"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// networkPatience is how long a pass of the sampler waits for an allocation whose network is being changed.
+const networkPatience = 20 * time.Millisecond
+
+// assembleUsage creates the sampler of usage.
+func (c *Client) assembleUsage() {
+	node := c.description.current()
+	proof := msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}
+	report := atServer(c, msg.UsageReport)
+	c.sampler = sampling.New(sampling.Config{
+		Tasks: c.runningTasks, Known: c.HasAlloc, Node: c.description.current,
+		Send: func(ctx context.Context, r usage.Report) error {
+			_, err := report(ctx, &msg.UsageReportRequest{NodeProof: proof, Report: r})
+			return err
+		},
+	})
+}
+
+func (c *Client) allocUsage(_ context.Context, req *msg.AllocUsageRequest) (*msg.UsageResponse, error) {
+	if err := req.Window.Validate(); err != nil {
+		return nil, err
+	}
+	if _, err := c.allocs.Get(req.AllocID); err != nil {
+		return nil, err
+	}
+	return &msg.UsageResponse{Tasks: c.sampler.History(req.AllocID, time.Now(), req.Window)}, nil
+}
+
+// runningTasks lists the tasks to sample. It goes by the allocations' last reports, and so wakes none of them.
+func (c *Client) runningTasks(ctx context.Context) []sampling.Task {
+	var out []sampling.Task
+	for _, r := range c.allocs.All() {
+		status := r.Status()
+		if status == nil || !r.EndedAt().IsZero() {
+			continue
+		}
+		soon, cancel := context.WithTimeout(ctx, networkPatience)
+		of, attached, _ := r.Attachments(soon) // without them, only the network's figures are missing
+		cancel()
+		if of.Group == nil {
+			continue
+		}
+		for _, t := range of.Group.Tasks {
+			if state := status.TaskStates[t.Name]; state == nil || state.State != model.TaskRunning {
+				continue
+			}
+			task := sampling.Task{AllocID: of.Alloc.ID, Name: t.Name}
+			if network := attached.Task(t.Name).Network; network != nil {
+				task.Network = network.Path
+			}
+			if !c.builtIn(t.Driver) {
+				task.Stats = driverStats(r, t.Name)
+			}
+			out = append(out, task)
+		}
+	}
+	return out
+}
+
+// driverStats returns a function that asks a task's driver for its usage at every step.
+func driverStats(r *alloc.Runner, task string) func(context.Context) (<-chan *plugins.TaskUsage, error) {
+	return func(ctx context.Context) (<-chan *plugins.TaskUsage, error) {
+		live, err := r.Live(ctx, task)
+		if err != nil {
+			return nil, err
+		}
+		if len(live) == 0 {
+			return nil, model.Errorf(model.CodeNotFound, "task %q is not running", task)
+		}
+		d, err := r.Driver(ctx, live[0])
+		if err != nil {
+			return nil, err
+		}
+		return d.TaskStats(ctx, live[0].ID, usage.Step)
+	}
+}

@@ -1,0 +1,69 @@
+package httpapi
+
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+func (s *Server) usageRoutes() []Route {
+	return []Route{
+		get("/v1/usage/groups", "List what task groups use, with a history of `since` in at most `points` values; `job` selects, and adds instances and advice.", s.groupUsage),
+		get("/v1/usage/nodes", "List what nodes use, with a history of `since` in at most `points` values; `node` selects.", s.nodeUsage),
+		get("/v1/usage/allocation/{id}", "Read what an allocation's tasks have used, as its node remembers it; takes `since` and `points`.", s.allocUsage),
+	}
+}
+
+// window returns the part of a history that the request asks for.
+func (q *request) window() (usage.Window, error) {
+	var w usage.Window
+	points, err := q.number("points")
+	if err != nil {
+		return w, err
+	}
+	w.Points = int(min(points, 1<<30))
+	if text := q.param("since"); text != "" {
+		w.Since, err = time.ParseDuration(text)
+		if err != nil {
+			return w, bad("since is %q, which is no duration: write it like 15m or 6h", text)
+		}
+	}
+	return w, w.Validate()
+}
+
+func (s *Server) groupUsage(q *request) (any, error) {
+	w, err := q.window()
+	if err != nil {
+		return nil, err
+	}
+	out, err := msg.UsageGroups.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, ID: q.param("job"), Window: w})
+	if err != nil {
+		return nil, err
+	}
+	return orEmpty(out.Groups), nil
+}
+
+func (s *Server) nodeUsage(q *request) (any, error) {
+	w, err := q.window()
+	if err != nil {
+		return nil, err
+	}
+	out, err := msg.UsageNodes.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, ID: q.param("node"), Window: w})
+	if err != nil {
+		return nil, err
+	}
+	return orEmpty(out.Nodes), nil
+}
+
+func (s *Server) allocUsage(q *request) (any, error) {
+	w, err := q.window()
+	if err != nil {
+		return nil, err
+	}
+	out, err := msg.ClientAllocUsage.Call(q.r.Context(), q.servers(), &msg.AllocUsageRequest{QueryOptions: q.query, AllocID: q.r.PathValue("id"), Window: w})
+	if err != nil {
+		return nil, err
+	}
+	return orEmpty(out.Tasks), nil
+}

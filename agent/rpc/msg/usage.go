@@ -1,0 +1,87 @@
+package msg
+
+import (
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+// Usage and its history. Every server keeps them, so none of these calls needs a leader.
+var (
+	UsageReport = rpc.Method[UsageReportRequest, Empty]{Name: "Usage.Report", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
+	UsageShare  = rpc.Method[UsageShareRequest, Empty]{Name: "Usage.Share", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	UsageCopy   = rpc.Method[UsageCopyRequest, UsageCopyResponse]{Name: "Usage.Copy", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+	UsageGroups = rpc.Method[UsageQuery, UsageResponse]{Name: "Usage.Groups", Idempotent: true, Needs: list(acl.ReadJob)}
+	UsageNodes  = rpc.Method[UsageQuery, UsageResponse]{Name: "Usage.Nodes", Idempotent: true, Needs: nodeRead}
+
+	ClientAllocUsage = rpc.Method[AllocUsageRequest, UsageResponse]{Name: "Client.AllocUsage", Idempotent: true, Needs: object(acl.ReadJob)}
+)
+
+// UsageReportRequest carries a node's newest samples. They replace all of its earlier ones.
+type UsageReportRequest struct {
+	NodeProof
+	Report usage.Report
+}
+
+// UsageShareRequest carries the reports that a server has received since it last sent one.
+type UsageShareRequest struct {
+	Reports []SharedUsage
+}
+
+// SharedUsage is a node's report. It has an age in place of a time, because the servers' clocks may differ.
+type SharedUsage struct {
+	NodeID string
+	Age    time.Duration
+	Report usage.Report
+}
+
+// UsageKey names a series: that of a node, or else that of a group.
+type UsageKey struct {
+	NodeID                  string
+	Namespace, JobID, Group string
+	// Created is the job's CreateIndex, which tells it from a purged job of the same name.
+	Created uint64
+}
+
+// UsageCopyRequest asks a server for the next of its series. After is the zero key at first.
+type UsageCopyRequest struct {
+	After UsageKey
+}
+
+// UsageCopyResponse has series in the order of their keys, and none after the last.
+type UsageCopyResponse struct {
+	Series []UsageSeries
+}
+
+// UsageSeries is all that a server remembers of a group or node. Demands are by task.
+type UsageSeries struct {
+	Key      UsageKey
+	Contents usage.Contents
+	Demands  map[string]*usage.Demand
+}
+
+// UsageQuery asks for the usage of the job or node with this ID, or of all if it is empty.
+type UsageQuery struct {
+	QueryOptions
+	ID     string
+	Window usage.Window
+}
+
+// AllocUsageRequest asks a node for the history of an allocation's tasks.
+type AllocUsageRequest struct {
+	QueryOptions
+	AllocID string
+	Window  usage.Window
+}
+
+// Object implements rpc.ObjectRequest.
+func (r *AllocUsageRequest) Object() rpc.Object { return byAlloc(r.AllocID) }
+
+// UsageResponse has the list that was asked for.
+type UsageResponse struct {
+	Groups []*usage.Group
+	Nodes  []*usage.Node
+	Tasks  []*usage.Task
+}

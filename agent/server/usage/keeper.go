@@ -1,0 +1,171 @@
+// Package usage keeps what groups and nodes use. Every server runs it, and nothing of it goes through Raft.
+//
+//	node ─ report ─► its server ─ one batch a step ─► the other servers
+//
+// Contract and invariants:
+//
+//   - Once a step, a server adds up the newest report of each node, whenever that arrived. So a late or repeated
+//     report changes no sum. A report counts for the time fresh, and not for allocations that have ended.
+//   - A node speaks only for its own allocations.
+//   - A server that has just started records nothing until all nodes can have been heard. Meanwhile it copies the
+//     history of another server.
+//   - Memory is bounded by fullSeries and maxSeries. The series of purged jobs and nodes are dropped.
+//   - Servers keep their own sums, which may differ by a step.
+//
+// Example:
+//
+//	k := usage.New(usage.Config{Store: store, Peers: others})
+//	k.Register(srv)
+//	go k.Run(ctx)
+//	instances := k.Latest("default", "web")
+package usage
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+const (
+	// fresh is how long a report counts. It may wait a step to be passed on and another for its successor, and one
+	// report may be lost.
+	fresh = 3*usage.Step + usage.Step/2
+	// warmUp is how long it takes until every node's report has reached a new server.
+	warmUp = 2*usage.Step + usage.Step/2
+	// peerPatience keeps a server that hangs from delaying the next step.
+	peerPatience = usage.Step / 3
+)
+
+// Config is what a Keeper needs. All fields are required.
+type Config struct {
+	Store *state.Store
+	// Peers returns a caller for each of the other live servers.
+	Peers func() []rpc.Caller
+}
+
+// Keeper holds a server's samples and sums.
+type Keeper struct {
+	cfg Config
+	now func() time.Time
+
+	// Reports have a lock of their own, so that nodes do not wait for a reader of much history.
+	reportsMu sync.Mutex
+	reports   map[string]*report // by node
+	unshared  map[string]*report // those that nodes sent here since the last step
+
+	mu      sync.RWMutex
+	series  map[msg.UsageKey]*series
+	full    int // how many series have a whole day
+	demands int // how many tasks have a demand
+}
+
+// report is a node's checked report. It is never changed.
+type report struct {
+	usage.Report
+	at time.Time
+}
+
+// New returns a Keeper without history.
+func New(cfg Config) *Keeper {
+	return &Keeper{cfg: cfg, now: time.Now, reports: map[string]*report{}, unshared: map[string]*report{}, series: map[msg.UsageKey]*series{}}
+}
+
+// Register adds the handlers to srv.
+func (k *Keeper) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.UsageReport, k.fromNode)
+	rpc.Handle(srv, msg.UsageShare, k.fromPeer)
+	rpc.Handle(srv, msg.UsageCopy, k.copyOut)
+	rpc.Handle(srv, msg.UsageGroups, k.groups)
+	rpc.Handle(srv, msg.UsageNodes, k.nodes)
+}
+
+// Run shares reports and records sums until ctx ends. It always returns nil.
+func (k *Keeper) Run(ctx context.Context) error {
+	started := k.now()
+	copied := false
+	for wake.Sleep(ctx, usage.UntilNext(k.now(), usage.Step/2)) {
+		if now := k.now(); now.Sub(started) >= warmUp {
+			k.record(now)
+		} else if !copied {
+			copied = k.copyIn(ctx)
+		}
+		k.share(ctx)
+	}
+	return nil
+}
+
+func (k *Keeper) fromNode(_ context.Context, r *msg.UsageReportRequest) (*msg.Empty, error) {
+	node := k.cfg.Store.Snapshot().Node(r.NodeID)
+	if node == nil {
+		return nil, model.Errorf(model.CodeUnavailable, "node %s is not registered here yet", r.NodeID)
+	}
+	if !node.HasSecret(r.SecretID) {
+		return nil, model.Errorf(model.CodeDenied, "Permission denied: the secret is not the one that node %s registered with", r.NodeID)
+	}
+	checked := k.accept(node.ID, r.Report, k.now())
+	k.reportsMu.Lock()
+	defer k.reportsMu.Unlock()
+	k.unshared[node.ID] = checked
+	return &msg.Empty{}, nil
+}
+
+func (k *Keeper) fromPeer(_ context.Context, r *msg.UsageShareRequest) (*msg.Empty, error) {
+	now := k.now()
+	for _, shared := range r.Reports {
+		k.accept(shared.NodeID, shared.Report, now.Add(-max(shared.Age, 0)))
+	}
+	return &msg.Empty{}, nil
+}
+
+// accept keeps what a report says about the node's own tasks, unless a newer report has come by another way.
+func (k *Keeper) accept(nodeID string, in usage.Report, at time.Time) *report {
+	snap := k.cfg.Store.Snapshot()
+	r := &report{Report: usage.Report{Node: in.Node.Checked()}, at: at}
+	seen := map[[2]string]bool{}
+	for _, t := range in.Tasks {
+		a := snap.Alloc(t.AllocID)
+		if a == nil || a.NodeID != nodeID || given(a, t.Task) == nil || seen[[2]string{a.ID, t.Task}] {
+			continue
+		}
+		seen[[2]string{a.ID, t.Task}] = true
+		values := t.Values.Checked()
+		values[usage.Instances] = usage.Gap() // the server counts them
+		r.Tasks = append(r.Tasks, usage.TaskSample{AllocID: a.ID, Task: t.Task, Values: values})
+	}
+	k.reportsMu.Lock()
+	defer k.reportsMu.Unlock()
+	if old := k.reports[nodeID]; old == nil || !old.at.After(at) {
+		k.reports[nodeID] = r
+	}
+	return r
+}
+
+// given returns the resources of an allocation's task, or nil if it has no such task.
+func given(a *model.Allocation, task string) *model.AllocatedTaskResources {
+	if a.AllocatedResources == nil {
+		return nil
+	}
+	return a.AllocatedResources.Tasks[task]
+}
+
+// freshReports returns the reports that still count, by node, and drops the others.
+func (k *Keeper) freshReports(now time.Time) map[string]*report {
+	k.reportsMu.Lock()
+	defer k.reportsMu.Unlock()
+	out := make(map[string]*report, len(k.reports))
+	for id, r := range k.reports {
+		if now.Sub(r.at) > fresh {
+			delete(k.reports, id)
+		} else {
+			out[id] = r
+		}
+	}
+	return out
+}

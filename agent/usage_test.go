@@ -1,0 +1,46 @@
+package agent
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+func TestUsageIsGuarded(t *testing.T) {
+	t.Parallel()
+	g, node := startWithNode(t)
+	ours := g.place("default", "web")
+	theirs := g.place("other", "hidden")
+	report := &msg.UsageReportRequest{NodeProof: msg.NodeProof{NodeID: ownNode, SecretID: nodeSecret}}
+	for _, a := range []*model.Allocation{ours, theirs} {
+		report.Report.Tasks = append(report.Report.Tasks, usage.TaskSample{AllocID: a.ID, Task: "t", Values: usage.Values{usage.CPU: 123}})
+	}
+	must(msg.UsageReport.Call(t.Context(), node, report))
+	report.NodeID = noSuchID
+	if _, err := msg.UsageReport.Call(t.Context(), node, report); model.CodeOf(err) != model.CodeDenied {
+		t.Errorf("a report for another node: %v", err)
+	}
+
+	reader := g.token("reader", `namespace "default" { policy = "read" }`).SecretID
+	for secret, groups := range map[string]int{reader: 1, rootSecret: 2} {
+		text := g.want(200, secret, "GET /v1/usage/groups?namespace=*", "")
+		if strings.Count(text, `"CPU":123`) != groups || strings.Contains(text, "hidden") != (groups == 2) {
+			t.Errorf("want %d groups: %s", groups, text)
+		}
+	}
+	g.want(200, reader, "GET /v1/usage/groups?job=web", "")
+	g.want(404, reader, "GET /v1/usage/groups?job=hidden", "")
+	g.want(400, reader, "GET /v1/usage/groups?job=hidden&namespace=*", "")
+	g.want(400, reader, "GET /v1/usage/groups?since=25h", "")
+	g.want(400, reader, "GET /v1/usage/groups?points=-1", "")
+	g.want(403, reader, "GET /v1/usage/groups?namespace=other", "")
+	g.want(403, reader, "GET /v1/usage/allocation/"+theirs.ID, "")
+	g.want(403, reader, "GET /v1/usage/nodes", "")
+	g.want(403, "", "GET /v1/usage/groups", "")
+	if text := g.want(200, g.token("nodes", `node { policy = "read" }`).SecretID, "GET /v1/usage/nodes", ""); !strings.Contains(text, ownNode) {
+		t.Errorf("the node is missing: %s", text)
+	}
+}

@@ -1,0 +1,34 @@
+package api
+
+import (
+	"context"
+	"net/url"
+	"strconv"
+
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+// UsageAPI is the API for what groups, nodes and tasks use, now and in the last day.
+type UsageAPI struct{ c *Client }
+
+// Usage returns the API for usage.
+func (c *Client) Usage() UsageAPI { return UsageAPI{c} }
+
+// Groups lists the groups of all jobs, or those of one job with their instances and advice.
+func (u UsageAPI) Groups(ctx context.Context, job string, w usage.Window, q *Query) ([]*usage.Group, error) {
+	return withoutMeta(get[[]*usage.Group](ctx, u.c, "/v1/usage/groups", with(within(q, w), "job", job)))
+}
+
+// Nodes lists all nodes, or the one with this id.
+func (u UsageAPI) Nodes(ctx context.Context, id string, w usage.Window, q *Query) ([]*usage.Node, error) {
+	return withoutMeta(get[[]*usage.Node](ctx, u.c, "/v1/usage/nodes", with(within(q, w), "node", id)))
+}
+
+// Tasks asks an allocation's node for the history of its tasks.
+func (u UsageAPI) Tasks(ctx context.Context, allocID string, w usage.Window, q *Query) ([]*usage.Task, error) {
+	return withoutMeta(get[[]*usage.Task](ctx, u.c, "/v1/usage/allocation/"+url.PathEscape(allocID), within(q, w)))
+}
+
+func within(q *Query, w usage.Window) *Query {
+	return with(q, "since", w.Since.String(), "points", strconv.Itoa(w.Points))
+}

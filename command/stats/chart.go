@@ -1,0 +1,114 @@
+package stats
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+var blocks = []rune("▁▂▃▄▅▆▇█")
+
+// labels names the metrics, in the order in which they are shown.
+var labels = []struct {
+	metric usage.Metric
+	text   string
+}{
+	{usage.Instances, "Instances"}, {usage.CPU, "CPU"}, {usage.Throttled, "Throttled"}, {usage.Memory, "Memory"},
+	{usage.NetworkIn, "Network in"}, {usage.NetworkOut, "Network out"}, {usage.DiskRead, "Disk read"}, {usage.DiskWrite, "Disk write"},
+}
+
+// peak returns the highest value, or -1 if there are only gaps.
+func peak(values usage.Values) float64 {
+	top := -1.0
+	for _, v := range values {
+		if !usage.IsGap(v) {
+			top = max(top, float64(v))
+		}
+	}
+	return top
+}
+
+// chart draws a character for each value, from zero to the peak. A gap is blank.
+func chart(values usage.Values) string {
+	top := peak(values)
+	var b strings.Builder
+	for _, v := range values {
+		switch {
+		case usage.IsGap(v):
+			b.WriteByte(' ')
+		case v <= 0:
+			b.WriteRune(blocks[0])
+		default:
+			b.WriteRune(blocks[int(math.Round(float64(v)/top*float64(len(blocks)-1)))])
+		}
+	}
+	return b.String()
+}
+
+// format returns a value with its unit, or a dash for a negative one.
+func format(m usage.Metric, v float64) string {
+	switch {
+	case v < 0:
+		return "-"
+	case m == usage.Instances:
+		return fmt.Sprintf("%.0f", v)
+	case m == usage.CPU:
+		return fmt.Sprintf("%.0f MHz", v)
+	case m == usage.Throttled:
+		return fmt.Sprintf("%.0f ms/s", 1000*v)
+	case m == usage.Memory:
+		return base.Bytes(int64(v))
+	}
+	return base.Bytes(int64(v)) + "/s"
+}
+
+func figure(now usage.Figures, m usage.Metric) string {
+	v, ok := now[m.String()]
+	if !ok {
+		return "-"
+	}
+	return format(m, v)
+}
+
+// figureOf is figure, with the percentage of a whole if there is one.
+func figureOf(now, whole usage.Figures, m usage.Metric) string {
+	v, ok := now[m.String()]
+	if !ok || whole[m.String()] <= 0 {
+		return figure(now, m)
+	}
+	return fmt.Sprintf("%s (%.0f%%)", format(m, v), 100*v/whole[m.String()])
+}
+
+// span is the heading of a chart.
+func (s *stats) span() string {
+	text := strings.Replace(cmp.Or(s.since, time.Hour).String(), "m0s", "m", 1)
+	return "Last " + strings.Replace(text, "h0m", "h", 1)
+}
+
+// header names the columns of cells.
+func (s *stats) header() []string { return []string{"CPU", s.span(), "Memory", s.span()} }
+
+// cells returns CPU and memory for a row of a list.
+func cells(now, whole usage.Figures, history usage.Series) []string {
+	return []string{
+		figureOf(now, whole, usage.CPU), chart(history.Values[usage.CPU.String()]),
+		figureOf(now, whole, usage.Memory), chart(history.Values[usage.Memory.String()]),
+	}
+}
+
+// details prints a line for each metric that has been measured.
+func (s *stats) details(o *base.IO, now, whole usage.Figures, history usage.Series) {
+	var rows [][]string
+	for _, l := range labels {
+		values := history.Values[l.metric.String()]
+		if _, measured := now[l.metric.String()]; measured || values != nil {
+			rows = append(rows, []string{l.text, figureOf(now, whole, l.metric), format(l.metric, peak(values)), chart(values)})
+		}
+	}
+	o.Table([]string{"Metric", "Now", "Peak", s.span()}, rows)
+}

@@ -1,0 +1,136 @@
+package usage
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+)
+
+const (
+	// A task is told to ask for more after an hour. To be told to ask for less it needs longer, because an hour may
+	// well be a quiet one.
+	beforeRaising  = time.Hour
+	beforeLowering = 6 * time.Hour
+	// A request is far too high at this multiple of the highest use, and far too low at this part of the mean use.
+	farTooHigh = 4
+	farTooLow  = 2.0 / 3
+	// headroom is the factor from the highest use to the advised request.
+	headroom = 1.5
+	// Advice is rounded up to a unit, and is not given for less than a worthwhile difference.
+	unitMHz, worthwhileMHz = 50, 200
+	unitMB, worthwhileMB   = 32, 128
+
+	hoursKept = int(Kept / time.Hour)
+)
+
+// Demand is what the busiest instance of a task has used in each hour of the last day, while the task's request
+// has stayed the same.
+type Demand struct {
+	// CPU (MHz) and MemoryMB are the request. 0 means that there is none to give advice on.
+	CPU, MemoryMB int
+	Hours         []Hour
+}
+
+// Hour is an hour of a Demand.
+type Hour struct {
+	// Number counts the hours since 1970.
+	Number, Samples int32
+	// CPU is the sum of the samples in MHz, and MemoryMB the highest sample.
+	CPU, MemoryMB float64
+}
+
+// Add records a sample, unless it lacks CPU or memory.
+func (d *Demand) Add(at time.Time, sample Values) {
+	if IsGap(sample[CPU]) || IsGap(sample[Memory]) {
+		return
+	}
+	number := int32(slotOf(at, time.Hour))
+	if len(d.Hours) == 0 || d.Hours[len(d.Hours)-1].Number != number {
+		kept := slices.DeleteFunc(d.Hours, func(h Hour) bool { return h.Number >= number || !h.recent(at) })
+		d.Hours = slices.Concat(kept, []Hour{{Number: number}}) // append would leave a third unused
+	}
+	h := &d.Hours[len(d.Hours)-1]
+	h.Samples++
+	h.CPU += float64(sample[CPU])
+	h.MemoryMB = max(h.MemoryMB, float64(sample[Memory])/(1<<20))
+}
+
+func (h Hour) recent(now time.Time) bool {
+	return int64(h.Number) > slotOf(now, time.Hour)-int64(hoursKept)
+}
+
+// Advice says that a task asks for far more or less than it uses.
+type Advice struct {
+	Task string
+	// Observed is for how long the task was measured.
+	Observed time.Duration
+	// CPU is in MHz and Memory in MB. One of them may be nil.
+	CPU    *Change `json:",omitempty"`
+	Memory *Change `json:",omitempty"`
+}
+
+// Change is the advice on one resource. Used is the peak of memory, or the CPU of the busiest hour.
+type Change struct {
+	Requested, Used, Advised int
+}
+
+// Advice returns nil if the request fits, or if too little is known.
+func (d *Demand) Advice(task string, now time.Time) *Advice {
+	var samples float64
+	var cpu, memory use
+	for _, h := range d.Hours {
+		if !h.recent(now) {
+			continue
+		}
+		n := float64(h.Samples)
+		samples += n
+		cpu.sum += h.CPU
+		cpu.peak = max(cpu.peak, h.CPU/max(n, float64(10*stepsAMinute))) // a few busy samples are not a busy hour
+		memory.sum += h.MemoryMB * n
+		memory.peak = max(memory.peak, h.MemoryMB)
+	}
+	a := &Advice{Task: task, Observed: time.Duration(samples) * Step}
+	a.CPU = cpu.change(d.CPU, a.Observed, unitMHz, worthwhileMHz)
+	a.Memory = memory.change(d.MemoryMB, a.Observed, unitMB, worthwhileMB)
+	if a.CPU == nil && a.Memory == nil {
+		return nil
+	}
+	return a
+}
+
+// use sums up the samples of one resource.
+type use struct{ sum, peak float64 }
+
+func (u use) change(requested int, observed time.Duration, unit, worthwhile int) *Change {
+	if requested <= 0 || observed < beforeRaising {
+		return nil
+	}
+	advised := unit * max(1, int(math.Ceil(u.peak*headroom/float64(unit))))
+	mean := u.sum / float64(observed/Step)
+	low := float64(requested) <= mean*farTooLow && advised-requested >= worthwhile
+	high := float64(requested) >= u.peak*farTooHigh && requested-advised >= worthwhile && observed >= beforeLowering
+	if !low && !high {
+		return nil
+	}
+	return &Change{Requested: requested, Used: int(math.Ceil(u.peak)), Advised: advised}
+}
+
+// Sentence words the advice for a task of the named group.
+func (a *Advice) Sentence(group string) string {
+	var asks, used, write string
+	and := ""
+	if c := a.CPU; c != nil {
+		asks = fmt.Sprintf("%d MHz", c.Requested)
+		used = fmt.Sprintf("%d MHz", c.Used)
+		write = fmt.Sprintf("cpu = %d", c.Advised)
+		and = " and "
+	}
+	if c := a.Memory; c != nil {
+		asks += fmt.Sprintf("%s%d MB", and, c.Requested)
+		used += fmt.Sprintf("%s%d MB", and, c.Used)
+		write += fmt.Sprintf("%smemory = %d", and, c.Advised)
+	}
+	return fmt.Sprintf("Task %s of group %s asks for %s, and has used up to %s in %dh. In its resources, write %s.",
+		a.Task, group, asks, used, int(a.Observed.Hours()), write)
+}

@@ -1,0 +1,108 @@
+// Package usage describes what tasks, groups and nodes use, and keeps its history in rings.
+//
+// Contract and invariants:
+//
+//   - A value that was not measured is a gap: NaN in memory, and null or absent in JSON. It never becomes 0.
+//   - A History has a value for every 10 seconds of an hour, and for every minute of a day.
+//   - A ring takes memory only for the time that it has seen, and none while its value has not changed.
+//   - Nothing here is part of the replicated state.
+//
+// Example:
+//
+//	h := usage.NewHistory()
+//	h.Add(now, sample)
+//	series := h.Read(now, usage.Window{Since: time.Hour, Points: 30})
+package usage
+
+import (
+	"time"
+)
+
+// Metric is the position of a figure in a sample. Samples travel between agents, so new metrics go at the end.
+type Metric int
+
+// The metrics. The figure of a group is the sum of its tasks' figures.
+const (
+	// CPU is in MHz, as in a job's resources.
+	CPU Metric = iota
+	// Memory is the working set in bytes: all memory but the cached files that have not been used lately.
+	Memory
+	// Throttled is how many seconds a second a CPU limit held the task back.
+	Throttled
+	// NetworkIn, NetworkOut, DiskRead and DiskWrite are in bytes a second.
+	NetworkIn
+	NetworkOut
+	DiskRead
+	DiskWrite
+	// Instances is the number of allocations that were measured in a group or on a node.
+	Instances
+
+	metrics
+)
+
+var names = [metrics]string{"CPU", "Memory", "Throttled", "NetworkIn", "NetworkOut", "DiskRead", "DiskWrite", "Instances"}
+
+// String returns the metric's key in JSON.
+func (m Metric) String() string { return names[m] }
+
+// Figures are the values of one moment, by the name of their metric.
+type Figures map[string]float64
+
+// Series is a stretch of history. Value i is the mean of the Step that begins at Start + i × Step.
+type Series struct {
+	Start time.Time
+	Step  time.Duration
+	// Values are by the name of their metric. A metric that has only gaps is absent.
+	Values map[string]Values
+}
+
+// Group is the usage of all instances of a task group. The launches of a periodic or parameterized job count
+// as that job's.
+type Group struct {
+	Namespace, JobID, Group string
+	// Now is empty if no instance is being measured.
+	Now Figures
+	// Requested is the CPU and memory that the measured tasks were given.
+	Requested Figures
+	History   Series
+	// Instances and Advice are set only if one job was asked for.
+	Instances []*Instance `json:",omitempty"`
+	Advice    []*Advice   `json:",omitempty"`
+}
+
+// Instance is the newest sample of an allocation.
+type Instance struct {
+	AllocID, Name, Group, NodeID, NodeName string
+	// Time is when a server received the sample.
+	Time time.Time
+	// Tasks are by name. A network that tasks share is counted for the first of them.
+	Tasks map[string]Figures
+}
+
+// Task is the usage of one task of an allocation, as its node remembers it.
+type Task struct {
+	Name    string
+	History Series
+}
+
+// Node is the usage of a whole machine, including what runs outside of Steppe.
+type Node struct {
+	ID, Name string
+	// Now is empty if the node does not report.
+	Now Figures
+	// Capacity is the machine's CPU and memory.
+	Capacity Figures
+	History  Series
+}
+
+// Report is what a node has measured in one pass.
+type Report struct {
+	Node  Values
+	Tasks []TaskSample
+}
+
+// TaskSample is the sample of one running task.
+type TaskSample struct {
+	AllocID, Task string
+	Values        Values
+}
