@@ -106,8 +106,12 @@ func (s *stats) details(o *base.IO, now, whole usage.Figures, history usage.Seri
 	var rows [][]string
 	for _, l := range labels {
 		values := history.Values[l.metric.String()]
-		if _, measured := now[l.metric.String()]; measured || values != nil {
-			rows = append(rows, []string{l.text, figureOf(now, whole, l.metric), format(l.metric, peak(values)), chart(values)})
+		top := peak(values)
+		if v, measured := now[l.metric.String()]; measured {
+			top = max(top, v)
+		}
+		if top >= 0 {
+			rows = append(rows, []string{l.text, figureOf(now, whole, l.metric), format(l.metric, top), chart(values)})
 		}
 	}
 	o.Table([]string{"Metric", "Now", "Peak", s.span()}, rows)

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+	"syscall"
 	"testing"
 	"time"
 
@@ -63,10 +64,19 @@ func BenchmarkPass(b *testing.B) {
 	for i := range benchTasks {
 		r.tasks = append(r.tasks, realTask(b, tree, i))
 	}
+	before := cpuTime(b)
 	for b.Loop() {
 		r.step()
 	}
-	b.ReportMetric(100*float64(b.Elapsed())/float64(b.N)/float64(usage.Step), "%core")
+	b.ReportMetric(100*float64(cpuTime(b)-before)/float64(b.N)/float64(usage.Step), "%core")
+}
+
+func cpuTime(b *testing.B) time.Duration {
+	var used syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }
 
 // BenchmarkHistories measures a day of 100 tasks, of which every metric but throttling keeps changing.

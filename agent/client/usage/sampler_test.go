@@ -104,6 +104,16 @@ func TestControlGroups(t *testing.T) {
 	}
 }
 
+func TestUncountedDiskIsAGap(t *testing.T) {
+	r := newRig(t, cgroup.V1, Task{AllocID: "a", Name: "t"})
+	r.account(cgroup.V1, 1)
+	r.write("blkio/nomad/a.t/blkio.throttle.io_service_bytes_recursive", "Total 0\n")
+	r.step()
+	if got := fmt.Sprint(r.step().Tasks[0].Values.Figures()); got != "map[CPU:0 Memory:4000 Throttled:0]" {
+		t.Error(got)
+	}
+}
+
 func TestMachine(t *testing.T) {
 	r := newRig(t, cgroup.V2)
 	var got usage.Values

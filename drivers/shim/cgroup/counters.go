@@ -91,7 +91,11 @@ func (m *Meter) Read(buf []byte) (c Counters, ok bool) {
 		inactive = "total_inactive_file "
 		c.CPU = time.Duration(number(read(m.cpu)))
 		c.Throttled = time.Duration(lineValue(read(m.cpuStat), "throttled_time "))
-		c.Read, c.Written = ioBytes(read(m.io), " Read ", " Write ")
+		devices := read(m.io)
+		if bytes.HasPrefix(devices, []byte("Total")) { // newer kernels count nothing on a disk that has no limits
+			devices = nil
+		}
+		c.Read, c.Written = ioBytes(devices, " Read ", " Write ")
 	} else {
 		stat := read(m.cpuStat)
 		c.CPU = micros(lineValue(stat, "usage_usec "))
