@@ -210,9 +210,11 @@ func TestNewServerRecordsNoPartialSum(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		servers := []*Keeper{c.server(), c.server()}
+		for _, k := range servers {
+			k.now = time.Now
+		}
 		for step := range 12 {
 			if step%6 == 0 {
-				servers[step/6].now = time.Now
 				go servers[step/6].Run(ctx)
 			}
 			c.report(servers[0], "a", 100, "web@a")
