@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client"
 	"github.com/steppe-project/steppe/agent/client/artifact"
 	"github.com/steppe-project/steppe/agent/client/driverset"
+	"github.com/steppe-project/steppe/agent/client/logship"
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/doctor"
 	"github.com/steppe-project/steppe/agent/gossip"
@@ -184,6 +185,7 @@ func (a *Agent) clientConfig() (client.Config, error) {
 	}
 	conf.Artifacts = artifactConfig(cl.Artifact)
 	conf.Ingress = ingressConfig(a.cfg)
+	conf.Logs = logReceiver(cl.Logs)
 	conf.Guarded = a.guarded.Set
 	conf.Peer = func(id string) (bool, uint64) {
 		m, known := a.gossip.Member(id)
@@ -243,6 +245,13 @@ func artifactConfig(a *config.Artifact) artifact.Config {
 		HTTPTimeout: config.Duration(a.HTTPReadTimeout), GitTimeout: config.Duration(a.GitTimeout), StallTimeout: config.Duration(a.StallTimeout),
 		MaxBytes: config.Bytes(a.HTTPMaxSize), MaxUnpacked: config.Bytes(a.MaxUnpacked), MaxFiles: a.MaxFiles,
 		LocalPaths: a.LocalPaths, Env: strings.Fields(strings.ReplaceAll(a.Env, ",", " ")), Unconfined: a.Unconfined,
+	}
+}
+
+func logReceiver(l *config.Logs) logship.Receiver {
+	u, _ := l.Receiver() // Validate has passed it
+	return logship.Receiver{
+		URL: u, CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, TokenFile: l.TokenFile, Headers: l.Headers, Labels: l.Labels,
 	}
 }
 

@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/fingerprint"
 	"github.com/steppe-project/steppe/agent/client/gc"
 	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/client/logship"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/report"
 	"github.com/steppe-project/steppe/agent/client/routes"
@@ -81,6 +82,7 @@ type Client struct {
 	catalog    *catalog.Catalog
 	proxy      *ingress.Runner
 	routes     *routes.Manager
+	shipper    *logship.Shipper // nil without a receiver
 	watcher    *watch.Watcher
 	allocs     *alloc.Set
 	reports    *report.Queue
@@ -187,6 +189,9 @@ func (c *Client) assemble(ctx context.Context) error {
 		return model.Errorf(model.CodeInvalid, "fingerprint: %w", err)
 	}
 	if c.description, err = newNodeDescription(cfg, id, secret, facts, c.reports.From()); err != nil {
+		return err
+	}
+	if err := c.assembleShipper(); err != nil {
 		return err
 	}
 	c.warnIfUnusable(facts.Resources)
@@ -322,6 +327,7 @@ func (c *Client) describe() {
 	}
 	c.describeIngress(attrs)
 	c.describeDevices(attrs)
+	c.describeShipper(attrs)
 	if problem := c.DiskProblem(); problem != "" {
 		attrs[model.AttrDiskFull] = "1"
 		attrs[model.AttrDiskProblem] = problem
@@ -378,6 +384,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.runSession, stop)
 	talk.run(c.catalog.Run, stop)
 	talk.run(c.routes.Run, stop)
+	talk.run(c.runShipper, stop)
 	talk.run(c.watcher.Run, stop)
 	talk.run(c.gate.Run, stop)
 	<-ctx.Done()

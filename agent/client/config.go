@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/artifact"
 	"github.com/steppe-project/steppe/agent/client/driverset"
+	"github.com/steppe-project/steppe/agent/client/logship"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/session"
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -64,6 +65,8 @@ type Config struct {
 	Bridge       Bridge
 	Artifacts    artifact.Config
 	Ingress      Ingress
+	// Logs receives the output of all tasks, if it has a URL.
+	Logs logship.Receiver
 	// CNIConfigDir holds the conflists, and CNIPath lists the directories of the CNI programs.
 	CNIConfigDir string
 	CNIPath      []string

@@ -74,6 +74,9 @@ func (f *collector) Collect(out chan<- prometheus.Metric) {
 	runners := f.c.allocs.All()
 	s.allocations(runners)
 	s.checks(runners, f.c.cfg.PublishAllocs)
+	if f.c.shipper != nil {
+		f.c.shipper.Collect(out)
+	}
 	if f.c.cfg.PublishNode {
 		f.host(ctx, s)
 	}

@@ -295,6 +295,7 @@ type Client struct {
 	DNSForwarders []string `hcl:"dns_forwarders,optional"`
 
 	Ingress      *Ingress       `hcl:"ingress,block"`
+	Logs         *Logs          `hcl:"logs,block"`
 	Artifact     *Artifact      `hcl:"artifact,block"`
 	Reserved     *Reserved      `hcl:"reserved,block"`
 	HostVolumes  []*HostVolume  `hcl:"host_volume,block"`

@@ -71,7 +71,7 @@ func Default() *Config {
 		Client: &Client{
 			NodePool: "default", MaxKillTimeout: "30s", RestartGrace: "1m", MinDynamicPort: 20000, MaxDynamicPort: 32000,
 			GCInterval: "1m", GCMaxAge: "24h", GCMaxAllocs: 50, GCDiskUsage: 80, GCInodeUsage: 70, GCParallel: 2,
-			ServerJoin: &ServerJoin{}, Reserved: &Reserved{},
+			ServerJoin: &ServerJoin{}, Reserved: &Reserved{}, Logs: &Logs{},
 			Ingress:  &Ingress{Enabled: true, HTTPPort: routing.DefaultHTTPPort, HTTPSPort: routing.DefaultHTTPSPort},
 			Artifact: &Artifact{HTTPReadTimeout: "30m", GitTimeout: "30m", StallTimeout: "20s", HTTPMaxSize: "100GB", MaxUnpacked: "100GB", MaxFiles: 100_000},
 			MetaMap:  map[string]string{}, OptionsMap: map[string]string{},

@@ -62,6 +62,9 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	return s.show(ctx, o, n)
 }
 
+// attrLogsProblem is AttrProblem of agent/client/logship, which the command line may not import.
+const attrLogsProblem = "unique.steppe.logs.problem"
+
 func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 	o.Fields(
 		"ID", n.ID, "Name", n.Name, "Node Pool", n.NodePool, "Class", base.Dash(n.NodeClass), "DC", n.Datacenter,
@@ -80,6 +83,10 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 	if problem := n.Attributes[routing.AttrProblem]; problem != "" {
 		o.Title("Ingress")
 		o.Print("Routes are not fully served here: %s", base.Clean(problem))
+	}
+	if problem := n.Attributes[attrLogsProblem]; problem != "" {
+		o.Title("Log Shipping")
+		o.Print("%s", base.Clean(problem))
 	}
 	if d := n.LastDrain; d != nil {
 		o.Title("Last Drain")

@@ -150,7 +150,7 @@ func setup(addr string) func(*testscript.Env) error {
 
 func commands() map[string]func(*testscript.TestScript, bool, []string) {
 	return map[string]func(*testscript.TestScript, bool, []string){
-		"registry": cmdRegistry, "nowhere": cmdNowhere,
+		"registry": cmdRegistry, "nowhere": cmdNowhere, "receiver": cmdReceiver,
 		"code": cmdCode, "until": cmdUntil, "set": cmdSet, "archive": cmdArchive, "agent": cmdAgent, "end": ending(syscall.SIGINT), "crash": ending(syscall.SIGKILL), "terminate": ending(syscall.SIGTERM), "killplugins": cmdKillPlugins,
 	}
 }

@@ -1,0 +1,70 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"path/filepath"
+
+	"github.com/steppe-project/steppe/agent/client/logship"
+	"github.com/steppe-project/steppe/model"
+)
+
+// offsetsFile records how far logs were shipped, in the state directory.
+const offsetsFile = "log-offsets"
+
+// assembleShipper creates the log shipper, if a receiver is configured.
+func (c *Client) assembleShipper() (err error) {
+	if c.cfg.Logs.URL == nil {
+		return nil
+	}
+	c.shipper, err = logship.New(logship.Config{
+		Receiver: c.cfg.Logs, Node: c.Node().Name, File: filepath.Join(c.cfg.StateDir, offsetsFile),
+		Tasks: c.loggingTasks, ProblemChanged: c.describe, Logger: c.log,
+	})
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "client.logs: %w", err)
+	}
+	return nil
+}
+
+// runShipper returns at once if no receiver is configured.
+func (c *Client) runShipper(ctx context.Context) error {
+	if c.shipper == nil {
+		return nil
+	}
+	return c.shipper.Run(ctx)
+}
+
+// loggingTasks lists the tasks whose output is kept on this node.
+func (c *Client) loggingTasks() []logship.Task {
+	var tasks []logship.Task
+	for _, r := range c.allocs.All() {
+		assigned := r.Assigned()
+		a := assigned.Alloc
+		group := assigned.Job.Group(a.TaskGroup)
+		if group == nil {
+			continue
+		}
+		for _, t := range group.Tasks {
+			logs := cmp.Or(t.LogConfig, model.NewLogConfig())
+			if logs.Disabled {
+				continue
+			}
+			tasks = append(tasks, logship.Task{
+				Namespace: a.Namespace, Job: a.JobID, Group: a.TaskGroup, Name: t.Name, Alloc: a.ID,
+				Dir: r.Dir().Path(), FileBytes: int64(max(logs.MaxFileSizeMB, 1)) << 20, Over: r.Dead(t.Name),
+			})
+		}
+	}
+	return tasks
+}
+
+// describeShipper adds the problem of log shipping to a node's attributes.
+func (c *Client) describeShipper(attrs map[string]string) {
+	if c.shipper == nil {
+		return
+	}
+	if problem := c.shipper.Problem(); problem != "" {
+		attrs[logship.AttrProblem] = problem
+	}
+}

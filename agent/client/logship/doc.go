@@ -1,0 +1,82 @@
+// Package logship sends the output of all tasks of a node to one receiver: syslog, Loki or OTLP.
+//
+// The log files that the shims write are its only queue. It reads them behind the tasks and stores how far the
+// receiver has confirmed each stream. After any failure it goes back to those places.
+//
+// Contract and invariants:
+//
+//   - A line arrives at least once, or is counted as lost. Syslog has no acknowledgement: see the type syslog for
+//     what stands in for one.
+//   - Nothing waits for the shipper: not tasks, not rotation, not garbage collection.
+//   - It holds one batch in memory. The streams that have output share each batch equally, and take turns.
+//   - Whatever bytes a task writes arrive as text, inside records with that task's labels.
+//   - No error, log line or status contains a password, token or header, or the path or query of the URL.
+//
+// Example:
+//
+//	shipper, err := logship.New(logship.Config{Receiver: receiver, Node: "n1", File: file, Tasks: tasks, ...})
+//	go shipper.Run(ctx)
+package logship
+
+import (
+	"log/slog"
+	"net/url"
+	"time"
+)
+
+// Receiver says where lines go.
+type Receiver struct {
+	// URL has one of the schemes syslog+tcp, syslog+tls, syslog+udp, loki+http, loki+https, otlp+http and
+	// otlp+https. It is complete: syslog has a port, and the others have a path.
+	URL *url.URL
+	// CAFile replaces the machine's authorities. CertFile and KeyFile are the client's certificate.
+	CAFile, CertFile, KeyFile string
+	// TokenFile holds a bearer token, or the password if the URL has a user. It is read for each request, so it can
+	// be replaced.
+	TokenFile string
+	Headers   map[string]string
+	// Labels are added to every line.
+	Labels map[string]string
+}
+
+// Task is a task whose output is shipped.
+type Task struct {
+	Namespace, Job, Group, Name, Alloc string
+	// Dir is the allocation's directory.
+	Dir string
+	// FileBytes is the size at which its log files rotate.
+	FileBytes int64
+	// Over says that it has ended.
+	Over bool
+}
+
+// Config configures a Shipper.
+type Config struct {
+	Receiver Receiver
+	// Node is the node's name.
+	Node string
+	// File stores how far each stream is confirmed.
+	File string
+	// Tasks lists the tasks whose files are on the node, whether they run or have ended.
+	Tasks func() []Task
+	// ProblemChanged is called when the result of Problem has changed.
+	ProblemChanged func()
+	Logger         *slog.Logger
+}
+
+// timing holds the shipper's intervals, which tests shorten.
+type timing struct {
+	poll   time.Duration // between looks at the files, and the first pause after a failure
+	pause  time.Duration // the longest pause after a failure
+	save   time.Duration // between writes of the offsets
+	stall  time.Duration // after which a delivery that has not returned is reported
+	settle time.Duration // how long a syslog connection is used
+	// Deliveries are given up after these times. Syslog's is long because a slow receiver has to empty the buffers
+	// of both sockets within it.
+	httpTimeout, syslogTimeout time.Duration
+}
+
+var defaultTiming = timing{
+	poll: 500 * time.Millisecond, pause: 10 * time.Second, save: 2 * time.Second, stall: 10 * time.Second, settle: 5 * time.Second,
+	httpTimeout: time.Minute, syslogTimeout: 5 * time.Minute,
+}

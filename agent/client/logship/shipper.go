@@ -1,0 +1,228 @@
+package logship
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/fs"
+	"github.com/steppe-project/steppe/internal/ratelog"
+	"github.com/steppe-project/steppe/internal/wake"
+)
+
+const (
+	// batchBytes is the budget of a batch. Proxies commonly refuse requests above 1 MB.
+	batchBytes = 512 << 10
+	// minShare is the least budget of a stream in a batch. If that leaves no room for all, the others are next.
+	minShare = 16 << 10
+)
+
+// Shipper ships the logs of one node. Only Run's goroutine uses the fields that are not atomic.
+type Shipper struct {
+	cfg    Config
+	timing timing
+	sink   sink
+	// receiver names the receiver without the parts of its URL that may be secret.
+	receiver string
+	warnings ratelog.Lines
+	tick     *time.Ticker
+
+	streams map[streamID]*stream
+	queue   []*stream // all streams; the one that has waited longest for its turn is first
+	pending [][]mark  // the unconfirmed batches, oldest first
+
+	firstRun bool // no offsets were stored, and the files have not been surveyed yet
+	unsaved  bool
+	saved    time.Time
+
+	failure   string        // why deliveries fail, or ""
+	pause     time.Duration // after the last failure
+	sending   time.Time     // when the current delivery began; zero between deliveries
+	published published
+
+	problem                    atomic.Pointer[string]
+	shipped, failures, backlog atomic.Int64
+	lost                       [len(losses)]atomic.Int64
+}
+
+// mark is what is remembered of a chunk until it is confirmed.
+type mark struct {
+	stream   *stream
+	from, to fs.Cursor
+	lines    int
+}
+
+// New checks the receiver's files and returns a shipper. It connects only when Run has lines to send.
+func New(cfg Config) (*Shipper, error) { return newShipper(cfg, defaultTiming) }
+
+func newShipper(cfg Config, t timing) (*Shipper, error) {
+	out, err := newSink(cfg.Receiver, t)
+	if err != nil {
+		return nil, err
+	}
+	u := cfg.Receiver.URL
+	return &Shipper{cfg: cfg, timing: t, sink: out, receiver: u.Scheme + "://" + u.Host, streams: map[streamID]*stream{}}, nil
+}
+
+// Run ships until ctx ends. No failure ends it: failures are retried, and shown by Problem.
+func (s *Shipper) Run(ctx context.Context) error {
+	s.tick = time.NewTicker(s.timing.poll)
+	defer s.tick.Stop()
+	defer s.sink.close()
+	defer s.save()
+	s.load()
+	s.survey()
+	for ctx.Err() == nil {
+		batch := s.gather()
+		if len(s.pending) > 0 {
+			s.deliver(ctx, batch)
+		}
+		if len(batch) > 0 {
+			continue
+		}
+		select {
+		case <-s.tick.C:
+			s.survey()
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}
+
+// gather reads the next batch, and adds it to the pending ones unless it is empty.
+func (s *Shipper) gather() []chunk {
+	ready := 0
+	for _, st := range s.queue {
+		if st.ready {
+			ready++
+		}
+	}
+	if ready == 0 {
+		return nil
+	}
+	var batch []chunk
+	var marks []mark
+	turns := 0
+	for used := 0; turns < len(s.queue) && used < batchBytes; turns++ {
+		st := s.queue[turns]
+		read := s.read(st, max(batchBytes/ready, minShare))
+		if read == nil {
+			continue
+		}
+		used += read.Cost
+		batch = append(batch, chunk{st.labels, read.Lines})
+		marks = append(marks, mark{st, read.From, read.To, len(read.Lines)})
+	}
+	s.queue = slices.Concat(s.queue[turns:], s.queue[:turns])
+	if len(marks) > 0 {
+		s.pending = append(s.pending, marks)
+	}
+	return batch
+}
+
+// read returns the next lines of a stream, or nil.
+func (s *Shipper) read(st *stream, budget int) (read *fs.Lines) {
+	if !st.ready || !st.present {
+		return nil
+	}
+	s.withFiles(st, func(root *os.Root) (err error) {
+		read, err = fs.ReadLines(root, fs.LinesRequest{Task: st.Task, Type: st.Type, From: st.sent, Budget: budget, Over: st.task.Over})
+		return err
+	})
+	st.ready = read != nil && read.More
+	if read == nil || len(read.Lines) == 0 {
+		return nil
+	}
+	st.sent = read.To
+	st.unconfirmed++
+	st.Lines += int64(len(read.Lines))
+	for _, line := range read.Lines {
+		st.Bytes += int64(len(line.Text) + 1)
+	}
+	return read
+}
+
+// deliver sends a batch and acts on the outcome. After a failure it also waits out the pause.
+func (s *Shipper) deliver(ctx context.Context, batch []chunk) {
+	var got receipt
+	var err error
+	s.sending = time.Now()
+	s.surveyDuring(func() { got, err = s.sink.send(ctx, batch) })
+	s.sending = time.Time{}
+	if err == nil {
+		s.confirm(got)
+		return
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	s.rewind()
+	s.failures.Add(1)
+	s.fail(text([]byte(cause(err).Error())))
+	s.pause = min(max(2*s.pause, s.timing.poll), s.timing.pause)
+	pause := s.pause
+	if e, ok := errors.AsType[*statusError](err); ok {
+		pause = max(pause, e.retryAfter)
+	}
+	s.surveyDuring(func() { wake.Sleep(ctx, pause) })
+}
+
+// surveyDuring calls wait and keeps surveying until it returns, so that losses are counted while a receiver hangs.
+func (s *Shipper) surveyDuring(wait func()) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		wait()
+	}()
+	for {
+		select {
+		case <-done:
+			return
+		case <-s.tick.C:
+			if !s.sending.IsZero() && time.Since(s.sending) > s.timing.stall && s.failure == "" {
+				s.fail(fmt.Sprintf("the receiver has not responded for more than %v", s.timing.stall))
+			}
+			s.survey()
+		}
+	}
+}
+
+// confirm moves the offsets past the batches that have arrived.
+func (s *Shipper) confirm(got receipt) {
+	if got.batches == 0 {
+		return
+	}
+	lines := 0
+	for _, m := range slices.Concat(s.pending[:got.batches]...) {
+		if m.from.File > m.stream.Confirmed.File {
+			s.skipTo(m.stream, m.from, lostRotated)
+		}
+		m.stream.Confirmed = m.to
+		m.stream.unconfirmed--
+		lines += m.lines
+	}
+	s.pending = slices.Delete(s.pending, 0, got.batches)
+	s.unsaved = true
+	s.lose(lostRefused, int64(got.refused), "receiver", s.receiver, "answer", got.reason)
+	s.shipped.Add(int64(lines - got.refused))
+	if s.failure != "" {
+		s.warnings.Log(s.cfg.Logger, slog.LevelInfo, "again", "logs are shipped again", "receiver", s.receiver)
+	}
+	s.failure = ""
+	s.pause = 0
+}
+
+// rewind goes back to what is confirmed.
+func (s *Shipper) rewind() {
+	for _, m := range slices.Concat(s.pending...) {
+		m.stream.sent = m.stream.Confirmed
+		m.stream.unconfirmed = 0
+		m.stream.ready = true
+	}
+	s.pending = nil
+}

@@ -1,0 +1,105 @@
+package logship
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// AttrProblem is the node attribute that holds Problem. command/node shows it.
+const AttrProblem = "unique.steppe.logs.problem"
+
+// republish is the time between changes of the problem's details. Each change is a write to the cluster's state.
+const republish = time.Minute
+
+// loss is a reason why lines never arrive.
+type loss int
+
+const (
+	lostRotated loss = iota
+	lostCollected
+	lostRefused
+)
+
+var losses = [...]struct{ label, warning, status string }{
+	lostRotated: {
+		"rotated", "log lines were rotated away before they were shipped: raise max_files or max_file_size in the task's logs block",
+		"about %d rotated away before they were shipped",
+	},
+	lostCollected: {
+		"collected", "an allocation was removed before its logs were shipped",
+		"about %d removed with their allocations",
+	},
+	lostRefused: {"refused", "the receiver refused log lines, and they are not sent again", "%d refused by the receiver"},
+}
+
+// published describes the problem that was last published.
+type published struct {
+	at      time.Time
+	failing bool
+	reasons int // the number of reasons for which lines were lost
+}
+
+// lose counts lines that will never arrive.
+func (s *Shipper) lose(why loss, lines int64, details ...any) {
+	if lines > 0 {
+		s.warnings.Log(s.cfg.Logger, slog.LevelWarn, losses[why].label, losses[why].warning, append(details, "lines", lines)...)
+		s.lost[why].Add(lines)
+	}
+}
+
+// fail records why lines do not arrive at present.
+func (s *Shipper) fail(reason string) {
+	s.failure = reason
+	s.warnings.Log(s.cfg.Logger, slog.LevelWarn, "send", "cannot ship logs; they wait in their files", "receiver", s.receiver, "error", reason)
+}
+
+// publish updates the result of Problem.
+func (s *Shipper) publish() {
+	var sentences, lost []string
+	if s.failure != "" {
+		sentences = append(sentences, fmt.Sprintf("Logs wait on the node, because %s does not take them: %s.", s.receiver, s.failure))
+	}
+	for why := range losses {
+		if n := s.lost[why].Load(); n > 0 {
+			lost = append(lost, fmt.Sprintf(losses[why].status, n))
+		}
+	}
+	if len(lost) > 0 {
+		sentences = append(sentences, "Lines lost since the agent started: "+strings.Join(lost, ", ")+".")
+	}
+	problem := strings.Join(sentences, " ")
+	now := published{time.Now(), s.failure != "", len(lost)}
+	last := s.published
+	if problem == s.Problem() || now.failing == last.failing && now.reasons == last.reasons && now.at.Sub(last.at) < republish {
+		return
+	}
+	s.published = now
+	s.problem.Store(&problem)
+	s.cfg.ProblemChanged()
+}
+
+// Problem says why logs do not arrive and how many lines were lost, or returns "".
+func (s *Shipper) Problem() string {
+	if p := s.problem.Load(); p != nil {
+		return *p
+	}
+	return ""
+}
+
+// Collect emits the shipper's metrics.
+func (s *Shipper) Collect(out chan<- prometheus.Metric) {
+	emit := func(name, help string, kind prometheus.ValueType, value int64, labels prometheus.Labels) {
+		out <- prometheus.MustNewConstMetric(prometheus.NewDesc("steppe_logs_"+name, help, nil, labels), kind, float64(value))
+	}
+	emit("shipped_lines_total", "Lines of tasks that the receiver has confirmed.", prometheus.CounterValue, s.shipped.Load(), nil)
+	emit("failures_total", "Deliveries that failed and are repeated.", prometheus.CounterValue, s.failures.Load(), nil)
+	emit("backlog_bytes", "Output of tasks that the receiver has not confirmed yet.", prometheus.GaugeValue, s.backlog.Load(), nil)
+	for why := range losses {
+		emit("lost_lines_total", "Lines of tasks that will never arrive. Those of removed files are estimated.", prometheus.CounterValue,
+			s.lost[why].Load(), prometheus.Labels{"reason": losses[why].label})
+	}
+}
