@@ -191,9 +191,6 @@ func (c *Client) assemble(ctx context.Context) error {
 	if c.description, err = newNodeDescription(cfg, id, secret, facts, c.reports.From()); err != nil {
 		return err
 	}
-	if err := c.assembleShipper(); err != nil {
-		return err
-	}
 	c.warnIfUnusable(facts.Resources)
 	c.checkDisks()
 	c.description.setMeta(c.store.Contents().Meta)
@@ -235,7 +232,7 @@ func (c *Client) assemble(ctx context.Context) error {
 		Catalog: c.catalog, Lease: c.lease, Handlers: cfg.Handlers, Registered: c.registered, Logger: c.log,
 	})
 	c.handle(cfg.Handlers)
-	return nil
+	return c.assembleShipper()
 }
 
 // assembleDrivers finds the drivers of this node.

@@ -40,10 +40,12 @@ type Shipper struct {
 	unsaved  bool
 	saved    time.Time
 
-	failure   string        // why deliveries fail, or ""
-	pause     time.Duration // after the last failure
-	sending   time.Time     // when the current delivery began; zero between deliveries
-	published published
+	failure string        // why deliveries fail, or ""
+	pause   time.Duration // after the last failure
+	sending time.Time     // when the current delivery began; zero between deliveries
+
+	published   outline
+	publishedAt time.Time
 
 	problem                    atomic.Pointer[string]
 	shipped, failures, backlog atomic.Int64
@@ -184,12 +186,17 @@ func (s *Shipper) surveyDuring(wait func()) {
 		case <-done:
 			return
 		case <-s.tick.C:
-			if !s.sending.IsZero() && time.Since(s.sending) > s.timing.stall && s.failure == "" {
+			if s.stalled() {
 				s.fail(fmt.Sprintf("the receiver has not responded for more than %v", s.timing.stall))
 			}
 			s.survey()
 		}
 	}
+}
+
+// stalled reports whether the current delivery has hung for long enough to be reported.
+func (s *Shipper) stalled() bool {
+	return !s.sending.IsZero() && time.Since(s.sending) > s.timing.stall
 }
 
 // confirm moves the offsets past the batches that have arrived.

@@ -36,10 +36,10 @@ var losses = [...]struct{ label, warning, status string }{
 	lostRefused: {"refused", "the receiver refused log lines, and they are not sent again", "%d refused by the receiver"},
 }
 
-// published describes the problem that was last published.
-type published struct {
-	at      time.Time
+// outline is a problem without its details. A change of it is published at once.
+type outline struct {
 	failing bool
+	stalled bool
 	reasons int // the number of reasons for which lines were lost
 }
 
@@ -72,12 +72,12 @@ func (s *Shipper) publish() {
 		sentences = append(sentences, "Lines lost since the agent started: "+strings.Join(lost, ", ")+".")
 	}
 	problem := strings.Join(sentences, " ")
-	now := published{time.Now(), s.failure != "", len(lost)}
-	last := s.published
-	if problem == s.Problem() || now.failing == last.failing && now.reasons == last.reasons && now.at.Sub(last.at) < republish {
+	now := outline{failing: s.failure != "", stalled: s.stalled(), reasons: len(lost)}
+	if problem == s.Problem() || now == s.published && time.Since(s.publishedAt) < republish {
 		return
 	}
 	s.published = now
+	s.publishedAt = time.Now()
 	s.problem.Store(&problem)
 	s.cfg.ProblemChanged()
 }

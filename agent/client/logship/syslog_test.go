@@ -178,6 +178,19 @@ func TestNothingIsLostWithTheReceiver(t *testing.T) {
 	}
 }
 
+func TestAHangReplacesAnEarlierFailure(t *testing.T) {
+	l := listen(t)
+	n := newNode(t, "syslog+tcp://"+l.Addr().String())
+	n.timing.stall = 5 * quick.settle
+	n.write("web", "stdout.0", "a\n")
+	s, _ := n.start()
+	c, err := l.Accept()
+	must(t, err)
+	must(t, c.Close())
+	n.await("a delivery has failed", func() bool { return s.failures.Load() > 0 })
+	n.awaitProblem(s, "has not responded")
+}
+
 func TestStopsWhileTheReceiverHangs(t *testing.T) {
 	n := newNode(t, "syslog+tcp://"+listen(t).Addr().String())
 	n.timing.stall = quick.settle
