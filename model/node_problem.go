@@ -27,6 +27,9 @@ const (
 // AttrDeviceProblems has a line for each CDI file and device plugin of a node that does not work.
 const AttrDeviceProblems = "unique.steppe.device.problems"
 
+// AttrLogsProblem says why the logs that a node ships do not arrive, and how many lines were lost.
+const AttrLogsProblem = "unique.steppe.logs.problem"
+
 // AttrAddress is the attribute with the node's address on its default host network.
 const AttrAddress = "unique.network.ip-address"
 

@@ -65,6 +65,6 @@ func (c *Client) describeShipper(attrs map[string]string) {
 		return
 	}
 	if problem := c.shipper.Problem(); problem != "" {
-		attrs[logship.AttrProblem] = problem
+		attrs[model.AttrLogsProblem] = problem
 	}
 }

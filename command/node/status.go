@@ -62,9 +62,6 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	return s.show(ctx, o, n)
 }
 
-// attrLogsProblem is AttrProblem of agent/client/logship, which the command line may not import.
-const attrLogsProblem = "unique.steppe.logs.problem"
-
 func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 	o.Fields(
 		"ID", n.ID, "Name", n.Name, "Node Pool", n.NodePool, "Class", base.Dash(n.NodeClass), "DC", n.Datacenter,
@@ -84,7 +81,7 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 		o.Title("Ingress")
 		o.Print("Routes are not fully served here: %s", base.Clean(problem))
 	}
-	if problem := n.Attributes[attrLogsProblem]; problem != "" {
+	if problem := n.Attributes[model.AttrLogsProblem]; problem != "" {
 		o.Title("Log Shipping")
 		o.Print("%s", base.Clean(problem))
 	}

@@ -9,9 +9,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// AttrProblem is the node attribute that holds Problem. command/node shows it.
-const AttrProblem = "unique.steppe.logs.problem"
-
 // republish is the time between changes of the problem's details. Each change is a write to the cluster's state.
 const republish = time.Minute
 
