@@ -126,7 +126,8 @@ func (s *search) fits(a *place.Ask) (int, string) {
 
 // fitsOn is like fits, but returns the node itself.
 func (s *search) fitsOn(a *place.Ask) (int, *model.Node) {
-	if s.trials++; s.trials > maxTrials {
+	s.trials++
+	if s.trials > maxTrials {
 		return 0, nil
 	}
 	return s.board.CountFits(a)
