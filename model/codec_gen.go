@@ -21540,8 +21540,8 @@ func (z *RestartPolicy) Msgsize() (s int) {
 func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(23)
-	var zb0001Mask uint32 /* 23 bits */
+	zb0001Len := uint32(24)
+	var zb0001Mask uint32 /* 24 bits */
 	_ = zb0001Mask
 	if z.Hosts == nil {
 		zb0001Len--
@@ -21627,13 +21627,17 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x100000
 	}
-	if z.HTTPS == "" {
+	if z.Idle == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x200000
 	}
-	if z.Certificate == "" {
+	if z.HTTPS == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400000
+	}
+	if z.Certificate == "" {
+		zb0001Len--
+		zb0001Mask |= 0x800000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -21908,11 +21912,16 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendDuration(o, z.Timeout)
 		}
 		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+			// string "Idle"
+			o = append(o, 0xa4, 0x49, 0x64, 0x6c, 0x65)
+			o = msgp.AppendDuration(o, z.Idle)
+		}
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
 			// string "HTTPS"
 			o = append(o, 0xa5, 0x48, 0x54, 0x54, 0x50, 0x53)
 			o = msgp.AppendString(o, z.HTTPS)
 		}
-		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
 			// string "Certificate"
 			o = append(o, 0xab, 0x43, 0x65, 0x72, 0x74, 0x69, 0x66, 0x69, 0x63, 0x61, 0x74, 0x65)
 			o = msgp.AppendString(o, z.Certificate)
@@ -22359,6 +22368,12 @@ func (z *Route) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Timeout")
 				return
 			}
+		case "Idle":
+			z.Idle, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Idle")
+				return
+			}
 		case "HTTPS":
 			z.HTTPS, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -22447,7 +22462,7 @@ func (z *Route) Msgsize() (s int) {
 	} else {
 		s += 1 + 8 + msgp.IntSize + 7 + msgp.StringPrefixSize + len(z.Canary.Header) + 6 + msgp.StringPrefixSize + len(z.Canary.Value)
 	}
-	s += 9 + msgp.StringPrefixSize + len(z.Protocol) + 14 + msgp.StringPrefixSize + len(z.TLSServerName) + 8 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.HTTPS) + 12 + msgp.StringPrefixSize + len(z.Certificate)
+	s += 9 + msgp.StringPrefixSize + len(z.Protocol) + 14 + msgp.StringPrefixSize + len(z.TLSServerName) + 8 + msgp.DurationSize + 5 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.HTTPS) + 12 + msgp.StringPrefixSize + len(z.Certificate)
 	return
 }
 
@@ -23104,51 +23119,679 @@ func (z *ScalingEvent) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *ScalingPolicy) MarshalMsg(b []byte) (o []byte, err error) {
+func (z ScalingLimit) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 10
-	// string "ID"
-	o = append(o, 0x8a, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "Namespace"
-	o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "Type"
-	o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
-	o = msgp.AppendString(o, z.Type)
-	// string "Target"
-	o = append(o, 0xa6, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
-	o = msgp.AppendMapHeader(o, uint32(len(z.Target)))
-	for za0001, za0002 := range z.Target {
-		o = msgp.AppendString(o, za0001)
-		o = msgp.AppendString(o, za0002)
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Instances == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1
 	}
-	// string "Policy"
-	o = append(o, 0xa6, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
-	o = msgp.AppendMapHeader(o, uint32(len(z.Policy)))
-	for za0003, za0004 := range z.Policy {
-		o = msgp.AppendString(o, za0003)
-		o, err = msgp.AppendIntf(o, za0004)
+	if z.Percent == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Instances"
+			o = append(o, 0xa9, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65, 0x73)
+			o = msgp.AppendInt(o, z.Instances)
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Percent"
+			o = append(o, 0xa7, 0x50, 0x65, 0x72, 0x63, 0x65, 0x6e, 0x74)
+			o = msgp.AppendInt(o, z.Percent)
+		}
+		// string "Per"
+		o = append(o, 0xa3, 0x50, 0x65, 0x72)
+		o = msgp.AppendDuration(o, z.Per)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ScalingLimit) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
 		if err != nil {
-			err = msgp.WrapError(err, "Policy", za0003)
+			err = msgp.WrapError(err)
 			return
 		}
+		switch msgp.UnsafeString(field) {
+		case "Instances":
+			z.Instances, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Instances")
+				return
+			}
+		case "Percent":
+			z.Percent, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Percent")
+				return
+			}
+		case "Per":
+			z.Per, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Per")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
 	}
-	// string "Min"
-	o = append(o, 0xa3, 0x4d, 0x69, 0x6e)
-	o = msgp.AppendInt64(o, z.Min)
-	// string "Max"
-	o = append(o, 0xa3, 0x4d, 0x61, 0x78)
-	o = msgp.AppendInt64(o, z.Max)
-	// string "Enabled"
-	o = append(o, 0xa7, 0x45, 0x6e, 0x61, 0x62, 0x6c, 0x65, 0x64)
-	o = msgp.AppendBool(o, z.Enabled)
-	// string "CreateIndex"
-	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.CreateIndex)
-	// string "ModifyIndex"
-	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.ModifyIndex)
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z ScalingLimit) Msgsize() (s int) {
+	s = 1 + 10 + msgp.IntSize + 8 + msgp.IntSize + 4 + msgp.DurationSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ScalingMetric) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
+	_ = zb0001Mask
+	if z.Percent == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Average == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Value == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Task == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Port == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.Path == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.Labels == nil {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	if z.Query == "" {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Percent"
+			o = append(o, 0xa7, 0x50, 0x65, 0x72, 0x63, 0x65, 0x6e, 0x74)
+			o = msgp.AppendInt(o, z.Percent)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Average"
+			o = append(o, 0xa7, 0x41, 0x76, 0x65, 0x72, 0x61, 0x67, 0x65)
+			o = msgp.AppendFloat64(o, z.Average)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Value"
+			o = append(o, 0xa5, 0x56, 0x61, 0x6c, 0x75, 0x65)
+			o = msgp.AppendFloat64(o, z.Value)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Task"
+			o = append(o, 0xa4, 0x54, 0x61, 0x73, 0x6b)
+			o = msgp.AppendString(o, z.Task)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Port"
+			o = append(o, 0xa4, 0x50, 0x6f, 0x72, 0x74)
+			o = msgp.AppendString(o, z.Port)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Path"
+			o = append(o, 0xa4, 0x50, 0x61, 0x74, 0x68)
+			o = msgp.AppendString(o, z.Path)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Labels"
+			o = append(o, 0xa6, 0x4c, 0x61, 0x62, 0x65, 0x6c, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Labels)))
+			for za0001, za0002 := range z.Labels {
+				o = msgp.AppendString(o, za0001)
+				o = msgp.AppendString(o, za0002)
+			}
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Query"
+			o = append(o, 0xa5, 0x51, 0x75, 0x65, 0x72, 0x79)
+			o = msgp.AppendString(o, z.Query)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ScalingMetric) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Name":
+			z.Name, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Name")
+				return
+			}
+		case "Percent":
+			z.Percent, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Percent")
+				return
+			}
+		case "Average":
+			z.Average, bts, err = msgp.ReadFloat64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Average")
+				return
+			}
+		case "Value":
+			z.Value, bts, err = msgp.ReadFloat64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Value")
+				return
+			}
+		case "Task":
+			z.Task, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Task")
+				return
+			}
+		case "Port":
+			z.Port, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Port")
+				return
+			}
+		case "Path":
+			z.Path, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Path")
+				return
+			}
+		case "Labels":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Labels")
+				return
+			}
+			if z.Labels == nil {
+				z.Labels = make(map[string]string, zb0002)
+			} else if len(z.Labels) > 0 {
+				clear(z.Labels)
+			}
+			for zb0002 > 0 {
+				var za0002 string
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Labels")
+					return
+				}
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Labels", za0001)
+					return
+				}
+				z.Labels[za0001] = za0002
+			}
+		case "Query":
+			z.Query, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Query")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ScalingMetric) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + msgp.IntSize + 8 + msgp.Float64Size + 6 + msgp.Float64Size + 5 + msgp.StringPrefixSize + len(z.Task) + 5 + msgp.StringPrefixSize + len(z.Port) + 5 + msgp.StringPrefixSize + len(z.Path) + 7 + msgp.MapHeaderSize
+	if z.Labels != nil {
+		for za0001, za0002 := range z.Labels {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
+		}
+	}
+	s += 6 + msgp.StringPrefixSize + len(z.Query)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ScalingPace) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Limits == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Select == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Window"
+		o = append(o, 0xa6, 0x57, 0x69, 0x6e, 0x64, 0x6f, 0x77)
+		o = msgp.AppendDuration(o, z.Window)
+		// string "Tolerance"
+		o = append(o, 0xa9, 0x54, 0x6f, 0x6c, 0x65, 0x72, 0x61, 0x6e, 0x63, 0x65)
+		o = msgp.AppendFloat64(o, z.Tolerance)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Limits"
+			o = append(o, 0xa6, 0x4c, 0x69, 0x6d, 0x69, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Limits)))
+			for za0001 := range z.Limits {
+				if z.Limits[za0001] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					// check for omitted fields
+					zb0002Len := uint32(3)
+					var zb0002Mask uint8 /* 3 bits */
+					_ = zb0002Mask
+					if z.Limits[za0001].Instances == 0 {
+						zb0002Len--
+						zb0002Mask |= 0x1
+					}
+					if z.Limits[za0001].Percent == 0 {
+						zb0002Len--
+						zb0002Mask |= 0x2
+					}
+					// variable map header, size zb0002Len
+					o = append(o, 0x80|uint8(zb0002Len))
+
+					// skip if no fields are to be emitted
+					if zb0002Len != 0 {
+						if (zb0002Mask & 0x1) == 0 { // if not omitted
+							// string "Instances"
+							o = append(o, 0xa9, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65, 0x73)
+							o = msgp.AppendInt(o, z.Limits[za0001].Instances)
+						}
+						if (zb0002Mask & 0x2) == 0 { // if not omitted
+							// string "Percent"
+							o = append(o, 0xa7, 0x50, 0x65, 0x72, 0x63, 0x65, 0x6e, 0x74)
+							o = msgp.AppendInt(o, z.Limits[za0001].Percent)
+						}
+						// string "Per"
+						o = append(o, 0xa3, 0x50, 0x65, 0x72)
+						o = msgp.AppendDuration(o, z.Limits[za0001].Per)
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Select"
+			o = append(o, 0xa6, 0x53, 0x65, 0x6c, 0x65, 0x63, 0x74)
+			o = msgp.AppendString(o, z.Select)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ScalingPace) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Window":
+			z.Window, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Window")
+				return
+			}
+		case "Tolerance":
+			z.Tolerance, bts, err = msgp.ReadFloat64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Tolerance")
+				return
+			}
+		case "Limits":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Limits")
+				return
+			}
+			if cap(z.Limits) >= int(zb0002) {
+				z.Limits = (z.Limits)[:zb0002]
+			} else {
+				z.Limits = make([]*ScalingLimit, zb0002)
+			}
+			for za0001 := range z.Limits {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Limits[za0001] = nil
+				} else {
+					if z.Limits[za0001] == nil {
+						z.Limits[za0001] = new(ScalingLimit)
+					}
+					var zb0003 uint32
+					zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Limits", za0001)
+						return
+					}
+					for zb0003 > 0 {
+						zb0003--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Limits", za0001)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "Instances":
+							z.Limits[za0001].Instances, bts, err = msgp.ReadIntBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Limits", za0001, "Instances")
+								return
+							}
+						case "Percent":
+							z.Limits[za0001].Percent, bts, err = msgp.ReadIntBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Limits", za0001, "Percent")
+								return
+							}
+						case "Per":
+							z.Limits[za0001].Per, bts, err = msgp.ReadDurationBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Limits", za0001, "Per")
+								return
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Limits", za0001)
+								return
+							}
+						}
+					}
+				}
+			}
+		case "Select":
+			z.Select, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Select")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ScalingPace) Msgsize() (s int) {
+	s = 1 + 7 + msgp.DurationSize + 10 + msgp.Float64Size + 7 + msgp.ArrayHeaderSize
+	for za0001 := range z.Limits {
+		if z.Limits[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 10 + msgp.IntSize + 8 + msgp.IntSize + 4 + msgp.DurationSize
+		}
+	}
+	s += 7 + msgp.StringPrefixSize + len(z.Select)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ScalingPolicy) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(18)
+	var zb0001Mask uint32 /* 18 bits */
+	_ = zb0001Mask
+	if z.CPU == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Memory == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.Requests == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.InFlight == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x2000
+	}
+	if z.Metrics == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4000
+	}
+	if z.Schedules == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
+	if z.Up == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10000
+	}
+	if z.Down == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20000
+	}
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "Type"
+		o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
+		o = msgp.AppendString(o, z.Type)
+		// string "Target"
+		o = append(o, 0xa6, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Target)))
+		for za0001, za0002 := range z.Target {
+			o = msgp.AppendString(o, za0001)
+			o = msgp.AppendString(o, za0002)
+		}
+		// string "Policy"
+		o = append(o, 0xa6, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Policy)))
+		for za0003, za0004 := range z.Policy {
+			o = msgp.AppendString(o, za0003)
+			o, err = msgp.AppendIntf(o, za0004)
+			if err != nil {
+				err = msgp.WrapError(err, "Policy", za0003)
+				return
+			}
+		}
+		// string "Min"
+		o = append(o, 0xa3, 0x4d, 0x69, 0x6e)
+		o = msgp.AppendInt64(o, z.Min)
+		// string "Max"
+		o = append(o, 0xa3, 0x4d, 0x61, 0x78)
+		o = msgp.AppendInt64(o, z.Max)
+		// string "Enabled"
+		o = append(o, 0xa7, 0x45, 0x6e, 0x61, 0x62, 0x6c, 0x65, 0x64)
+		o = msgp.AppendBool(o, z.Enabled)
+		// string "CreateIndex"
+		o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.CreateIndex)
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "CPU"
+			o = append(o, 0xa3, 0x43, 0x50, 0x55)
+			o = msgp.AppendInt(o, z.CPU)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Memory"
+			o = append(o, 0xa6, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79)
+			o = msgp.AppendInt(o, z.Memory)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "Requests"
+			o = append(o, 0xa8, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x73)
+			o = msgp.AppendFloat64(o, z.Requests)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "InFlight"
+			o = append(o, 0xa8, 0x49, 0x6e, 0x46, 0x6c, 0x69, 0x67, 0x68, 0x74)
+			o = msgp.AppendFloat64(o, z.InFlight)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "Metrics"
+			o = append(o, 0xa7, 0x4d, 0x65, 0x74, 0x72, 0x69, 0x63, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Metrics)))
+			for za0005 := range z.Metrics {
+				if z.Metrics[za0005] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Metrics[za0005].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Metrics", za0005)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "Schedules"
+			o = append(o, 0xa9, 0x53, 0x63, 0x68, 0x65, 0x64, 0x75, 0x6c, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Schedules)))
+			for za0006 := range z.Schedules {
+				if z.Schedules[za0006] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Schedules[za0006].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Schedules", za0006)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "Up"
+			o = append(o, 0xa2, 0x55, 0x70)
+			if z.Up == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Up.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Up")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+			// string "Down"
+			o = append(o, 0xa4, 0x44, 0x6f, 0x77, 0x6e)
+			if z.Down == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Down.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Down")
+					return
+				}
+			}
+		}
+	}
 	return
 }
 
@@ -23274,6 +23917,124 @@ func (z *ScalingPolicy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ModifyIndex")
 				return
 			}
+		case "CPU":
+			z.CPU, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CPU")
+				return
+			}
+		case "Memory":
+			z.Memory, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Memory")
+				return
+			}
+		case "Requests":
+			z.Requests, bts, err = msgp.ReadFloat64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Requests")
+				return
+			}
+		case "InFlight":
+			z.InFlight, bts, err = msgp.ReadFloat64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "InFlight")
+				return
+			}
+		case "Metrics":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Metrics")
+				return
+			}
+			if cap(z.Metrics) >= int(zb0004) {
+				z.Metrics = (z.Metrics)[:zb0004]
+			} else {
+				z.Metrics = make([]*ScalingMetric, zb0004)
+			}
+			for za0005 := range z.Metrics {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Metrics[za0005] = nil
+				} else {
+					if z.Metrics[za0005] == nil {
+						z.Metrics[za0005] = new(ScalingMetric)
+					}
+					bts, err = z.Metrics[za0005].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Metrics", za0005)
+						return
+					}
+				}
+			}
+		case "Schedules":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Schedules")
+				return
+			}
+			if cap(z.Schedules) >= int(zb0005) {
+				z.Schedules = (z.Schedules)[:zb0005]
+			} else {
+				z.Schedules = make([]*ScalingSchedule, zb0005)
+			}
+			for za0006 := range z.Schedules {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Schedules[za0006] = nil
+				} else {
+					if z.Schedules[za0006] == nil {
+						z.Schedules[za0006] = new(ScalingSchedule)
+					}
+					bts, err = z.Schedules[za0006].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Schedules", za0006)
+						return
+					}
+				}
+			}
+		case "Up":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Up = nil
+			} else {
+				if z.Up == nil {
+					z.Up = new(ScalingPace)
+				}
+				bts, err = z.Up.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Up")
+					return
+				}
+			}
+		case "Down":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Down = nil
+			} else {
+				if z.Down == nil {
+					z.Down = new(ScalingPace)
+				}
+				bts, err = z.Down.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Down")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -23288,7 +24049,7 @@ func (z *ScalingPolicy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *ScalingPolicy) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Type) + 7 + msgp.MapHeaderSize
+	s = 3 + 3 + msgp.StringPrefixSize + len(z.ID) + 10 + msgp.StringPrefixSize + len(z.Namespace) + 5 + msgp.StringPrefixSize + len(z.Type) + 7 + msgp.MapHeaderSize
 	if z.Target != nil {
 		for za0001, za0002 := range z.Target {
 			_ = za0002
@@ -23302,7 +24063,163 @@ func (z *ScalingPolicy) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0003) + msgp.GuessSize(za0004)
 		}
 	}
-	s += 4 + msgp.Int64Size + 4 + msgp.Int64Size + 8 + msgp.BoolSize + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	s += 4 + msgp.Int64Size + 4 + msgp.Int64Size + 8 + msgp.BoolSize + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size + 4 + msgp.IntSize + 7 + msgp.IntSize + 9 + msgp.Float64Size + 9 + msgp.Float64Size + 8 + msgp.ArrayHeaderSize
+	for za0005 := range z.Metrics {
+		if z.Metrics[za0005] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Metrics[za0005].Msgsize()
+		}
+	}
+	s += 10 + msgp.ArrayHeaderSize
+	for za0006 := range z.Schedules {
+		if z.Schedules[za0006] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Schedules[za0006].Msgsize()
+		}
+	}
+	s += 3
+	if z.Up == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Up.Msgsize()
+	}
+	s += 5
+	if z.Down == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Down.Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ScalingSchedule) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Days == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.TimeZone == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Days"
+			o = append(o, 0xa4, 0x44, 0x61, 0x79, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Days)))
+			for za0001 := range z.Days {
+				o = msgp.AppendString(o, z.Days[za0001])
+			}
+		}
+		// string "From"
+		o = append(o, 0xa4, 0x46, 0x72, 0x6f, 0x6d)
+		o = msgp.AppendString(o, z.From)
+		// string "To"
+		o = append(o, 0xa2, 0x54, 0x6f)
+		o = msgp.AppendString(o, z.To)
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "TimeZone"
+			o = append(o, 0xa8, 0x54, 0x69, 0x6d, 0x65, 0x5a, 0x6f, 0x6e, 0x65)
+			o = msgp.AppendString(o, z.TimeZone)
+		}
+		// string "Min"
+		o = append(o, 0xa3, 0x4d, 0x69, 0x6e)
+		o = msgp.AppendInt(o, z.Min)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ScalingSchedule) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Days":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Days")
+				return
+			}
+			if cap(z.Days) >= int(zb0002) {
+				z.Days = (z.Days)[:zb0002]
+			} else {
+				z.Days = make([]string, zb0002)
+			}
+			for za0001 := range z.Days {
+				z.Days[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Days", za0001)
+					return
+				}
+			}
+		case "From":
+			z.From, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "From")
+				return
+			}
+		case "To":
+			z.To, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "To")
+				return
+			}
+		case "TimeZone":
+			z.TimeZone, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "TimeZone")
+				return
+			}
+		case "Min":
+			z.Min, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Min")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ScalingSchedule) Msgsize() (s int) {
+	s = 1 + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Days {
+		s += msgp.StringPrefixSize + len(z.Days[za0001])
+	}
+	s += 5 + msgp.StringPrefixSize + len(z.From) + 3 + msgp.StringPrefixSize + len(z.To) + 9 + msgp.StringPrefixSize + len(z.TimeZone) + 4 + msgp.IntSize
 	return
 }
 

@@ -393,6 +393,12 @@ func (d *decoder) scalar(dst reflect.Value, src any, path string) {
 		d.integer(dst, src, path)
 	case reflect.Uint8, reflect.Uint64:
 		d.unsigned(dst, src, path)
+	case reflect.Float64:
+		if f, ok := realNumber(src); ok {
+			dst.SetFloat(f)
+		} else {
+			d.mismatch(path, "a number", src)
+		}
 	default:
 		d.fail(path, "cannot hold a value")
 	}

@@ -11,6 +11,20 @@ import (
 // maxExact is the largest whole number up to which a float64 is exact.
 const maxExact = 1 << 53
 
+// realNumber returns a number of the decoded tree, unless it is too large for a float64.
+func realNumber(src any) (float64, bool) {
+	switch v := src.(type) {
+	case int64:
+		return float64(v), true
+	case float64:
+		return v, true
+	case json.Number:
+		f, err := v.Float64()
+		return f, err == nil
+	}
+	return 0, false
+}
+
 func wholeNumber(src any) (int64, error) {
 	switch v := src.(type) {
 	case int64:

@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksAutoscaling):
+		return feature.Autoscaling
 	case slices.ContainsFunc(j.TaskGroups, asksCSI):
 		return feature.CSI
 	case slices.ContainsFunc(j.TaskGroups, asksNamedNetwork), slices.ContainsFunc(j.TaskGroups, asksTaskExtensions):
@@ -61,6 +63,8 @@ const AttrLevel = "steppe.feature_level"
 // NodeLevel returns the lowest AttrLevel that an agent needs to run the group correctly, or 0 if any agent can.
 func (g *TaskGroup) NodeLevel() feature.Level {
 	switch {
+	case asksScraping(g):
+		return feature.Autoscaling
 	case asksCSI(g):
 		return feature.CSI
 	case asksVolumes(g):

@@ -306,20 +306,6 @@ type ParameterizedJobConfig struct {
 	MetaOptional []string
 }
 
-// ScalingPolicy sets the limits and the autoscaler policy for a group's count or a task's resources.
-type ScalingPolicy struct {
-	ID          string
-	Namespace   string
-	Type        string
-	Target      map[string]string
-	Policy      map[string]any
-	Min         int64
-	Max         int64
-	Enabled     bool
-	CreateIndex uint64
-	ModifyIndex uint64
-}
-
 // Consul is the consul block. Steppe's own catalogue takes Consul's place, so the block is accepted only if it
 // names no other namespace, cluster or partition.
 type Consul struct {

@@ -55,6 +55,8 @@ func fill(t *rapid.T, v reflect.Value, depth int) {
 		v.SetInt(rapid.Int64Range(-128, 127).Draw(t, "int"))
 	case reflect.Uint8, reflect.Uint64:
 		v.SetUint(rapid.Uint64Range(0, 255).Draw(t, "uint"))
+	case reflect.Float64:
+		v.SetFloat(float64(rapid.IntRange(0, 400).Draw(t, "quarters")) / 4)
 	default:
 		panic(fmt.Sprintf("a field of type %s", v.Type()))
 	}

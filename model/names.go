@@ -50,6 +50,7 @@ var attributeNames = map[string]map[string]string{
 var blockLabels = map[string]string{
 	"TaskGroup": "Name", "Task": "Name", "Port": "Label", "RequestedDevice": "Name", "VolumeRequest": "Name",
 	"Secret": "Name", "Action": "Name", "Dependency": "Name", "MultiregionRegion": "Name", "SpreadTarget": "Value",
+	"ScalingMetric": "Name",
 }
 
 // AttributeName returns the job language's name for a field of a model struct, or "" if job files cannot set it. A

@@ -67,6 +67,8 @@ type Route struct {
 	TLSServerName string `msg:",omitempty" json:",omitempty"`
 	// Timeout is DefaultRouteTimeout if it is zero.
 	Timeout time.Duration `msg:",omitempty" json:",omitempty"`
+	// Idle, if above zero, lets the group stop after so long without a request. The next request starts it again.
+	Idle time.Duration `msg:",omitempty" json:",omitempty"`
 
 	// HTTPS is HTTPSAuto if it is empty.
 	HTTPS string `msg:",omitempty" json:",omitempty"`

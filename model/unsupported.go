@@ -25,7 +25,11 @@ var supported = map[string]string{
 	"DispatchPayloadConfig":  "File",
 	"TaskGroup": `Name Count Constraints Affinities Spreads Tasks RestartPolicy ReschedulePolicy EphemeralDisk Update Migrate Stateful Networks Meta Services
 		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang DisruptionBudget Scaling Volumes Consul`,
-	"ScalingPolicy":       "ID Namespace Type Target Policy Min Max Enabled CreateIndex ModifyIndex",
+	"ScalingPolicy":       "ID Namespace Type Target Policy Min Max Enabled CreateIndex ModifyIndex CPU Memory Requests InFlight Metrics Schedules Up Down",
+	"ScalingMetric":       "Name Percent Average Value Task Port Path Labels Query",
+	"ScalingSchedule":     "Days From To TimeZone Min",
+	"ScalingPace":         "Window Tolerance Limits Select",
+	"ScalingLimit":        "Instances Percent Per",
 	"DisconnectStrategy":  "LostAfter StopOnClientAfter Replace Reconcile",
 	"Dependency":          "Name Job Namespace Group Condition",
 	"GangConfig":          "MaxPartial",
@@ -65,7 +69,7 @@ var supported = map[string]string{
 	"Service": `Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
 		TaggedAddresses TaskName OnUpdate Weights Provider Connect VirtualPort Headless PreferLocal NodePort Routes`,
 	"Route": `Hosts Path Exact MatchHeaders Weight StripPrefix Rewrite Redirect RequestHeaders ResponseHeaders Closed Allow BasicAuth ForwardAuth RateLimit
-		MaxBodyBytes StickyCookie Canary Protocol TLSServerName Timeout HTTPS Certificate`,
+		MaxBodyBytes StickyCookie Canary Protocol TLSServerName Timeout Idle HTTPS Certificate`,
 	"RouteRedirect":    "To DropPath Status",
 	"RouteBasicAuth":   "Realm Users Variable",
 	"RouteForwardAuth": "URL CopyHeaders",

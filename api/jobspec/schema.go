@@ -16,6 +16,7 @@ const (
 	kindString kind = iota
 	kindInt
 	kindUint
+	kindFloat
 	kindBool
 	kindDuration
 	kindStrings    // list(string)
@@ -135,6 +136,8 @@ func (b *builder) field(f reflect.StructField) *field {
 		}
 	case reflect.Uint8, reflect.Uint64:
 		out.kind, out.bits = kindUint, t.Bits()
+	case reflect.Float64:
+		out.kind = kindFloat
 	case reflect.Pointer:
 		out.kind, out.block = kindBlock, b.of(t.Elem())
 	case reflect.Slice:

@@ -1,6 +1,7 @@
 package jobspec
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"math/big"
@@ -28,6 +29,8 @@ func plainValue(v cty.Value, f *field) (any, error) {
 		return c.True(), nil
 	case kindInt, kindUint:
 		return asInteger(v, f)
+	case kindFloat:
+		return asFloat(v)
 	case kindDuration:
 		return asDuration(v)
 	case kindStrings:
@@ -82,6 +85,18 @@ func asInteger(v cty.Value, f *field) (any, error) {
 		return nil, fmt.Errorf("%s is out of range (%d to %d)", shown(c), least, most)
 	}
 	return i, nil
+}
+
+func asFloat(v cty.Value) (any, error) {
+	c, err := convert.Convert(v, cty.Number)
+	if err != nil || c.IsNull() {
+		return nil, fmt.Errorf("must be a number, not %s", shown(v))
+	}
+	f, _ := c.AsBigFloat().Float64()
+	if math.IsInf(f, 0) {
+		return nil, errors.New("is out of range")
+	}
+	return f, nil
 }
 
 // asDuration reads "1m30s", or a number of nanoseconds.

@@ -127,10 +127,14 @@ const (
 	// CSI keeps CSI and NFS volumes with their attachments, and the plugins of nodes: older servers have neither
 	// table, and would drop the plugins.
 	CSI Level = 36
+	// Autoscaling allows targets in scaling blocks and idle times in routes: older servers would drop both.
+	Autoscaling Level = 37
+	// Alerts keeps alerts with their receivers and silences: older servers have none of the tables.
+	Alerts Level = 38
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = CSI
+const Newest = Alerts
 
 // Description says what a level brings.
 type Description struct {
@@ -178,6 +182,8 @@ func All() []Description {
 		{Ingress, "ingress", "Services have routes, and their host names get certificates."},
 		{Extensions, "extensions", "Groups use CNI networks, tasks have actions, and variables have locks."},
 		{CSI, "csi", "Volumes on NFS or behind a CSI plugin move with their jobs."},
+		{Autoscaling, "autoscaling", "Groups follow their load, and stop while their routes are idle."},
+		{Alerts, "alerts", "The cluster raises alerts, and sends notifications."},
 	}
 }
 

@@ -77,6 +77,8 @@ type Instance struct {
 	Time time.Time
 	// Tasks are by name. A network that tasks share is counted for the first of them.
 	Tasks map[string]Figures
+	// Scraped has the readings of the metrics that the group's scaling block has nodes scrape.
+	Scraped []Reading `json:",omitempty"`
 }
 
 // Task is the usage of one task of an allocation, as its node remembers it.
@@ -99,6 +101,18 @@ type Node struct {
 type Report struct {
 	Node  Values
 	Tasks []TaskSample
+	// Scraped lacks a counter until it has been read twice.
+	Scraped []Reading
+}
+
+// Reading is the newest value of a metric that a node scrapes from an allocation.
+type Reading struct {
+	AllocID string `json:"-"`
+	// Metric is the Name of a model.ScalingMetric, which is unique in its group.
+	Metric string
+	// Value is finite and not negative. It means nothing if Problem says why there is none.
+	Value   float64
+	Problem string `json:",omitempty"`
 }
 
 // TaskSample is the sample of one running task.
