@@ -219,6 +219,8 @@ func (d *decoder) fresh(t reflect.Type) reflect.Value {
 		v = &MultiregionRegion{Count: 1}
 	case ScalingPolicy:
 		v = &ScalingPolicy{Enabled: true}
+	case ScalingPace:
+		v = &ScalingPace{Tolerance: DefaultTolerance}
 	case Affinity:
 		v = &Affinity{Weight: DefaultWeight}
 	case Spread:
@@ -265,6 +267,11 @@ func finish(dst reflect.Value, obj map[string]any) {
 			v.Count = int(v.Scaling.Min)
 		} else if lookup(scaling, "Min") == nil {
 			v.Scaling.Min = int64(v.Count)
+		}
+	case *ScalingPolicy:
+		down, _ := lookup(obj, "Down").(map[string]any)
+		if v.Down != nil && lookup(down, "Window") == nil {
+			v.Down.Window = DefaultDownWindow
 		}
 	case *Resources:
 		if unset("CPU") && !unset("Cores") {

@@ -25,6 +25,8 @@ func (c *checker) groups() {
 			c.add(at, wrong.Message, wrong.Hint)
 		}
 		c.scaling(p.Attr("scaling"), g)
+		c.autoscaling(p.Attr("scaling"), g)
+		c.taskAutoscaling(p, g)
 		c.reschedule(p.Attr("reschedule"), g.ReschedulePolicy)
 		c.exclusiveModes(p, g)
 		c.mainTask(p, g)
