@@ -19,6 +19,11 @@ func (u UsageAPI) Groups(ctx context.Context, job string, w usage.Window, q *Que
 	return withoutMeta(get[[]*usage.Group](ctx, u.c, "/v1/usage/groups", with(within(q, w), "job", job)))
 }
 
+// Routes lists the traffic of the routes of all jobs or of one job, and its sums by group.
+func (u UsageAPI) Routes(ctx context.Context, job string, w usage.Window, q *Query) ([]*usage.Route, error) {
+	return withoutMeta(get[[]*usage.Route](ctx, u.c, "/v1/usage/routes", with(within(q, w), "job", job)))
+}
+
 // Nodes lists all nodes, or the one with this id.
 func (u UsageAPI) Nodes(ctx context.Context, id string, w usage.Window, q *Query) ([]*usage.Node, error) {
 	return withoutMeta(get[[]*usage.Node](ctx, u.c, "/v1/usage/nodes", with(within(q, w), "node", id)))

@@ -22,6 +22,7 @@ func (c *Client) assembleUsage() {
 	report := atServer(c, msg.UsageReport)
 	c.sampler = sampling.New(sampling.Config{
 		Tasks: c.runningTasks, Known: c.HasAlloc, Node: c.description.current,
+		Proxies: c.proxy.Counts,
 		Send: func(ctx context.Context, r usage.Report) error {
 			_, err := report(ctx, &msg.UsageReportRequest{NodeProof: proof, Report: r})
 			return err

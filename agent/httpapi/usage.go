@@ -10,6 +10,7 @@ import (
 func (s *Server) usageRoutes() []Route {
 	return []Route{
 		get("/v1/usage/groups", "List what task groups use, with a history of `since` in at most `points` values; `job` selects, and adds instances and advice.", s.groupUsage),
+		get("/v1/usage/routes", "List the requests, errors and latency of routes and their sums by group, with a history of `since` in at most `points` values; `job` selects.", s.routeUsage),
 		get("/v1/usage/nodes", "List what nodes use, with a history of `since` in at most `points` values; `node` selects.", s.nodeUsage),
 		get("/v1/usage/allocation/{id}", "Read what an allocation's tasks have used, as its node remembers it; takes `since` and `points`.", s.allocUsage),
 	}
@@ -42,6 +43,18 @@ func (s *Server) groupUsage(q *request) (any, error) {
 		return nil, err
 	}
 	return orEmpty(out.Groups), nil
+}
+
+func (s *Server) routeUsage(q *request) (any, error) {
+	w, err := q.window()
+	if err != nil {
+		return nil, err
+	}
+	out, err := msg.UsageRoutes.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, ID: q.param("job"), Window: w})
+	if err != nil {
+		return nil, err
+	}
+	return orEmpty(out.Routes), nil
 }
 
 func (s *Server) nodeUsage(q *request) (any, error) {

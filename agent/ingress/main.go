@@ -47,6 +47,7 @@ type server struct {
 	table    *numbered
 	ports    map[listener]openPort
 	retiring bool
+	began    time.Time
 	// serving is set once there is a table. ending gets a value when the process is to end.
 	serving atomic.Bool
 	ending  chan struct{}
@@ -83,7 +84,7 @@ func run() error {
 	own, access := openLog("proxy.log"), openLog("access.log")
 	defer own.Close()
 	defer access.Close()
-	s := &server{startup: *first.Start, table: &numbered{}, ports: map[listener]openPort{}, ending: make(chan struct{}, 2)}
+	s := &server{startup: *first.Start, began: time.Now(), table: &numbered{}, ports: map[listener]openPort{}, ending: make(chan struct{}, 2)}
 	s.log = slog.New(slog.NewTextHandler(own, nil)).With("pid", os.Getpid())
 	s.proxy = proxy.New(s.log, access)
 	if err := send(parent, s.describe(), nil); err != nil {
@@ -182,6 +183,7 @@ func (s *server) answer(conn *net.UnixConn) bool {
 	}
 	if req.Op == opMetrics {
 		r.Metrics = s.proxy.Metrics()
+		r.Age = time.Since(s.began)
 	}
 	err = send(conn, r, socket)
 	if req.Op == opRetire { // after the reply, because the process may end at once

@@ -53,7 +53,7 @@ func (r *Runner) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 	d := describe()
-	for _, m := range state.Metrics {
+	for _, m := range withoutServices(state.Metrics) {
 		labels := []string{m.Namespace, m.Job, m.Host, m.Path}
 		for i, count := range m.Requests {
 			if count > 0 {
@@ -73,4 +73,56 @@ func (r *Runner) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d.received, prometheus.CounterValue, float64(m.Received), labels...)
 		out <- prometheus.MustNewConstMetric(d.sent, prometheus.CounterValue, float64(m.Sent), labels...)
 	}
+}
+
+// withoutServices adds up the routes that differ only in their service, which is no label.
+func withoutServices(list []proxy.Metrics) map[proxy.Labels]proxy.Metrics {
+	out := map[proxy.Labels]proxy.Metrics{}
+	for _, m := range list {
+		m.Service = ""
+		other := out[m.Labels]
+		for i, count := range other.Requests {
+			m.Requests[i] += count
+		}
+		for i, count := range other.Durations {
+			m.Durations[i] += count
+		}
+		m.Seconds += other.Seconds
+		m.InFlight += other.InFlight
+		m.Received += other.Received
+		m.Sent += other.Sent
+		out[m.Labels] = m
+	}
+	return out
+}
+
+// Counts is what one proxy has counted in the Age since its start.
+type Counts struct {
+	PID    int
+	Age    time.Duration
+	Routes []proxy.Metrics
+}
+
+// Counts asks the current proxy and those that still finish their requests. It returns false if one gives no answer,
+// and before the first Sync, when a proxy of an earlier agent may be running.
+func (r *Runner) Counts(ctx context.Context) ([]Counts, bool) {
+	processes := r.counted.Load()
+	if processes == nil {
+		return nil, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
+	defer cancel()
+	var out []Counts
+	for _, p := range *processes {
+		if p.ended() {
+			continue
+		}
+		state, socket, err := p.ask(ctx, request{Op: opMetrics}, nil)
+		socket.Close()
+		if err != nil {
+			return nil, false
+		}
+		out = append(out, Counts{PID: p.pid, Age: state.Age, Routes: state.Metrics})
+	}
+	return out, true
 }

@@ -52,6 +52,8 @@ type Runner struct {
 	build    string
 	current  atomic.Pointer[process] // changed only with mu held
 	watchers sync.WaitGroup
+	// counted are all processes as of the last Sync, for Counts, which must not wait for mu.
+	counted atomic.Pointer[[]*process]
 
 	mu           sync.Mutex
 	adopted      bool
@@ -92,6 +94,7 @@ func (r *Runner) Sync(ctx context.Context, t *routing.Table, yield map[int]strin
 	err := r.serve(ctx, t)
 	// Predecessors need the table for their last requests, and to tell which instances are draining.
 	r.eachPredecessor(ctx, func(p *process) error { return p.update(ctx, t) })
+	r.counted.Store(new(slices.Clone(r.all())))
 	return r.status(), cmp.Or(err, ctx.Err())
 }
 

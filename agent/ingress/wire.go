@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -54,6 +55,8 @@ type reply struct {
 	Listeners []listener
 	Draining  []string
 	Metrics   []proxy.Metrics `json:",omitempty"`
+	// Age is how long the process has run. It comes with Metrics.
+	Age time.Duration `json:",omitempty"`
 }
 
 // send writes one byte, which carries the socket if there is one, and then the message.

@@ -99,6 +99,16 @@ func TargetsOf(j *model.Job) map[Target]bool {
 	return targets
 }
 
+// Provides reports whether a group of the job has a service of this name. The group may be nil.
+func Provides(j *model.Job, g *model.TaskGroup, service string) bool {
+	for t, s := range g.EachService {
+		if name, _ := j.ServiceName(g, t, s); name == service {
+			return true
+		}
+	}
+	return false
+}
+
 // SameRoute compares routes as they are stored, where an empty list equals none.
 func SameRoute(a, b *model.Route) bool {
 	return a == b || reflect.DeepEqual(stored(a), stored(b))

@@ -1,4 +1,4 @@
-// Package usage describes what tasks, groups and nodes use, and keeps its history in rings.
+// Package usage describes what tasks, groups and nodes use and what routes serve, and keeps its history in rings.
 //
 // Contract and invariants:
 //
@@ -37,10 +37,22 @@ const (
 	// Instances is the number of allocations that were measured in a group or on a node.
 	Instances
 
+	// The metrics of routes follow. Requests and Errors, which are the answers with a status of 5xx, are a second.
+	Requests
+	Errors
+	// Latency is the mean time to the end of an answer, and Latency95 its 95th percentile, both in milliseconds.
+	Latency
+	Latency95
+	// InFlight is the mean number of requests that wait for an instance or are answered by one.
+	InFlight
+
 	metrics
 )
 
-var names = [metrics]string{"CPU", "Memory", "Throttled", "NetworkIn", "NetworkOut", "DiskRead", "DiskWrite", "Instances"}
+var names = [metrics]string{
+	"CPU", "Memory", "Throttled", "NetworkIn", "NetworkOut", "DiskRead", "DiskWrite", "Instances",
+	"Requests", "Errors", "Latency", "Latency95", "InFlight",
+}
 
 // String returns the metric's key in JSON.
 func (m Metric) String() string { return names[m] }
@@ -101,6 +113,8 @@ type Node struct {
 type Report struct {
 	Node  Values
 	Tasks []TaskSample
+	// Ingress is nil if the node cannot tell what requests it has had.
+	Ingress *IngressReport
 	// Scraped lacks a counter until it has been read twice.
 	Scraped []Reading
 }

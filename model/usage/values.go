@@ -30,10 +30,10 @@ func NewSample() Values {
 	return s
 }
 
-// Checked returns a copy of a sample from elsewhere that has every metric, and gaps in place of impossible values.
+// Checked returns a copy of a task's or node's sample that has every metric, and gaps in place of impossible values.
 func (v Values) Checked() Values {
 	s := NewSample()
-	for m := range min(len(s), len(v)) {
+	for m := range min(int(Requests), len(v)) {
 		if v[m] >= 0 && v[m] <= maxValue {
 			s[m] = v[m]
 		}

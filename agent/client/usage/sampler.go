@@ -10,7 +10,7 @@
 //
 // Example:
 //
-//	s := usage.New(usage.Config{Tasks: list, Known: known, Node: describe, Send: send})
+//	s := usage.New(usage.Config{Tasks: list, Known: known, Node: describe, Proxies: runner.Counts, Send: send})
 //	go s.Run(ctx)
 //	tasks := s.History(allocID, now, window)
 package usage
@@ -24,6 +24,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	"github.com/steppe-project/steppe/internal/wake"
@@ -57,7 +58,9 @@ type Config struct {
 	// Known reports whether an allocation is still on the node.
 	Known func(allocID string) bool
 	Node  func() *model.Node
-	Send  func(context.Context, usage.Report) error
+	// Proxies is ingress.Runner.Counts.
+	Proxies func(context.Context) ([]ingress.Counts, bool)
+	Send    func(context.Context, usage.Report) error
 }
 
 type taskKey struct{ allocID, name string }
@@ -73,6 +76,7 @@ type Sampler struct {
 	probes     map[taskKey]*probe
 	networks   map[string]*traffic // by the namespace's path
 	machine    machine
+	routes     routeCounters
 	quietUntil time.Time
 	followers  sync.WaitGroup
 
@@ -126,6 +130,7 @@ func (s *Sampler) pass(ctx context.Context, now time.Time) usage.Report {
 	node := s.cfg.Node()
 	tasks := s.cfg.Tasks(ctx)
 	report := usage.Report{Node: s.machine.sample(s.proc, node, now), Tasks: make([]usage.TaskSample, 0, len(tasks))}
+	report.Ingress = s.sampleRoutes(ctx, now)
 	networks := s.sampleNetworks(tasks, now)
 	before := s.probes
 	s.probes = make(map[taskKey]*probe, len(tasks))

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
@@ -33,7 +34,8 @@ func newRig(t testing.TB, version cgroup.Version, tasks ...Task) *rig {
 		Cpu: model.NodeCpuResources{CpuShares: 2000, TotalCpuCores: 2}, NodeNetworks: []*model.NodeNetworkResource{{Device: "eth0"}},
 	}}
 	r.Sampler = New(Config{
-		Tasks: func(context.Context) []Task { return r.tasks }, Known: func(string) bool { return !r.gone }, Node: func() *model.Node { return node },
+		Proxies: func(context.Context) ([]ingress.Counts, bool) { return nil, true },
+		Tasks:   func(context.Context) []Task { return r.tasks }, Known: func(string) bool { return !r.gone }, Node: func() *model.Node { return node },
 	})
 	tree := cgroup.At(r.dir, version)
 	r.tree = func() *cgroup.Tree { return tree }

@@ -37,6 +37,8 @@ type exchange struct {
 	match routing.Match
 	route *route
 	meter *meter
+	// admitted is set once the request has passed all checks, and is meant for an instance.
+	admitted bool
 	// authHeaders are those of the response that let the request pass.
 	authHeaders http.Header
 	wish        wish
@@ -144,7 +146,18 @@ func (x *exchange) count(m *meter) {
 	}
 }
 
+// admit counts the request as one that keeps the route's group busy.
+func (x *exchange) admit() {
+	if !x.admitted {
+		x.admitted = true
+		x.meter.addBusy(1)
+	}
+}
+
 func (x *exchange) finish() {
+	if x.admitted {
+		x.meter.addBusy(-1)
+	}
 	x.choice.release()
 	var received int64
 	if x.body != nil {

@@ -4,17 +4,16 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/steppe-project/steppe/model/usage"
 )
 
 // DurationBounds are the upper bounds of the buckets of Metrics.Durations.
-var DurationBounds = [...]time.Duration{
-	5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond,
-	time.Second, 2500 * time.Millisecond, 10 * time.Second, time.Minute,
-}
+var DurationBounds = usage.LatencyBounds
 
 // Labels name the route that metrics belong to. They are empty for requests without a route.
 type Labels struct {
-	Namespace, Job, Host, Path string
+	Namespace, Job, Service, Host, Path string
 }
 
 // Metrics counts the requests of a route.
@@ -28,12 +27,48 @@ type Metrics struct {
 	InFlight  int
 	// Received and Sent are bytes of bodies.
 	Received, Sent int64
+
+	// Admitted counts the requests that were meant for an instance, and BusySeconds is how long they have lasted so
+	// far. Quiet is the time since the last one ended, and 0 while there is one.
+	Admitted    uint64
+	BusySeconds float64
+	Quiet       time.Duration
+	// Serial changes when the counts start again.
+	Serial uint64
 }
 
 // meter guards the metrics of a route.
 type meter struct {
 	mu sync.Mutex
 	Metrics
+	// busy is the number of admitted requests in flight, and changed when it last changed.
+	busy    int
+	changed time.Time
+}
+
+// addBusy counts an admitted request that begins (1) or ends (-1). It returns how long the route was quiet before.
+func (m *meter) addBusy(by int) time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	m.Metrics = m.at(now)
+	m.busy += by
+	m.changed = now
+	if by > 0 {
+		m.Admitted++
+	}
+	return m.Quiet
+}
+
+// at returns the metrics with the time since the last change. The caller holds m.mu.
+func (m *meter) at(now time.Time) Metrics {
+	out := m.Metrics
+	out.Quiet = now.Sub(m.changed) // the longest duration before the first request
+	if m.busy > 0 {
+		out.BusySeconds += float64(m.busy) * out.Quiet.Seconds()
+		out.Quiet = 0
+	}
+	return out
 }
 
 func (m *meter) begin() {
@@ -60,5 +95,5 @@ func (m *meter) end(status int, took time.Duration, received, sent int64) {
 func (m *meter) read() Metrics {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.Metrics
+	return m.at(time.Now())
 }

@@ -113,7 +113,7 @@ func (p *Proxy) Metrics() []Metrics {
 	for _, m := range p.table.Load().meters {
 		list = append(list, m.read())
 	}
-	return slices.DeleteFunc(list, func(m Metrics) bool { return m == Metrics{Labels: m.Labels} })
+	return slices.DeleteFunc(list, func(m Metrics) bool { return m.InFlight == 0 && m.Requests == Metrics{}.Requests })
 }
 
 // Wait returns when every port has been closed and has finished its requests and websockets.

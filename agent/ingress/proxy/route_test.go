@@ -219,7 +219,7 @@ func TestMetricsAndAccessLog(t *testing.T) {
 		m := f.Metrics()
 		return len(m) == 2 && m[0].Requests[3] == 1 && m[1].Requests[1] == 2
 	})
-	if m := f.Metrics()[1]; m.Labels != (Labels{"default", "job", "h", "/"}) || m.Received != 5 || m.Sent != 11 || m.InFlight != 0 || m.Seconds == 0 {
+	if m := f.Metrics()[1]; m.Job != "job" || m.Host+m.Path != "h/" || m.Received != 5 || m.Sent != 11 || m.InFlight != 0 || m.Seconds == 0 {
 		t.Errorf("got %+v", m)
 	}
 }

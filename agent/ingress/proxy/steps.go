@@ -62,6 +62,7 @@ func (x *exchange) dispatch() bool {
 		x.redirect(cmp.Or(x.route.Redirect.Status, http.StatusFound), x.redirectTarget())
 		return true
 	}
+	x.admit()
 	x.wish = wish{canary: x.route.Canary, cookie: x.stickyCookie(x.route)}
 	if c := x.route.Canary; c != nil && c.Header != "" {
 		value := x.request.Header.Get(c.Header)

@@ -128,8 +128,8 @@ func (c compiler) route(e *routing.Entry) *route {
 	if r.routeState == nil {
 		r.routeState = &routeState{id: lastRouteID.Add(1)}
 	}
-	labels := Labels{e.Namespace, e.JobID, e.Host, r.Path}
-	r.meter = cmp.Or(c.next.meters[labels], c.old.meters[labels], &meter{Metrics: Metrics{Labels: labels}})
+	labels := Labels{e.Namespace, e.JobID, e.Service, e.Host, r.Path}
+	r.meter = cmp.Or(c.next.meters[labels], c.old.meters[labels], &meter{Metrics: Metrics{Labels: labels, Serial: lastRouteID.Add(1)}})
 	for _, text := range r.Allow {
 		if allowed, err := model.ParseAddressRange(text); err == nil { // admission refuses others; they allow nobody
 			r.allow = append(r.allow, allowed)

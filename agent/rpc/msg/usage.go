@@ -14,6 +14,7 @@ var (
 	UsageShare  = rpc.Method[UsageShareRequest, Empty]{Name: "Usage.Share", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 	UsageCopy   = rpc.Method[UsageCopyRequest, UsageCopyResponse]{Name: "Usage.Copy", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 	UsageGroups = rpc.Method[UsageQuery, UsageResponse]{Name: "Usage.Groups", Idempotent: true, Needs: list(acl.ReadJob)}
+	UsageRoutes = rpc.Method[UsageQuery, UsageResponse]{Name: "Usage.Routes", Idempotent: true, Needs: list(acl.ReadJob)}
 	UsageNodes  = rpc.Method[UsageQuery, UsageResponse]{Name: "Usage.Nodes", Idempotent: true, Needs: nodeRead}
 
 	ClientAllocUsage = rpc.Method[AllocUsageRequest, UsageResponse]{Name: "Client.AllocUsage", Idempotent: true, Needs: object(acl.ReadJob)}
@@ -37,10 +38,11 @@ type SharedUsage struct {
 	Report usage.Report
 }
 
-// UsageKey names a series: that of a node, or else that of a group.
+// UsageKey names a series: that of a node, or else that of a group or of one of its routes.
 type UsageKey struct {
 	NodeID                  string
 	Namespace, JobID, Group string
+	Route                   string
 	// Created is the job's CreateIndex, which tells it from a purged job of the same name.
 	Created uint64
 }
@@ -48,6 +50,8 @@ type UsageKey struct {
 // UsageCopyRequest asks a server for the next of its series. After is the zero key at first.
 type UsageCopyRequest struct {
 	After UsageKey
+	// Routes is set by a server that knows the series of routes.
+	Routes bool
 }
 
 // UsageCopyResponse has series in the order of their keys, and none after the last.
@@ -82,6 +86,7 @@ func (r *AllocUsageRequest) Object() rpc.Object { return byAlloc(r.AllocID) }
 // UsageResponse has the list that was asked for.
 type UsageResponse struct {
 	Groups []*usage.Group
+	Routes []*usage.Route
 	Nodes  []*usage.Node
 	Tasks  []*usage.Task
 }

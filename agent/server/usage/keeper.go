@@ -1,4 +1,5 @@
-// Package usage keeps what groups and nodes use. Every server runs it, and nothing of it goes through Raft.
+// Package usage keeps what groups and nodes use, and the traffic of routes. Every server runs it, and nothing of it
+// goes through Raft.
 //
 //	node ─ report ─► its server ─ one batch a step ─► the other servers
 //
@@ -23,6 +24,7 @@ package usage
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -54,6 +56,8 @@ type Config struct {
 type Keeper struct {
 	cfg Config
 	now func() time.Time
+	// warm is set once all nodes can have been heard.
+	warm atomic.Bool
 
 	// Reports have a lock of their own, so that nodes do not wait for a reader of much history.
 	reportsMu sync.Mutex
@@ -69,7 +73,8 @@ type Keeper struct {
 // report is a node's checked report. It is never changed.
 type report struct {
 	usage.Report
-	at time.Time
+	at     time.Time
+	routes map[usage.RouteID]usage.RouteSample
 }
 
 // New returns a Keeper without history.
@@ -83,6 +88,7 @@ func (k *Keeper) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.UsageShare, k.fromPeer)
 	rpc.Handle(srv, msg.UsageCopy, k.copyOut)
 	rpc.Handle(srv, msg.UsageGroups, k.groups)
+	rpc.Handle(srv, msg.UsageRoutes, k.routes)
 	rpc.Handle(srv, msg.UsageNodes, k.nodes)
 }
 
@@ -92,6 +98,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 	copied := false
 	for wake.Sleep(ctx, usage.UntilNext(k.now(), usage.Step/2)) {
 		if now := k.now(); now.Sub(started) >= warmUp {
+			k.warm.Store(true)
 			k.record(now)
 		} else if !copied {
 			copied = k.copyIn(ctx)
@@ -128,6 +135,7 @@ func (k *Keeper) fromPeer(_ context.Context, r *msg.UsageShareRequest) (*msg.Emp
 func (k *Keeper) accept(nodeID string, in usage.Report, at time.Time) *report {
 	snap := k.cfg.Store.Snapshot()
 	r := &report{Report: usage.Report{Node: in.Node.Checked()}, at: at}
+	r.acceptRoutes(snap, in.Ingress)
 	seen := map[[2]string]bool{}
 	for _, t := range in.Tasks {
 		a := snap.Alloc(t.AllocID)

@@ -47,7 +47,7 @@ func (k *Keeper) copyFrom(ctx context.Context, peer rpc.Caller) bool {
 	var after msg.UsageKey
 	for {
 		soon, cancel := context.WithTimeout(ctx, peerPatience)
-		page, err := msg.UsageCopy.Call(soon, peer, &msg.UsageCopyRequest{After: after})
+		page, err := msg.UsageCopy.Call(soon, peer, &msg.UsageCopyRequest{After: after, Routes: true})
 		cancel()
 		if err != nil {
 			return false
@@ -87,7 +87,7 @@ func (k *Keeper) copyOut(_ context.Context, r *msg.UsageCopyRequest) (*msg.Usage
 	defer k.mu.RUnlock()
 	var keys []msg.UsageKey
 	for key := range k.series {
-		if compareKeys(key, r.After) > 0 {
+		if compareKeys(key, r.After) > 0 && (r.Routes || key.Route == "") {
 			keys = append(keys, key)
 		}
 	}
@@ -106,5 +106,5 @@ func (k *Keeper) copyOut(_ context.Context, r *msg.UsageCopyRequest) (*msg.Usage
 
 func compareKeys(a, b msg.UsageKey) int {
 	return cmp.Or(strings.Compare(a.NodeID, b.NodeID), strings.Compare(a.Namespace, b.Namespace),
-		strings.Compare(a.JobID, b.JobID), strings.Compare(a.Group, b.Group), cmp.Compare(a.Created, b.Created))
+		strings.Compare(a.JobID, b.JobID), strings.Compare(a.Group, b.Group), cmp.Compare(a.Created, b.Created), strings.Compare(a.Route, b.Route))
 }

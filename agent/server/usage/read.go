@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
@@ -72,23 +73,38 @@ func reportsOf(reports map[string]*report, allocs []*model.Allocation) map[strin
 	return out
 }
 
-func (k *Keeper) groups(ctx context.Context, q *msg.UsageQuery) (*msg.UsageResponse, error) {
-	if err := q.Window.Validate(); err != nil {
-		return nil, err
+// checkJobQuery refuses a query for groups or routes that has no answer.
+func checkJobQuery(snap *state.Snapshot, q *msg.UsageQuery) error {
+	if err := q.Window.Validate(); err != nil || q.ID == "" {
+		return err
 	}
 	namespace := q.RequestNamespace()
-	if q.ID != "" && namespace == model.AllNamespaces {
-		return nil, model.Errorf(model.CodeInvalid, "a job is in one namespace: name it in place of %q", namespace)
+	if namespace == model.AllNamespaces {
+		return model.Errorf(model.CodeInvalid, "a job is in one namespace: name it in place of %q", namespace)
 	}
+	if snap.Job(namespace, q.ID) == nil {
+		return model.Errorf(model.CodeNotFound, "job %q not found in namespace %q", q.ID, namespace)
+	}
+	return nil
+}
+
+// selects reports whether a query asks for a series of a job, and its caller may see that.
+func selects(q *msg.UsageQuery, who *acl.Principal, key msg.UsageKey) bool {
+	namespace := q.RequestNamespace()
+	asked := (namespace == model.AllNamespaces || key.Namespace == namespace) && (q.ID == "" || key.JobID == q.ID)
+	return key.NodeID == "" && asked && (who.Management || msg.UsageGroups.Needs.Allows(who, key.Namespace))
+}
+
+func (k *Keeper) groups(ctx context.Context, q *msg.UsageQuery) (*msg.UsageResponse, error) {
 	snap := k.cfg.Store.Snapshot()
+	if err := checkJobQuery(snap, q); err != nil {
+		return nil, err
+	}
 	now := k.now()
 	reports := k.freshReports(now)
 	var latest []*usage.Instance
 	if q.ID != "" {
-		if snap.Job(namespace, q.ID) == nil {
-			return nil, model.Errorf(model.CodeNotFound, "job %q not found in namespace %q", q.ID, namespace)
-		}
-		allocs := liveAllocs(snap, namespace, q.ID)
+		allocs := liveAllocs(snap, q.RequestNamespace(), q.ID)
 		reports = reportsOf(reports, allocs)
 		latest = instances(snap, reports, allocs)
 	}
@@ -96,10 +112,7 @@ func (k *Keeper) groups(ctx context.Context, q *msg.UsageQuery) (*msg.UsageRespo
 	who := rpc.PrincipalOf(ctx)
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	keys := k.keys(snap, present, func(key msg.UsageKey) bool {
-		asked := (namespace == model.AllNamespaces || key.Namespace == namespace) && (q.ID == "" || key.JobID == q.ID)
-		return key.NodeID == "" && asked && (who.Management || msg.UsageGroups.Needs.Allows(who, key.Namespace))
-	})
+	keys := k.keys(snap, present, func(key msg.UsageKey) bool { return key.Route == "" && selects(q, who, key) })
 	out := &msg.UsageResponse{}
 	for _, key := range keys {
 		g := &usage.Group{Namespace: key.Namespace, JobID: key.JobID, Group: key.Group, Now: usage.Figures{}, Requested: usage.Figures{}}

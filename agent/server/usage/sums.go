@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -13,14 +14,14 @@ import (
 // These bounds keep the history below 100 MB. A series of a day takes up to 62 kB, a brief one 2 kB, and a demand
 // 0.7 kB.
 const (
-	// fullSeries is how many groups and nodes have a day of history. Further ones have a brief one.
+	// fullSeries is how many groups, routes and nodes have a day of history. Further ones have a brief one.
 	fullSeries = 900
 	// maxSeries is how many have any history, and maxDemands how many tasks can get advice.
 	maxSeries  = 12_000
 	maxDemands = 12_000
 )
 
-// series is what a server remembers of a group or node.
+// series is what a server remembers of a group, route or node.
 type series struct {
 	history *usage.History
 	demands []*demand
@@ -37,6 +38,8 @@ type sum struct {
 	// requested and busiest are set for groups. busiest has, by task, the highest CPU and memory of any instance.
 	requested usage.Values
 	busiest   map[string]usage.Values
+	// unused is set for a route without requests. It gets no series before its first one.
+	unused bool
 }
 
 // groupKey returns the series that an allocation counts for. ok is false if its job has been purged.
@@ -107,13 +110,15 @@ func (s *sum) add(t usage.TaskSample, given *model.AllocatedTaskResources) {
 // record adds the present sums to the history.
 func (k *Keeper) record(now time.Time) {
 	snap := k.cfg.Store.Snapshot()
-	all := sums(snap, k.freshReports(now))
+	reports := k.freshReports(now)
+	all := sums(snap, reports)
+	maps.Copy(all, routeSums(snap, reports))
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.sweep(snap, now)
 	for key, sum := range all {
 		s := k.series[key]
-		if s == nil {
+		if s == nil && !sum.unused {
 			s = k.create(key, true)
 		}
 		if s == nil {

@@ -1,0 +1,188 @@
+package usage
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+// allRoutes is the Route in the key of the sum of a group's routes. The address of a route has a slash.
+const allRoutes = "all"
+
+// acceptRoutes keeps what a report says about routes that exist, each once.
+func (r *report) acceptRoutes(snap *state.Snapshot, in *usage.IngressReport) {
+	if in == nil {
+		return
+	}
+	r.Ingress = &usage.IngressReport{Watched: max(in.Watched, 0)}
+	r.routes = map[usage.RouteID]usage.RouteSample{}
+	known := map[usage.RouteID]bool{}
+	listed := map[model.NamespacedID]bool{}
+	for _, s := range in.Routes {
+		if job := (model.NamespacedID{Namespace: s.ID.Namespace, ID: s.ID.JobID}); !listed[job] {
+			listed[job] = true
+			for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
+				known[routeID(e)] = true
+			}
+		}
+		if known[s.ID] && s.Rates.Valid() && s.Quiet >= 0 {
+			delete(known, s.ID)
+			r.routes[s.ID] = s
+			r.Ingress.Routes = append(r.Ingress.Routes, s)
+		}
+	}
+}
+
+func routeID(e *routing.Entry) usage.RouteID {
+	return usage.RouteID{Namespace: e.Namespace, JobID: e.JobID, Service: e.Service, Address: e.Host + e.Route.Path}
+}
+
+// routesOf returns the served routes that lead to a group, each once. The job may be nil.
+func routesOf(snap *state.Snapshot, job *model.Job, group string) []usage.RouteID {
+	if job == nil {
+		return nil
+	}
+	var out []usage.RouteID
+	for e := range snap.RoutesOfJob(job.Namespace, job.ID) {
+		if e.Served() && routing.Provides(job, job.Group(group), e.Service) && !slices.Contains(out, routeID(e)) {
+			out = append(out, routeID(e))
+		}
+	}
+	return out
+}
+
+// allHeard reports whether every node that may get requests has said how many. A node that is down gets none that
+// anybody could learn of.
+func allHeard(snap *state.Snapshot, reports map[string]*report) bool {
+	for n := range snap.Nodes(state.Range{}) {
+		serves := n.Attributes[routing.AttrHTTPPort] != "" || n.Attributes[routing.AttrHTTPSPort] != ""
+		gone := n.Status == model.NodeStatusDown || n.Status == model.NodeStatusDisconnected
+		if r := reports[n.ID]; serves && !gone && (r == nil || r.Ingress == nil) {
+			return false
+		}
+	}
+	return true
+}
+
+// ingressReports returns the reports that say something about requests.
+func ingressReports(reports map[string]*report) []*report {
+	return slices.DeleteFunc(slices.Collect(maps.Values(reports)), func(r *report) bool { return r.Ingress == nil })
+}
+
+// Traffic returns the present load of a group's routes on all nodes. It returns false if the group has no route, if
+// no ingress reports, or if this server has just started and has not heard all of them yet.
+func (k *Keeper) Traffic(namespace, jobID, group string) (usage.Traffic, bool) {
+	snap := k.cfg.Store.Snapshot()
+	reports := k.freshReports(k.now())
+	routes := routesOf(snap, snap.Job(namespace, jobID), group)
+	heard := ingressReports(reports)
+	out := usage.Traffic{Partial: !allHeard(snap, reports)}
+	if len(routes) == 0 || len(heard) == 0 || out.Partial && !k.warm.Load() {
+		return usage.Traffic{}, false
+	}
+	for _, r := range heard {
+		for _, id := range routes {
+			out.Requests += r.routes[id].Rates.Admitted
+			out.InFlight += r.routes[id].Rates.InFlight
+		}
+	}
+	return out, true
+}
+
+// Quiet returns the latest span of time in which no node has had a request for a group. It returns false if a node
+// that may get requests has not reported lately.
+func (k *Keeper) Quiet(namespace, jobID, group string) (from, until time.Time, ok bool) {
+	snap := k.cfg.Store.Snapshot()
+	until = k.now()
+	reports := k.freshReports(until)
+	routes := routesOf(snap, snap.Job(namespace, jobID), group)
+	heard := ingressReports(reports)
+	for _, r := range heard {
+		quiet := r.Ingress.Watched
+		for _, id := range routes {
+			if s, has := r.routes[id]; has {
+				quiet = min(quiet, s.Quiet)
+			}
+		}
+		if last := r.at.Add(-quiet); last.After(from) {
+			from = last
+		}
+		if r.at.Before(until) {
+			until = r.at
+		}
+	}
+	return from, until, len(heard) > 0 && allHeard(snap, reports)
+}
+
+// routeSums adds up the reports by route and by group. A route without requests has a sum too, if any ingress reports.
+func routeSums(snap *state.Snapshot, reports map[string]*report) map[msg.UsageKey]*sum {
+	heard := ingressReports(reports)
+	if len(heard) == 0 {
+		return nil
+	}
+	total := map[usage.RouteID]usage.RouteRates{}
+	for _, r := range heard {
+		for id, s := range r.routes {
+			rates := total[id]
+			rates.Add(s.Rates)
+			total[id] = rates
+		}
+	}
+	byKey := map[msg.UsageKey]usage.RouteRates{}
+	var job *model.Job
+	for e := range snap.Routes() {
+		if job != nil && job.Namespace == e.Namespace && job.ID == e.JobID {
+			continue
+		}
+		job = snap.Job(e.Namespace, e.JobID)
+		for _, g := range job.TaskGroups {
+			for _, id := range routesOf(snap, job, g.Name) {
+				for _, name := range []string{id.Address, allRoutes} {
+					key := msg.UsageKey{Namespace: job.Namespace, JobID: job.ID, Group: g.Name, Route: name, Created: job.CreateIndex}
+					rates := byKey[key]
+					rates.Add(total[id])
+					byKey[key] = rates
+				}
+			}
+		}
+	}
+	out := make(map[msg.UsageKey]*sum, len(byKey))
+	for key, rates := range byKey {
+		out[key] = &sum{values: rates.Sample(), unused: rates.Requests+rates.InFlight == 0}
+	}
+	return out
+}
+
+func (k *Keeper) routes(ctx context.Context, q *msg.UsageQuery) (*msg.UsageResponse, error) {
+	snap := k.cfg.Store.Snapshot()
+	if err := checkJobQuery(snap, q); err != nil {
+		return nil, err
+	}
+	now := k.now()
+	present := routeSums(snap, k.freshReports(now))
+	who := rpc.PrincipalOf(ctx)
+	k.mu.RLock()
+	defer k.mu.RUnlock()
+	keys := k.keys(snap, present, func(key msg.UsageKey) bool { return key.Route != "" && selects(q, who, key) })
+	out := &msg.UsageResponse{}
+	for _, key := range keys {
+		r := &usage.Route{Namespace: key.Namespace, JobID: key.JobID, Group: key.Group, Now: usage.Figures{}}
+		if key.Route != allRoutes {
+			r.Address = key.Route
+		}
+		r.History = k.history(key, now, q.Window, len(keys))
+		if sum := present[key]; sum != nil {
+			r.Now = sum.values.Figures()
+		}
+		out.Routes = append(out.Routes, r)
+	}
+	return out, nil
+}

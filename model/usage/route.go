@@ -1,0 +1,115 @@
+package usage
+
+import "time"
+
+// LatencyBounds are the upper bounds of the buckets in which the ingress counts the durations of requests.
+var LatencyBounds = [...]time.Duration{
+	5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond,
+	time.Second, 2500 * time.Millisecond, 10 * time.Second, time.Minute,
+}
+
+// Route is the traffic of one host and path to a group, through the ingress of all nodes.
+type Route struct {
+	Namespace, JobID, Group string
+	// Address is the host followed by the path. It is empty in the sum of a group's routes.
+	Address string `json:",omitempty"`
+	// Now is empty if the route is gone, or no node reports.
+	Now     Figures
+	History Series
+}
+
+// Traffic is the load that a group's routes put on it. Requests that the ingress answers by itself are left out.
+type Traffic struct {
+	// Requests is in requests a second, and InFlight the mean number that were being answered or held.
+	Requests, InFlight float64
+	// Partial is set if a node's ingress has not reported lately. The true figures may then be higher.
+	Partial bool
+}
+
+// IngressReport is what a node's proxy has counted since the last pass.
+type IngressReport struct {
+	// Watched is how far back the proxy knows its requests.
+	Watched time.Duration
+	// Routes are those that have had a request lately. All others have had none.
+	Routes []RouteSample
+}
+
+// RouteID names a route as a proxy knows it.
+type RouteID struct {
+	Namespace, JobID, Service, Address string
+}
+
+// RouteSample is the traffic of a route on one node.
+type RouteSample struct {
+	ID    RouteID
+	Rates RouteRates
+	// Quiet is the time since the end of the last request that was meant for an instance; 0 while there is one.
+	Quiet time.Duration
+}
+
+// RouteRates are amounts a second. Unlike latencies, they can be added up.
+type RouteRates struct {
+	// Requests and Errors are answers, and Admitted are the requests that were meant for an instance.
+	Requests, Errors, Admitted float64
+	// InFlight is the seconds that admitted requests have lasted, which is their mean number.
+	InFlight float64
+	// Durations counts answers by LatencyBounds, with a last bucket for longer ones. Seconds is their sum.
+	Durations []float64
+	Seconds   float64
+}
+
+// Valid reports whether rates from elsewhere are possible.
+func (r RouteRates) Valid() bool {
+	for _, v := range append([]float64{r.Requests, r.Errors, r.Admitted, r.InFlight, r.Seconds}, r.Durations...) {
+		if !(v >= 0 && v <= maxValue) {
+			return false
+		}
+	}
+	return len(r.Durations) <= len(LatencyBounds)+1
+}
+
+// Add adds other rates to these.
+func (r *RouteRates) Add(other RouteRates) {
+	r.Requests += other.Requests
+	r.Errors += other.Errors
+	r.Admitted += other.Admitted
+	r.InFlight += other.InFlight
+	r.Seconds += other.Seconds
+	for i, v := range other.Durations {
+		if i == len(r.Durations) {
+			r.Durations = append(r.Durations, 0)
+		}
+		r.Durations[i] += v
+	}
+}
+
+// Sample returns the route's metrics. Without an answer, the latencies are gaps.
+func (r RouteRates) Sample() Values {
+	s := NewSample()
+	s[Requests] = float32(r.Requests)
+	s[Errors] = float32(r.Errors)
+	s[InFlight] = float32(r.InFlight)
+	timed := 0.0
+	for _, v := range r.Durations {
+		timed += v
+	}
+	if timed > 0 {
+		s[Latency] = float32(1000 * r.Seconds / timed)
+		s[Latency95] = float32(1000 * r.secondsAt(0.95*timed))
+	}
+	return s
+}
+
+// secondsAt estimates the duration of the answer of a given rank, as if those of a bucket were evenly spread.
+func (r RouteRates) secondsAt(rank float64) float64 {
+	lower := 0.0
+	for i, v := range r.Durations[:min(len(r.Durations), len(LatencyBounds))] {
+		upper := LatencyBounds[i].Seconds()
+		if rank <= v {
+			return lower + (upper-lower)*rank/v
+		}
+		rank -= v
+		lower = upper
+	}
+	return lower
+}
