@@ -15,6 +15,7 @@ var levels = map[Kind]feature.Level{
 	KindNodeDrain:    feature.Drains,
 	KindDispatchJob:  feature.Launches,
 	KindLaunchJob:    feature.Launches,
+	KindSetIdle:      feature.Autoscaling,
 	KindUpsertQuota:  feature.Tenancy,
 	KindDeleteQuota:  feature.Tenancy,
 

@@ -72,6 +72,7 @@ var kinds = map[Kind]kind{
 	KindRegisterJob:      {func() command { return new(RegisterJob) }, func() result { return new(JobResult) }},
 	KindDeregisterJob:    {func() command { return new(DeregisterJob) }, func() result { return new(JobResult) }},
 	KindScaleJob:         {func() command { return new(ScaleJob) }, func() result { return new(JobResult) }},
+	KindSetIdle:          {func() command { return new(SetIdle) }, nil},
 	KindJobStability:     {func() command { return new(JobStability) }, nil},
 	KindDispatchJob:      {func() command { return new(DispatchJob) }, func() result { return new(Launched) }},
 	KindLaunchJob:        {func() command { return new(LaunchJob) }, func() result { return new(Launched) }},

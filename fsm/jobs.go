@@ -112,6 +112,7 @@ func (x *tx) putJob(next, now *model.Job) {
 	}
 	next.ModifyIndex, next.JobModifyIndex = x.index, x.index
 	next.Stable, next.VersionTag = false, nil
+	next.Idle = nil
 	next.Status, next.StatusDescription = model.JobStatusPending, ""
 	next.SubmitTime = cmp.Or(next.SubmitTime, x.time)
 	x.Put(next)

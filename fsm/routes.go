@@ -131,6 +131,7 @@ func (x *tx) putRoutes(namespace, id string, tagged []*routing.Entry) (changed b
 		targets[routing.Target{Service: e.Service, Port: e.Port}] = true // a tag's may be out of date
 		e.Inherit(byHost[e.Host], targets)
 		e.Namespace, e.JobID, e.Number = namespace, id, i
+		e.SetIdleGroup(job)
 		x.completeRoute(e)
 		if i >= len(before) || !before[i].Equal(e) {
 			x.Put(e)

@@ -59,6 +59,7 @@ func (c *ScaleJob) apply(x *tx) (result, error) {
 		if next, err = x.scale(now, at, c.Count); err != nil {
 			return nil, err
 		}
+		x.putIdle(next, without(now.Idle, c.Group))
 	}
 	out, err := x.jobResult(next, eval)
 	if err == nil && c.Event != nil {

@@ -11909,8 +11909,8 @@ func (z JSONCount) Msgsize() (s int) {
 func (z *Job) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(41)
-	var zb0001Mask uint64 /* 41 bits */
+	zb0001Len := uint32(42)
+	var zb0001Mask uint64 /* 42 bits */
 	_ = zb0001Mask
 	if z.DependsOn == nil {
 		zb0001Len--
@@ -11923,6 +11923,10 @@ func (z *Job) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Confined == false {
 		zb0001Len--
 		zb0001Mask |= 0x10000000000
+	}
+	if z.Idle == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20000000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -12218,6 +12222,14 @@ func (z *Job) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Confined"
 			o = append(o, 0xa8, 0x43, 0x6f, 0x6e, 0x66, 0x69, 0x6e, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Confined)
+		}
+		if (zb0001Mask & 0x20000000000) == 0 { // if not omitted
+			// string "Idle"
+			o = append(o, 0xa4, 0x49, 0x64, 0x6c, 0x65)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Idle)))
+			for za0010 := range z.Idle {
+				o = msgp.AppendString(o, z.Idle[za0010])
+			}
 		}
 	}
 	return
@@ -12922,6 +12934,25 @@ func (z *Job) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Confined")
 				return
 			}
+		case "Idle":
+			var zb0015 uint32
+			zb0015, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Idle")
+				return
+			}
+			if cap(z.Idle) >= int(zb0015) {
+				z.Idle = (z.Idle)[:zb0015]
+			} else {
+				z.Idle = make([]string, zb0015)
+			}
+			for za0010 := range z.Idle {
+				z.Idle[za0010], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Idle", za0010)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -13048,7 +13079,10 @@ func (z *Job) Msgsize() (s int) {
 	} else {
 		s += 1 + 5 + msgp.StringPrefixSize + len(z.VersionTag.Name) + 12 + msgp.StringPrefixSize + len(z.VersionTag.Description) + 11 + msgp.Int64Size
 	}
-	s += 9 + msgp.BoolSize
+	s += 9 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
+	for za0010 := range z.Idle {
+		s += msgp.StringPrefixSize + len(z.Idle[za0010])
+	}
 	return
 }
 
@@ -13125,89 +13159,107 @@ func (z JobChildrenSummary) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *JobListStub) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 20
-	// string "ID"
-	o = append(o, 0xde, 0x0, 0x14, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "ParentID"
-	o = append(o, 0xa8, 0x50, 0x61, 0x72, 0x65, 0x6e, 0x74, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ParentID)
-	// string "Name"
-	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Namespace"
-	o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "Datacenters"
-	o = append(o, 0xab, 0x44, 0x61, 0x74, 0x61, 0x63, 0x65, 0x6e, 0x74, 0x65, 0x72, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Datacenters)))
-	for za0001 := range z.Datacenters {
-		o = msgp.AppendString(o, z.Datacenters[za0001])
+	// check for omitted fields
+	zb0001Len := uint32(21)
+	var zb0001Mask uint32 /* 21 bits */
+	_ = zb0001Mask
+	if z.Idle == false {
+		zb0001Len--
+		zb0001Mask |= 0x100000
 	}
-	// string "NodePool"
-	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x6f, 0x6c)
-	o = msgp.AppendString(o, z.NodePool)
-	// string "Multiregion"
-	o = append(o, 0xab, 0x4d, 0x75, 0x6c, 0x74, 0x69, 0x72, 0x65, 0x67, 0x69, 0x6f, 0x6e)
-	if z.Multiregion == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Multiregion.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Multiregion")
-			return
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "ParentID"
+		o = append(o, 0xa8, 0x50, 0x61, 0x72, 0x65, 0x6e, 0x74, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ParentID)
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "Datacenters"
+		o = append(o, 0xab, 0x44, 0x61, 0x74, 0x61, 0x63, 0x65, 0x6e, 0x74, 0x65, 0x72, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Datacenters)))
+		for za0001 := range z.Datacenters {
+			o = msgp.AppendString(o, z.Datacenters[za0001])
 		}
-	}
-	// string "Type"
-	o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
-	o = msgp.AppendString(o, z.Type)
-	// string "Priority"
-	o = append(o, 0xa8, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
-	o = msgp.AppendInt(o, z.Priority)
-	// string "Periodic"
-	o = append(o, 0xa8, 0x50, 0x65, 0x72, 0x69, 0x6f, 0x64, 0x69, 0x63)
-	o = msgp.AppendBool(o, z.Periodic)
-	// string "ParameterizedJob"
-	o = append(o, 0xb0, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x69, 0x7a, 0x65, 0x64, 0x4a, 0x6f, 0x62)
-	o = msgp.AppendBool(o, z.ParameterizedJob)
-	// string "Stop"
-	o = append(o, 0xa4, 0x53, 0x74, 0x6f, 0x70)
-	o = msgp.AppendBool(o, z.Stop)
-	// string "Status"
-	o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
-	o = msgp.AppendString(o, z.Status)
-	// string "StatusDescription"
-	o = append(o, 0xb1, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
-	o = msgp.AppendString(o, z.StatusDescription)
-	// string "JobSummary"
-	o = append(o, 0xaa, 0x4a, 0x6f, 0x62, 0x53, 0x75, 0x6d, 0x6d, 0x61, 0x72, 0x79)
-	if z.JobSummary == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.JobSummary.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "JobSummary")
-			return
+		// string "NodePool"
+		o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x6f, 0x6c)
+		o = msgp.AppendString(o, z.NodePool)
+		// string "Multiregion"
+		o = append(o, 0xab, 0x4d, 0x75, 0x6c, 0x74, 0x69, 0x72, 0x65, 0x67, 0x69, 0x6f, 0x6e)
+		if z.Multiregion == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Multiregion.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Multiregion")
+				return
+			}
 		}
-	}
-	// string "CreateIndex"
-	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.CreateIndex)
-	// string "ModifyIndex"
-	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.ModifyIndex)
-	// string "JobModifyIndex"
-	o = append(o, 0xae, 0x4a, 0x6f, 0x62, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.JobModifyIndex)
-	// string "SubmitTime"
-	o = append(o, 0xaa, 0x53, 0x75, 0x62, 0x6d, 0x69, 0x74, 0x54, 0x69, 0x6d, 0x65)
-	o = msgp.AppendInt64(o, z.SubmitTime)
-	// string "Meta"
-	o = append(o, 0xa4, 0x4d, 0x65, 0x74, 0x61)
-	o = msgp.AppendMapHeader(o, uint32(len(z.Meta)))
-	for za0002, za0003 := range z.Meta {
-		o = msgp.AppendString(o, za0002)
-		o = msgp.AppendString(o, za0003)
+		// string "Type"
+		o = append(o, 0xa4, 0x54, 0x79, 0x70, 0x65)
+		o = msgp.AppendString(o, z.Type)
+		// string "Priority"
+		o = append(o, 0xa8, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
+		o = msgp.AppendInt(o, z.Priority)
+		// string "Periodic"
+		o = append(o, 0xa8, 0x50, 0x65, 0x72, 0x69, 0x6f, 0x64, 0x69, 0x63)
+		o = msgp.AppendBool(o, z.Periodic)
+		// string "ParameterizedJob"
+		o = append(o, 0xb0, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x69, 0x7a, 0x65, 0x64, 0x4a, 0x6f, 0x62)
+		o = msgp.AppendBool(o, z.ParameterizedJob)
+		// string "Stop"
+		o = append(o, 0xa4, 0x53, 0x74, 0x6f, 0x70)
+		o = msgp.AppendBool(o, z.Stop)
+		// string "Status"
+		o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73)
+		o = msgp.AppendString(o, z.Status)
+		// string "StatusDescription"
+		o = append(o, 0xb1, 0x53, 0x74, 0x61, 0x74, 0x75, 0x73, 0x44, 0x65, 0x73, 0x63, 0x72, 0x69, 0x70, 0x74, 0x69, 0x6f, 0x6e)
+		o = msgp.AppendString(o, z.StatusDescription)
+		// string "JobSummary"
+		o = append(o, 0xaa, 0x4a, 0x6f, 0x62, 0x53, 0x75, 0x6d, 0x6d, 0x61, 0x72, 0x79)
+		if z.JobSummary == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.JobSummary.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "JobSummary")
+				return
+			}
+		}
+		// string "CreateIndex"
+		o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.CreateIndex)
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+		// string "JobModifyIndex"
+		o = append(o, 0xae, 0x4a, 0x6f, 0x62, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.JobModifyIndex)
+		// string "SubmitTime"
+		o = append(o, 0xaa, 0x53, 0x75, 0x62, 0x6d, 0x69, 0x74, 0x54, 0x69, 0x6d, 0x65)
+		o = msgp.AppendInt64(o, z.SubmitTime)
+		// string "Meta"
+		o = append(o, 0xa4, 0x4d, 0x65, 0x74, 0x61)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Meta)))
+		for za0002, za0003 := range z.Meta {
+			o = msgp.AppendString(o, za0002)
+			o = msgp.AppendString(o, za0003)
+		}
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+			// string "Idle"
+			o = append(o, 0xa4, 0x49, 0x64, 0x6c, 0x65)
+			o = msgp.AppendBool(o, z.Idle)
+		}
 	}
 	return
 }
@@ -13407,6 +13459,12 @@ func (z *JobListStub) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 				z.Meta[za0002] = za0003
 			}
+		case "Idle":
+			z.Idle, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Idle")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -13444,6 +13502,7 @@ func (z *JobListStub) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
 		}
 	}
+	s += 5 + msgp.BoolSize
 	return
 }
 

@@ -75,6 +75,8 @@ type Job struct {
 	// agent's permission for privileged access to a node. Older versions, and those derived from them, keep the
 	// access they had.
 	Confined bool `msg:",omitempty" json:",omitempty"`
+	// Idle names the groups that are stopped until their next request. Like Status, it is no part of a version.
+	Idle []string `msg:",omitempty" json:",omitempty"`
 }
 
 // JobVersionTag names a version of a job.

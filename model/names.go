@@ -17,7 +17,7 @@ var attributeNames = map[string]map[string]string{
 		"TaskGroups": "group", "ParameterizedJob": "parameterized",
 		"Stop": "", "ParentID": "", "Dispatched": "", "DispatchIdempotencyToken": "", "Payload": "",
 		"ConsulNamespace": "", "VaultNamespace": "", "NomadTokenID": "", "Status": "", "StatusDescription": "",
-		"Stable": "", "Version": "", "SubmitTime": "", "CreateIndex": "", "ModifyIndex": "", "JobModifyIndex": "", "VersionTag": "",
+		"Stable": "", "Version": "", "SubmitTime": "", "CreateIndex": "", "ModifyIndex": "", "JobModifyIndex": "", "VersionTag": "", "Idle": "",
 		"Confined": "",
 	},
 	"TaskGroup":       {"RestartPolicy": "restart", "ReschedulePolicy": "reschedule"},

@@ -22,6 +22,8 @@ type JobListStub struct {
 	JobModifyIndex    uint64
 	SubmitTime        int64
 	Meta              map[string]string `json:",omitempty"`
+	// Idle is set if all groups are stopped until their next request.
+	Idle bool `msg:",omitempty" json:",omitempty"`
 }
 
 // Stub returns the job as lists show it. Meta is included on request only.
@@ -32,6 +34,7 @@ func (j *Job) Stub(summary *JobSummary, meta bool) *JobListStub {
 		Periodic: j.Periodic != nil, ParameterizedJob: j.ParameterizedJob != nil && !j.Dispatched,
 		Stop: j.Stop, Status: j.Status, StatusDescription: j.StatusDescription, JobSummary: summary,
 		CreateIndex: j.CreateIndex, ModifyIndex: j.ModifyIndex, JobModifyIndex: j.JobModifyIndex, SubmitTime: j.SubmitTime,
+		Idle: j.AllIdle(),
 	}
 	if meta {
 		s.Meta = j.Meta

@@ -24,7 +24,7 @@ func Process(state State, eval *model.Evaluation, env Env) Result {
 	done.SnapshotIndex, done.ModifyTime = state.Index(), env.Now.UnixNano()
 	p := &process{
 		state: state, env: env, eval: &done, ids: newIDSource(env.Seed, eval, state.Index()),
-		job: state.Job(eval.Namespace, eval.JobID), allocs: state.AllocsByJob(eval.Namespace, eval.JobID),
+		job: state.Job(eval.Namespace, eval.JobID).WithoutIdle(), allocs: state.AllocsByJob(eval.Namespace, eval.JobID),
 		budgets: disruption.NewLedger(state, env.Now), asks: map[askKey]*ask{}, filled: map[string]bool{}, sparesUsed: map[string]uint64{}, evicted: map[string]bool{}, displaced: map[[2]string]bool{},
 	}
 	p.plan = &model.Plan{
@@ -275,8 +275,12 @@ func (p *process) stop(s *reconcile.Stop, next string) {
 	if !s.MarksUnknown() {
 		p.budgets.Take(s.Alloc)
 	}
+	description := s.Description
+	if description == reconcile.DescNotNeeded && p.job.IsIdle(s.Alloc.TaskGroup) {
+		description = reconcile.DescIdle
+	}
 	p.plan.Stops = append(p.plan.Stops, &model.PlanStop{
-		ID: s.Alloc.ID, Description: s.Description, ClientStatus: s.ClientStatus, NextAllocation: next,
+		ID: s.Alloc.ID, Description: description, ClientStatus: s.ClientStatus, NextAllocation: next,
 		// The original stop reason decides whether it is replaced, so keep it even if the node is lost meanwhile.
 		KeepDesired: s.MarksUnknown() || s.Alloc.ServerTerminal(), Since: s.Since,
 	})

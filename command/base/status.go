@@ -39,6 +39,10 @@ func (o *IO) JobStandings(ctx context.Context, jobs []*model.JobListStub) ([]sta
 	budget := maxInspected
 	for i, j := range jobs {
 		out[i].Word = standing.JobWord(j.Type, j.Status, j.Stop)
+		if j.Idle {
+			out[i].Word = standing.Idle
+			continue
+		}
 		live, ended := 0, 0
 		for _, g := range cmp.Or(j.JobSummary, &model.JobSummary{}).Summary {
 			live, ended = live+g.Running+g.Starting, ended+g.Failed+g.Lost+g.Unknown

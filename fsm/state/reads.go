@@ -15,6 +15,9 @@ func (s *Snapshot) Job(namespace, id string) *model.Job {
 	return jobSchema.tree(s, byKey).Get(func(j *model.Job) int { return comparePair(j.Namespace, j.ID, namespace, id) })
 }
 
+// Idle reports whether a group is stopped until its next request. Its Count is then what it will start with.
+func (s *Snapshot) Idle(namespace, id, group string) bool { return s.Job(namespace, id).IsIdle(group) }
+
 // Jobs yields the jobs in the range by (namespace, id).
 func (s *Snapshot) Jobs(r Range) iter.Seq[*model.Job] {
 	return scanNamespaced(jobSchema.tree(s, byKey), func(j *model.Job) (string, string) { return j.Namespace, j.ID }, r)

@@ -250,13 +250,13 @@ func summarize(job *model.Job, now *model.JobSummary, t *tally, queued map[strin
 	return next
 }
 
-// deriveStatus computes a job's status: running while it has a live allocation, pending while it has an open
-// evaluation, and otherwise dead. Periodic, parameterized and system jobs stay running until they are stopped.
+// deriveStatus computes a job's status: running while it has a live allocation or an idle group, pending while it has an
+// open evaluation, and otherwise dead. Periodic, parameterized and system jobs stay running until they are stopped.
 func deriveStatus(job *model.Job, t *tally) string {
 	switch {
 	case job.IsTemplate() && !job.Stop:
 		return model.JobStatusRunning
-	case t.live > 0:
+	case t.live > 0 || len(job.Idle) > 0:
 		return model.JobStatusRunning
 	case t.open > 0:
 		return model.JobStatusPending

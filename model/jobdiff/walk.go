@@ -16,7 +16,7 @@ import (
 // are compared separately.
 var skipped = map[string]string{
 	"Job": `ID TaskGroups NomadTokenID Status StatusDescription Stable Version SubmitTime CreateIndex ModifyIndex
-		JobModifyIndex VersionTag Confined`,
+		JobModifyIndex VersionTag Confined Idle`,
 	"TaskGroup":     "Name Tasks",
 	"Task":          "Name",
 	"ScalingPolicy": "ID Namespace Target CreateIndex ModifyIndex",

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -36,6 +37,10 @@ type Entry struct {
 	Conflict bool   `msg:",omitempty" json:",omitempty"`
 	// UsersIndex is the ModifyIndex of the variable that basic authentication names, or 0 if it does not exist.
 	UsersIndex uint64 `msg:",omitempty" json:",omitempty"`
+	// IdleGroup is set if the service's group stops after IdleTime without a request. Whether it runs at present is
+	// not part of the entry, so a proxy holds a request for it whenever there is no instance.
+	IdleGroup string        `msg:",omitempty" json:",omitempty"`
+	IdleTime  time.Duration `msg:",omitempty" json:",omitempty"`
 }
 
 // Target is a port of a service.

@@ -11,8 +11,8 @@ import (
 func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Earlier == nil {
 		zb0001Len--
@@ -37,6 +37,14 @@ func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.UsersIndex == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x1000
+	}
+	if z.IdleGroup == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2000
+	}
+	if z.IdleTime == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -110,6 +118,16 @@ func (z *Entry) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "UsersIndex"
 			o = append(o, 0xaa, 0x55, 0x73, 0x65, 0x72, 0x73, 0x49, 0x6e, 0x64, 0x65, 0x78)
 			o = msgp.AppendUint64(o, z.UsersIndex)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "IdleGroup"
+			o = append(o, 0xa9, 0x49, 0x64, 0x6c, 0x65, 0x47, 0x72, 0x6f, 0x75, 0x70)
+			o = msgp.AppendString(o, z.IdleGroup)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "IdleTime"
+			o = append(o, 0xa8, 0x49, 0x64, 0x6c, 0x65, 0x54, 0x69, 0x6d, 0x65)
+			o = msgp.AppendDuration(o, z.IdleTime)
 		}
 	}
 	return
@@ -264,6 +282,18 @@ func (z *Entry) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "UsersIndex")
 				return
 			}
+		case "IdleGroup":
+			z.IdleGroup, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "IdleGroup")
+				return
+			}
+		case "IdleTime":
+			z.IdleTime, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "IdleTime")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -288,7 +318,7 @@ func (z *Entry) Msgsize() (s int) {
 	} else {
 		s += z.Route.Msgsize()
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.Origin) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 11 + msgp.Uint64Size
+	s += 7 + msgp.StringPrefixSize + len(z.Origin) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 11 + msgp.Uint64Size + 10 + msgp.StringPrefixSize + len(z.IdleGroup) + 9 + msgp.DurationSize
 	return
 }
 

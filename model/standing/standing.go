@@ -26,6 +26,7 @@ const (
 	Stopped    = "stopped"    // it was told to end
 	Lost       = "lost"       // its node is gone
 	Restarting = "restarting" // it failed, and its node starts it again
+	Idle       = "idle"       // it is stopped until its next request
 )
 
 // Standing is the status that users see: one word and, if something went wrong, its cause.
@@ -181,7 +182,7 @@ func CompareInstances(a, b *model.AllocListStub) int {
 // Wanted reports whether the job's current version still wants the instance that the allocation runs.
 func Wanted(job *model.Job, a *model.AllocListStub) bool {
 	return slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool {
-		return g.Name == a.TaskGroup && model.AllocIndex(a.Name) < g.Count
+		return g.Name == a.TaskGroup && model.AllocIndex(a.Name) < g.Count && !job.IsIdle(g.Name)
 	})
 }
 
@@ -189,6 +190,9 @@ func Wanted(job *model.Job, a *model.AllocListStub) bool {
 func OfJob(job *model.Job, allocs []*model.AllocListStub) Standing {
 	if job.Stop {
 		return Standing{Word: Stopped}
+	}
+	if job.AllIdle() {
+		return Standing{Word: Idle}
 	}
 	s := instanceStanding(job, allocs)
 	for _, c := range OpenChanges(job, allocs) {

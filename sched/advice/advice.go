@@ -56,7 +56,7 @@ type State interface {
 // Explain explains the placement of all groups of a job, or returns nil if there is no such job. env is the
 // scheduler's environment for the job.
 func Explain(s State, namespace, id string, env sched.Env) *insight.Explanation {
-	job := s.Job(namespace, id)
+	job := s.Job(namespace, id).WithoutIdle()
 	if job == nil {
 		return nil
 	}
@@ -76,6 +76,9 @@ func Explain(s State, namespace, id string, env sched.Env) *insight.Explanation 
 	out.Notes = d.notes()
 	for _, g := range job.TaskGroups {
 		out.Groups = append(out.Groups, d.group(g))
+		if job.IsIdle(g.Name) {
+			out.Notes = append(out.Notes, "group "+g.Name+" is idle: the next request to one of its routes starts it")
+		}
 		out.Notes = append(out.Notes, d.endedNotes(g)...)
 		if n := d.older(g); n > 0 {
 			out.Notes = append(out.Notes, fmt.Sprintf("group %s: %d still run an older version, as the deployment of version %d has failed: change the job and run it again, or take it back with steppe job revert %s VERSION",

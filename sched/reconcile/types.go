@@ -9,6 +9,7 @@ import (
 // Descriptions of why an allocation is stopped. Users see them.
 const (
 	DescNotNeeded   = "alloc not needed due to job update"
+	DescIdle        = "alloc not needed until the group's next request"
 	DescStopped     = "alloc not needed as job is stopped"
 	DescLost        = "alloc is lost since its node is down"
 	DescNodeGone    = "alloc is lost since its node no longer exists"

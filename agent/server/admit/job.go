@@ -138,6 +138,7 @@ func clearServerFields(job *model.Job) {
 	job.StatusDescription = ""
 	job.Stable = false
 	job.Version, job.VersionTag = 0, nil
+	job.Idle = nil
 	job.CreateIndex, job.ModifyIndex, job.JobModifyIndex = 0, 0, 0
 	job.NomadTokenID = ""
 	job.Confined = false

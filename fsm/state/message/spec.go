@@ -19,6 +19,7 @@ func specDigest(j *model.Job) ([32]byte, error) {
 	spec.Version = 0
 	spec.SubmitTime = 0
 	spec.VersionTag = nil
+	spec.Idle = nil
 	spec.Confined = false
 	spec.CreateIndex, spec.ModifyIndex, spec.JobModifyIndex = 0, 0, 0
 	b, err := spec.MarshalMsg(nil)

@@ -1,0 +1,69 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+// KindSetIdle is the command kind of SetIdle.
+const KindSetIdle Kind = 175
+
+// SetIdle stops a group until its next request, or starts it again, and records that as a scaling event. The group
+// keeps its count and its share of the quota, and the job its version. The command does nothing if the group is
+// already in that state or cannot be idle, and it stops nothing if the job has changed since Eval was made. No value.
+type SetIdle struct {
+	Group   string
+	Idle    bool
+	Message string
+	// Eval names the job.
+	Eval *model.Evaluation
+}
+
+// Kind is KindSetIdle.
+func (*SetIdle) Kind() Kind { return KindSetIdle }
+
+func (c *SetIdle) apply(x *tx) (result, error) {
+	if c.Eval == nil {
+		return nil, model.Errorf(model.CodeInvalid, "stopping or starting an idle group needs an evaluation")
+	}
+	job := x.Job(c.Eval.Namespace, c.Eval.JobID)
+	if job == nil || job.IsIdle(c.Group) == c.Idle {
+		return nil, nil
+	}
+	group := job.Group(c.Group)
+	if c.Idle && (!routing.MayIdle(job, group) || job.JobModifyIndex != c.Eval.JobModifyIndex) {
+		return nil, nil
+	}
+	idle := without(job.Idle, c.Group)
+	if c.Idle {
+		idle = append(idle, c.Group)
+	}
+	x.putIdle(job, idle)
+	if _, err := x.jobResult(job, c.Eval); err != nil {
+		return nil, err
+	}
+	event := &ScaleJob{Group: c.Group, EventOnly: true, Event: &model.ScalingEvent{Message: c.Message}}
+	x.putScalingEvent(event, job, int64(group.Count), c.Eval)
+	return nil, nil
+}
+
+// putIdle replaces the idle groups of a job's current version. Stored versions have none, so a new one starts all
+// its groups.
+func (x *tx) putIdle(job *model.Job, groups []string) {
+	next := *x.Job(job.Namespace, job.ID)
+	if slices.Equal(next.Idle, groups) {
+		return
+	}
+	next.Idle = nil
+	if len(groups) > 0 { // an empty list would not survive a snapshot
+		next.Idle = groups
+	}
+	next.ModifyIndex = x.index
+	x.Put(&next)
+}
+
+func without(groups []string, name string) []string {
+	return slices.DeleteFunc(slices.Clone(groups), func(g string) bool { return g == name })
+}

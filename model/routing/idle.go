@@ -1,0 +1,25 @@
+package routing
+
+import "github.com/steppe-project/steppe/model"
+
+// Group names a group that requests start.
+type Group struct {
+	Namespace, JobID, Name string
+}
+
+// MayIdle reports whether a group is stopped when it has no requests, and started by the next one. One that an
+// operator has stopped or scaled to 0 is not. The job and the group may be nil.
+func MayIdle(j *model.Job, g *model.TaskGroup) bool {
+	return Publishes(j) && g != nil && g.Count > 0 && g.IdleTime() > 0
+}
+
+// SetIdleGroup sets IdleGroup and IdleTime from the entry's job.
+func (e *Entry) SetIdleGroup(j *model.Job) {
+	for _, g := range j.TaskGroups {
+		if e.Route.Redirect == nil && MayIdle(j, g) && Provides(j, g, e.Service) {
+			e.IdleGroup = g.Name
+			e.IdleTime = g.IdleTime()
+			return
+		}
+	}
+}
