@@ -96,6 +96,8 @@ func (a *Agent) open() (err error) {
 		return err
 	}
 	a.id = a.dir.ID()
+	a.cert.dir = trust.Dir(a.dir.Path())
+	a.cert.theirs, a.cert.ours = a.certificateMarks()
 	if err := a.applyExclusion(); err != nil {
 		return err
 	}
@@ -120,7 +122,6 @@ func (a *Agent) open() (err error) {
 	if err := a.secure(); err != nil {
 		return err
 	}
-	a.cert.dir = trust.Dir(a.dir.Path())
 	if err := a.loadCertificate(); err != nil {
 		return err
 	}

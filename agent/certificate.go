@@ -44,6 +44,9 @@ type certificate struct {
 	ca      atomic.Pointer[authority.Own] // nil on a client
 	seal    *gossip.Seal
 	refusal atomic.Pointer[string] // the reason why the servers refuse to renew it
+	// theirs and ours are the fileMarks of the tls block's files and of the agent's own certificate. They are taken
+	// before the files are first read, so that a change during the agent's start is noticed.
+	theirs, ours string
 }
 
 func (c *certificate) stage() port.Stage {
@@ -232,24 +235,28 @@ func fileMarks(paths ...string) (marks string) {
 	return marks
 }
 
+func (a *Agent) certificateMarks() (theirs, ours string) {
+	t := a.cfg.TLS
+	return fileMarks(t.CAFile, t.CertFile, t.KeyFile), fileMarks(a.cert.dir.Path(trust.AgentFile))
+}
+
 // tendCertificates renews the agent's certificate, and reads files that have changed.
 func (a *Agent) tendCertificates(ctx context.Context) error {
-	t := a.cfg.TLS
 	now := wallClock()
-	theirs, ours := fileMarks(t.CAFile, t.CertFile, t.KeyFile), fileMarks(a.cert.dir.Path(trust.AgentFile))
 	var renewed time.Time
 	var fault string
 	for rest := joinRest; ; rest = min(2*rest, lookEvery) {
 		if !wake.Sleep(ctx, rest) {
 			return nil
 		}
-		if marks := fileMarks(t.CAFile, t.CertFile, t.KeyFile); marks != theirs {
-			theirs = marks
+		theirs, ours := a.certificateMarks()
+		if theirs != a.cert.theirs {
+			a.cert.theirs = theirs
 			_ = a.Reload() // it logs the outcome
 		}
 		var err error
-		if marks := fileMarks(a.cert.dir.Path(trust.AgentFile)); marks != ours { // steppe join has readmitted this agent
-			ours = marks
+		if ours != a.cert.ours { // steppe join has readmitted this agent
+			a.cert.ours = ours
 			a.cert.mu.Lock()
 			err = a.loadCertificate()
 			a.cert.refusal.Store(nil)
