@@ -29,7 +29,8 @@ func (a *Agent) smallDisk(t *testing.T, size string) {
 	}
 }
 
-// fill writes a file until the file system is full and returns its path.
+// fill writes a file until the file system is full and returns its path. It leaves a server the reserve that it releases
+// meanwhile.
 func (a *Agent) fill(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(a.DataDir, "filler")
@@ -38,7 +39,12 @@ func (a *Agent) fill(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	for size := 1 << 20; size > 0; {
+	reserved := func() bool {
+		_, err := os.Stat(filepath.Join(a.DataDir, "server", "raft", "reserve"))
+		return err == nil
+	}
+	had := reserved()
+	for size := 128 << 10; size > 0 && reserved() == had; {
 		if _, err := f.Write(make([]byte, size)); err == nil {
 			continue
 		} else if !errors.Is(err, syscall.ENOSPC) {
