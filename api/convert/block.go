@@ -6,6 +6,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -165,6 +166,8 @@ func expression(value any) string {
 			out.WriteString(newLine + "  " + name + " = " + quote(v[key]))
 		}
 		return "{" + out.String() + newLine + "}"
+	case float64:
+		return strconv.FormatFloat(v, 'f', -1, 64)
 	case bool, int, int32, int64, uint, uint16, uint32, uint64:
 		return fmt.Sprint(v)
 	}

@@ -149,5 +149,6 @@ func recordName(variable string) (kind, name string, shown bool) {
 		return "variable", variable, true
 	}
 	kind = path.Dir(rest)
-	return kind, path.Base(rest), slices.Contains([]string{"Service", "PodDisruptionBudget", "PersistentVolume", "PersistentVolumeClaim", "Ingress", "Gateway", "HTTPRoute"}, kind)
+	ownStep := strings.Fields("Service PodDisruptionBudget HorizontalPodAutoscaler PersistentVolume PersistentVolumeClaim Ingress Gateway HTTPRoute")
+	return kind, path.Base(rest), slices.Contains(ownStep, kind)
 }

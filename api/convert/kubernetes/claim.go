@@ -269,7 +269,7 @@ func (w *workload) onlyWriter(c *claim) bool {
 	claims := func(v volume) bool {
 		return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == c.source
 	}
-	return w.count == 1 && !w.batch() && !slices.ContainsFunc(w.all.workloads, func(o *workload) bool {
+	return w.most() == 1 && !w.batch() && !slices.ContainsFunc(w.all.workloads, func(o *workload) bool {
 		return o != w && o.namespace == w.namespace && slices.ContainsFunc(o.pod.Volumes, claims)
 	})
 }

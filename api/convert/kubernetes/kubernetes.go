@@ -3,7 +3,7 @@
 // Contract and invariants:
 //
 //   - A workload is a job, its pod a group with a network of its own, and a container a task.
-//   - Services, routes, budgets and claims become part of the jobs. Selectors and names reach across
+//   - Services, routes, autoscalers, budgets and claims become part of the jobs. Selectors and names reach across
 //     all sources of one call. With Apply they also reach the objects that a cluster has.
 //   - A malformed object is an error. Any other field is mapped or has a note.
 //
@@ -28,7 +28,8 @@ import (
 
 // kinds are read in this order, so that an object finds those that it refers to.
 var kinds = strings.Fields(`Namespace ConfigMap Secret PersistentVolume PersistentVolumeClaim
-	Deployment StatefulSet DaemonSet ReplicaSet ReplicationController CronJob Job Pod Service PodDisruptionBudget Ingress Gateway HTTPRoute`)
+	Deployment StatefulSet DaemonSet ReplicaSet ReplicationController CronJob Job Pod
+	HorizontalPodAutoscaler Service PodDisruptionBudget Ingress Gateway HTTPRoute`)
 
 // kindGroups has the API groups of the kinds that are not in a group of Kubernetes' core.
 var kindGroups = map[string]string{"Ingress": "networking.k8s.io", "Gateway": gatewayGroup, "HTTPRoute": gatewayGroup}
@@ -236,6 +237,8 @@ func (d *document) convert() {
 	}
 	if d.Kind == "Ingress" {
 		d.dropMetadata(metadata{origin: d.Metadata.origin, Labels: d.Metadata.Labels}, true)
+	} else if d.Kind == autoscalerKind {
+		d.dropMetadata(withoutOlderFields(d.Metadata), true)
 	} else if d.Kind != "Pod" {
 		d.dropMetadata(d.Metadata, hasWord("Namespace ConfigMap Secret PersistentVolumeClaim PodDisruptionBudget Gateway HTTPRoute", d.Kind))
 	}
@@ -255,6 +258,8 @@ func (d *document) convert() {
 		d.readService()
 	case "PodDisruptionBudget":
 		d.readBudget()
+	case autoscalerKind:
+		d.readAutoscaler()
 	case "Ingress":
 		d.readIngress()
 	case "Gateway":

@@ -60,7 +60,7 @@ func outcomeWith(t *testing.T, text string, o convert.Options) string {
 }
 
 func TestGolden(t *testing.T) {
-	for _, name := range []string{"nginx", "pod", "services", "batch"} {
+	for _, name := range []string{"nginx", "pod", "services", "batch", "autoscaler"} {
 		got, golden := outcome(t, read(t, "testdata/"+name+".yaml")), "testdata/"+name+".golden"
 		if *update {
 			if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
@@ -203,7 +203,7 @@ func TestSharedHeadlessService(t *testing.T) {
 
 // A line that is missing, empty or wrongly indented gives a result or an error with its place.
 func TestDamagedLines(t *testing.T) {
-	for _, name := range []string{"pod", "services", "batch"} {
+	for _, name := range []string{"pod", "services", "batch", "autoscaler"} {
 		lines := strings.SplitAfter(read(t, "testdata/"+name+".yaml"), "\n")
 		for i, line := range lines {
 			key, _, _ := strings.Cut(line, ":")

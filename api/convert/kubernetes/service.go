@@ -108,7 +108,7 @@ func (d *document) checkService(s *service, found []*workload) {
 	}
 	switch {
 	case d.oneOf(s.origin, "sessionAffinity", s.SessionAffinity, "None", "ClientIP") == "None", s.headless(), len(found) == 0:
-	case len(found) == 1 && found[0].count <= 1 && found[0].Kind != "DaemonSet":
+	case len(found) == 1 && found[0].most() <= 1 && found[0].Kind != "DaemonSet":
 		d.note(s.line("sessionAffinity"), differs, "sessionAffinity: a client keeps its instance only while there is just one")
 	default:
 		d.note(s.line("sessionAffinity"), refused, "sessionAffinity: each connection may reach another instance: delete it if the application allows that")

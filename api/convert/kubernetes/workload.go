@@ -29,6 +29,7 @@ type workload struct {
 	meta   metadata // the pod's
 	pod    podSpec
 	budget *budgetSpec
+	scaler *autoscaler
 
 	id      string
 	count   int
@@ -171,6 +172,9 @@ func (w *workload) group(g *convert.Block, count int) {
 	}
 	if b := w.budget; b != nil {
 		g.Add("disruption_budget").Set("min_available", b.MinAvailable).Set("max_unavailable", b.MaxUnavailable)
+	}
+	if w.scaler != nil {
+		w.scaler.write(g.Add("scaling"))
 	}
 	w.network(g)
 	w.writeServices(g)
