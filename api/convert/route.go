@@ -26,7 +26,7 @@ func (b *Block) AddRoute(r *model.Route) {
 	route.Set("closed", r.Closed).setGiven("strip_prefix", r.StripPrefix).Set("rewrite", r.Rewrite)
 	route.Set("request_headers", r.RequestHeaders).Set("response_headers", r.ResponseHeaders)
 	route.Set("allow", r.Allow).setGiven("max_body_bytes", r.MaxBodyBytes).Set("sticky_cookie", r.StickyCookie)
-	route.Set("protocol", r.Protocol).Set("tls_server_name", r.TLSServerName).setGiven("timeout", r.Timeout)
+	route.Set("protocol", r.Protocol).Set("tls_server_name", r.TLSServerName).setGiven("timeout", r.Timeout).setGiven("idle", r.Idle)
 	route.Set("https", r.HTTPS).Set("certificate", r.Certificate)
 	if to := r.Redirect; to != nil {
 		route.Add("redirect").Set("to", to.To).setGiven("drop_path", to.DropPath).setGiven("status", to.Status)

@@ -19,7 +19,7 @@ func TestRouteParsesBack(t *testing.T) {
 		ForwardAuth: &model.RouteForwardAuth{URL: "http://auth", CopyHeaders: []string{"X-User"}},
 		RateLimit:   &model.RouteRateLimit{Requests: 1, Per: time.Minute, Burst: 2}, MaxBodyBytes: 1 << 33,
 		StickyCookie: "c", Canary: &model.RouteCanary{Percent: 5, Header: "X-C", Value: "v"},
-		Protocol: model.RouteHTTPS, TLSServerName: "d.test", Timeout: time.Hour, HTTPS: model.HTTPSRequired, Certificate: "tls",
+		Protocol: model.RouteHTTPS, TLSServerName: "d.test", Timeout: time.Hour, Idle: time.Minute, HTTPS: model.HTTPSRequired, Certificate: "tls",
 	}
 	for field, value := range reflect.ValueOf(*full).Fields() {
 		if value.IsZero() {
