@@ -38,18 +38,18 @@ func (c *Client) Collector() prometheus.Collector { return &collector{c} }
 // machine.
 func (f *collector) Describe(chan<- *prometheus.Desc) {}
 
-// scrape is the state of one call to Collect.
-type scrape struct {
+// collection is the state of one call to Collect.
+type collection struct {
 	out    chan<- prometheus.Metric
 	node   *model.Node
 	labels []string // values of nodeLabels
 }
 
-func (s *scrape) gauge(name, help string, value float64) { s.gaugeOf(name, help, "", "", value) }
+func (s *collection) gauge(name, help string, value float64) { s.gaugeOf(name, help, "", "", value) }
 
 // gaugeOf emits a gauge of the node. If label is not empty, it adds that label, with the argument named "of" as its
 // value.
-func (s *scrape) gaugeOf(name, help, label, of string, value float64) {
+func (s *collection) gaugeOf(name, help, label, of string, value float64) {
 	names := nodeLabels
 	values := s.labels
 	if label != "" {
@@ -68,7 +68,7 @@ func (f *collector) Collect(out chan<- prometheus.Metric) {
 	if _, server := f.c.Servers(); server != "" {
 		status = model.NodeStatusReady
 	}
-	s := &scrape{out: out, node: n, labels: []string{
+	s := &collection{out: out, node: n, labels: []string{
 		n.Datacenter, n.Name, n.NodeClass, n.ID, n.NodePool, n.SchedulingEligibility, status,
 	}}
 	runners := f.c.allocs.All()
@@ -86,7 +86,7 @@ func (f *collector) Collect(out chan<- prometheus.Metric) {
 }
 
 // allocations emits the number of allocations by state, and the resources allocated to them.
-func (s *scrape) allocations(runners []*alloc.Runner) {
+func (s *collection) allocations(runners []*alloc.Runner) {
 	var cpu, memory, disk int64
 	states := map[string]int{"blocked": 0, "migrating": 0, "pending": 0, "running": 0, "start": 0, "terminal": 0}
 	for _, r := range runners {
@@ -115,7 +115,7 @@ func (s *scrape) allocations(runners []*alloc.Runner) {
 
 // checks emits the node's number of health checks by status. If the argument named "each" is true, it also emits
 // these numbers for every allocation.
-func (s *scrape) checks(runners []*alloc.Runner, each bool) {
+func (s *collection) checks(runners []*alloc.Runner, each bool) {
 	total := map[string]int{model.CheckPassing: 0, model.CheckWarning: 0, model.CheckCritical: 0, model.CheckPending: 0}
 	d := prometheus.NewDesc("nomad_client_allocs_checks", "Health checks of an allocation.", append([]string{"service", "check", "status"}, taskLabels...), nil)
 	type key struct{ task, service, check, status string }
@@ -159,7 +159,7 @@ func stateOf(r *alloc.Runner) string {
 }
 
 // host emits the machine's resource usage.
-func (f *collector) host(ctx context.Context, s *scrape) {
+func (f *collector) host(ctx context.Context, s *collection) {
 	h, err := f.c.host.Read(ctx)
 	if err != nil {
 		f.c.log.Warn("cannot read the machine's resource usage", "error", err)
@@ -188,7 +188,7 @@ func (f *collector) host(ctx context.Context, s *scrape) {
 }
 
 // tasks emits the resource usage of every running task whose driver measures it.
-func (f *collector) tasks(ctx context.Context, s *scrape, runners []*alloc.Runner) {
+func (f *collector) tasks(ctx context.Context, s *collection, runners []*alloc.Runner) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	room := make(chan struct{}, scrapeReaders)
@@ -217,7 +217,7 @@ func (f *collector) tasks(ctx context.Context, s *scrape, runners []*alloc.Runne
 }
 
 // task emits the metrics of one task.
-func (s *scrape) task(a *model.Allocation, task string, u *msg.ResourceUsage) {
+func (s *collection) task(a *model.Allocation, task string, u *msg.ResourceUsage) {
 	values := []string{a.ID, s.node.Name, a.JobID, a.Namespace, task, a.TaskGroup}
 	gauge := func(name, help string, value float64) {
 		d := prometheus.NewDesc("nomad_client_allocs_"+name, help, taskLabels, nil)

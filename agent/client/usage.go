@@ -2,11 +2,14 @@ package client
 
 import (
 	"context"
+	"net"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/alloc"
+	"github.com/steppe-project/steppe/agent/client/scrape"
 	sampling "github.com/steppe-project/steppe/agent/client/usage"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/usage"
 	"github.com/steppe-project/steppe/plugins"
@@ -20,9 +23,11 @@ func (c *Client) assembleUsage() {
 	node := c.description.current()
 	proof := msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}
 	report := atServer(c, msg.UsageReport)
+	var scraper scrape.Scraper
 	c.sampler = sampling.New(sampling.Config{
 		Tasks: c.runningTasks, Known: c.HasAlloc, Node: c.description.current,
 		Proxies: c.proxy.Counts,
+		Scrape:  func(ctx context.Context) []usage.Reading { return scraper.Pass(ctx, time.Now(), c.scrapedInstances()) },
 		Send: func(ctx context.Context, r usage.Report) error {
 			_, err := report(ctx, &msg.UsageReportRequest{NodeProof: proof, Report: r})
 			return err
@@ -67,6 +72,29 @@ func (c *Client) runningTasks(ctx context.Context) []sampling.Task {
 			}
 			out = append(out, task)
 		}
+	}
+	return out
+}
+
+// scrapedInstances lists the running allocations whose scaling block names a metric with a port.
+func (c *Client) scrapedInstances() (out []scrape.Instance) {
+	for _, r := range c.allocs.All() {
+		a := r.Assigned()
+		group := a.Job.Group(a.Alloc.TaskGroup)
+		if group == nil || group.Scaling == nil || !group.Scaling.Enabled {
+			continue
+		}
+		metrics := seq.Select(group.Scaling.Metrics, func(m *model.ScalingMetric) bool { return m.Port != "" })
+		if status := r.Status(); len(metrics) == 0 || status == nil || status.ClientStatus != model.ClientRunning {
+			continue
+		}
+		out = append(out, scrape.Instance{AllocID: a.Alloc.ID, Metrics: metrics, Dial: func(ctx context.Context, port string) (net.Conn, error) {
+			conn, err := c.dial(ctx, r, &msg.ForwardStart{AllocID: a.Alloc.ID, Port: port})
+			if err != nil {
+				return nil, err
+			}
+			return conn, nil
+		}})
 	}
 	return out
 }

@@ -10,7 +10,7 @@
 //
 // Example:
 //
-//	s := usage.New(usage.Config{Tasks: list, Known: known, Node: describe, Proxies: runner.Counts, Send: send})
+//	s := usage.New(usage.Config{Tasks: list, Known: known, Node: describe, Proxies: runner.Counts, Scrape: scrape, Send: send})
 //	go s.Run(ctx)
 //	tasks := s.History(allocID, now, window)
 package usage
@@ -60,7 +60,9 @@ type Config struct {
 	Node  func() *model.Node
 	// Proxies is ingress.Runner.Counts.
 	Proxies func(context.Context) ([]ingress.Counts, bool)
-	Send    func(context.Context, usage.Report) error
+	// Scrape reads the metrics that scaling blocks name. It returns within a few seconds.
+	Scrape func(context.Context) []usage.Reading
+	Send   func(context.Context, usage.Report) error
 }
 
 type taskKey struct{ allocID, name string }
@@ -101,7 +103,9 @@ func (s *Sampler) Run(ctx context.Context) error {
 	s.pass(ctx, time.Now())
 	for wake.Sleep(ctx, usage.UntilNext(time.Now(), offset)) {
 		now := time.Now()
-		s.send(ctx, now, s.pass(ctx, now))
+		report := s.pass(ctx, now)
+		report.Scraped = s.cfg.Scrape(ctx)
+		s.send(ctx, now, report)
 	}
 	return nil
 }

@@ -136,6 +136,7 @@ func (k *Keeper) accept(nodeID string, in usage.Report, at time.Time) *report {
 	snap := k.cfg.Store.Snapshot()
 	r := &report{Report: usage.Report{Node: in.Node.Checked()}, at: at}
 	r.acceptRoutes(snap, in.Ingress)
+	r.Scraped = checkedReadings(snap, nodeID, in.Scraped)
 	seen := map[[2]string]bool{}
 	for _, t := range in.Tasks {
 		a := snap.Alloc(t.AllocID)

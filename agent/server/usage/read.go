@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/usage"
@@ -55,7 +56,8 @@ func instances(snap *state.Snapshot, reports map[string]*report, allocs []*model
 				in.Tasks[t.Task] = t.Values.Figures()
 			}
 		}
-		if len(in.Tasks) > 0 {
+		in.Scraped = seq.Select(r.Scraped, func(s usage.Reading) bool { return s.AllocID == a.ID })
+		if len(in.Tasks)+len(in.Scraped) > 0 {
 			out = append(out, in)
 		}
 	}
