@@ -19,21 +19,24 @@ plain=$(grep -vxF "$race" <<<"$all" | grep -vE '/steppe/(sim|agent/server|intern
 
 say "building the agent"
 export STEPPE_BIN=$tmp/steppe
-go build -tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults -ldflags='-s -w -linkmode external -extldflags "-static"' -o "$STEPPE_BIN" . || exit 1
+GOGC=400 go build -tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults -ldflags='-s -w -linkmode external -extldflags "-static"' -o "$STEPPE_BIN" . || exit 1
 
 # Tests of real agents mostly wait, so they run side by side. Work that no clock judges
-# takes the idle processor time. The cache of results does not know the agent: -count=1.
+# takes the idle processor time, here and in the next parts. The cache of results does not know the agent: -count=1.
 say "real agents, and the simulator"
 (
   renice -n 19 $BASHPID >/dev/null
+  export GOGC=400
   go list -race -export $race >/dev/null # compiles
-  GOGC=400 run ./sim
+  run ./sim
 ) &
 run -count=1 -parallel 4 ./internal/test/e2e &
+e2e=$!
 run -count=1 -parallel 3 ./internal/test/chaos &
+chaos=$!
 run -count=1 -parallel 3 ./internal/test/faults
 (cd compat && run -count=1 ./...)
-wait
+wait $e2e $chaos
 
 # This machine's kernel may be newer than those of servers. Debian 12's User-Mode-Linux is 6.1.
 if command -v linux.uml >/dev/null; then
@@ -46,11 +49,12 @@ fi
 
 say "packages"
 run -count=1 ./internal/deptest
-run -race ./agent/server & # it waits for elections
 run -p 4 $plain
 # Fleets in virtual time are not built with the race detector (golang/go#78156).
 run -run '^(TestDetection|TestDetectionOfTenThousand|TestFalseFailures)$' ./agent/gossip
+wait
 say "packages under the race detector"
+run -race ./agent/server & # it waits for elections
 GORACE=atexit_sleep_ms=0 run -p 3 -race $race
 wait
 say "done"
