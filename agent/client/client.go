@@ -93,6 +93,7 @@ type Client struct {
 	gc         *gc.Collector
 	host       *stats.Host
 	tasks      *stats.Tasks
+	waker      *routes.Waker
 	sampler    *usage.Sampler
 	builtIn    func(driver string) bool
 	streams    chan struct{} // semaphore for file and log streams
@@ -381,6 +382,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.runSession, stop)
 	talk.run(c.catalog.Run, stop)
 	talk.run(c.routes.Run, stop)
+	talk.run(c.waker.Run, stop)
 	talk.run(c.runShipper, stop)
 	talk.run(c.watcher.Run, stop)
 	talk.run(c.gate.Run, stop)

@@ -33,8 +33,13 @@ type Ingress struct {
 
 func (c *Client) assembleIngress(node msg.NodeProof) {
 	at := c.cfg.Ingress
+	c.waker = routes.NewWaker(func(ctx context.Context, groups []routing.Group) error {
+		_, err := atServer(c, msg.IngressWake)(ctx, &msg.IngressWakeRequest{NodeProof: node, Groups: groups})
+		return err
+	}, c.log)
 	c.proxy = ingress.New(ingress.Config{
 		Dir: filepath.Join(c.cfg.StateDir, "ingress"), Address: at.Address, HTTPPort: at.HTTPPort, HTTPSPort: at.HTTPSPort, Attached: c.cfg.Dev, Logger: c.log,
+		Want: c.waker.Want,
 	})
 	address, _ := netip.ParseAddr(c.Node().Attributes[model.AttrAddress])
 	c.routes = routes.New(routes.Config{

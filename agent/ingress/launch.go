@@ -75,10 +75,10 @@ func (r *Runner) launch(ctx context.Context) (*process, error) {
 	}
 	if err != nil {
 		_ = child.Kill() // it may have ended
-		p.await(child)
+		p.await(child, r.config.Want)
 		return nil, fmt.Errorf("%w (its output is in %s)", err, filepath.Join(p.dir, crashFile))
 	}
-	r.watchers.Go(func() { p.await(child) })
+	r.watchers.Go(func() { p.await(child, r.config.Want) })
 	return p, nil
 }
 
@@ -207,7 +207,7 @@ func (r *Runner) attach(ctx context.Context, p *process) (err error) {
 		p.watch.Close()
 		return ctx.Err()
 	}
-	r.watchers.Go(func() { p.await(nil) })
+	r.watchers.Go(func() { p.await(nil, r.config.Want) })
 	if err != nil { // it hangs, or is just ending
 		p.kill()
 		p.awaitEnd(ctx, killTime)

@@ -1,6 +1,7 @@
 package ingress
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -140,8 +141,7 @@ func tuneCollector() {
 
 // watchParent ends the process with the agent that started it, if it is attached or has not been given any work.
 func (s *server) watchParent(parent *net.UnixConn) {
-	_, _ = io.Copy(io.Discard, parent) // any error is the end too
-	parent.Close()
+	s.announce(parent)
 	if s.Attached || !s.serving.Load() {
 		s.ending <- struct{}{}
 	}
@@ -159,10 +159,26 @@ func (s *server) serve(control *net.UnixListener) {
 			conn.Close()
 			continue
 		}
-		go func() {
-			defer conn.Close()
-			_, _ = io.Copy(io.Discard, conn) // until the agent ends
-		}()
+		go s.announce(conn)
+	}
+}
+
+// announce writes a line to an agent's watch for each group that requests want, until the agent ends.
+func (s *server) announce(watch *net.UnixConn) {
+	defer watch.Close()
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_, _ = io.Copy(io.Discard, watch) // any error is the end too
+	}()
+	lines := json.NewEncoder(watch)
+	for {
+		select {
+		case group := <-s.proxy.Wanted():
+			_ = lines.Encode(group) // the reader notices a broken connection
+		case <-ended:
+			return
+		}
 	}
 }
 

@@ -1,7 +1,9 @@
 package ingress
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -102,9 +104,17 @@ func (p *process) update(ctx context.Context, t *routing.Table) error {
 	return nil
 }
 
-// await returns when the process has ended or the watch is closed. child is nil for an adopted process.
-func (p *process) await(child *os.Process) {
-	_, err := io.Copy(io.Discard, p.watch)
+// await passes on the groups that the process wants, and returns when it has ended or the watch is closed. child is
+// nil for an adopted process.
+func (p *process) await(child *os.Process, want func(routing.Group)) {
+	lines := bufio.NewScanner(p.watch)
+	for lines.Scan() {
+		var group routing.Group
+		if json.Unmarshal(lines.Bytes(), &group) == nil && want != nil { // the reader of the reply may have taken a part
+			want(group)
+		}
+	}
+	_, err := io.Copy(io.Discard, p.watch) // a line that is too long ends the scanner, but not the process
 	if errors.Is(err, net.ErrClosed) {
 		return
 	}

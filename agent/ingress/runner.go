@@ -33,6 +33,8 @@ type Config struct {
 	// Attached makes the proxy end with the agent, even if that crashes.
 	Attached bool
 	Logger   *slog.Logger
+	// Want, if set, is called for a group that has a request and may be idle. It must not block.
+	Want func(routing.Group)
 	// Program is the absolute path of the binary to run, if it is not this one.
 	Program string
 }

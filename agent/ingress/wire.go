@@ -17,7 +17,7 @@ import (
 // Operations. Each has a connection of its own, and the proxy handles one at a time, in order.
 const (
 	opStart    = "start" // the first one; its connection then serves as that of opWatch
-	opWatch    = "watch" // the connection stays open, so that each side notices the other's end
+	opWatch    = "watch" // the connection stays open, so that each side notices the other's end; see announce
 	opStatus   = "status"
 	opUpdate   = "update"
 	opListen   = "listen" // with a socket

@@ -50,6 +50,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/events"
 	"github.com/steppe-project/steppe/agent/server/features"
 	"github.com/steppe-project/steppe/agent/server/identity"
+	"github.com/steppe-project/steppe/agent/server/idle"
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/agent/server/logins"
 	"github.com/steppe-project/steppe/agent/server/operator"
@@ -163,6 +164,7 @@ type Server struct {
 	volumes   *csi.Handlers
 	turns     *turns.Handlers
 	usage     *usage.Keeper
+	idle      *idle.Handlers
 	worlds    *whatif.Source
 	metrics   *metrics
 
@@ -196,6 +198,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
 	s.turns = turns.New(deps.Store, deps.Host.Leadership)
 	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers})
+	s.idle = idle.New(idle.Config{Store: deps.Store, Proposer: deps.Host, Quiet: s.usage.Quiet, Now: deps.Now})
 	s.access = access.New(cfg.ACL, access.Deps{
 		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
 		Federated: func() bool { return len(deps.Federated()) > 0 },
@@ -257,6 +260,7 @@ func (s *Server) register() {
 	s.certs.Register(srv)
 	s.volumes.Register(srv)
 	s.turns.Register(srv)
+	s.idle.Register(srv)
 	s.usage.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
 	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Open: s.secrets.OpenSigningKey, Now: d.Now}).Sign)

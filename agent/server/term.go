@@ -69,7 +69,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 
 // leaderTasks is the leader's recurring work that does I/O.
 func (s *Server) leaderTasks() []loop.Task {
-	return append(s.access.LeaderTasks(), s.secrets.LeaderTask())
+	return append(s.access.LeaderTasks(), s.secrets.LeaderTask(), s.idle.LeaderTask())
 }
 
 // pipeline starts the components, the workers and the planner.

@@ -109,6 +109,10 @@ func (r *restart) Run(ctx context.Context, o *base.IO, args []string) error {
 	if slices.Contains([]string{standing.Stopped, standing.Complete, standing.Failed}, current.Word) && len(r.groups)+len(r.tasks) == 0 {
 		return (&following{verbose: r.verbose}).each(ctx, o, jobs, startJob)
 	}
+	if current.Word == standing.Idle {
+		o.Print("Job %q is idle, so nothing needs a restart. Its next request starts new instances.", base.Clean(job.ID))
+		return nil
+	}
 	absent := r.notRunning(job, all)
 	allocs := slices.DeleteFunc(all, func(a *model.AllocListStub) bool { return len(r.chosen(a)) == 0 })
 	if len(allocs) == 0 {

@@ -67,6 +67,9 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		"Priority", fmt.Sprint(job.Priority), "Datacenters", strings.Join(job.Datacenters, ","), "Namespace", job.Namespace,
 		"Node Pool", job.NodePool, "Status", standing.OfJob(job, allocs).String(), "Version", fmt.Sprint(job.Version),
 	}
+	if len(job.Idle) > 0 {
+		fields = append(fields, "Idle Groups", strings.Join(job.Idle, ", ")+" (until the next request)")
+	}
 	o.Fields(append(fields, launches(job)...)...)
 	for _, text := range tenancy.Exemptions(job) {
 		o.Say("Warning: %s", base.Clean(text))

@@ -73,7 +73,7 @@ func Explain(ctx context.Context, o *base.IO, text string, data base.DataOptions
 }
 
 func answers(s *routing.Status) bool {
-	return s.Served() && !s.AuthDown && (s.Ready > 0 || s.Route.Redirect != nil)
+	return s.Served() && !s.AuthDown && (s.Ready > 0 || s.Idle || s.Route.Redirect != nil)
 }
 
 func (e *Explanation) print(o *base.IO, all *routing.List) {

@@ -76,6 +76,8 @@ func readiness(s *routing.Status) string {
 		return "not served"
 	case s.Route.Redirect != nil:
 		return "-"
+	case s.Idle:
+		return "idle"
 	}
 	return fmt.Sprintf("%d/%d", s.Ready, s.Instances)
 }
@@ -141,7 +143,11 @@ func problems(all *routing.List) []string {
 			add("%s of job %q is not served: %s", cmp.Or(s.Origin, "The route "+s.Host+s.Route.Path), s.JobID, s.Problem)
 			continue
 		}
-		if s.Ready == 0 && s.Route.Redirect == nil {
+		if s.Ready == 0 && s.IdleGroup != "" {
+			if !s.Idle {
+				add("Service %q has no ready instance on port %s, so its requests wait. See: steppe service info %s", s.Service, s.Port, s.Service)
+			}
+		} else if s.Ready == 0 && s.Route.Redirect == nil {
 			add("Service %q has no ready instance on port %s, so its routes answer 503. See: steppe service info %s", s.Service, s.Port, s.Service)
 		} else if s.Ready > 0 && s.Local == s.Ready && all.Nodes.Count > 1 {
 			add("Only the nodes that run service %q reach port %s, and the others answer 503. See: steppe service info %s", s.Service, s.Port, s.Service)

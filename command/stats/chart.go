@@ -63,8 +63,22 @@ func format(m usage.Metric, v float64) string {
 		return fmt.Sprintf("%.0f ms/s", 1000*v)
 	case m == usage.Memory:
 		return base.Bytes(int64(v))
+	case m == usage.Requests || m == usage.Errors:
+		return number(v) + "/s"
+	case m == usage.Latency || m == usage.Latency95:
+		return number(v) + " ms"
+	case m == usage.InFlight:
+		return number(v)
 	}
 	return base.Bytes(int64(v)) + "/s"
+}
+
+// number writes a decimal only for a small value.
+func number(v float64) string {
+	if v == 0 || v >= 10 {
+		return fmt.Sprintf("%.0f", v)
+	}
+	return fmt.Sprintf("%.1f", v)
 }
 
 func figure(now usage.Figures, m usage.Metric) string {

@@ -18,7 +18,7 @@ import (
 // Stats is "stats".
 var Stats = &base.Command{
 	Name: "stats", Synopsis: "Show what jobs and nodes use, with charts", Args: "[JOB]", MaxArgs: 1,
-	Long: "Without a job, lists the groups of all jobs, and the nodes if the token may read them. For one job, shows every figure of its groups, and its instances. " +
+	Long: "Without a job, lists the groups and routes of all jobs, and the nodes if the token may read them. For one job, shows every figure of its groups, its routes and its instances. " +
 		"Figures are sampled every 10 seconds and kept for a day. A chart goes from zero to its own peak, and is blank where nothing was measured.",
 	Example: "steppe stats\nsteppe stats -since 24h web\nsteppe stats -node worker-3",
 	New:     func() base.Runner { return &stats{} },
@@ -44,6 +44,7 @@ type stats struct {
 // result is what -json prints.
 type result struct {
 	Groups []*usage.Group
+	Routes []*usage.Route
 	Nodes  []*usage.Node
 }
 
@@ -88,7 +89,11 @@ func (s *stats) all(ctx context.Context, o *base.IO) error {
 	if groupsErr != nil && err != nil { // a token that may read one of the two gets that one
 		return groupsErr
 	}
-	if done, err := o.Data(s.DataOptions, result{groups, nodes}); done {
+	routes, err := s.routes(ctx, o, "", nil)
+	if err != nil && groupsErr == nil {
+		return err
+	}
+	if done, err := o.Data(s.DataOptions, result{groups, routes, nodes}); done {
 		return err
 	}
 	if groupsErr != nil {
@@ -98,6 +103,7 @@ func (s *stats) all(ctx context.Context, o *base.IO) error {
 			return slices.Concat([]string{o.Name(g.Namespace, g.JobID), g.Group, figure(g.Now, usage.Instances)}, cells(g.Now, g.Requested, g.History))
 		}))
 	}
+	s.printRoutes(o, routes, false)
 	o.Section("Nodes", slices.Concat([]string{"Node", "Instances"}, s.header()), base.Rows(nodes, func(n *usage.Node) []string {
 		return slices.Concat([]string{n.Name, figure(n.Now, usage.Instances)}, cells(n.Now, n.Capacity, n.History))
 	}))
@@ -141,7 +147,11 @@ func (s *stats) job(ctx context.Context, o *base.IO, id string) error {
 	if err != nil {
 		return err
 	}
-	if done, err := o.Data(s.DataOptions, result{Groups: groups}); done {
+	routes, err := s.routes(ctx, o, id, q)
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(s.DataOptions, result{Groups: groups, Routes: routes}); done {
 		return err
 	}
 	if len(groups) == 0 {
@@ -156,6 +166,7 @@ func (s *stats) job(ctx context.Context, o *base.IO, id string) error {
 		s.details(o, g.Now, g.Requested, g.History)
 		instances = append(instances, g.Instances...)
 	}
+	s.printRoutes(o, routes, true)
 	s.instances(ctx, o, instances, q)
 	printAdvice(o, groups)
 	return nil

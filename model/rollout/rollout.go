@@ -311,7 +311,7 @@ func (p *Progress) collect(v *View) {
 	case IsPerNode(v.Job):
 		p.Desired = len(newest)
 	default:
-		for _, g := range v.Job.TaskGroups {
+		for _, g := range v.Job.WithoutIdle().TaskGroups {
 			p.Desired += g.Count
 		}
 	}

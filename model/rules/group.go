@@ -34,6 +34,7 @@ func (c *checker) groups() {
 		c.volumes(p, g)
 		c.numa(p, g)
 		c.actions(p, g)
+		c.idle(p, g)
 	}
 }
 

@@ -27,6 +27,7 @@ func Cautions(j *model.Job) []model.Problem {
 		c.endlessRestarts(p, g)
 		c.stalls(p, g)
 		c.weakVolumes(p, g)
+		c.idleLosses(p, g)
 	}
 	c.noMesh()
 	c.templates()

@@ -9,8 +9,12 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// repeatFor is how long a route is reported after its last request, so that a lost report hides no request.
-const repeatFor = time.Minute
+const (
+	// repeatFor is how long a route is reported after its last request, so that a lost report hides no request.
+	repeatFor = time.Minute
+	// always is how long a node without a proxy knows that it has had no request.
+	always = 50 * 365 * 24 * time.Hour
+)
 
 // routeCounters are the last counts of the node's proxies. There are several while old ones finish their requests.
 type routeCounters struct {
@@ -41,7 +45,7 @@ func (s *Sampler) sampleRoutes(ctx context.Context, now time.Time) *usage.Ingres
 // until returns the rates between these counts and newer ones.
 func (before routeCounters) until(now time.Time, counts []ingress.Counts) *usage.IngressReport {
 	elapsed := now.Sub(before.at)
-	out := &usage.IngressReport{Watched: usage.Kept}
+	out := &usage.IngressReport{Watched: always}
 	position := map[usage.RouteID]int{}
 	for _, c := range counts {
 		out.Watched = min(out.Watched, c.Age)

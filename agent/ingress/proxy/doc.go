@@ -2,7 +2,8 @@
 // nothing of agents or processes.
 //
 // A request passes these steps: ACME challenge, route, allow list, redirect to HTTPS, rate limit, authentication,
-// the route's redirect, and then httputil.ReverseProxy to an instance.
+// the route's redirect, and then httputil.ReverseProxy to an instance. If the route's group may be idle and has no
+// instance, the request waits for one in a bounded queue, with its body unread.
 //
 // Invariants:
 //

@@ -39,6 +39,8 @@ type exchange struct {
 	meter *meter
 	// admitted is set once the request has passed all checks, and is meant for an instance.
 	admitted bool
+	// queue is that of the route in which the request has a place, or nil.
+	queue *routeState
 	// authHeaders are those of the response that let the request pass.
 	authHeaders http.Header
 	wish        wish
@@ -146,15 +148,8 @@ func (x *exchange) count(m *meter) {
 	}
 }
 
-// admit counts the request as one that keeps the route's group busy.
-func (x *exchange) admit() {
-	if !x.admitted {
-		x.admitted = true
-		x.meter.addBusy(1)
-	}
-}
-
 func (x *exchange) finish() {
+	x.leaveQueue()
 	if x.admitted {
 		x.meter.addBusy(-1)
 	}

@@ -100,6 +100,7 @@ func (x *exchange) rewrite(p *httputil.ProxyRequest) {
 // RoundTrip asks the route's instances.
 func (x *exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 	response, err := x.ask(&x.route.instances, out, x.body)
+	x.leaveQueue()
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +142,11 @@ func (x *exchange) ask(b *balancer, out *http.Request, body *requestBody) (*http
 		}
 		x.wish.tried = append(x.wish.tried, x.choice.member)
 		x.choice.release()
-		if x.choice = b.choose(&x.wish, now); x.choice.member == nil {
+		x.choice = b.choose(&x.wish, now)
+		if x.choice.member == nil && b == &x.route.instances && x.route.entry.IdleGroup != "" {
+			err = x.redial(err)
+		}
+		if x.choice.member == nil {
 			return nil, err
 		}
 	}
@@ -158,10 +163,12 @@ func (x *exchange) fail(who string, err error) {
 		x.refuseBody()
 	case errors.Is(bodyErr, os.ErrDeadlineExceeded):
 		x.refuse(http.StatusRequestTimeout, "The request's body stopped coming.")
-	case x.request.Context().Err() != nil:
+	case x.request.Context().Err() != nil || errors.Is(err, errClientGone):
 		x.refuse(statusClientGone, "The client closed the connection.")
 	case bodyErr != nil:
 		x.refuse(http.StatusBadRequest, "The request's body is broken or incomplete.")
+	case errors.Is(err, errQueueFull) || errors.Is(err, errNotStarted):
+		x.refuseHeld(err)
 	default:
 		x.blame(who, err)
 	}

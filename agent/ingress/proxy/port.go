@@ -44,7 +44,7 @@ type Port struct {
 func (p *Proxy) Serve(l net.Listener, secure bool) *Port {
 	port := &Port{proxy: p, listener: l, number: l.Addr().(*net.TCPAddr).Port, secure: secure, fresh: map[net.Conn]bool{}}
 	port.server = http.Server{
-		Handler: http.HandlerFunc(port.handle), ConnState: port.track, ErrorLog: p.errors, Protocols: new(http.Protocols),
+		Handler: http.HandlerFunc(port.handle), ConnState: port.track, ConnContext: withConn, ErrorLog: p.errors, Protocols: new(http.Protocols),
 		ReadHeaderTimeout: p.clientPatience, IdleTimeout: clientIdleTime, MaxHeaderBytes: maxHeaderBytes,
 		DisableGeneralOptionsHandler: true, // it would wait for a body without a limit
 	}

@@ -33,6 +33,11 @@ type Proxy struct {
 	splitting sync.Mutex // guards the credit of routes
 	ports     sync.WaitGroup
 
+	// held counts the requests that wait for an instance.
+	held                    atomic.Int64
+	maxHeld, maxHeldByRoute int64
+	wanted                  chan routing.Group
+
 	mu sync.Mutex // serializes updates, and guards leaving
 	// leaving are the instances that have left a route and may still have requests.
 	leaving []*member
@@ -43,9 +48,10 @@ func New(logger *slog.Logger, access io.Writer) *Proxy {
 	p := &Proxy{
 		log: logger, access: slog.NewJSONHandler(access, &slog.HandlerOptions{ReplaceAttr: withoutLevel}),
 		clientPatience: 10 * time.Second, bodyPatience: time.Minute, passwords: newPasswords(),
+		maxHeld: maxHeld, maxHeldByRoute: maxHeldByRoute, wanted: make(chan routing.Group, wantedBuffer),
 	}
 	p.errors = log.New(libraryLog{p}, "", 0)
-	p.table.Store(&table{Table: &routing.Table{}, matcher: routing.NewMatcher(nil)})
+	p.table.Store(&table{Table: &routing.Table{}, matcher: routing.NewMatcher(nil), replaced: make(chan struct{})})
 	return p
 }
 
@@ -73,10 +79,11 @@ func (p *Proxy) Update(t *routing.Table) {
 	old := p.table.Load()
 	next := p.compile(old, t)
 	p.table.Store(next)
+	close(old.replaced)
 	// Only now, so that a request which finds its route empty also finds the new table.
-	for key, state := range old.states {
-		if next.states[key] == nil {
-			p.leaving = slices.Concat(p.leaving, state.instances.set(nil), state.authServers.set(nil))
+	for key, r := range old.byKey {
+		if next.byKey[key] == nil {
+			p.leaving = slices.Concat(p.leaving, r.instances.set(nil), r.authServers.set(nil))
 		}
 	}
 	for key, e := range old.endpoints {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/routing"
@@ -19,10 +20,12 @@ type table struct {
 	*routing.Table
 	matcher      *routing.Matcher
 	routes       map[*routing.Entry]*route
-	states       map[string]*routeState
+	byKey        map[string]*route
 	meters       map[Labels]*meter
 	endpoints    map[target]*endpoint
 	certificates map[string]*certificate
+	// replaced is closed when another table is in force.
+	replaced chan struct{}
 }
 
 // route is an entry with what was derived from it. It is immutable.
@@ -55,6 +58,9 @@ type routeState struct {
 	instances, authServers balancer
 	// credit serves the weighted round robin among routes that match alike.
 	credit int
+	// held counts the requests that wait for an instance, and wantedAt is when the agent was last asked for one.
+	held     atomic.Int64
+	wantedAt atomic.Pointer[time.Time]
 }
 
 var lastRouteID atomic.Uint64
@@ -74,8 +80,8 @@ type compiler struct {
 func (p *Proxy) compile(old *table, t *routing.Table) *table {
 	next := &table{
 		Table: t, matcher: old.matcher, certificates: p.parseCertificates(old.certificates, t.KeyPairs),
-		routes: make(map[*routing.Entry]*route, len(t.Entries)), states: make(map[string]*routeState, len(t.Entries)),
-		meters: map[Labels]*meter{}, endpoints: map[target]*endpoint{},
+		routes: make(map[*routing.Entry]*route, len(t.Entries)), byKey: make(map[string]*route, len(t.Entries)),
+		meters: map[Labels]*meter{}, endpoints: map[target]*endpoint{}, replaced: make(chan struct{}),
 	}
 	if !slices.Equal(old.Entries, t.Entries) {
 		next.matcher = routing.NewMatcher(t.Entries)
@@ -96,7 +102,7 @@ func (p *Proxy) compile(old *table, t *routing.Table) *table {
 
 func (c compiler) add(r *route) {
 	c.next.routes[r.entry] = r
-	c.next.states[r.key] = r.routeState
+	c.next.byKey[r.key] = r
 	c.next.meters[r.meter.Labels] = r.meter
 	for _, e := range r.used {
 		c.next.endpoints[e.target] = e
@@ -121,11 +127,12 @@ func (c compiler) route(e *routing.Entry) *route {
 	r := &route{Route: e.Route, entry: e}
 	r.sources = c.sourcesOf(r)
 	r.key = fmt.Sprintf("%q %v %q", []string{e.Namespace, e.JobID, e.Service, e.Port, e.Host, r.Path}, r.Exact, r.MatchHeaders)
-	for c.next.states[r.key] != nil {
+	for c.next.byKey[r.key] != nil {
 		r.key += "+"
 	}
-	r.routeState = c.old.states[r.key]
-	if r.routeState == nil {
+	if old := c.old.byKey[r.key]; old != nil {
+		r.routeState = old.routeState
+	} else {
 		r.routeState = &routeState{id: lastRouteID.Add(1)}
 	}
 	labels := Labels{e.Namespace, e.JobID, e.Service, e.Host, r.Path}

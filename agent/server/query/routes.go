@@ -19,7 +19,7 @@ import (
 const shownProblems = 5
 
 func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteListResponse, error) {
-	tables := []state.Table{state.TableRoutes, state.TableIngressSettings, state.TableCertificates, state.TableRegistrations, state.TableNodes}
+	tables := []state.Table{state.TableRoutes, state.TableIngressSettings, state.TableCertificates, state.TableRegistrations, state.TableNodes, state.TableJobs}
 	return run(ctx, q, &r.QueryOptions, table(tables...),
 		func(snap *state.Snapshot) (res result[msg.RouteListResponse], err error) {
 			list := &routing.List{
@@ -45,7 +45,7 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 }
 
 func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes) *routing.Status {
-	s := &routing.Status{Entry: *e}
+	s := &routing.Status{Entry: *e, Idle: snap.Idle(e.Namespace, e.JobID, e.IdleGroup)}
 	for _, name := range e.Services() {
 		for r := range snap.Registrations(e.Namespace, name) {
 			if !e.Selects(r.ID, r.JobID) {

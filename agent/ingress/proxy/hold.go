@@ -1,0 +1,191 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"syscall"
+	"time"
+
+	"github.com/pires/go-proxyproto"
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+const (
+	// maxHeldByRoute and maxHeld bound the requests that wait for a group to start.
+	maxHeldByRoute = 1000
+	maxHeld        = 4000
+	// remindPause is how often held requests ask for their group again. An agent that restarts has forgotten it.
+	remindPause = time.Second
+	// An instance that refuses connections is tried again after a pause that grows with the wait, within these bounds.
+	minRedial = 2 * time.Millisecond
+	maxRedial = 250 * time.Millisecond
+	// wantedBuffer is how many groups wait for the agent to read them.
+	wantedBuffer = 1024
+)
+
+var (
+	errQueueFull    = errors.New("too many requests wait")
+	errNotStarted   = errors.New("no instance within the route's timeout")
+	errRouteChanged = errors.New("the route has changed")
+	errClientGone   = errors.New("the client has closed the connection")
+)
+
+// Wanted yields the groups that have had a request although they may be idle. A group comes again while requests
+// wait for it, so one that is not read is no loss.
+func (p *Proxy) Wanted() <-chan routing.Group { return p.wanted }
+
+// want asks for the route's group, unless another request has just done that.
+func (x *exchange) want() {
+	now := time.Now()
+	last := x.route.wantedAt.Load()
+	if last != nil && now.Sub(*last) < remindPause/2 || !x.route.wantedAt.CompareAndSwap(last, &now) {
+		return
+	}
+	e := x.route.entry
+	select {
+	case x.proxy.wanted <- routing.Group{Namespace: e.Namespace, JobID: e.JobID, Name: e.IdleGroup}:
+	default:
+	}
+}
+
+// admit counts the request as one that keeps the route's group busy.
+func (x *exchange) admit() {
+	if x.admitted {
+		return
+	}
+	x.admitted = true
+	quiet := x.meter.addBusy(1)
+	// The leader may be about to stop the group, and the node's next report would come too late.
+	if e := x.route.entry; e.IdleGroup != "" && quiet >= e.IdleTime {
+		x.want()
+	}
+}
+
+// hold answers a request that has found no instance, once there is one. Like dispatch, it returns false without an
+// answer if the route has been replaced.
+func (x *exchange) hold() bool {
+	err := x.awaitInstance(0)
+	switch {
+	case err == nil:
+		x.forward()
+	case errors.Is(err, errRouteChanged):
+		x.leaveQueue()
+		return false
+	default:
+		x.fail("application", err)
+	}
+	return true
+}
+
+// redial chooses an instance again after all have failed with cause, and returns the error to report if it cannot.
+// An instance without a check is registered before it listens, and one that stops refuses a little before it leaves.
+func (x *exchange) redial(cause error) error {
+	x.wish.tried = nil
+	err := x.awaitInstance(min(minRedial+time.Since(x.began)/32, maxRedial))
+	if errors.Is(err, errNotStarted) || errors.Is(err, errRouteChanged) {
+		return cause
+	}
+	return err
+}
+
+// awaitInstance sets x.choice. It begins with a pause, which a new table ends.
+func (x *exchange) awaitInstance(pause time.Duration) error {
+	if !x.enterQueue() {
+		return errQueueFull
+	}
+	deadline := x.began.Add(cmp.Or(x.route.Timeout, model.DefaultRouteTimeout))
+	for {
+		x.want()
+		select {
+		case <-time.After(min(pause, time.Until(deadline))):
+		case <-x.table.replaced:
+		case <-x.request.Context().Done():
+			return errClientGone
+		}
+		if x.hungUp() {
+			return errClientGone
+		}
+		x.table = x.proxy.table.Load()
+		if r := x.table.byKey[x.route.key]; r == nil || r.routeState != x.route.routeState || r.entry != x.route.entry && !r.entry.Equal(x.route.entry) {
+			return errRouteChanged
+		}
+		now := time.Now()
+		x.choice = x.route.instances.choose(&x.wish, now)
+		if x.choice.member != nil {
+			return nil
+		}
+		if !now.Before(deadline) {
+			return errNotStarted
+		}
+		pause = remindPause
+	}
+}
+
+// enterQueue takes a place, which the request keeps until an instance has answered.
+func (x *exchange) enterQueue() bool {
+	if x.queue != nil {
+		return true
+	}
+	x.queue = x.route.routeState
+	byRoute := x.queue.held.Add(1)
+	if x.proxy.held.Add(1) > x.proxy.maxHeld || byRoute > x.proxy.maxHeldByRoute {
+		x.leaveQueue()
+	}
+	return x.queue != nil
+}
+
+func (x *exchange) leaveQueue() {
+	if x.queue != nil {
+		x.queue.held.Add(-1)
+		x.proxy.held.Add(-1)
+		x.queue = nil
+	}
+}
+
+// refuseHeld answers a request that cannot wait, or has waited too long.
+func (x *exchange) refuseHeld(err error) {
+	x.Header().Set("Retry-After", "5")
+	if errors.Is(err, errQueueFull) {
+		x.refuse(http.StatusServiceUnavailable, "The application is starting, and too many requests are waiting for it. Try again later.")
+		return
+	}
+	x.refuse(http.StatusGatewayTimeout, "The application has not started within %v. Try again later.", cmp.Or(x.route.Timeout, model.DefaultRouteTimeout))
+}
+
+type connKey struct{}
+
+func withConn(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, conn)
+}
+
+// hungUp asks the kernel whether the client has closed the connection. With HTTP/1, net/http notices that only once
+// the body has been read.
+func (x *exchange) hungUp() bool {
+	if x.body == nil || x.request.ProtoMajor != 1 {
+		return false
+	}
+	conn := x.request.Context().Value(connKey{})
+	if secure, ok := conn.(*tls.Conn); ok {
+		conn = secure.NetConn()
+	}
+	if proxied, ok := conn.(*proxyproto.Conn); ok {
+		conn = proxied.Raw()
+	}
+	socket, ok := conn.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := socket.SyscallConn()
+	events := 0
+	if err == nil {
+		err = raw.Control(func(fd uintptr) { events, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0) })
+	}
+	return err != nil || events > 0
+}

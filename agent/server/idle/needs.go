@@ -1,0 +1,90 @@
+package idle
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/autoscale"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+// candidates returns the groups that may be idle, or are.
+func candidates(snap *state.Snapshot) map[routing.Group]*model.TaskGroup {
+	out := map[routing.Group]*model.TaskGroup{}
+	for e := range snap.Routes() {
+		if e.IdleGroup != "" && e.Served() {
+			out[routing.Group{Namespace: e.Namespace, JobID: e.JobID, Name: e.IdleGroup}] = snap.Job(e.Namespace, e.JobID).Group(e.IdleGroup)
+		}
+	}
+	return out
+}
+
+// neededBy says why groups must run whatever their requests. Other jobs and forward authentication reach a group
+// past its routes, so they could not start it. A reason names nothing of another namespace.
+func neededBy(snap *state.Snapshot, groups map[routing.Group]*model.TaskGroup, now time.Time) map[routing.Group]string {
+	out := map[routing.Group]string{}
+	authServices := map[string]bool{}
+	for e := range snap.Routes() {
+		if auth := e.Route.ForwardAuth; auth != nil && e.Served() {
+			name, _ := auth.Service()
+			authServices[routing.Key(e.Namespace, name)] = true
+		}
+	}
+	for key, g := range groups {
+		job := snap.Job(key.Namespace, key.JobID)
+		for t, s := range g.EachService {
+			if name, _ := job.ServiceName(g, t, s); authServices[routing.Key(key.Namespace, name)] {
+				out[key] = fmt.Sprintf("its service %s authenticates the requests of a route", name)
+			}
+		}
+		if g.Scaling.Automatic() && g.Scaling.Enabled {
+			if s := autoscale.Scheduled(g.Scaling, now); s != nil && s.Min > 0 {
+				out[key] = fmt.Sprintf("its schedule asks for a minimum from %s to %s", s.From, s.To)
+			}
+		}
+	}
+	for job := range snap.Jobs(state.Range{}) {
+		if job.HasDependencies() && job.Status != model.JobStatusDead && !job.Stop && !job.IsTemplate() {
+			addDependencies(out, snap, job.WithoutIdle())
+		}
+	}
+	return out
+}
+
+// addDependencies adds the groups that the running groups of a job depend on.
+func addDependencies(reasons map[routing.Group]string, snap *state.Snapshot, job *model.Job) {
+	for _, g := range seq.Select(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 }) {
+		for _, d := range job.DependenciesOf(g) {
+			id := job.DependencyTarget(d)
+			target := snap.Job(id.Namespace, id.ID)
+			if target == nil {
+				continue
+			}
+			for _, needed := range target.DependencyGroups(d) {
+				reasons[routing.Group{Namespace: id.Namespace, JobID: id.ID, Name: needed.Name}] = "another group depends on it"
+			}
+		}
+	}
+}
+
+// deploying reports whether an update of a group is under way, or has failed and left older instances. The group
+// would come back with the version that failed.
+func deploying(snap *state.Snapshot, job *model.Job, group string) bool {
+	older := func(a *model.Allocation) bool {
+		return a.TaskGroup == group && !a.Terminal() && a.JobVersion != job.Version
+	}
+	return seq.Any(snap.DeploymentsByJob(job.Namespace, job.ID), func(d *model.Deployment) bool {
+		failed := d.IsOf(job) && d.Status == model.DeploymentFailed
+		return d.TaskGroups[group] != nil && (d.Active() || failed && seq.Any(snap.AllocsByJob(job.Namespace, job.ID), older))
+	})
+}
+
+// awaitsScheduler reports whether a job has changed so recently that its deployment may not exist yet.
+func awaitsScheduler(snap *state.Snapshot, job *model.Job) bool {
+	return seq.Any(snap.EvalsByJob(job.Namespace, job.ID), func(e *model.Evaluation) bool {
+		return e.Status == model.EvalPending && e.CreateIndex == job.JobModifyIndex
+	})
+}
