@@ -47,6 +47,7 @@ accept: accept-hosts ## what takes long: virtual machines, a thousand simulated 
 	$(GO) test ./internal/test/e2e -run '^TestScriptsAlone$$/^cni$$' -count=1 -timeout 30m -cni-rounds 50
 	$(GO) test ./internal/test/faults -run '^TestServices$$' -count=1 -v -timeout 30m -service-load 30s -service-kills 20
 	$(GO) test ./internal/test/faults -run '^TestRoutes$$' -count=1 -v -timeout 30m -route-upgrades 10
+	$(GO) test ./internal/test/faults -run '^TestToZeroAndBack$$' -count=1 -v -timeout 30m -idle
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
 	./internal/test/csiplugin/sanity.sh
 	./internal/setup/setup.sh postgresql

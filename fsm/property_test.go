@@ -207,6 +207,9 @@ func (d draw) body() fsm.Body {
 			Event: &model.ScalingEvent{Message: "m", Error: d.yes(), Meta: model.RawJSON(`{"b":1,"a":2}`)},
 		}
 	case 10:
+		if count < 2 {
+			return &fsm.SetIdle{Group: d.group(), Idle: count == 0, Message: "m", Eval: d.eval(ns, job)}
+		}
 		return &fsm.JobStability{Namespace: ns, ID: job, Version: uint64(count), Stable: d.yes()}
 	case 11:
 		return &fsm.UpsertEvals{Evals: d.evals(ns, job)}

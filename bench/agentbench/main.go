@@ -41,6 +41,10 @@ func main() {
 		time.Sleep(time.Hour)
 		return
 	}
+	if len(os.Args) == 2 && os.Args[1] == serveArg {
+		fmt.Fprintln(os.Stderr, serve())
+		os.Exit(1)
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx); err != nil {
@@ -52,14 +56,14 @@ func main() {
 func run(ctx context.Context) (err error) {
 	steppe := flag.String("steppe", "bin/steppe", "the `binary` to measure")
 	isQuick := flag.Bool("quick", false, "measure less: half a minute instead of three")
-	only := flag.String("only", "memory,latency,tasks,templates,containers", "what to measure, a `list` with commas; or node alone, for the agent of steppe init")
+	only := flag.String("only", "memory,latency,tasks,templates,containers", "what to measure, a `list` with commas; or node or idle alone, for the agent of steppe init")
 	pprofDir := flag.String("pprof", "", "write a CPU profile of the agent during the latency figures into this `directory`")
 	flag.Parse()
 	size := full
 	if *isQuick {
 		size = quick
 	}
-	a, err := startAgent(ctx, *steppe, *only == "node")
+	a, err := startAgent(ctx, *steppe, *only == "node" || *only == "idle")
 	if err != nil {
 		return err
 	}
@@ -75,7 +79,7 @@ func run(ctx context.Context) (err error) {
 	for _, part := range []struct {
 		name string
 		run  func(context.Context) error
-	}{{"memory", m.memory}, {"latency", m.latency}, {"tasks", m.hundred}, {"templates", m.templates}, {"containers", m.containers}, {"node", m.node}} {
+	}{{"memory", m.memory}, {"latency", m.latency}, {"tasks", m.hundred}, {"templates", m.templates}, {"containers", m.containers}, {"node", m.node}, {"idle", m.fromZero}} {
 		if !strings.Contains(","+*only+",", ","+part.name+",") {
 			continue
 		}

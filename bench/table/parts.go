@@ -87,6 +87,24 @@ var parts = []part{
 		{name: "1,000 routes against one", unit: "×", most: 1.2, find: cell("plain, many routes", "µs"), per: cell("plain, Steppe", "µs")},
 		{name: "idle proxy, memory", unit: " MB", most: 25, find: cell("idle memory", "MB")},
 	})},
+	{name: "idle", root: true, commands: []string{
+		buildAgentbench,
+		agentbench + "idle",
+	}, rows: []row{
+		{name: "first answer from zero, median", unit: " ms", most: 500, find: cell(`first answer from zero`, "ms")},
+		{name: "the same, worst", unit: " ms", most: 500, find: cell(`the slowest first answer`, "ms")},
+		{name: "with a health check, median", unit: " ms", most: 500, find: cell(`with a check`, "ms")},
+		{name: "100 waiting requests all served, median", unit: " ms", find: cell(`100 waiting requests`, "ms")},
+	}},
+	{name: "usage", root: true, commands: []string{
+		goBench("agent/client/usage", "Pass$", "{1000x,100x}"),
+		goBench("agent/client/usage", "Histories$", "1x"),
+		goBench("agent/server/usage", "History$", "{20x,1x}"),
+	}, rows: []row{
+		{name: "sampling 100 tasks, share of a core", unit: " %", most: 0.3, find: metric("Pass", "%core")},
+		{name: "a day of their history on the node", unit: " MB", most: 5, find: metric("Histories", "MB")},
+		{name: "a day of 10,000 allocations on a server", unit: " MB", most: 100, find: metric("History", "MB")},
+	}},
 	{name: "templates", root: true, commands: []string{
 		buildAgentbench,
 		agentbench + "templates",

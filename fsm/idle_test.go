@@ -1,0 +1,67 @@
+package fsm_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// idleJob has the groups web and api, both behind a route with an idle time.
+func idleJob(version string) *fsm.RegisterJob {
+	c := routedJob("default", "shop", &model.Route{Hosts: []string{"web"}, Idle: time.Minute})
+	api := *routedJob("default", "api", &model.Route{Hosts: []string{"api"}, Idle: time.Minute}).Job.TaskGroups[0]
+	api.Name = "api"
+	c.Job.TaskGroups = append(c.Job.TaskGroups, &api)
+	c.Job.Meta = map[string]string{"version": version}
+	return c
+}
+
+func TestWhatEndsIdleness(t *testing.T) {
+	scale := func(group string, count int) fsm.Body {
+		return &fsm.ScaleJob{Namespace: "default", ID: "shop", Group: group, Count: count}
+	}
+	for name, c := range map[string]struct {
+		change fsm.Body
+		// want has the idle groups, and then those that a request would start.
+		want string
+	}{
+		"the same job again":    {idleJob("2"), "[web] [web api]"},
+		"another group's count": {scale("api", 3), "[web] [web api]"},
+		"a changed job":         {idleJob("3"), "[] [web api]"},
+		"a revert":              {&fsm.RevertJob{Namespace: "default", ID: "shop", DeploymentID: "d"}, "[] [web api]"},
+		"its own count":         {scale("web", 1), "[] [web api]"},
+		"a count of 0":          {scale("web", 0), "[] [ api]"},
+		"a stop":                {&fsm.DeregisterJob{Namespace: "default", ID: "shop"}, "[] []"},
+	} {
+		m := newMachine(t)
+		m.must(&fsm.FeatureLevel{Level: feature.Autoscaling})
+		m.must(idleJob("1"))
+		m.must(idleJob("2"))
+		before := m.snap().Job("default", "shop")
+		stop := func(id string) fsm.Body {
+			eval := &model.Evaluation{ID: id, Namespace: "default", JobID: "shop", Status: model.EvalPending, JobModifyIndex: before.JobModifyIndex}
+			return &fsm.SetIdle{Group: "web", Idle: true, Eval: eval}
+		}
+		m.must(stop("first"))
+		idle := m.snap().Job("default", "shop")
+		if !idle.IsIdle("web") || idle.Version != before.Version || idle.Status != model.JobStatusRunning || m.snap().Eval("first") == nil ||
+			len(m.snap().ScalingEvents("default", "shop").Groups["web"]) != 1 || m.snap().JobVersion("default", "shop", idle.Version).Idle != nil {
+			t.Fatalf("after the stop: %+v", idle)
+		}
+		m.must(c.change)
+		if m.snap().Job("default", "shop").JobModifyIndex != before.JobModifyIndex {
+			m.must(stop("late")) // decided before the change
+		}
+		var startable []string
+		for e := range m.snap().Routes() {
+			startable = append(startable, e.IdleGroup)
+		}
+		if got := fmt.Sprint(m.snap().Job("default", "shop").Idle, startable); got != c.want {
+			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
