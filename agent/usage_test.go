@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -18,6 +19,13 @@ func TestUsageIsGuarded(t *testing.T) {
 	for _, a := range []*model.Allocation{ours, theirs} {
 		report.Report.Tasks = append(report.Report.Tasks, usage.TaskSample{AllocID: a.ID, Task: "t", Values: usage.Values{usage.CPU: 123}})
 	}
+	report.Report.Ingress = &usage.IngressReport{}
+	for namespace, id := range map[string]string{"default": "shop", "other": "hidden-shop"} {
+		g.want(200, rootSecret, "PUT /v1/jobs", fmt.Sprintf(`{"Job":{"Namespace":%q,"ID":%q,"TaskGroups":[{"Name":"g","Networks":[{"DynamicPorts":[{"Label":"http"}]}],
+			"Services":[{"Name":"s","PortLabel":"http","Routes":[{"Hosts":[%[2]q]}]}],"Tasks":[{"Name":"t","Driver":"exec","Config":{"command":"/bin/true"}}]}]}}`, namespace, id))
+		route := usage.RouteID{Namespace: namespace, JobID: id, Service: "s", Address: id + "/"}
+		report.Report.Ingress.Routes = append(report.Report.Ingress.Routes, usage.RouteSample{ID: route, Rates: usage.RouteRates{Requests: 456}})
+	}
 	must(msg.UsageReport.Call(t.Context(), node, report))
 	report.NodeID = noSuchID
 	if _, err := msg.UsageReport.Call(t.Context(), node, report); model.CodeOf(err) != model.CodeDenied {
@@ -30,6 +38,10 @@ func TestUsageIsGuarded(t *testing.T) {
 		if strings.Count(text, `"CPU":123`) != groups || strings.Contains(text, "hidden") != (groups == 2) {
 			t.Errorf("want %d groups: %s", groups, text)
 		}
+		text = g.want(200, secret, "GET /v1/usage/routes?namespace=*", "")
+		if strings.Count(text, `"Requests":456`) != 2*groups || strings.Contains(text, "hidden") != (groups == 2) {
+			t.Errorf("want a route and a sum for %d groups: %s", groups, text)
+		}
 	}
 	g.want(200, reader, "GET /v1/usage/groups?job=web", "")
 	g.want(404, reader, "GET /v1/usage/groups?job=hidden", "")
@@ -40,6 +52,9 @@ func TestUsageIsGuarded(t *testing.T) {
 	g.want(403, reader, "GET /v1/usage/allocation/"+theirs.ID, "")
 	g.want(403, reader, "GET /v1/usage/nodes", "")
 	g.want(403, "", "GET /v1/usage/groups", "")
+	g.want(404, reader, "GET /v1/usage/routes?job=hidden-shop", "")
+	g.want(403, reader, "GET /v1/usage/routes?namespace=other", "")
+	g.want(403, "", "GET /v1/usage/routes", "")
 	if text := g.want(200, g.token("nodes", `node { policy = "read" }`).SecretID, "GET /v1/usage/nodes", ""); !strings.Contains(text, ownNode) {
 		t.Errorf("the node is missing: %s", text)
 	}

@@ -12,7 +12,7 @@ import (
 func TestIdle(t *testing.T) {
 	const idle = `route {host = "a"; idle = "10m"}`
 	for _, c := range []struct{ job, group, routes, want string }{
-		{routes: idle + `route {host = "b"; idle = "10s"} route {host = "c"; redirect {to = "/"}}`},
+		{routes: idle + `route {host = "b"; idle = "10s"} route {host = "c"; redirect {to = "https://a"}}`},
 		{routes: `route {host = "a"; idle = "9s"}`, want: "route[0].idle: idle must be at least 10s"},
 		{routes: `route {host = "a"; idle = "-1m"}`, want: "at least 10s"},
 		{routes: `route {host = "a"; idle = "1m"; weight = 1}`, want: "delete idle or weight"},
