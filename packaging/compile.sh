@@ -3,7 +3,7 @@
 # cross compiler where ARCH is not this machine's. macOS and Windows get the command line alone.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-export GOOS=$1 GOARCH=$2 GOFLAGS="-buildvcs=false -trimpath"
+export GOOS=$1 GOARCH=$2 GOFLAGS="-buildvcs=false -trimpath -gcflags=all=-dwarf=false"
 out=$3
 go=${GO:-go}
 version=github.com/steppe-project/steppe/internal/version

@@ -41,8 +41,8 @@ func build(dir string) error {
 			}
 			continue
 		}
-		cmd := exec.Command("go", "build", "-tags", "seccomp,netgo,osusergo,runc_nocriu", "-o", filepath.Join(dir, b.name), b.source)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED="+b.cgo, "GOFLAGS=-buildvcs=false")
+		cmd := exec.Command("go", "build", "-buildvcs=false", "-tags", "seccomp,netgo,osusergo,runc_nocriu", "-o", filepath.Join(dir, b.name), b.source)
+		cmd.Env = append(os.Environ(), "CGO_ENABLED="+b.cgo)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("building %s: %v\n%s", b.name, err, out)
 		}
