@@ -128,6 +128,8 @@ func success(job *model.Job, p *rollout.Progress) string {
 	switch {
 	case p.Desired == 0 && rollout.IsPerNode(job):
 		return fmt.Sprintf("Job %q%s runs on no node yet: it starts on every suitable node that joins", id, version)
+	case p.Desired == 0 && job != nil && job.AllIdle():
+		return fmt.Sprintf("Job %q%s is idle: its next request starts it", id, version)
 	case p.Desired == 0:
 		return fmt.Sprintf("Job %q%s has no instances: its groups have count 0", id, version)
 	case rollout.IsBatch(job):

@@ -7,7 +7,7 @@
 //
 //   - Once a step, a server adds up the newest report of each node, whenever that arrived. So a late or repeated
 //     report changes no sum. A report counts for the time fresh, and not for allocations that have ended.
-//   - A node speaks only for its own allocations.
+//   - A node speaks only for its own allocations, and for routes that exist.
 //   - A server that has just started records nothing until all nodes can have been heard. Meanwhile it copies the
 //     history of another server.
 //   - Memory is bounded by fullSeries and maxSeries. The series of purged jobs and nodes are dropped.

@@ -11,11 +11,11 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// These bounds keep the history below 100 MB. A series of a day takes up to 62 kB, a brief one 2 kB, and a demand
+// These bounds keep the history below 100 MB. A series of a day takes up to 62 kB, a brief one 2.5 kB, and a demand
 // 0.7 kB.
 const (
 	// fullSeries is how many groups, routes and nodes have a day of history. Further ones have a brief one.
-	fullSeries = 900
+	fullSeries = 850
 	// maxSeries is how many have any history, and maxDemands how many tasks can get advice.
 	maxSeries  = 12_000
 	maxDemands = 12_000
