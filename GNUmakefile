@@ -54,6 +54,7 @@ accept: accept-hosts ## what takes long: virtual machines, a thousand simulated 
 	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50
 	./internal/setup/setup.sh rsyslog
 	$(GO) test ./internal/test/faults -run '^TestRsyslog$$' -count=1 -v -timeout 30m -rsyslog-lines 1000000
+	$(GO) test ./internal/test/faults -run '^TestAlerts$$' -count=1 -v -timeout 30m -alerts
 	./compat/suite.sh
 	$(GO) test ./internal/test/faults -run '^TestPackageUpgrade$$' -count=1 -v -timeout 30m -upgrades 20 -upgrade-pause 10s
 

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/command/access"
+	"github.com/steppe-project/steppe/command/alerts"
 	"github.com/steppe-project/steppe/command/alloc"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/cluster"
@@ -68,6 +69,7 @@ func Tree() []*base.Command {
 	}
 	list = append(list, machineCommands()...)
 	list = append(list, route.Commands()...)
+	list = append(list, alerts.Commands()...)
 	list = append(list, variable.Commands()...)
 	list = append(list, access.Commands()...)
 	slices.SortFunc(list, func(a, b *base.Command) int { return strings.Compare(a.Name, b.Name) })

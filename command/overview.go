@@ -30,7 +30,7 @@ var firstScreen = []helpSection{
 	}},
 	{"See what is happening", []helpRow{
 		{"ps, stats", "List running tasks; show what jobs and nodes use"},
-		{"status", "List jobs, or show a job, node or allocation"},
+		{"status, alert", "List jobs and alerts; get notified of problems"},
 		{"logs", "Print or follow the output of tasks"},
 		{"exec", "Run a command, such as a shell, inside a task"},
 		{"explain", "Show why a job does not run, or a URL does not answer"},

@@ -41,6 +41,13 @@ var levels = map[Kind]feature.Level{
 	KindPutIngressAuthority: feature.Ingress,
 	KindPutACMEAccount:      feature.Ingress,
 
+	KindUpdateAlerts:   feature.Alerts,
+	KindAlertDelivery:  feature.Alerts,
+	KindPutReceiver:    feature.Alerts,
+	KindDeleteReceiver: feature.Alerts,
+	KindPutSilence:     feature.Alerts,
+	KindDeleteSilences: feature.Alerts,
+
 	KindPutVolume:    feature.Volumes,
 	KindDeleteVolume: feature.Volumes,
 

@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/tinylib/msgp/msgp"
 )
@@ -110,6 +111,13 @@ var kinds = map[Kind]kind{
 	KindPutCertificates:     {func() command { return new(PutCertificates) }, nil},
 	KindPutIngressAuthority: {func() command { return new(PutIngressAuthority) }, nil},
 	KindPutACMEAccount:      {func() command { return new(PutACMEAccount) }, nil},
+
+	KindUpdateAlerts:   {func() command { return new(UpdateAlerts) }, nil},
+	KindAlertDelivery:  {func() command { return new(AlertDelivery) }, nil},
+	KindPutReceiver:    {func() command { return new(PutReceiver) }, nil},
+	KindDeleteReceiver: {func() command { return new(DeleteReceiver) }, nil},
+	KindPutSilence:     {func() command { return new(PutSilence) }, func() result { return new(alert.Silence) }},
+	KindDeleteSilences: {func() command { return new(DeleteSilences) }, nil},
 
 	KindPutVolume:    {func() command { return new(PutVolume) }, nil},
 	KindDeleteVolume: {func() command { return new(DeleteVolume) }, nil},

@@ -344,6 +344,9 @@ func (d draw) config() fsm.Body {
 	if d.count(7) == 7 {
 		return d.certificate()
 	}
+	if d.count(3) == 3 {
+		return d.alerting()
+	}
 	switch d.count(12) {
 	case 9:
 		return &fsm.UpsertQuota{Quota: &tenancy.Quota{Name: d.of("q", "r"), Limits: []*tenancy.Limit{{
@@ -463,6 +466,7 @@ func rowsOf(s *state.Snapshot) map[row]any {
 	if k := s.VariableKey(); k != nil {
 		rows[row{state.TableVariableKey, "key"}] = k
 	}
+	addAlertRows(s, rows)
 	for c := range s.Certificates() {
 		rows[row{state.TableCertificates, c.Host}] = c
 	}

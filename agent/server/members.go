@@ -53,9 +53,11 @@ func (d *deadMembers) Dead(nodeID string) bool {
 
 // autopilotConfig connects autopilot to this server's state and gossip.
 func (s *Server) autopilotConfig() autopilot.Config {
-	forget := s.deps.Forget
-	if forget == nil {
-		forget = func(string) {}
+	forget := func(id string) {
+		s.removed.add(id)
+		if s.deps.Forget != nil {
+			s.deps.Forget(id)
+		}
 	}
 	return autopilot.Config{
 		ID:       s.cfg.ID,

@@ -153,7 +153,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Server) error {
 		}
 		return 0
 	})
-	for _, c := range append(all, catalogFigures{s.deps.Store}, s.certs.Collector()) {
+	for _, c := range append(all, catalogFigures{s.deps.Store}, s.certs.Collector(), s.alerts) {
 		if err := r.Register(c); err != nil {
 			return model.Errorf(model.CodeInternal, "%w", err)
 		}

@@ -41,6 +41,8 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/access"
 	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/alerts"
+	"github.com/steppe-project/steppe/agent/server/alerts/notify"
 	"github.com/steppe-project/steppe/agent/server/catalog"
 	"github.com/steppe-project/steppe/agent/server/certificates"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
@@ -165,11 +167,13 @@ type Server struct {
 	turns     *turns.Handlers
 	usage     *usage.Keeper
 	idle      *idle.Handlers
+	alerts    *alerts.Handlers
 	worlds    *whatif.Source
 	metrics   *metrics
 
 	schedulers schedulers
 	preview    preview
+	removed    removedServers
 }
 
 // New makes a server and registers its handlers on deps.RPC.
@@ -199,6 +203,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.turns = turns.New(deps.Store, deps.Host.Leadership)
 	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers})
 	s.idle = idle.New(idle.Config{Store: deps.Store, Proposer: deps.Host, Quiet: s.usage.Quiet, Now: deps.Now})
+	s.alerts = alerts.New(alerts.Config{Region: cfg.Region, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Send: notify.Send, Now: deps.Now, Logger: deps.Logger})
 	s.access = access.New(cfg.ACL, access.Deps{
 		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
 		Federated: func() bool { return len(deps.Federated()) > 0 },
@@ -258,6 +263,7 @@ func (s *Server) register() {
 	s.watches.Register(srv)
 	s.logins.Register(srv)
 	s.certs.Register(srv)
+	s.alerts.Register(srv)
 	s.volumes.Register(srv)
 	s.turns.Register(srv)
 	s.idle.Register(srv)

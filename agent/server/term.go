@@ -9,6 +9,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/server/alerts"
 	"github.com/steppe-project/steppe/agent/server/broker"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/fleet"
@@ -52,6 +53,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	g.Go(func() error { loop.RunTasks(ctx, s.deps.Store, s.deps.Logger, s.leaderTasks()...); return nil })
 	g.Go(func() error { s.certs.Lead(ctx); return nil })
 	g.Go(func() error { s.volumes.Lead(ctx); return nil })
+	g.Go(func() error { s.alerts.Lead(ctx); return nil })
 	puller := prepull.New(prepull.Config{
 		Store: s.deps.Store, Proposer: s.deps.Host, Node: s.deps.RPC.ReadyNode, Login: s.logins.LoginAhead, Now: s.deps.Now, Logger: s.deps.Logger,
 	})
@@ -94,6 +96,7 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) {
 		Source: s.deps.Store, Proposer: s.deps.Host, Clock: clock(s.deps.Now), Logger: s.deps.Logger,
 		OnStep: s.metrics.step,
 	})
+	g.Go(func() error { return runner.Run(ctx, alerts.NewRules(s.serversForAlerts)) })
 	g.Go(func() error { return view.Run(ctx) })
 	g.Go(func() error { return plans.Run(ctx) })
 	g.Go(func() error { return workers.Run(ctx) })

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"slices"
 
+	"github.com/steppe-project/steppe/command/alerts"
 	"github.com/steppe-project/steppe/command/alloc"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/eval"
@@ -17,7 +18,7 @@ import (
 // Status is "status". It shows whichever kind of object an id belongs to.
 var Status = &base.Command{
 	Name: "status", Synopsis: "List jobs, or show a job, allocation, node or evaluation", Args: "[ID]", MaxArgs: 1,
-	Long:    "Without ID, the command lists jobs. ID is the name or id of a job, allocation, node or evaluation, or a prefix of one. For more options, see job status, alloc status, node status and eval status.",
+	Long:    "Without ID, the command lists jobs and the alerts that fire. ID is the name or id of a job, allocation, node or evaluation, or a prefix of one. For more options, see job status, alloc status, node status and eval status.",
 	Example: "steppe status\nsteppe status web\nsteppe status 8f3a",
 	New:     func() base.Runner { return &status{} },
 }
@@ -37,7 +38,11 @@ var kinds = []struct {
 func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	warn(ctx, o)
 	if len(args) == 0 {
-		return s.as(ctx, o, job.Status, args)
+		err := s.as(ctx, o, job.Status, args)
+		if err == nil && !s.JSON && s.Template == "" {
+			alerts.Summary(ctx, o, s.Verbose)
+		}
+		return err
 	}
 	found, err := o.Client.Cluster().Search(ctx, args[0], "all")
 	if err != nil {

@@ -99,7 +99,7 @@ type run struct {
 func runsOf(changes []Change) (runs []run, set tableSet) {
 	for i, first := 0, 0; i < len(changes); i++ {
 		if next := i + 1; next == len(changes) || changes[next].Table != changes[i].Table {
-			table := tableSet(1) << ordinals[changes[i].Table]
+			table := tableBits[changes[i].Table]
 			runs = append(runs, run{table, changes[first:next:next]})
 			set = set | table
 			first = next
@@ -108,7 +108,7 @@ func runsOf(changes []Change) (runs []run, set tableSet) {
 	return runs, set
 }
 
-// tableSet is a set of tables by ordinal.
+// tableSet is a set of tables. Each has the bit that tableBits names.
 type tableSet uint64
 
 func newTableSet(tables []Table) tableSet {
@@ -117,9 +117,7 @@ func newTableSet(tables []Table) tableSet {
 	}
 	var set tableSet
 	for _, t := range tables {
-		if i, ok := ordinals[t]; ok {
-			set |= 1 << i
-		}
+		set |= tableBits[t]
 	}
 	return set
 }

@@ -16,8 +16,8 @@ import (
 const (
 	// maxIndexes is the largest number of indexes that a table has.
 	maxIndexes = 6
-	// maxSections bounds section numbers and ordinals. A tableSet has a bit for each.
-	maxSections = 64
+	// maxSections bounds section numbers and ordinals.
+	maxSections = 72
 	// lastBaseSection is the last section that every server knows. Later ones stay out of
 	// hash and snapshot until they are used, so that older servers reach the same hash.
 	lastBaseSection = 25
@@ -35,6 +35,7 @@ var (
 	sections             []*section // in the order of hash and snapshot
 	emptyTables          [maxSections]any
 	byRowType            = map[reflect.Type]anySchema{}
+	tableBits            = map[Table]tableSet{}
 	tableNames, ordinals = baseOrdinals()
 )
 
@@ -99,6 +100,13 @@ func declare[T any, P interface {
 	}
 	if _, known := ordinals[sc.name]; !known {
 		tableNames[sc.section], ordinals[sc.name] = sc.name, int(sc.section)
+	}
+	if tableBits[sc.name] == 0 {
+		bit := tableSet(1) << len(tableBits)
+		if bit == 0 {
+			panic(fmt.Sprintf("state: tableSet has no bit left for table %s", sc.name))
+		}
+		tableBits[sc.name] = bit
 	}
 	sc.ordinal, sc.codec = ordinals[sc.name], func(row *T) rowCodec { return P(row) }
 	if !sc.secondary {

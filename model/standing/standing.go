@@ -11,6 +11,7 @@ package standing
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -95,6 +96,34 @@ func lastEnd(st *model.TaskState) (cause string, told bool) {
 		}
 	}
 	return cause, told
+}
+
+// Failures yields the events in which a task has failed, the oldest first. A task that is restarted for a failing check
+// has failed; one that a user restarts has not.
+func Failures(st *model.TaskState) iter.Seq[*model.TaskEvent] {
+	return func(yield func(*model.TaskEvent) bool) {
+		asked := false
+		for i, e := range st.Events {
+			failed := false
+			switch e.Type {
+			case model.EventStarted:
+				asked = false
+			case model.EventKilling:
+				asked = true
+			case model.EventRestartSignal:
+				asked, failed = true, e.RestartReason != ""
+			case model.EventDriverFailure, model.EventSetupFailure, model.EventFailedValidation:
+				failed = true
+			case model.EventTerminated: // a service that keeps exiting with 0 fails too
+				restarts := i+1 < len(st.Events) && (st.Events[i+1].Type == model.EventRestarting || st.Events[i+1].Type == model.EventNotRestarting)
+				// The event that asked the task to end may have been dropped from before the first one.
+				failed = !asked && (i > 0 || len(st.Events) < model.MaxTaskEvents) && (e.ExitCode != 0 || e.Signal != 0 || restarts)
+			}
+			if failed && !yield(e) {
+				return
+			}
+		}
+	}
 }
 
 // LastCrash returns why a restarted task's previous run ended, or "" if it was asked to stop.

@@ -1,0 +1,219 @@
+package alerts
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+const (
+	// An instance is in a crash loop after loopCrashes failures within loopWindow, and until it has run for
+	// loopCalm.
+	loopCrashes = 3
+	loopWindow  = 10 * time.Minute
+	loopCalm    = 5 * time.Minute
+	// steadyAfter is how long a task that has crashed must run before its instance counts again.
+	steadyAfter = 5 * time.Second
+	// An instance that has not failed gets pullTime to start its tasks, and bootTime to pass its checks.
+	pullTime = 15 * time.Minute
+	bootTime = 5 * time.Minute
+	// shortID is the length of an ID in a command.
+	shortID = 8
+)
+
+// groupState sums up the allocations of a group.
+type groupState struct {
+	placed, available, starting bool
+	// troubled is the newest allocation that should be available and is not.
+	troubled *model.Allocation
+}
+
+// instance is equal in an allocation and its replacements.
+type instance struct{ name, node string }
+
+// instances finds crash loops, kills for lack of memory, and the groups of a service that have no instance.
+func (l *jobLook) instances(job *model.Job, waiting []string) {
+	groups := map[string]*groupState{}
+	counts := map[string]int{}
+	for _, g := range job.TaskGroups {
+		groups[g.Name], counts[g.Name] = &groupState{}, g.Count
+	}
+	newest := map[instance]uint64{}
+	var failed []*model.Allocation
+	for a := range l.snap.AllocsByJob(job.Namespace, job.ID) {
+		l.rest += restPerAlloc
+		if counts[a.TaskGroup] == 0 || a.Job != nil && a.Job.CreateIndex != job.CreateIndex {
+			continue
+		}
+		g := groups[a.TaskGroup]
+		g.placed = true
+		crashes := l.crashesOf(a)
+		l.memory(a, crashes)
+		if a.DesiredStatus != model.DesiredRun && a.ClientStatus != model.ClientLost {
+			continue
+		}
+		l.weigh(g, a, crashes)
+		newest[instanceOf(job, a)] = max(newest[instanceOf(job, a)], a.CreateIndex)
+		if (crashes.last != 0 || a.ClientStatus == model.ClientFailed || a.RescheduleTracker != nil) && a.Index() < counts[a.TaskGroup] {
+			failed = append(failed, a)
+		}
+	}
+	for _, a := range failed {
+		if !a.ClientTerminal() || a.ClientStatus == model.ClientFailed && newest[instanceOf(job, a)] == a.CreateIndex {
+			l.loop(job, a)
+		}
+	}
+	for _, g := range job.TaskGroups {
+		if state := groups[g.Name]; job.Type == model.JobTypeService && g.Count > 0 && (state.placed || !slices.Contains(waiting, g.Name)) {
+			l.outage(job, g, state)
+		}
+	}
+}
+
+func instanceOf(job *model.Job, a *model.Allocation) instance {
+	if job.Type == model.JobTypeSystem {
+		return instance{a.Name, a.NodeID}
+	}
+	return instance{name: a.Name}
+}
+
+// crashes sums up the failures in the events of an allocation's tasks.
+type crashes struct {
+	// recent is the most failures that one task has had within loopWindow.
+	recent int
+	// last is the time of the newest failure, and task the task that had it.
+	last int64
+	task string
+	// killed is the time of the newest kill for lack of memory, and killedTask the task that had it.
+	killed     int64
+	killedTask string
+}
+
+func (p *pass) crashesOf(a *model.Allocation) crashes {
+	var c crashes
+	for task, st := range a.TaskStates {
+		if st == nil {
+			continue
+		}
+		recent := 0
+		for e := range standing.Failures(st) {
+			if p.within(e.Time, loopWindow) {
+				recent++
+			}
+			if e.Time > c.last || e.Time == c.last && task < c.task {
+				c.last, c.task = e.Time, task
+			}
+			if e.Details["oom_killed"] == "true" && (e.Time > c.killed || e.Time == c.killed && task < c.killedTask) {
+				c.killed, c.killedTask = e.Time, task
+			}
+		}
+		// A task keeps few events, and downloads or hooks add some to each start.
+		if recent > 0 && len(st.Events) >= model.MaxTaskEvents && st.Restarts > uint64(recent) && p.within(st.Events[0].Time, loopWindow) {
+			recent++
+		}
+		c.recent = max(c.recent, recent)
+	}
+	return c
+}
+
+// memory finds a task that the kernel has killed for lack of memory.
+func (l *jobLook) memory(a *model.Allocation, c crashes) {
+	if c.killed == 0 || !l.within(c.killed, eventMemory) {
+		return
+	}
+	limit := ""
+	if r := a.AllocatedResources; r != nil && r.Tasks[c.killedTask] != nil {
+		memory := r.Tasks[c.killedTask].Memory
+		limit = fmt.Sprintf("; its limit is %d MB", max(memory.MemoryMB, memory.MemoryMaxMB))
+	}
+	l.add(finding{
+		kind: alert.OutOfMemory, after: memoryAfter, event: c.killed,
+		cause: fmt.Sprintf("task %q of %s ran out of memory on node %s%s", c.killedTask, a.Name, a.NodeName, limit),
+		next:  command("stats", a.Namespace, a.JobID),
+	})
+}
+
+// loop finds a crash loop of the instance whose newest allocation is a.
+func (l *jobLook) loop(job *model.Job, a *model.Allocation) {
+	if job.Type != model.JobTypeService && job.Type != model.JobTypeSystem {
+		return
+	}
+	if n := l.snap.Node(a.NodeID); job.Type == model.JobTypeSystem && (n == nil || n.Status == model.NodeStatusDown) {
+		return
+	}
+	var worst crashes
+	var culprit *model.Allocation
+	count := 0
+	for at, i := a, 0; at != nil && at.JobVersion == a.JobVersion && i <= loopCrashes; at, i = l.snap.Alloc(at.PreviousAllocation), i+1 {
+		c := l.crashesOf(at)
+		count += c.recent
+		if c.last > worst.last {
+			worst, culprit = c, at
+		}
+	}
+	down := a.ClientStatus == model.ClientFailed || standing.OfAlloc(standing.Stub(a)).Word == standing.Restarting
+	if culprit == nil || !down && !l.within(worst.last, loopCalm) {
+		return
+	}
+	if worst.killed == worst.last { // the pause before the next attempt may be longer than eventMemory
+		l.add(finding{kind: alert.OutOfMemory, holdsOnly: true})
+	}
+	l.add(finding{
+		kind: alert.CrashLoop, holdsOnly: count < loopCrashes,
+		cause: fmt.Sprintf("task %q of %s keeps failing: %s", worst.task, a.Name, standing.LastCrash(culprit.TaskStates[worst.task])),
+		next:  command("alloc status", a.Namespace, culprit.ID[:min(len(culprit.ID), shortID)]),
+	})
+}
+
+// weigh adds an allocation that should run to the state of its group.
+func (l *jobLook) weigh(g *groupState, a *model.Allocation, c crashes) {
+	var started int64
+	up := a.ClientStatus == model.ClientRunning && a.FailingCheck() == ""
+	for task, st := range a.TaskStates {
+		if st != nil && !st.StartedAt.IsZero() {
+			started = max(started, st.StartedAt.UnixNano())
+		}
+		if task == c.task && (st.State == model.TaskPending || l.within(st.StartedAt.UnixNano(), steadyAfter)) {
+			up = false
+		}
+	}
+	unspoilt := !l.within(c.last, loopWindow)
+	switch {
+	case up:
+		g.available = true
+	case unspoilt && a.ClientStatus == model.ClientPending && l.within(max(a.CreateTime, a.ModifyTime), pullTime),
+		unspoilt && a.ClientStatus == model.ClientRunning && l.within(started, bootTime):
+		g.starting = true
+	case g.troubled == nil || a.CreateIndex > g.troubled.CreateIndex:
+		g.troubled = a
+	}
+}
+
+// outage finds a group of a service that has no instance to serve.
+func (l *jobLook) outage(job *model.Job, g *model.TaskGroup, state *groupState) {
+	if state.available {
+		return
+	}
+	f := finding{
+		kind: alert.NoInstances, severity: alert.Critical, after: outageAfter, holdsOnly: state.starting,
+		cause: fmt.Sprintf("group %q has no instance that works", g.Name), next: command("explain", job.Namespace, job.ID),
+	}
+	if !state.placed {
+		f.after = unplacedAfter // a new job gets the time for nodes to join
+	}
+	if a := state.troubled; a != nil {
+		f.cause += fmt.Sprintf(": %s: %s", a.Name, cmp.Or(a.FailingCheck(), standing.OfAlloc(standing.Stub(a)).String()))
+	}
+	l.add(f)
+	// The outage may have begun as a crash loop or for lack of room, and is not over until an instance works.
+	for _, a := range l.firing {
+		if a.Severity == alert.Critical {
+			l.add(finding{kind: a.Kind, holdsOnly: true})
+		}
+	}
+}

@@ -1,0 +1,193 @@
+package alerts
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// How long the problems of jobs must last.
+const (
+	// memoryAfter lets a task that was killed once come back, so that its alert is no critical one.
+	memoryAfter   = 30 * time.Second
+	outageAfter   = time.Minute
+	unplacedAfter = 5 * time.Minute
+	// deploymentAfter is longer than outageAfter, so that a deployment which leaves no instance is one alert.
+	deploymentAfter = 90 * time.Second
+	// failureAfter lets a failed run be rescheduled.
+	failureAfter = 15 * time.Second
+)
+
+const (
+	// eventMemory is how long a kill for lack of memory, or a deployment that was reverted, keeps its alert.
+	eventMemory = 10 * time.Minute
+	// restPerAlloc slows the looks at large jobs: one of 100,000 allocations is read every 20 seconds.
+	restPerAlloc = 200 * time.Microsecond
+)
+
+// precedence orders the findings of a job from causes to symptoms.
+var precedence = []string{alert.RunFailed, alert.OutOfMemory, alert.CrashLoop, alert.Unplaced, alert.DeploymentFailed, alert.NoInstances}
+
+// oneForJob chooses the alert that a job gets, if any. One fault has many symptoms, so a job that has an alert gets a
+// second one only if the first is a warning and the job has since lost all instances of a group.
+func oneForJob(present, ripe []finding, firing []*alert.Alert) []finding {
+	if len(ripe) == 0 {
+		return nil
+	}
+	last := ripe[len(ripe)-1]
+	outage := last.kind == alert.NoInstances
+	switch {
+	case slices.ContainsFunc(firing, func(a *alert.Alert) bool { return a.Severity == alert.Critical }):
+		return nil
+	case outage && len(firing) == 0 && present[0].severity == alert.Critical:
+		return present[:1]
+	case outage:
+		return []finding{last}
+	case len(firing) > 0:
+		return nil
+	case ripe[0].kind == alert.CrashLoop:
+		return present[:1] // which is the lack of memory, if that is the reason
+	}
+	return ripe[:1]
+}
+
+// jobLook is the working state of one look at a job and its launches.
+type jobLook struct {
+	*pass
+	report
+	firing []*alert.Alert
+}
+
+// add records a finding, unless there is one of its kind that is at least as strong.
+func (l *jobLook) add(f finding) {
+	f.severity = cmp.Or(f.severity, alert.Warning)
+	if have := l.find(f.kind); have == nil {
+		l.findings = append(l.findings, f)
+	} else if have.holdsOnly && !f.holdsOnly || !f.holdsOnly && f.event > have.event {
+		*have = f
+	}
+}
+
+// job applies the rules for jobs. job may be nil.
+func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
+	switch {
+	case job == nil:
+		return report{gone: "the job was purged"}
+	case job.Stop:
+		return report{gone: "the job was stopped"}
+	case !slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 }):
+		return report{gone: "the job was scaled to zero"}
+	}
+	l := &jobLook{pass: p, firing: firing}
+	l.about = alert.Alert{Subject: "job " + job.ID, Namespace: job.Namespace, JobID: job.ID, JobVersion: job.Version}
+	if job.IsTemplate() {
+		l.launches(job)
+	} else {
+		waiting := l.placements(job)
+		l.instances(job, waiting)
+		l.deployments(job)
+	}
+	slices.SortFunc(l.findings, func(a, b finding) int { return slices.Index(precedence, a.kind) - slices.Index(precedence, b.kind) })
+	if outage := l.find(alert.NoInstances); outage != nil && !outage.holdsOnly {
+		for i := range l.findings {
+			if l.findings[i].kind != alert.DeploymentFailed { // it outlasts the outage, and would hide the next one
+				l.findings[i].severity = alert.Critical
+			}
+		}
+	}
+	return l.report
+}
+
+// placements finds work that cannot be placed. It returns the groups that wait for something else, such as another
+// job, which is no fault.
+func (l *jobLook) placements(job *model.Job) (waiting []string) {
+	for e := range l.snap.BlockedEvals(job.Namespace, job.ID) {
+		for _, g := range job.TaskGroups {
+			m := e.FailedTGAllocs[g.Name]
+			if m == nil || g.Count == 0 {
+				continue
+			}
+			if len(m.Waits) > 0 && m.NodesEvaluated == 0 && len(m.Remedies) == 0 {
+				waiting = append(waiting, g.Name)
+				continue
+			}
+			cause := fmt.Sprintf("group %q cannot be placed. %s", g.Name, strings.Join(standing.PlacementReasons(m), " "))
+			l.add(finding{kind: alert.Unplaced, after: unplacedAfter, cause: cause, next: command("explain", job.Namespace, job.ID)})
+		}
+	}
+	return waiting
+}
+
+// deployments finds a failed deployment of the current version, or one that has just been reverted.
+func (l *jobLook) deployments(job *model.Job) {
+	known := false
+	for d := range l.snap.DeploymentsByJob(job.Namespace, job.ID) {
+		known = known || d.IsOf(job)
+		if d.Status != model.DeploymentFailed || d.JobCreateIndex != job.CreateIndex || strings.HasPrefix(d.StatusDescription, model.DeploymentDescOperator) {
+			continue
+		}
+		f := finding{
+			kind: alert.DeploymentFailed, after: deploymentAfter, cause: fmt.Sprintf("version %d: %s", d.JobVersion, d.StatusDescription),
+			next: command("deployment status", job.Namespace, d.ID[:min(len(d.ID), shortID)]),
+		}
+		if d.IsOf(job) {
+			l.add(f)
+			return
+		}
+		if d.AutoReverts() && d.JobVersion+1 == job.Version && l.within(d.ModifyTime, eventMemory) {
+			f.event = d.ModifyTime
+			l.add(f)
+		}
+	}
+	if a := firingOf(l.firing, alert.DeploymentFailed); a != nil && !known && a.JobVersion == job.Version {
+		l.add(finding{kind: alert.DeploymentFailed, holdsOnly: true}) // the deployment was collected, and nothing has changed
+	}
+}
+
+// launches looks at the children of a periodic or parameterized job.
+func (l *jobLook) launches(parent *model.Job) {
+	var last *model.Job // the newest that has ended by itself
+	for child := range l.snap.JobsByParent(parent.Namespace, parent.ID) {
+		l.rest += restPerAlloc
+		if child.Stop {
+			continue
+		}
+		if child.Status != model.JobStatusDead {
+			l.placements(child)
+		} else if last == nil || child.CreateIndex > last.CreateIndex {
+			last = child
+		}
+		if parent.Periodic == nil {
+			l.instances(child, nil)
+		}
+	}
+	switch {
+	case parent.Periodic == nil || !parent.Periodic.Enabled:
+	case last != nil:
+		l.run(last)
+	case firingOf(l.firing, alert.RunFailed) != nil:
+		l.add(finding{kind: alert.RunFailed, holdsOnly: true}) // the run was collected, and none has succeeded since
+	}
+}
+
+// run judges a scheduled run that has ended.
+func (l *jobLook) run(child *model.Job) {
+	var allocs []*model.AllocListStub
+	for a := range l.snap.AllocsByJob(child.Namespace, child.ID) {
+		allocs = append(allocs, standing.Stub(a))
+	}
+	for _, a := range standing.Newest(allocs) {
+		if s := standing.OfAlloc(a); s.Word == standing.Failed || s.Word == standing.Lost {
+			cause := fmt.Sprintf("run %s: %s", child.ID, s)
+			l.add(finding{kind: alert.RunFailed, after: failureAfter, cause: cause, next: command("job status", child.Namespace, child.ID)})
+			return
+		}
+	}
+	l.instances(child, nil) // it may have run out of memory before it succeeded
+}

@@ -1,0 +1,124 @@
+package alerts
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+const (
+	downAfter = time.Minute
+	// plannedAfter replaces downAfter for a machine whose agent was told to end, so that it can reboot.
+	plannedAfter = 15 * time.Minute
+	// diskAfter is short, because a disk that fills up may soon keep the leader from writing the alert.
+	diskAfter = 10 * time.Second
+	// removedHold is how long an alert lasts whose server is no member any more.
+	removedHold = 15 * time.Minute
+	// A certificate is about to expire in the last quarter of its life, but not before expiryNotice is left.
+	expiryNotice = 14 * 24 * time.Hour
+	expiryShare  = 4
+	expiryAfter  = time.Minute
+)
+
+// Server is the leader's view of a server.
+type Server struct {
+	ID, Name string
+	Down     bool
+	// Disk describes a problem with its disk.
+	Disk string
+}
+
+// machine applies the rules for a node, a server, or a machine that is both.
+func (p *pass) machine(id string, firing []*alert.Alert) report {
+	node := p.snap.Node(id)
+	server, serves := p.servers[id]
+	var rep report
+	if serves {
+		rep.about = alert.Alert{Subject: "server " + server.Name, ServerID: id}
+	}
+	if node != nil {
+		rep.about.NodeID = id
+		rep.about.Subject = cmp.Or(rep.about.Subject, "node "+node.Name)
+	}
+	lost := node != nil && (node.Status == model.NodeStatusDown || node.Status == model.NodeStatusDisconnected)
+	retired := node != nil && node.SchedulingEligibility == model.NodeIneligible
+	after := downAfter
+	if retired || node != nil && node.Attributes[model.AttrRestartGrace] != "" {
+		after = plannedAfter
+	}
+	hold := func(kind string) { rep.findings = append(rep.findings, finding{kind: kind, holdsOnly: true}) }
+	switch a := firingOf(firing, alert.ServerDown); {
+	case server.Down:
+		rep.findings = append(rep.findings, finding{
+			kind: alert.ServerDown, severity: alert.Critical, after: after, holdsOnly: firingOf(firing, alert.NodeDown) != nil,
+			cause: "it does not answer the other servers", next: "steppe operator autopilot health",
+		})
+		hold(alert.NodeDown)
+	case a != nil && (lost || !serves && p.within(a.StartedAt, removedHold)):
+		hold(alert.ServerDown)
+	case lost:
+		rep.findings = append(rep.findings, finding{
+			kind: alert.NodeDown, severity: alert.Critical, after: after, holdsOnly: retired,
+			cause: fmt.Sprintf("it is %s: %s", node.Status, cmp.Or(node.StatusDescription, "its agent does not answer")), next: nodeStatus(node),
+		})
+	case node == nil && !serves:
+		rep.gone = "it was removed from the cluster"
+	}
+	switch {
+	case lost || server.Down:
+		hold(alert.DiskFull) // nothing is known about its disk
+	case server.Disk != "":
+		rep.findings = append(rep.findings, finding{
+			kind: alert.DiskFull, severity: alert.Critical, after: diskAfter,
+			cause: "the disk of its data directory: " + server.Disk, next: "steppe operator autopilot health",
+		})
+	case node != nil && node.DiskProblem() != "":
+		rep.findings = append(rep.findings, finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter, cause: node.DiskProblem(), next: nodeStatus(node)})
+	}
+	return rep
+}
+
+// nodeStatus names the node by its ID, because names need not be unique.
+func nodeStatus(n *model.Node) string {
+	return "steppe node status " + word(n.ID[:min(len(n.ID), shortID)])
+}
+
+// certificate applies the rule for the certificate of a route's host. Those of the ingress's own authority are
+// renewed without anybody's help.
+func (p *pass) certificate(host string) report {
+	c := p.snap.Certificate(host)
+	if c == nil || c.UnusedSince != 0 {
+		return report{gone: "the host has no routes any more"}
+	}
+	rep := report{about: alert.Alert{Subject: "host " + host, Namespace: c.Namespace}}
+	for e := range p.snap.RoutesOfHost(host) {
+		rep.about.Namespace, rep.about.JobID = e.Namespace, e.JobID
+		break
+	}
+	day := func(at int64) string { return time.Unix(0, at).UTC().Format("2006-01-02 15:04 UTC") }
+	f := finding{kind: alert.CertificateEnds, severity: alert.Warning, after: expiryAfter, next: command("route status", cmp.Or(rep.about.Namespace, model.DefaultNamespace), host)}
+	notice := c.NotAfter - min(int64(expiryNotice), (c.NotAfter-c.NotBefore)/expiryShare)
+	switch {
+	case c.Lapsed != 0:
+		f.severity = alert.Critical
+		f.cause = "it has had no certificate that browsers trust since " + day(c.Lapsed)
+	case !c.Trusted():
+		return rep
+	case p.now.UnixNano() < notice:
+		rep.again = time.Duration(notice - p.now.UnixNano())
+		return rep
+	default:
+		f.cause = "its certificate expires on " + day(c.NotAfter)
+	}
+	if c.Problem != "" {
+		f.cause += ": " + c.Problem
+	} else if c.Source == routing.SourceVariable {
+		f.cause += ": write a new one to its variable"
+	}
+	rep.findings = append(rep.findings, f)
+	return rep
+}

@@ -1,0 +1,188 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"mime"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/model/alert"
+)
+
+// The limits of the services' texts. They count characters, of which a text never has more than bytes.
+const (
+	slackLimit   = 3000 // of a section
+	discordLimit = 2000
+	ntfyLimit    = 4000 // from 4,096 bytes on, a message becomes an attachment
+	// suppressEmbeds is Discord's flag against previews of links.
+	suppressEmbeds = 1 << 2
+	// maxHeaders limits an answer's headers. Its body is never read.
+	maxHeaders = 64 << 10
+)
+
+func sendHTTP(ctx context.Context, r *alert.Receiver, m *Message) error {
+	req, err := newRequest(ctx, r, m)
+	if err != nil {
+		return err
+	}
+	// Messages are rare, so no connection is kept. Unlike a client, a transport follows no redirect.
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaders}
+	resp, err := transport.RoundTrip(req)
+	if err != nil {
+		return describe(ctx, err)
+	}
+	_ = resp.Body.Close() // only the status counts
+	if resp.StatusCode/100 == 2 {
+		return nil
+	}
+	err = fmt.Errorf("it answered %d %s%s", resp.StatusCode, http.StatusText(resp.StatusCode), advice(resp.StatusCode))
+	if after := retryAfter(resp.Header.Get("Retry-After")); after > 0 {
+		return &RetryError{err, after}
+	}
+	return err
+}
+
+func advice(status int) string {
+	switch {
+	case status/100 == 3:
+		return ": redirects are not followed, so give the final URL"
+	case status == http.StatusUnauthorized || status == http.StatusForbidden:
+		return ": check the URL and the secret"
+	case status == http.StatusNotFound || status == http.StatusGone:
+		return ": check that the URL is still valid"
+	}
+	return ""
+}
+
+// retryAfter reads seconds, which Discord may send with a fraction, or a date.
+func retryAfter(value string) time.Duration {
+	if at, err := http.ParseTime(value); err == nil {
+		return time.Until(at)
+	}
+	after, _ := time.ParseDuration(value + "s") // 0 for anything else
+	return after
+}
+
+func newRequest(ctx context.Context, r *alert.Receiver, m *Message) (*http.Request, error) {
+	method := http.MethodPost
+	header := http.Header{"User-Agent": {"steppe"}, "Content-Type": {"application/json"}}
+	var body []byte
+	var err error
+	switch r.Kind {
+	case alert.Heartbeat:
+		method = http.MethodGet
+		header.Del("Content-Type")
+	case alert.Webhook:
+		body, err = webhook(header, r.Secret, m)
+	case alert.Slack:
+		body, err = slack(m)
+	case alert.Discord:
+		body, err = discord(m)
+	case alert.Ntfy:
+		body = ntfy(header, r.Secret, m)
+	}
+	if err != nil {
+		return nil, err
+	}
+	req, err := http.NewRequestWithContext(ctx, method, r.URL, bytes.NewReader(body))
+	if err != nil {
+		return nil, errors.New("its URL is not valid")
+	}
+	req.Header = header
+	if user := req.URL.User; user != nil && header.Get("Authorization") == "" {
+		password, _ := user.Password()
+		req.SetBasicAuth(user.Username(), password)
+	}
+	if r.Kind == alert.Discord { // without it, Discord confirms messages that it does not save
+		query := req.URL.Query()
+		query.Set("wait", "true")
+		req.URL.RawQuery = query.Encode()
+	}
+	return req, nil
+}
+
+// webhook follows the Standard Webhooks specification.
+func webhook(header http.Header, secret string, m *Message) ([]byte, error) {
+	key, err := signingKey(secret)
+	if err != nil {
+		return nil, err
+	}
+	var latest int64
+	for _, a := range m.Alerts {
+		latest = max(latest, a.StartedAt)
+		if m.Status == alert.Resolved {
+			latest = max(latest, a.EndedAt)
+		}
+	}
+	now := time.Now()
+	if latest == 0 {
+		latest = now.UnixNano()
+	}
+	body, err := json.Marshal(map[string]any{
+		"type": "alert." + m.Status, "timestamp": time.Unix(0, latest).UTC(),
+		"data": map[string]any{"Region": m.Region, "Title": m.title(), "Alerts": append([]*alert.Alert{}, m.Alerts...)},
+	})
+	id, stamp := "msg_"+m.ID, strconv.FormatInt(now.Unix(), 10)
+	header.Set("Webhook-Id", id)
+	header.Set("Webhook-Timestamp", stamp)
+	header.Set("Webhook-Signature", sign(key, id, stamp, body))
+	return body, err
+}
+
+func sign(key []byte, id, stamp string, body []byte) string {
+	mac := hmac.New(sha256.New, key)
+	mac.Write([]byte(id + "." + stamp + "."))
+	mac.Write(body)
+	return "v1," + base64.StdEncoding.EncodeToString(mac.Sum(nil))
+}
+
+// slack uses plain text, in which only these three characters have a meaning.
+func slack(m *Message) ([]byte, error) {
+	escape := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace
+	section := func(text string) map[string]any {
+		return map[string]any{"type": "section", "text": map[string]any{"type": "plain_text", "text": text, "emoji": false}}
+	}
+	title := escape(m.title())
+	return json.Marshal(map[string]any{
+		"text": title, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false,
+		"blocks": []any{section(title), section(m.body(slackLimit, escape))},
+	})
+}
+
+// discord has no plain text, so the message is a code block, which only backticks could end.
+func discord(m *Message) ([]byte, error) {
+	const fence = "```"
+	escape := strings.NewReplacer("`", "\u02cb").Replace // it looks the same
+	head := fence + "\n" + escape(m.title()) + "\n\n"
+	return json.Marshal(map[string]any{
+		"content":          head + m.body(discordLimit-len(head)-len(fence)-1, escape) + "\n" + fence,
+		"allowed_mentions": map[string]any{"parse": []string{}}, "flags": suppressEmbeds,
+	})
+}
+
+func ntfy(header http.Header, token string, m *Message) []byte {
+	header.Set("Content-Type", "text/plain; charset=utf-8")
+	header.Set("X-Title", headerText(m.title()))
+	if m.critical() {
+		header.Set("X-Priority", "high")
+	}
+	if token != "" {
+		header.Set("Authorization", "Bearer "+token)
+	}
+	return []byte(m.body(ntfyLimit, verbatim))
+}
+
+// headerText encodes a line as RFC 2047 says. Text that looks encoded already is broken up, because the reader would
+// decode it, perhaps to line breaks.
+func headerText(line string) string {
+	return mime.BEncoding.Encode("utf-8", strings.ReplaceAll(line, "=?", "= ?"))
+}

@@ -1,0 +1,90 @@
+// Package notify writes messages about alerts and sends them to webhooks, Slack, Discord, ntfy and mail servers.
+//
+// Contract and invariants:
+//
+//   - Send makes one attempt, follows no redirect, and returns within Timeout.
+//   - No error quotes a part of a receiver's URL or secret, or the body of an HTTP answer, which may repeat the URL.
+//   - The texts of alerts are shown as they are: they cannot format, mention anybody or add a header.
+//
+// Example:
+//
+//	err := notify.Send(ctx, receiver, &notify.Message{ID: id, Status: alert.Firing, Alerts: alerts})
+package notify
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"syscall"
+	"time"
+
+	"github.com/steppe-project/steppe/model/alert"
+)
+
+// Timeout bounds one attempt.
+const Timeout = 15 * time.Second
+
+// Test is the status of a test message, which has no alerts.
+const Test = "test"
+
+// Message reports one status of some alerts.
+type Message struct {
+	// ID is the same in each attempt.
+	ID     string
+	Region string
+	Status string
+	Alerts []*alert.Alert
+}
+
+// RetryError is the error of a receiver that has asked for a pause.
+type RetryError struct {
+	Err   error
+	After time.Duration
+}
+
+// Error returns the text of Err.
+func (e *RetryError) Error() string { return e.Err.Error() }
+
+// Send sends a message to a receiver whose secrets are open. A heartbeat ignores the message.
+func Send(ctx context.Context, r *alert.Receiver, m *Message) error {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	if r.Kind == alert.Email {
+		return sendMail(ctx, r, m, nil)
+	}
+	return sendHTTP(ctx, r, m)
+}
+
+// describe says what went wrong with a connection. The errors of Go's libraries name the address, which is secret, and
+// the local port, which would make each failure a new one.
+func describe(ctx context.Context, err error) error {
+	var (
+		name      *net.DNSError
+		unknown   x509.UnknownAuthorityError
+		untrusted *tls.CertificateVerificationError
+		notTLS    tls.RecordHeaderError
+		errno     syscall.Errno
+		network   net.Error
+	)
+	switch {
+	case errors.As(err, &name):
+		return errors.New("the host name cannot be resolved: check the URL, and the name servers of the leader")
+	case ctx.Err() != nil || errors.As(err, &network) && network.Timeout():
+		return fmt.Errorf("no answer within %v", Timeout)
+	case errors.As(err, &unknown):
+		return errors.New("its certificate is from an unknown authority: add that authority to the servers' machines")
+	case errors.As(err, &untrusted):
+		return errors.New("its certificate has expired or is for another host")
+	case errors.As(err, &notTLS):
+		return errors.New("it does not speak TLS on this port: check the scheme and the port of the URL")
+	case errors.As(err, &errno):
+		return fmt.Errorf("the connection failed: %w", errno)
+	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
+		return errors.New("it closed the connection without an answer")
+	}
+	return errors.New("its answer is not understood: check the scheme and the port of the URL")
+}

@@ -1,0 +1,98 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+const (
+	// maxTitle limits the bytes of a title.
+	maxTitle = 200
+	// inDetail is the number of alerts up to which a message has the cause and the next step of each.
+	inDetail = 10
+)
+
+// critical reports whether the message tells of the beginning of a critical alert.
+func (m *Message) critical() bool {
+	return m.Status == alert.Firing && slices.ContainsFunc(m.Alerts, func(a *alert.Alert) bool { return a.Severity == alert.Critical })
+}
+
+// title is one line that sums up the message.
+func (m *Message) title() string {
+	prefix := "Steppe"
+	if m.Region != "" && m.Region != model.DefaultRegion {
+		prefix += " " + m.Region
+	}
+	what := "this is a test"
+	if len(m.Alerts) == 1 {
+		what = headline(m.Alerts[0])
+	} else if len(m.Alerts) > 1 {
+		counts := map[string]int{}
+		for _, a := range m.Alerts {
+			counts[a.Kind]++
+		}
+		var parts []string
+		for _, kind := range alert.Kinds {
+			if counts[kind] > 0 {
+				parts = append(parts, fmt.Sprintf("%d %s", counts[kind], kind))
+			}
+		}
+		what = fmt.Sprintf("%d alerts (%s)", len(m.Alerts), strings.Join(parts, ", "))
+	}
+	return alert.Line(fmt.Sprintf("[%s] %s: %s", prefix, strings.ToUpper(m.Status), what), maxTitle)
+}
+
+func headline(a *alert.Alert) string {
+	text := a.Kind + ", " + a.Subject
+	if a.Namespace != "" && a.Namespace != model.DefaultNamespace {
+		text += " in namespace " + a.Namespace
+	}
+	return text
+}
+
+// entry describes one alert of the message.
+func (m *Message) entry(a *alert.Alert, details bool) string {
+	text := fmt.Sprintf("%s: %s (%.8s)\n", a.Severity, headline(a), a.ID)
+	switch {
+	case !details:
+		return text
+	case m.Status == alert.Resolved:
+		return text + fmt.Sprintf("Ended after %s: %s\n\n", standing.Age(time.Duration(a.EndedAt-a.StartedAt)), cmp.Or(a.EndReason, "the problem is gone"))
+	}
+	return text + fmt.Sprintf("Cause: %s\nNext: %s\n\n", a.Cause, a.Next)
+}
+
+// body describes as many alerts as fit into limit bytes, critical ones first, and counts the others. escape is
+// applied before the text is measured.
+func (m *Message) body(limit int, escape func(string) string) string {
+	if len(m.Alerts) == 0 {
+		return "Alerts of this cluster arrive here."
+	}
+	const rest = "... and %d more: steppe alert list -all"
+	limit -= len(rest) + 8
+	alerts := slices.SortedStableFunc(slices.Values(m.Alerts), func(a, b *alert.Alert) int {
+		return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Subject, b.Subject))
+	})
+	var b strings.Builder
+	for i, a := range alerts {
+		text := escape(m.entry(a, i == 0 || len(alerts) <= inDetail))
+		if b.Len()+len(text) > limit {
+			text = escape(m.entry(a, false))
+		}
+		if b.Len()+len(text) > limit {
+			fmt.Fprintf(&b, rest, len(alerts)-i)
+			break
+		}
+		b.WriteString(text)
+	}
+	return strings.TrimSpace(b.String())
+}
+
+func verbatim(text string) string { return text }

@@ -1,0 +1,352 @@
+package alerts
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+const (
+	// tick is the time between two looks at the subjects that have changed or have a problem.
+	tick = 5 * time.Second
+	// clearAfter is how long a problem must be gone before its alert ends. It also gives a new leader the time to
+	// hear from the other servers.
+	clearAfter = time.Minute
+	// maxRows stops new alerts about jobs and hosts. Those about machines are bounded by the size of the cluster.
+	maxRows = 20_000
+	// An alert that has ended is kept for keepEnded. Beyond the newest maxEnded, it is kept for keepAtLeast.
+	keepEnded   = 24 * time.Hour
+	keepAtLeast = 10 * time.Minute
+	maxEnded    = 2000
+	// collectEvery is the time between two collections of ended alerts and expired silences.
+	collectEvery = time.Minute
+	// perCommand bounds the alerts of one command, so that applying it takes milliseconds.
+	perCommand = 1000
+	// maxSubject limits the bytes of a subject.
+	maxSubject = 200
+)
+
+// The prefixes of alert.Alert.Key.
+const (
+	jobKey     = "job/"
+	machineKey = "machine/"
+	hostKey    = "host/"
+)
+
+// finding is a problem that a rule sees in one look at a subject.
+type finding struct {
+	kind, severity, cause, next string
+	// after is how long the problem must last before an alert begins.
+	after time.Duration
+	// holdsOnly marks a problem that is too small to begin an alert, but keeps one from ending.
+	holdsOnly bool
+	// event is the time of a problem that happened once. An alert that fired later has already reported it.
+	event int64
+}
+
+// report is the result of one look at a subject.
+type report struct {
+	// about has the fields that all alerts about the subject share.
+	about alert.Alert
+	// findings are in the order of their precedence.
+	findings []finding
+	// gone says why the subject needs no alerts any more. Its alerts then end at once.
+	gone string
+	// again asks for another look after this time, even without a change. rest is the least time until that look.
+	again, rest time.Duration
+}
+
+// find returns the finding of a kind, or nil.
+func (r *report) find(kind string) *finding {
+	at := slices.IndexFunc(r.findings, func(f finding) bool { return f.kind == kind })
+	if at < 0 {
+		return nil
+	}
+	return &r.findings[at]
+}
+
+// tracked is what Rules remembers of a subject. Losing it only delays an alert's beginning or end.
+type tracked struct {
+	due, restUntil time.Time
+	seen           map[string]time.Time // by kind: since when the problem has been there
+	clear          map[string]time.Time // by alert ID: since when its problem has been gone
+}
+
+// Rules is the leader's component that begins and ends alerts. It looks only at the subjects that have changed, and
+// at those that have a problem.
+type Rules struct {
+	servers           func() []Server
+	subjects          map[string]*tracked
+	next, nextCollect time.Time
+}
+
+// NewRules makes the component. servers returns the leader's view of the servers, and must not block.
+func NewRules(servers func() []Server) *Rules { return &Rules{servers: servers} }
+
+// Name implements loop.Component.
+func (r *Rules) Name() string { return "alerts" }
+
+// Reads implements loop.Component.
+func (r *Rules) Reads() []state.Table {
+	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments, state.TableNodes, state.TableCertificates, state.TableAlerts}
+}
+
+// Reset implements loop.Component.
+func (r *Rules) Reset(snap *state.Snapshot) {
+	*r = Rules{servers: r.servers, subjects: map[string]*tracked{}}
+	for j := range snap.Jobs(state.Range{}) {
+		r.note(j)
+	}
+	for n := range snap.Nodes(state.Range{}) {
+		r.note(n)
+	}
+	for c := range snap.Certificates() {
+		r.note(c)
+	}
+	for a := range snap.Alerts() {
+		r.note(a)
+	}
+}
+
+// Observe implements loop.Component.
+func (r *Rules) Observe(changes []state.Change) {
+	for i := range changes {
+		r.note(cmp.Or(changes[i].After, changes[i].Before))
+	}
+}
+
+// note asks for a look at the subject of a row.
+func (r *Rules) note(row any) {
+	switch row := row.(type) {
+	case *model.Job:
+		r.touch(jobKey + state.JobKey(row.Namespace, cmp.Or(row.ParentID, row.ID)))
+	case *model.Allocation:
+		r.touch(jobKey + state.JobKey(row.Namespace, row.JobID))
+	case *model.Evaluation:
+		r.touch(jobKey + state.JobKey(row.Namespace, row.JobID))
+	case *model.Deployment:
+		r.touch(jobKey + state.JobKey(row.Namespace, row.JobID))
+	case *model.Node:
+		r.touch(machineKey + row.ID)
+	case *routing.Certificate:
+		r.touch(hostKey + row.Host)
+	case *alert.Alert:
+		r.touch(row.Key)
+	}
+}
+
+func (r *Rules) touch(key string) {
+	if t := r.subjects[key]; t != nil {
+		t.due = time.Time{}
+	} else {
+		r.subjects[key] = &tracked{}
+	}
+}
+
+// Step implements loop.Component.
+func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
+	if now.Before(r.next) {
+		return nil, r.next
+	}
+	r.next = now.Add(tick)
+	if snap.FeatureLevel() < feature.Alerts {
+		return nil, r.next
+	}
+	p := &pass{now: now, snap: snap, servers: map[string]Server{}, room: maxRows - snap.Count(state.TableAlerts)}
+	for _, s := range r.servers() {
+		p.servers[s.ID] = s
+		if s.Down || s.Disk != "" {
+			r.touch(machineKey + s.ID)
+		}
+	}
+	var due []string
+	for key, t := range r.subjects {
+		if !now.Before(t.due) && !now.Before(t.restUntil) {
+			due = append(due, key)
+		}
+	}
+	slices.Sort(due)
+	for _, key := range due {
+		r.look(p, key)
+	}
+	var cmds []fsm.Command
+	for some := range slices.Chunk(p.ends, perCommand) {
+		cmds = append(cmds, proposal.Of(&fsm.UpdateAlerts{End: some}))
+	}
+	for some := range slices.Chunk(p.begins, perCommand) {
+		cmds = append(cmds, proposal.Of(&fsm.UpdateAlerts{Begin: some}))
+	}
+	if !now.Before(r.nextCollect) {
+		r.nextCollect = now.Add(collectEvery)
+		cmds = append(cmds, collect(snap, now)...)
+	}
+	return cmds, r.next
+}
+
+// pass is the working state of one step.
+type pass struct {
+	now     time.Time
+	snap    *state.Snapshot
+	servers map[string]Server
+	room    int // for more rows
+	begins  []*alert.Alert
+	ends    []fsm.AlertEnd
+}
+
+// within reports whether a time in unix nanoseconds is less than age ago.
+func (p *pass) within(at int64, age time.Duration) bool { return p.now.UnixNano()-at < int64(age) }
+
+// look applies the rules to one subject.
+func (r *Rules) look(p *pass, key string) {
+	firing := slices.Collect(seq.Filter(p.snap.AlertsAbout(key), (*alert.Alert).Fires))
+	var rep report
+	switch kind, name, _ := strings.Cut(key, "/"); kind + "/" {
+	case jobKey:
+		namespace, id, _ := strings.Cut(name, "/")
+		job := p.snap.Job(namespace, id)
+		if job != nil && job.ParentID != "" && !job.IsTemplate() { // a launch is judged with its parent
+			r.note(job)
+			job = nil
+		}
+		rep = p.job(job.WithoutIdle(), firing)
+	case machineKey:
+		rep = p.machine(name, firing)
+	case hostKey:
+		rep = p.certificate(name)
+	}
+	rep.about.Key = key
+	t := r.subjects[key]
+	p.end(t, &rep, firing)
+	p.begin(t, &rep, firing)
+	t.restUntil = p.now.Add(rep.rest)
+	switch {
+	case len(rep.findings) > 0 || len(firing) > 0:
+		t.due = p.now
+	case rep.again > 0 || rep.rest > tick:
+		t.due = p.now.Add(cmp.Or(rep.again, keepEnded))
+	default:
+		delete(r.subjects, key)
+	}
+}
+
+// end ends the alerts whose problem has been gone for long enough.
+func (p *pass) end(t *tracked, rep *report, firing []*alert.Alert) {
+	var clear map[string]time.Time
+	for _, a := range firing {
+		if rep.find(a.Kind) != nil {
+			continue
+		}
+		since := cmp.Or(t.clear[a.ID], p.now)
+		clear = withTime(clear, a.ID, since)
+		if rep.gone != "" || p.now.Sub(since) >= clearAfter {
+			p.ends = append(p.ends, fsm.AlertEnd{ID: a.ID, Reason: rep.gone})
+		}
+	}
+	t.clear = clear
+}
+
+// begin begins the alerts whose problem has lasted for long enough.
+func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
+	var seen map[string]time.Time
+	var present, ripe []finding
+	for _, f := range rep.findings {
+		reported := func(a *alert.Alert) bool { return f.event != 0 && a.EndedAt >= f.event }
+		if f.holdsOnly || seq.Any(p.snap.AlertsAbout(rep.about.Key), reported) {
+			continue
+		}
+		since := cmp.Or(t.seen[f.kind], p.now)
+		seen = withTime(seen, f.kind, since)
+		present = append(present, f)
+		if p.now.Sub(since) >= f.after {
+			ripe = append(ripe, f)
+		}
+	}
+	t.seen = seen
+	if strings.HasPrefix(rep.about.Key, jobKey) {
+		ripe = oneForJob(present, ripe, firing)
+	}
+	for _, f := range ripe {
+		fires := slices.ContainsFunc(firing, func(a *alert.Alert) bool { return a.Kind == f.kind && a.Covers(f.severity) })
+		if fires || p.room <= 0 && rep.about.Namespace != "" {
+			continue
+		}
+		p.room--
+		a := rep.about
+		a.ID = proposal.ID("alert", a.Key, f.kind, strconv.FormatInt(p.now.UnixNano(), 10))
+		a.Kind, a.Severity = f.kind, f.severity
+		a.Subject = alert.Line(a.Subject, maxSubject)
+		a.Cause = alert.Line(f.cause, alert.MaxText)
+		a.Next = alert.Line(f.next, alert.MaxText)
+		p.begins = append(p.begins, &a)
+	}
+}
+
+// withTime sets a key of a map that may be nil. Most subjects never need one.
+func withTime(times map[string]time.Time, key string, at time.Time) map[string]time.Time {
+	if times == nil {
+		times = map[string]time.Time{}
+	}
+	times[key] = at
+	return times
+}
+
+// collect removes old alerts and expired silences.
+func collect(snap *state.Snapshot, now time.Time) []fsm.Command {
+	ended := slices.SortedStableFunc(seq.Filter(snap.Alerts(), func(a *alert.Alert) bool { return !a.Fires() }),
+		func(a, b *alert.Alert) int { return cmp.Compare(b.EndedAt, a.EndedAt) })
+	var old, expired []string
+	for i, a := range ended {
+		if age := now.Sub(time.Unix(0, a.EndedAt)); age >= keepEnded || i >= maxEnded && age >= keepAtLeast {
+			old = append(old, a.ID)
+		}
+	}
+	for s := range snap.Silences() {
+		if s.Until <= now.UnixNano() {
+			expired = append(expired, s.ID)
+		}
+	}
+	var cmds []fsm.Command
+	for some := range slices.Chunk(old, perCommand) {
+		cmds = append(cmds, proposal.Of(&fsm.UpdateAlerts{Collect: some}))
+	}
+	for some := range slices.Chunk(expired, perCommand) {
+		cmds = append(cmds, proposal.Of(&fsm.DeleteSilences{IDs: some}))
+	}
+	return cmds
+}
+
+// firingOf returns the alert of a kind, or nil.
+func firingOf(firing []*alert.Alert, kind string) *alert.Alert {
+	return seq.Find(slices.Values(firing), func(a *alert.Alert) bool { return a.Kind == kind })
+}
+
+// word quotes a name for a shell, if that is needed, so that a next step can be pasted.
+func word(name string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:"
+	if strings.Trim(name, plain) == "" {
+		return name
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+}
+
+// command returns a command line about something in a namespace.
+func command(name, namespace, argument string) string {
+	if namespace != model.DefaultNamespace {
+		name += " -namespace " + word(namespace)
+	}
+	if strings.HasPrefix(argument, "-") {
+		name += " --"
+	}
+	return "steppe " + name + " " + word(argument)
+}

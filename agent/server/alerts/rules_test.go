@@ -1,0 +1,207 @@
+package alerts
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+func story(t *testing.T, name string, tell func(w *world)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { tell(newWorld(t)) }) })
+}
+
+func blocked(job *model.Job, m *model.AllocationMetric) *model.Evaluation {
+	return &model.Evaluation{ID: "e" + job.ID, Namespace: job.Namespace, JobID: job.ID, Status: model.EvalBlocked, FailedTGAllocs: map[string]*model.AllocationMetric{"g": m}}
+}
+
+func TestCrashes(t *testing.T) {
+	story(t, "a crash loop is one alert under every leader", func(w *world) {
+		job := newJob("web", model.JobTypeService, 1)
+		w.put(job)
+		events := w.crash(job, 3, false)
+		w.after(0, "critical crash_loop job web")
+		w.elect()
+		w.after(time.Hour, "critical crash_loop job web")
+		w.put(newAlloc(job, 0, append(events, event(model.EventStarted))...))
+		w.after(2 * time.Minute)
+		w.episodes(1, "exit code 1")
+		w.after(keepEnded + collectEvery)
+		w.episodes(0, "")
+	})
+	story(t, "failures count across replacements", func(w *world) {
+		job := newJob("web", model.JobTypeService, 2)
+		w.put(job, newAlloc(job, 1, event(model.EventStarted)))
+		previous := ""
+		for i := range 3 {
+			w.after(time.Minute)
+			a := newAlloc(job, 0, event(model.EventStarted), exited(false), event(model.EventNotRestarting))
+			a.ID, a.PreviousAllocation, a.CreateIndex = fmt.Sprint("a", i), previous, uint64(i+1)
+			previous = a.ID
+			w.put(a)
+		}
+		w.after(10*time.Second, "warning crash_loop job web")
+		w.remove(newAlloc(job, 1))
+		w.after(2*time.Minute, "critical no_instances job web", "warning crash_loop job web")
+		stopped := *job
+		stopped.Stop = true
+		w.put(&stopped)
+		w.after(2 * tick)
+	})
+	story(t, "one kill for lack of memory", func(w *world) {
+		job := newJob("web", model.JobTypeService, 1)
+		w.put(job)
+		w.put(newAlloc(job, 0, append(w.crash(job, 1, true), event(model.EventStarted))...))
+		w.after(time.Minute, "warning out_of_memory job web")
+		w.after(eventMemory + clearAfter)
+		w.episodes(1, "ran out of memory")
+	})
+	story(t, "a loop for lack of memory names the memory", func(w *world) {
+		job := newJob("web", model.JobTypeService, 1)
+		w.put(job)
+		w.crash(job, 3, true)
+		w.after(time.Hour, "critical out_of_memory job web")
+		w.episodes(1, "ran out of memory")
+	})
+}
+
+func TestJobs(t *testing.T) {
+	story(t, "no room", func(w *world) {
+		job := newJob("web", model.JobTypeService, 1)
+		w.put(job, blocked(job, &model.AllocationMetric{NodesEvaluated: 3, DimensionExhausted: map[string]int{"memory": 3}}))
+		w.after(4 * time.Minute)
+		w.after(2*time.Minute, "critical unplaced job web")
+		w.put(newJob("web", model.JobTypeService, 0))
+		w.after(2 * tick)
+		w.episodes(1, `"memory": exhausted on 3 nodes`)
+	})
+	story(t, "a failed deployment outlasts its row", func(w *world) {
+		job := newJob("web", model.JobTypeService, 1)
+		d := &model.Deployment{ID: "d", Namespace: "default", JobID: "web", Status: model.DeploymentFailed, StatusDescription: model.DeploymentDescDeadline}
+		w.put(job, newAlloc(job, 0, event(model.EventStarted)), d)
+		w.after(2*time.Minute, "warning deployment_failed job web")
+		w.remove(d)
+		w.after(time.Hour, "warning deployment_failed job web")
+		next := *job
+		next.Version++
+		w.put(&next)
+		w.after(2 * time.Minute)
+		w.episodes(1, "no progress")
+	})
+	story(t, "a failed run fires until one succeeds", func(w *world) {
+		parent := newJob("backup", model.JobTypeBatch, 1)
+		parent.Periodic = &model.PeriodicConfig{Enabled: true}
+		run := func(n uint64, status string) *model.Job {
+			child := newJob(fmt.Sprint("backup/periodic-", n), model.JobTypeBatch, 1)
+			child.ParentID, child.CreateIndex = "backup", n
+			a := newAlloc(child, 0, event(model.EventStarted), exited(false), event(model.EventNotRestarting))
+			a.ClientStatus = status
+			w.put(child, a)
+			return child
+		}
+		w.put(parent)
+		first, second := run(1, model.ClientFailed), run(2, model.ClientFailed)
+		w.after(time.Minute, "warning run_failed job backup")
+		w.remove(first)
+		w.remove(second)
+		w.after(time.Hour, "warning run_failed job backup")
+		run(3, model.ClientComplete)
+		w.after(2 * time.Minute)
+		w.episodes(1, "backup/periodic-2: failed: exit code 1")
+	})
+}
+
+func TestOrdinaryLifeRaisesNothing(t *testing.T) {
+	story(t, "pull, restarts, waiting, idleness, drain and reboot", func(w *world) {
+		web, idle, later := newJob("web", model.JobTypeService, 1), newJob("idle", model.JobTypeService, 1), newJob("later", model.JobTypeService, 1)
+		idle.Idle = []string{"g"}
+		drained, rebooting := newNode("drained", model.NodeStatusDown), newNode("rebooting", model.NodeStatusDown)
+		drained.SchedulingEligibility = model.NodeIneligible
+		rebooting.Attributes = map[string]string{model.AttrRestartGrace: "1m"}
+		w.put(web, idle, later, newAlloc(web, 0), blocked(later, &model.AllocationMetric{Waits: []string{"waits for job db"}}), drained, rebooting)
+		w.after(12 * time.Minute)
+		w.put(newNode("rebooting", model.NodeStatusReady))
+		events := []*model.TaskEvent{event(model.EventStarted)}
+		for range 3 {
+			events = append(events, event(model.EventRestartSignal), exited(false), event(model.EventStarted))
+			w.put(newAlloc(web, 0, events...))
+			w.after(20 * time.Second)
+		}
+		w.after(time.Hour)
+		w.with(func() {
+			if w.entries != 0 {
+				w.t.Errorf("a quiet cluster wrote %d entries", w.entries)
+			}
+		})
+	})
+}
+
+func TestMachines(t *testing.T) {
+	story(t, "a node that comes and goes is one alert", func(w *world) {
+		w.put(newNode("n1", model.NodeStatusDown))
+		w.after(50 * time.Second)
+		w.after(20*time.Second, "critical node_down node n1")
+		for range 5 {
+			w.put(newNode("n1", model.NodeStatusReady))
+			time.Sleep(30 * time.Second)
+			w.put(newNode("n1", model.NodeStatusDown))
+			time.Sleep(30 * time.Second)
+		}
+		w.remove(newNode("n1", ""))
+		w.after(2 * tick)
+		w.episodes(1, "it is down")
+	})
+	story(t, "a server that is also a node", func(w *world) {
+		n := newNode("n1", model.NodeStatusDown)
+		w.with(func() { w.servers = []Server{{ID: n.ID, Name: "n1", Down: true}} })
+		w.put(n)
+		w.after(2*time.Minute, "critical server_down server n1")
+		w.with(func() { w.servers = nil })
+		w.elect()
+		w.after(time.Hour, "critical server_down server n1")
+		w.with(func() { w.servers = []Server{{ID: n.ID, Name: "n1", Disk: "short"}} })
+		w.put(newNode("n1", model.NodeStatusReady))
+		w.after(2*time.Minute, "critical disk_full server n1")
+	})
+	story(t, "a certificate runs out without any change", func(w *world) {
+		now := time.Now()
+		c := routing.Certificate{Host: "a.test", Source: routing.SourceVariable, NotBefore: now.Add(-time.Hour).UnixNano(), NotAfter: now.Add(3 * time.Hour).UnixNano()}
+		own := c
+		own.Host, own.Source = "b.test", routing.SourceCluster
+		w.put(new(c), &own)
+		w.after(119 * time.Minute)
+		w.after(3*time.Minute, "warning certificate_expiring host a.test")
+		c.NotAfter = now.Add(1000 * time.Hour).UnixNano()
+		w.put(&c)
+		w.after(2 * time.Minute)
+	})
+}
+
+func TestHealthySubjectsAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		for i := range 100 {
+			job := newJob(fmt.Sprint("job", i), model.JobTypeService, 1)
+			w.put(job, newAlloc(job, 0, event(model.EventStarted)), newNode(job.ID, model.NodeStatusReady))
+		}
+		r := NewRules(func() []Server { return nil })
+		r.Reset(w.store.Snapshot())
+		r.Step(time.Now(), w.store.Snapshot())
+		r.Observe([]state.Change{{After: newNode("job7", model.NodeStatusDown)}})
+		if len(r.subjects) != 1 {
+			t.Errorf("the next step looks at %d subjects, want only the one that changed", len(r.subjects))
+		}
+	})
+}
+
+func TestNextStepsCanBePasted(t *testing.T) {
+	got := alert.Line(command("explain", "team", "-a'; rm $x\n\x1b[0m"), alert.MaxText)
+	if want := `steppe explain -namespace team -- '-a'\''; rm $x\n\x1b[0m'`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -1,0 +1,78 @@
+package standing
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
+)
+
+// maxKept bounds the disruption budgets that are named.
+const maxKept = 3
+
+// PlacementReasons says in sentences why a placement has failed.
+func PlacementReasons(m *model.AllocationMetric) []string {
+	var out []string
+	for _, w := range m.Waits {
+		out = append(out, "It "+w+".")
+	}
+	if len(out) > 0 && m.NodesEvaluated == 0 && len(m.Remedies) == 0 {
+		return out // no node was looked at
+	}
+	if m.NodesEvaluated == 0 && m.NodesInPool == 0 {
+		out = append(out, fmt.Sprintf("No node is in pool %q.", cmp.Or(m.NodePool, "-")))
+	}
+	for _, dc := range slices.Sorted(maps.Keys(m.NodesAvailable)) {
+		if m.NodesAvailable[dc] == 0 {
+			out = append(out, fmt.Sprintf("No node is available in datacenter %q.", dc))
+		}
+	}
+	if m.NodesEvaluated == 0 && len(out) == len(m.Waits) && len(m.ConstraintFiltered) == 0 {
+		out = append(out, "No node was eligible.")
+	}
+	for _, c := range slices.Sorted(maps.Keys(m.ClassFiltered)) {
+		out = append(out, fmt.Sprintf("Class %q: excluded %s.", c, Nodes(m.ClassFiltered[c])))
+	}
+	for _, c := range slices.Sorted(maps.Keys(m.ConstraintFiltered)) {
+		if claims.IsRefusal(c) || strings.Contains(c, footprint.NeedsPermission) {
+			out = append(out, fmt.Sprintf("%s: excluded %s.", c, Nodes(m.ConstraintFiltered[c])))
+			continue
+		}
+		out = append(out, fmt.Sprintf("Constraint %s: excluded %s.", quoted(c), Nodes(m.ConstraintFiltered[c])))
+	}
+	for _, c := range slices.Sorted(maps.Keys(m.ClassExhausted)) {
+		out = append(out, fmt.Sprintf("Class %q: exhausted on %s.", c, Nodes(m.ClassExhausted[c])))
+	}
+	for _, d := range slices.Sorted(maps.Keys(m.DimensionExhausted)) {
+		out = append(out, fmt.Sprintf("Resource %q: exhausted on %s.", d, Nodes(m.DimensionExhausted[d])))
+	}
+	for _, id := range m.Kept[:min(len(m.Kept), maxKept)] {
+		out = append(out, fmt.Sprintf("Disruption budget of job %q: keeps instances that were to leave.", id.ID))
+	}
+	for _, q := range m.QuotaExhausted {
+		out = append(out, fmt.Sprintf("Quota %q is reached.", q))
+	}
+	return out
+}
+
+// quoted quotes s, unless it already contains quotes.
+func quoted(s string) string {
+	if strings.Contains(s, `"`) {
+		return s
+	}
+	return strconv.Quote(s)
+}
+
+// Nodes returns "1 node" or "N nodes".
+func Nodes(n int) string {
+	if n == 1 {
+		return "1 node"
+	}
+	return fmt.Sprintf("%d nodes", n)
+}
