@@ -75,6 +75,9 @@ route_answers
 systemctl start steppe
 eventually steppe route status site.test
 
+step "usage agrees with the control groups"
+. ./usage-guest.sh
+
 step "a saved ruleset can be loaded again"
 nft list ruleset >saved.nft
 nft -c -f saved.nft

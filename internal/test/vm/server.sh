@@ -9,4 +9,5 @@ echo "vm: building the shop's images"
 debian "$work/shop" --architectures=amd64 --variant=essential --include=nginx-light,redis-server,postgresql,busybox
 ./internal/test/vm/shop-images.sh "$work/shop" "$files/images.tar"
 
-boot_server 1500
+cp internal/test/vm/usage-guest.sh "$files/"
+boot_server 1700
