@@ -70,6 +70,10 @@ func (s *scenario) do(d *datadriven.TestData) string {
 		next := *w.jobs[names[0]]
 		next.Stop = true
 		w.setJob(&next)
+	case "idle":
+		next := *w.jobs[names[0]]
+		next.Idle = names[1:]
+		w.jobs[next.ID] = &next
 	case "purge":
 		delete(w.jobs, names[0])
 	case "time":
