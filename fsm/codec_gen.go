@@ -5893,48 +5893,70 @@ func (z RevokeAgent) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *ScaleJob) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 9
-	// string "Namespace"
-	o = append(o, 0x89, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "ID"
-	o = append(o, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "Group"
-	o = append(o, 0xa5, 0x47, 0x72, 0x6f, 0x75, 0x70)
-	o = msgp.AppendString(o, z.Group)
-	// string "Count"
-	o = append(o, 0xa5, 0x43, 0x6f, 0x75, 0x6e, 0x74)
-	o = msgp.AppendInt(o, z.Count)
-	// string "EventOnly"
-	o = append(o, 0xa9, 0x45, 0x76, 0x65, 0x6e, 0x74, 0x4f, 0x6e, 0x6c, 0x79)
-	o = msgp.AppendBool(o, z.EventOnly)
-	// string "EnforceIndex"
-	o = append(o, 0xac, 0x45, 0x6e, 0x66, 0x6f, 0x72, 0x63, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendBool(o, z.EnforceIndex)
-	// string "JobModifyIndex"
-	o = append(o, 0xae, 0x4a, 0x6f, 0x62, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.JobModifyIndex)
-	// string "Eval"
-	o = append(o, 0xa4, 0x45, 0x76, 0x61, 0x6c)
-	if z.Eval == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Eval.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Eval")
-			return
-		}
+	// check for omitted fields
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
+	_ = zb0001Mask
+	if z.IfCount == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
-	// string "Event"
-	o = append(o, 0xa5, 0x45, 0x76, 0x65, 0x6e, 0x74)
-	if z.Event == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Event.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Event")
-			return
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Group"
+		o = append(o, 0xa5, 0x47, 0x72, 0x6f, 0x75, 0x70)
+		o = msgp.AppendString(o, z.Group)
+		// string "Count"
+		o = append(o, 0xa5, 0x43, 0x6f, 0x75, 0x6e, 0x74)
+		o = msgp.AppendInt(o, z.Count)
+		// string "EventOnly"
+		o = append(o, 0xa9, 0x45, 0x76, 0x65, 0x6e, 0x74, 0x4f, 0x6e, 0x6c, 0x79)
+		o = msgp.AppendBool(o, z.EventOnly)
+		// string "EnforceIndex"
+		o = append(o, 0xac, 0x45, 0x6e, 0x66, 0x6f, 0x72, 0x63, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendBool(o, z.EnforceIndex)
+		// string "JobModifyIndex"
+		o = append(o, 0xae, 0x4a, 0x6f, 0x62, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.JobModifyIndex)
+		// string "Eval"
+		o = append(o, 0xa4, 0x45, 0x76, 0x61, 0x6c)
+		if z.Eval == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Eval.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Eval")
+				return
+			}
+		}
+		// string "Event"
+		o = append(o, 0xa5, 0x45, 0x76, 0x65, 0x6e, 0x74)
+		if z.Event == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Event.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Event")
+				return
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "IfCount"
+			o = append(o, 0xa7, 0x49, 0x66, 0x43, 0x6f, 0x75, 0x6e, 0x74)
+			if z.IfCount == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendInt(o, *z.IfCount)
+			}
 		}
 	}
 	return
@@ -6034,6 +6056,23 @@ func (z *ScaleJob) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "IfCount":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.IfCount = nil
+			} else {
+				if z.IfCount == nil {
+					z.IfCount = new(int)
+				}
+				*z.IfCount, bts, err = msgp.ReadIntBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "IfCount")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -6059,6 +6098,12 @@ func (z *ScaleJob) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += z.Event.Msgsize()
+	}
+	s += 8
+	if z.IfCount == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.IntSize
 	}
 	return
 }

@@ -138,7 +138,7 @@ func (x *tx) rollbackTarget(d *model.Deployment, revertID string) *model.Job {
 	if !d.AutoReverts() || revertID == "" || !d.IsOf(job) || job.Stop {
 		return nil
 	}
-	stable := job.StableBefore(x.JobVersions(job.Namespace, job.ID))
+	stable := withAutoscaledCounts(job.StableBefore(x.JobVersions(job.Namespace, job.ID)), job)
 	if stable == nil {
 		d.StatusDescription += ": there is no stable version to go back to"
 		return nil

@@ -93,6 +93,14 @@ func (c *RegisterJob) needs() feature.Level {
 	return c.Job.FeatureLevel()
 }
 
+// needs returns feature.Autoscaling for a condition that older servers would not check.
+func (c *ScaleJob) needs() feature.Level {
+	if c.IfCount != nil {
+		return feature.Autoscaling
+	}
+	return feature.Base
+}
+
 // needs returns feature.RSAKeys for an RSA key.
 func (c *SigningKey) needs() feature.Level {
 	if c.Key != nil && c.Key.Algorithm == model.SigningRS256 {

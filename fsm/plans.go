@@ -115,6 +115,9 @@ func (p *planApply) putDeployment() {
 	if now == nil || now.Stop || !d.IsOf(now) || p.currentDeployment(now) != nil {
 		return
 	}
+	if p.shrinkDeployment(d, now) && !d.Active() { // the plan was made for a higher count
+		return
+	}
 	d.CreateIndex = p.index
 	d.ModifyIndex = p.index
 	d.ModifyTime = p.time
@@ -135,6 +138,7 @@ func (p *planApply) group(g *model.PlanGroup) error {
 		}
 		p.place(g, pl)
 	}
+	p.growDeployment(g)
 	for _, up := range g.InPlace {
 		if up == nil {
 			return model.Errorf(model.CodeInvalid, "plan of evaluation %s has an empty update", p.plan.EvalID)

@@ -13,11 +13,13 @@ import (
 // letting one that acts every few seconds fill memory.
 const MaxScalingEvents = 20
 
-// ScaleJob sets the count of one group, which creates a new job version if the count differs, and records a
-// scaling event. With EventOnly it only records the event. Event supplies the message, error flag and metadata,
-// and apply fills in the rest; if it is nil, no event is recorded. It fails with not_found for the job, with
-// invalid for an unknown group or a count outside its scaling bounds, and with conflict if the quota is exhausted
-// or the EnforceIndex check fails. Value: *JobResult.
+// ScaleJob sets the count of one group, which creates a new job version if the count differs and the group is not
+// autoscaled, and records a scaling event.
+//
+// With EventOnly it only records the event. Event supplies the message, error flag and metadata, and apply fills in
+// the rest; if it is nil, no event is recorded. It fails with not_found for the job, with invalid for an unknown
+// group or a count outside its scaling bounds, and with conflict if the quota is exhausted or the check of
+// EnforceIndex or IfCount fails. Value: *JobResult.
 type ScaleJob struct {
 	Namespace      string
 	ID             string
@@ -28,6 +30,8 @@ type ScaleJob struct {
 	JobModifyIndex uint64
 	Eval           *model.Evaluation // nil: none
 	Event          *model.ScalingEvent
+	// IfCount, if set, is the count that the group must have. It needs feature level Autoscaling.
+	IfCount *int `msg:",omitempty"`
 }
 
 // Kind is KindScaleJob.
@@ -46,6 +50,9 @@ func (c *ScaleJob) apply(x *tx) (result, error) {
 	at := slices.IndexFunc(now.TaskGroups, func(g *model.TaskGroup) bool { return g.Name == c.Group })
 	if at < 0 {
 		return nil, model.Errorf(model.CodeInvalid, "task group %q specified for scaling does not exist in job", c.Group)
+	}
+	if count := now.TaskGroups[at].Count; c.IfCount != nil && *c.IfCount != count {
+		return nil, model.Errorf(model.CodeConflict, "group %q has been scaled to %d meanwhile", c.Group, count)
 	}
 	next := now
 	eval := c.Eval
@@ -71,24 +78,25 @@ func (c *ScaleJob) apply(x *tx) (result, error) {
 	return out, err
 }
 
-// scale writes a new job version in which one group has the given count, unless it has that count already. The
-// parameter at is the group's index. It fails if the quota does not allow that count.
+// scale gives one group a count, unless it has that count already. That makes a new job version, except for an
+// autoscaled group. The parameter at is the group's index. It fails if the quota does not allow that count.
 func (x *tx) scale(now *model.Job, at, count int) (*model.Job, error) {
-	if now.TaskGroups[at].Count == count {
+	group := now.TaskGroups[at]
+	if group.Count == count {
 		return now, x.admitQuota(now, now)
 	}
-	group := *now.TaskGroups[at]
-	group.Count = count
-	next := *now
-	next.TaskGroups = slices.Clone(now.TaskGroups)
-	next.TaskGroups[at] = &group
-	if err := x.admitQuota(&next, now); err != nil {
+	next := withCount(now, group.Name, count)
+	if err := x.admitQuota(next, now); err != nil {
 		return nil, err
 	}
+	if group.Autoscaled() {
+		x.putCount(next)
+		return next, nil
+	}
 	next.SubmitTime = x.time
-	x.putJob(&next, now)
-	x.copySubmission(&next, now)
-	return &next, nil
+	x.putJob(next, now)
+	x.copySubmission(next, now)
+	return next, nil
 }
 
 // putScalingEvent records a scaling event, and drops the events of groups that the job no longer has.
@@ -158,6 +166,8 @@ func (x *tx) noteOrigin(job *model.Job, before *model.TaskGroup) {
 // version undoes.
 func (x *tx) revertOrigins(to *model.Job) {
 	origins := x.origins(to)
-	maps.DeleteFunc(origins, func(_ string, o model.CountOrigin) bool { return to.Version < o.Version })
+	maps.DeleteFunc(origins, func(group string, o model.CountOrigin) bool {
+		return to.Version < o.Version && !to.Group(group).Autoscaled()
+	})
 	x.putOrigins(to, origins)
 }

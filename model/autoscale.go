@@ -127,6 +127,9 @@ func (p *ScalingPolicy) Automatic() bool {
 	return p != nil && (len(p.AllMetrics())+len(p.Schedules) > 0 || p.Up != nil || p.Down != nil)
 }
 
+// Autoscaled reports whether Steppe's autoscaler sets the group's count. g may be nil.
+func (g *TaskGroup) Autoscaled() bool { return g != nil && g.Scaling.Automatic() && g.Scaling.Enabled }
+
 // asksAutoscaling reports whether the leader changes the group's count by itself.
 func asksAutoscaling(g *TaskGroup) bool {
 	if g == nil {

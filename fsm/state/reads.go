@@ -43,7 +43,7 @@ func (s *Snapshot) Launches(namespace, id string) *Launches {
 }
 
 // JobVersion returns one kept version of a job as it was registered. Its
-// Status is not kept up to date; Stable is.
+// Status and the counts of autoscaled groups are not kept up to date; Stable is.
 func (s *Snapshot) JobVersion(namespace, id string, version uint64) *model.Job {
 	return versionSchema.tree(s, byKey).Get(func(j *model.Job) int {
 		return cmp.Or(comparePair(j.Namespace, j.ID, namespace, id), cmp.Compare(j.Version, version))

@@ -124,7 +124,7 @@ func (r *reconciler) reconcileSlot(out *Group, roll *rollout, i int, s *slot) {
 		r.reconcileDisconnected(out, roll, i, s.disconnected)
 	case roll.placesNewVersion():
 		out.Places = append(out.Places, Place{Index: i})
-	case roll.template != nil && i < groupOf(roll.template, out.Group).Count: // use the same version as the other instances
+	case roll.template != nil && (out.Group.Autoscaled() || i < groupOf(roll.template, out.Group).Count): // use the same version as the other instances
 		out.Places = append(out.Places, Place{Index: i, OldVersion: true, Template: roll.template})
 	}
 }

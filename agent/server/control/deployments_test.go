@@ -36,6 +36,7 @@ type deploymentStage struct {
 	// stateful is the group's block, if any.
 	stateful *model.StatefulConfig
 	volumes  map[string]*model.VolumeRequest
+	scaling  *model.ScalingPolicy
 }
 
 const (
@@ -97,6 +98,7 @@ func (s *deploymentStage) run(version string, count int, change func(u *model.Up
 	g.Name = "g"
 	g.Count = count
 	g.Volumes = s.volumes
+	g.Scaling = s.scaling
 	g.Update.MinHealthyTime, g.Update.ProgressDeadline = healthyAfter, deadline
 	if change != nil {
 		change(g.Update)
@@ -111,7 +113,7 @@ func (s *deploymentStage) run(version string, count int, change func(u *model.Up
 	task.Driver = "mock_driver"
 	task.Env = map[string]string{"V": version}
 	g.Tasks, j.TaskGroups = append(g.Tasks, task), append(j.TaskGroups, g)
-	s.Must(&fsm.RegisterJob{Job: j, Eval: &model.Evaluation{
+	s.Must(&fsm.RegisterJob{Job: j, KeepScaled: s.scaling != nil, Eval: &model.Evaluation{
 		ID: uuid.NewString(), Namespace: j.Namespace, JobID: "web", Type: j.Type, Priority: 50, Status: model.EvalPending, TriggeredBy: model.TriggerJobRegister,
 	}})
 	s.settle()

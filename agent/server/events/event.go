@@ -2,6 +2,7 @@ package events
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -122,7 +123,7 @@ func ofJob(c *state.Change) (model.Event, bool) {
 		kind, job = typeJobDeregistered, before
 	case job.Stop && (before == nil || !before.Stop):
 		kind = typeJobDeregistered
-	case before != nil && before.JobModifyIndex == job.JobModifyIndex:
+	case before != nil && before.JobModifyIndex == job.JobModifyIndex && slices.Equal(before.TaskGroups, job.TaskGroups):
 		kind = typeAllocUpdated // only the job's status changed, because its allocations did
 	}
 	return model.Event{

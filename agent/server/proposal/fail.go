@@ -1,6 +1,8 @@
 package proposal
 
 import (
+	"slices"
+
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/fsm/state/message"
@@ -11,12 +13,19 @@ import (
 // only scaled: the user wanted different counts, and there is no bad version to undo.
 func Fail(snap *state.Snapshot, d *model.Deployment, why string, eval *model.Evaluation) *fsm.DeploymentStatus {
 	c := &fsm.DeploymentStatus{ID: d.ID, Status: model.DeploymentFailed, Description: why, Eval: eval}
-	if d.AutoReverts() && scaled(snap, snap.Job(d.Namespace, d.JobID)) {
+	job := snap.Job(d.Namespace, d.JobID)
+	if d.AutoReverts() && (scaled(snap, job) || provenAndAutoscaled(job)) {
 		c.Description += ": the counts stay, as nothing else has changed since the newest stable version"
 		return c
 	}
 	c.RevertID = ID("revert of deployment", d.ID)
 	return c
+}
+
+// provenAndAutoscaled reports whether an autoscaled job's version is stable already. Such a version gets another
+// deployment when it starts from zero, after its earlier allocations and deployment were collected.
+func provenAndAutoscaled(job *model.Job) bool {
+	return job != nil && job.Stable && slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).Autoscaled)
 }
 
 // scaled reports whether a job differs from its newest stable version in group counts only.

@@ -29,7 +29,7 @@ func (q *Queries) scalingList(ctx context.Context, r *msg.ScalingListRequest) (*
 }
 
 // listed returns the policies that match a request, starting at its NextToken. It does not apply the filter
-// expression.
+// expression. Steppe's own policies are left out, because nomad-autoscaler takes every listed one for its own.
 func listed(snap *state.Snapshot, r *msg.ScalingListRequest) []*model.ScalingPolicy {
 	var out []*model.ScalingPolicy
 	for j := range snap.Jobs(state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.JobID}) {
@@ -37,7 +37,7 @@ func listed(snap *state.Snapshot, r *msg.ScalingListRequest) []*model.ScalingPol
 			continue
 		}
 		for _, p := range policies(snap, j) {
-			if strings.HasPrefix(p.ID, r.Prefix) && strings.HasPrefix(p.Type, r.Type) {
+			if !p.Automatic() && strings.HasPrefix(p.ID, r.Prefix) && strings.HasPrefix(p.Type, r.Type) {
 				out = append(out, p)
 			}
 		}

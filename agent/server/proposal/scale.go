@@ -1,0 +1,64 @@
+package proposal
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+)
+
+// CheckScaling returns why a group cannot get a count now, or nil. Its bounds and the quota are checked by apply.
+func CheckScaling(snap *state.Snapshot, job *model.Job, group string, count int) error {
+	if err := scalable(snap, job, group, count); err != nil {
+		return err
+	}
+	return checkScaledSize(job, group, count)
+}
+
+// checkScaledSize refuses a count that makes the job too large. Scaling down is always allowed.
+func checkScaledSize(job *model.Job, group string, count int) error {
+	if count <= job.Counts()[group] {
+		return nil
+	}
+	scaled := &model.Job{}
+	for _, g := range job.TaskGroups {
+		if g.Name == group {
+			g = &model.TaskGroup{Count: count}
+		}
+		scaled.TaskGroups = append(scaled.TaskGroups, g)
+	}
+	return scaled.CheckSize()
+}
+
+// scalable refuses a new count that would override an operator's decision on a deployment. Scaling creates a new
+// job version, whose deployment would replace canaries that await promotion, or resume a rollout that was paused
+// or failed. Autoscalers match on the start of the error message, and retry.
+func scalable(snap *state.Snapshot, job *model.Job, group string, count int) error {
+	const blocked = "job scaling blocked due to active deployment"
+	var last *model.Deployment
+	for d := range snap.DeploymentsByJob(job.Namespace, job.ID) {
+		if d.IsOf(job) {
+			last = d
+		}
+	}
+	same := slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Name == group && g.Count == count })
+	switch {
+	case last == nil || same || job.Stop:
+		return nil
+	case last.Status == model.DeploymentPaused:
+		return model.Errorf(model.CodeInvalid, "%s: it is paused; steppe job resume %s continues it, steppe job revert %s VERSION rolls it back", blocked, job.ID, job.ID)
+	case last.Active() && len(last.UnpromotedGroups()) > 0:
+		return model.Errorf(model.CodeInvalid, "%s: its canaries wait; steppe job promote %s continues it, steppe job revert %s VERSION rolls it back", blocked, job.ID, job.ID)
+	case last.StatusDescription == model.DeploymentDescOperator && behind(snap, job):
+		return model.Errorf(model.CodeInvalid, "job scaling blocked: an operator failed the deployment of version %d, and it would begin again; roll it back first, with steppe job revert %s VERSION", job.Version, job.ID)
+	}
+	return nil
+}
+
+// behind reports whether any instance of the job still runs an older version.
+func behind(snap *state.Snapshot, job *model.Job) bool {
+	return seq.Any(snap.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool {
+		return !a.Terminal() && a.JobVersion != job.Version
+	})
+}

@@ -1,0 +1,138 @@
+package fsm
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// The count of an autoscaled group belongs to the job, and not to one of its versions. It changes in the jobs table
+// only, and JobModifyIndex stays. So scaling adds nothing to the history, updates no instance, and lets a deployment
+// go on. A stored version has the count that the group had when it was registered.
+
+// descScaledToZero describes a deployment that has nothing left to do.
+const descScaledToZero = "Cancelled because the job was scaled to no instances"
+
+// withCount returns a copy of a job in which one group has another count.
+func withCount(job *model.Job, group string, count int) *model.Job {
+	next := *job
+	next.TaskGroups = slices.Clone(job.TaskGroups)
+	for i, g := range job.TaskGroups {
+		if g.Name == group {
+			changed := *g
+			changed.Count = count
+			next.TaskGroups[i] = &changed
+		}
+	}
+	return &next
+}
+
+// putCount stores a job whose autoscaled group has a new count.
+func (x *tx) putCount(job *model.Job) {
+	job.ModifyIndex = x.index
+	x.Put(job)
+	now := x.currentDeployment(job)
+	if !now.Active() {
+		return
+	}
+	next := now.Copy()
+	if x.shrinkDeployment(next, job) {
+		x.putDeployment(next)
+	}
+}
+
+// deploymentSize returns how many instances of a group a deployment of the job has to cover.
+func (x *tx) deploymentSize(job *model.Job, group string) int {
+	d := model.NewDeployment("", job, x.now(), func(*model.TaskGroup) bool { return false })
+	d = d.WithoutPartitioned(job, x.AllocsByJob(job.Namespace, job.ID))
+	if d == nil || d.TaskGroups[group] == nil {
+		return 0
+	}
+	return d.TaskGroups[group].DesiredTotal
+}
+
+// shrinkDeployment keeps a deployment from waiting for instances that autoscaling has removed. It modifies d, and
+// reports whether it did.
+func (x *tx) shrinkDeployment(d *model.Deployment, job *model.Job) bool {
+	changed := false
+	for _, g := range job.TaskGroups {
+		s := d.TaskGroups[g.Name]
+		if s == nil || !g.Autoscaled() {
+			continue
+		}
+		size := x.deploymentSize(job, g.Name)
+		changed = changed || size < s.DesiredTotal
+		s.DesiredTotal = min(s.DesiredTotal, size)
+	}
+	if changed && d.HasNoNodes() {
+		d.Status = model.DeploymentCancelled
+		d.StatusDescription = descScaledToZero
+	}
+	return changed
+}
+
+// growDeployment adds the instances that autoscaling has asked for to the running deployment, once they are placed.
+// One that finds no room must not make the deployment fail, and revert a good version.
+func (p *planApply) growDeployment(g *model.PlanGroup) {
+	if p.deploymentOf(g) == "" || !p.job.Group(g.TaskGroup).Autoscaled() {
+		return
+	}
+	job := p.Job(p.job.Namespace, p.job.ID)
+	d := p.tally.row(p.deploy)
+	if !d.IsOf(job) {
+		return
+	}
+	placed := 0
+	for _, pl := range g.Placements {
+		if p.Alloc(pl.ID) != nil {
+			placed = max(placed, pl.Index+1)
+		}
+	}
+	count := min(placed, job.Group(g.TaskGroup).Count)
+	if s := d.TaskGroups[g.TaskGroup]; s != nil {
+		s.DesiredTotal = max(s.DesiredTotal, p.deploymentSize(withCount(job, g.TaskGroup, count), g.TaskGroup))
+	}
+}
+
+// withAutoscaledCounts returns an older version of a job, to, whose autoscaled groups have the counts that they have
+// now. The load is the same after a revert. to may be nil.
+func withAutoscaledCounts(to, now *model.Job) *model.Job {
+	if to == nil {
+		return nil
+	}
+	for _, g := range to.TaskGroups {
+		if present := now.Group(g.Name); present != nil && g.Autoscaled() {
+			to = withCount(to, g.Name, g.ClampCount(present.Count))
+		}
+	}
+	return to
+}
+
+// CountWithinQuota returns the highest count, from a group's present one up to wanted, that the job's quota allows.
+// If that is less than wanted, it also returns the quota's name.
+func CountWithinQuota(s *state.Snapshot, job *model.Job, group string, wanted int) (count int, limitedBy string) {
+	ns := s.Namespace(job.Namespace)
+	if ns == nil || ns.Quota == "" {
+		return wanted, ""
+	}
+	quota := s.Quota(ns.Quota)
+	if quota == nil || quota.Limit(job.Region) == nil {
+		return wanted, ""
+	}
+	facts := &quotaFacts{s, true}
+	others := quotaUse(s, quota.Name, job.Region, model.NamespacedID{Namespace: job.Namespace, ID: job.ID})
+	ask := tenancy.Ask{Facts: facts, Others: others, Before: tenancy.Demand(job, facts)}
+	present := job.Group(group).Count
+	count = present + sort.Search(wanted-present, func(more int) bool {
+		ask.Job = withCount(job, group, present+more+1)
+		ask.Job.Status = model.JobStatusPending // a dead job would ask for nothing
+		return quota.Check(ask) != nil
+	})
+	if count < wanted {
+		return count, quota.Name
+	}
+	return count, ""
+}
