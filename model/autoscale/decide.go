@@ -1,0 +1,147 @@
+package autoscale
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Lag is how long it takes until the samples of all instances show a change in how the load is shared. A sample
+// covers ten seconds, is the newest for ten more, and has to reach the leader.
+const Lag = 25 * time.Second
+
+// Input is what a decision is made from.
+type Input struct {
+	// Policy must be valid.
+	Policy *model.ScalingPolicy
+	// Count is the group's count, and Ready how many of its instances take load.
+	Count, Ready int
+	// Readings has an entry for each of the policy's metrics.
+	Readings []Reading
+	Now      time.Time
+}
+
+// Decision is the count that a group should have now.
+type Decision struct {
+	Count int
+	// Wanted is the count that the metrics call for, before windows, limits and bounds. Min is the minimum in force.
+	Wanted, Min int
+	// Reasons begin with what calls for the count, followed by what holds it back.
+	Reasons []string
+	Metrics []*MetricStatus
+}
+
+func (d *Decision) because(format string, args ...any) {
+	d.Reasons = append(d.Reasons, fmt.Sprintf(format, args...))
+}
+
+// Decide returns the count that the group should have, and remembers what the metrics called for. It learns from
+// the next Input whether the count was changed.
+func (h *History) Decide(in Input) *Decision {
+	h.observe(in)
+	d := &Decision{Min: Minimum(in.Policy, in.Now)}
+	d.consult(in)
+	d.bound(in)
+	doubt := d.doubt()
+	if doubt != nil && doubt.Value == nil {
+		h.recommend(max(d.Count, in.Count), in.Now) // nobody knows what it would have called for
+	} else {
+		h.recommend(d.Count, in.Now)
+	}
+	switch {
+	case d.Count > max(in.Count, d.Min):
+		h.pace(d, in, UpPace(in.Policy), "up")
+	case d.Count >= in.Count:
+	case doubt != nil:
+		d.Count = in.Count
+		d.because("the count does not fall while %s is in doubt: %s", doubt.Label(), doubt.Caveat())
+	default:
+		h.pace(d, in, DownPace(in.Policy), "down")
+		if d.Count < in.Count && len(d.Metrics) > 0 && h.changedSince(in.Now.Add(-Lag)) {
+			d.Count = in.Count
+			d.because("the readings do not show the last change yet")
+		}
+	}
+	d.Count = min(max(d.Count, d.Min), int(in.Policy.Max))
+	return d
+}
+
+// consult sets Wanted to the highest count that a metric calls for.
+func (d *Decision) consult(in Input) {
+	var highest *MetricStatus
+	for _, r := range in.Readings {
+		m := assess(in, r)
+		// An instance always uses some processor and memory, so these would never let the last one stop.
+		if d.Min == 0 && SourceOf(r.Metric) == FromTasks && m.Value != nil && m.Wanted == 1 {
+			m.Wanted = 0
+		}
+		d.Metrics = append(d.Metrics, m)
+		if m.Value != nil && (highest == nil || m.Wanted > highest.Wanted) {
+			highest = m
+		}
+	}
+	switch {
+	case highest != nil:
+		d.Wanted = highest.Wanted
+		d.because("%s", highest)
+	case len(d.Metrics) > 0:
+		d.Wanted = in.Count
+		d.because("%s", d.Metrics[0])
+	}
+}
+
+// bound sets Count to the nearest count to Wanted within the bounds.
+func (d *Decision) bound(in Input) {
+	d.Count = min(max(d.Wanted, d.Min), int(in.Policy.Max))
+	schedule := Scheduled(in.Policy, in.Now)
+	switch {
+	case d.Wanted > d.Count:
+		d.because("max is %d", d.Count)
+	case d.Wanted == d.Count && len(d.Metrics) > 0:
+	case schedule != nil:
+		d.because("the schedule from %s to %s asks for at least %d", schedule.From, schedule.To, d.Min)
+	case len(d.Metrics) == 0:
+		d.because("no schedule is in force, and min is %d", d.Min)
+	default:
+		d.because("min is %d", d.Min)
+	}
+}
+
+// doubt returns a metric whose true value may be higher than it seems, or nil. One without any value comes first.
+func (d *Decision) doubt() *MetricStatus {
+	i := slices.IndexFunc(d.Metrics, func(m *MetricStatus) bool { return m.Value == nil })
+	if i < 0 {
+		i = slices.IndexFunc(d.Metrics, func(m *MetricStatus) bool { return m.Problem != "" || m.Missing+m.Starting > 0 })
+	}
+	if i < 0 {
+		return nil
+	}
+	return d.Metrics[i]
+}
+
+// pace holds back a change by the window and the limits of its direction.
+func (h *History) pace(d *Decision, in Input, pace model.ScalingPace, direction string) {
+	if pace.Select == model.SelectDisabled {
+		d.Count = in.Count
+		d.because("scaling %s is disabled", direction)
+		return
+	}
+	if stable, obstacle := h.stabilize(d.Count, pace.Window, in.Now); stable != d.Count {
+		d.Count = stable
+		left := obstacle.at.Add(pace.Window).Sub(in.Now).Round(time.Second)
+		d.because("the %s window of %s holds the count at %d for another %s", direction, model.FormatDuration(pace.Window), stable, model.FormatDuration(left))
+		if obstacle.assumed {
+			d.because("the window began anew with this leader or this policy")
+		}
+	}
+	sign := 1
+	if d.Count < in.Count {
+		sign = -1
+	}
+	if step := h.allowed(pace, sign, in.Now); step < distance(d.Count, in.Count) {
+		d.Count = in.Count + sign*step
+		d.because("the %s limit allows %d for now", direction, d.Count)
+	}
+}
