@@ -1,7 +1,7 @@
 // Package usage keeps what groups and nodes use, and the traffic of routes. Every server runs it, and nothing of it
 // goes through Raft.
 //
-//	node ─ report ─► its server ─ one batch a step ─► the other servers
+//	node ─ report ─► its server ─ in batches ─► the other servers
 //
 // Contract and invariants:
 //
@@ -41,6 +41,9 @@ const (
 	fresh = 3*usage.Step + usage.Step/2
 	// warmUp is how long it takes until every node's report has reached a new server.
 	warmUp = 2*usage.Step + usage.Step/2
+	// shareInterval is how long a report waits to be passed on. It is short, because the leader's autoscaler is
+	// waiting for it.
+	shareInterval = usage.Step / 5
 	// peerPatience keeps a server that hangs from delaying the next step.
 	peerPatience = usage.Step / 3
 )
@@ -62,7 +65,7 @@ type Keeper struct {
 	// Reports have a lock of their own, so that nodes do not wait for a reader of much history.
 	reportsMu sync.Mutex
 	reports   map[string]*report // by node
-	unshared  map[string]*report // those that nodes sent here since the last step
+	unshared  map[string]*report // those that nodes sent here since the last batch
 
 	mu      sync.RWMutex
 	series  map[msg.UsageKey]*series
@@ -96,6 +99,9 @@ func (k *Keeper) Register(srv *rpc.Server) {
 func (k *Keeper) Run(ctx context.Context) error {
 	started := k.now()
 	copied := false
+	var sharing sync.WaitGroup
+	defer sharing.Wait()
+	sharing.Go(func() { wake.Every(ctx, shareInterval, func() { k.share(ctx) }) })
 	for wake.Sleep(ctx, usage.UntilNext(k.now(), usage.Step/2)) {
 		if now := k.now(); now.Sub(started) >= warmUp {
 			k.warm.Store(true)
@@ -103,7 +109,6 @@ func (k *Keeper) Run(ctx context.Context) error {
 		} else if !copied {
 			copied = k.copyIn(ctx)
 		}
-		k.share(ctx)
 	}
 	return nil
 }
