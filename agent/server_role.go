@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server"
 	"github.com/steppe-project/steppe/agent/server/access"
 	"github.com/steppe-project/steppe/agent/server/auth"
+	"github.com/steppe-project/steppe/agent/server/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/trust"
@@ -184,6 +185,9 @@ func (a *Agent) serverConfig() server.Config {
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),
 			BatchEval: config.Duration(s.BatchEvalGCThreshold), Job: config.Duration(s.JobGCThreshold),
 			Node: config.Duration(s.NodeGCThreshold), Deployment: config.Duration(s.DeploymentGC),
+		},
+		Prometheus: autoscaler.PrometheusConfig{
+			URL: s.Autoscaling.Prometheus, CAFile: s.Autoscaling.CAFile, TokenFile: s.Autoscaling.TokenFile, Headers: s.Autoscaling.Headers,
 		},
 		History: control.HistoryConfig{Interval: config.Duration(s.JobGCInterval), Limits: model.HistoryLimits{
 			Versions: s.JobTrackedVersions, Age: config.Duration(s.JobVersionMaxAge), Bytes: int64(s.JobVersionMaxMB) << 20,

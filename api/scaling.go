@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/autoscale"
 )
 
 // Scaling is the API for scaling policies.
@@ -20,4 +21,9 @@ func (s Scaling) Policies(ctx context.Context, q *Query) ([]*model.ScalingPolicy
 // Policy reads a scaling policy.
 func (s Scaling) Policy(ctx context.Context, id string, q *Query) (*model.ScalingPolicy, Meta, error) {
 	return getObject[model.ScalingPolicy](ctx, s.c, "/v1/scaling/policy/"+esc(id), q)
+}
+
+// Autoscaling reads why the groups of a job that have targets or schedules have their counts.
+func (j Jobs) Autoscaling(ctx context.Context, id string, q *Query) ([]*autoscale.Status, Meta, error) {
+	return get[[]*autoscale.Status](ctx, j.c, "/v1/job/"+esc(id)+"/autoscaling", q)
 }

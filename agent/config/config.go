@@ -185,6 +185,8 @@ type Server struct {
 	ServiceRange string `hcl:"service_range,optional"`
 	// OIDCIssuer is the URL at which other systems find the keys that verify workload identities.
 	OIDCIssuer string `hcl:"oidc_issuer,optional"`
+	// Autoscaling says where the queries of scaling blocks go.
+	Autoscaling *Autoscaling `hcl:"autoscaling,block"`
 	// JobTrackedVersions is the number of versions of each job that are kept, 1 to 64. The newest stable version and
 	// tagged versions are kept in addition. Default 6.
 	JobTrackedVersions int `hcl:"job_tracked_versions,optional"`

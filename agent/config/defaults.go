@@ -64,6 +64,7 @@ func Default() *Config {
 			BatchEvalGCThreshold: "24h", DeploymentGC: "1h", EventBufferSize: 100, JobTrackedVersions: 6, JobVersionMaxAge: "0s", JobVersionMaxMB: 16,
 			JobMaxPriority: 100, JobDefaultPriority: 50, DiskReserveMB: 64,
 			ServerJoin:        &ServerJoin{},
+			Autoscaling:       &Autoscaling{},
 			FeatureActivation: FeatureAutomatic,
 			RaftLogStore:      &RaftLogStore{Backend: "wal"},
 			DefaultScheduler:  &Scheduler{Algorithm: "binpack", Preemption: &Preemption{}},

@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"golang.org/x/net/http/httpguts"
 )
 
 // Logs says where the node ships the output of its tasks. Ship and Headers may hold secrets, so no message quotes
@@ -107,14 +105,7 @@ func (k *checker) shipping(l *Logs) {
 	if hasPassword && l.TokenFile != "" {
 		k.bad("client.logs.token_file", "ship has a password too: remove one of them")
 	}
-	for name, value := range l.Headers {
-		switch {
-		case !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value):
-			k.bad("client.logs.headers", `a name or value has a character that HTTP does not allow: write { "X-Scope-OrgID" = "team" }`)
-		case strings.EqualFold(name, "Authorization") && (u.User != nil || l.TokenFile != ""):
-			k.bad("client.logs.headers", "Authorization is also set by token_file or by the user in ship: remove one of them")
-		}
-	}
+	k.headers("client.logs.headers", l.Headers, u.User != nil || l.TokenFile != "", "ship")
 	k.logLabels(l.Labels)
 }
 

@@ -284,6 +284,7 @@ func (k *checker) server() (warnings []string) {
 	}
 	k.seats()
 	k.serviceRange()
+	k.autoscaling(s.Autoscaling)
 	k.between("server.job_tracked_versions", s.JobTrackedVersions, 1, maxJobVersions)
 	k.between("server.job_version_max_mb", s.JobVersionMaxMB, 0, maxJobVersionMB)
 	k.between("server.disk_reserve_mb", s.DiskReserveMB, 1, maxDiskReserveMB)

@@ -39,6 +39,7 @@ func (s *Server) jobRoutes() []Route {
 		put("/v1/job/{id}/plan", "Preview registering a job. With `context`, the diff includes unchanged fields.", s.planJob).faults(http.StatusInternalServerError),
 		get("/v1/job/{id}/scale", "Read the counts of a job's groups.", s.jobScaleStatus).
 			with(http.MethodPut, s.scaleJob),
+		get("/v1/job/{id}/autoscaling", "Read why a job's autoscaled groups have their counts.", s.jobAutoscaling),
 		put("/v1/job/{id}/dispatch", "Launch a parameterized job.", s.dispatchJob),
 		put("/v1/job/{id}/periodic/force", "Launch a periodic job now.", s.forceJob),
 	}

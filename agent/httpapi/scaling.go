@@ -3,6 +3,7 @@ package httpapi
 import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/autoscale"
 )
 
 func (s *Server) listScalingPolicies(q *request) (any, error) {
@@ -43,6 +44,14 @@ func (s *Server) jobScaleStatus(q *request) (any, error) {
 		return nil, errJobNotFound
 	}
 	return out.Status, nil
+}
+
+func (s *Server) jobAutoscaling(q *request) (any, error) {
+	out, err := msg.JobAutoscaling.Call(q.r.Context(), q.servers(), q.jobQuery())
+	if err != nil {
+		return nil, err
+	}
+	return append([]*autoscale.Status{}, out.Groups...), nil
 }
 
 func (s *Server) scaleJob(q *request) (any, error) {

@@ -43,6 +43,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/alerts"
 	"github.com/steppe-project/steppe/agent/server/alerts/notify"
+	"github.com/steppe-project/steppe/agent/server/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/catalog"
 	"github.com/steppe-project/steppe/agent/server/certificates"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
@@ -102,6 +103,8 @@ type Config struct {
 	GC control.GCConfig
 	// History limits how many versions of a job are kept; zero fields mean the defaults.
 	History control.HistoryConfig
+	// Prometheus answers the queries of scaling blocks; it may be empty.
+	Prometheus autoscaler.PrometheusConfig
 }
 
 // Validate returns an error if a required field is missing or a value is out of range.
@@ -168,6 +171,8 @@ type Server struct {
 	usage     *usage.Keeper
 	idle      *idle.Handlers
 	alerts    *alerts.Handlers
+	queries   *autoscaler.Prometheus
+	scaler    *autoscaler.Autoscaler
 	worlds    *whatif.Source
 	metrics   *metrics
 
@@ -204,6 +209,8 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers})
 	s.idle = idle.New(idle.Config{Store: deps.Store, Proposer: deps.Host, Quiet: s.usage.Quiet, Now: deps.Now})
 	s.alerts = alerts.New(alerts.Config{Region: cfg.Region, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Send: notify.Send, Now: deps.Now, Logger: deps.Logger})
+	s.queries = autoscaler.NewPrometheus(cfg.Prometheus)
+	s.scaler = autoscaler.New(autoscaler.Config{Store: deps.Store, Usage: s.usage, Queries: s.queries})
 	s.access = access.New(cfg.ACL, access.Deps{
 		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
 		Federated: func() bool { return len(deps.Federated()) > 0 },
@@ -245,9 +252,10 @@ func withDefaults(c control.GCConfig) control.GCConfig {
 // register adds all handlers.
 func (s *Server) register() {
 	srv, d := s.deps.RPC, s.deps
-	admit.New(admit.Config{Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node}).Register(srv)
+	admit.New(admit.Config{Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node, Queries: s.cfg.Prometheus.URL != ""}).Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
+		Autoscaling: s.scaler.Explain,
 	}).Register(srv)
 	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless}).Register(srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)
@@ -268,6 +276,7 @@ func (s *Server) register() {
 	s.turns.Register(srv)
 	s.idle.Register(srv)
 	s.usage.Register(srv)
+	s.scaler.Register(srv)
 	control.NewGCHandlers(d.Store, d.Host, d.Now).Register(srv)
 	rpc.Handle(srv, msg.IdentitySign, (&identity.Signer{Store: d.Store, Region: s.cfg.Region, Issuer: s.cfg.Issuer, Open: s.secrets.OpenSigningKey, Now: d.Now}).Sign)
 	s.hub.Register(srv)
@@ -287,7 +296,7 @@ func (s *Server) admitIn(w *whatif.World) rpc.Caller {
 // state always gives the same answer.
 func (s *Server) admissionIn(w *whatif.World) *admit.Handlers {
 	ids := 0
-	return admit.New(admit.Config{Store: w.Store, Proposer: w, Region: s.cfg.Region, Now: w.Now, NewID: func() string {
+	return admit.New(admit.Config{Store: w.Store, Proposer: w, Region: s.cfg.Region, Queries: s.cfg.Prometheus.URL != "", Now: w.Now, NewID: func() string {
 		ids++
 		return proposal.ID("forecast", strconv.FormatUint(w.Store.Snapshot().Index(), 10), strconv.Itoa(ids))
 	}})

@@ -100,6 +100,8 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return view.Run(ctx) })
 	g.Go(func() error { return plans.Run(ctx) })
 	g.Go(func() error { return workers.Run(ctx) })
+	g.Go(func() error { s.queries.Run(ctx); return nil })
+	g.Go(func() error { defer s.scaler.Forget(); return runner.Run(ctx, s.scaler) })
 	g.Go(func() error {
 		return runner.Run(ctx, queue, s.lease, control.NewNodeEvals(), control.NewDrainer(), control.NewDependencies(), control.NewDeployments(), control.NewOrdinals(), control.NewCorrections(), control.NewRebalancer(s.metrics.moved.Inc), control.NewLauncher(), control.NewCollector(s.cfg.GC), control.NewHistory(s.cfg.History), control.NewAddresses(s.cfg.ServiceRange), control.NewTagRoutes(), control.NewClusterID(proposal.RandomID()), control.NewDefaults(s.cfg.Initial))
 	})

@@ -14,7 +14,7 @@ import (
 // Scale is "job scale".
 var Scale = &base.Command{
 	Name: "job scale", Synopsis: "Set a group's count", Args: "JOB [GROUP] COUNT", MinArgs: 2, MaxArgs: 3,
-	Long:    "Sets the number of instances of a group, and waits until that many are running. You can leave out GROUP if the job has only one. Running the job's file again keeps this count, unless the count in the file has changed or you use job run -reset-counts.",
+	Long:    "Sets the number of instances of a group, and waits until that many are running. You can leave out GROUP if the job has only one. Running the job's file again keeps this count, unless the count in the file has changed or you use job run -reset-counts. In an autoscaled group, the autoscaler goes on from this count.",
 	Example: "steppe job scale web 5\nsteppe job scale web servers 5",
 	New:     func() base.Runner { return &scale{} },
 }

@@ -138,6 +138,7 @@ func (s *status) details(ctx context.Context, o *base.IO, job *model.Job, list [
 	}
 	o.Table([]string{"Task Group", "Queued", "Starting", "Running", "Failed", "Complete", "Lost", "Unknown", "Stopped"}, rows)
 	bounds(o, job)
+	autoscalingLines(ctx, o, job)
 	s.addresses(o, list)
 	if services := service.OfJob(ctx, o, job); len(services) > 0 {
 		o.Title("Services")

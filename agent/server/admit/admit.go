@@ -27,6 +27,8 @@ type Config struct {
 	Region string
 	// ServiceRange is this server's service_range setting; "" means the default.
 	ServiceRange string
+	// Queries says whether this server has a Prometheus for the queries of scaling blocks.
+	Queries bool
 	// Now returns the time for timestamps in commands.
 	Now func() time.Time
 	// Seen, if set, is called for every node that registers, to extend its lease. It must not block.

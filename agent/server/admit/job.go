@@ -104,6 +104,9 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := fsm.Gate(fsm.Needs(&fsm.RegisterJob{Job: job}), snap.FeatureLevel()); err != nil {
 		return err
 	}
+	if err := h.checkQueries(job); err != nil {
+		return err
+	}
 	if err := checkReach(ctx, job); err != nil {
 		return err
 	}

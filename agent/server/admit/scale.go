@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -45,10 +45,7 @@ func (h *Handlers) jobScale(ctx context.Context, r *msg.JobScaleRequest) (*msg.J
 	if r.Count == nil {
 		scale.EventOnly = true
 	} else {
-		if err := scalable(snap, job, r.Group, int(*r.Count)); err != nil {
-			return nil, err
-		}
-		if err := checkScaledSize(job, r.Group, int(*r.Count)); err != nil {
+		if err := proposal.CheckScaling(snap, job, r.Group, int(*r.Count)); err != nil {
 			return nil, err
 		}
 		scale.Count = int(*r.Count)
@@ -61,51 +58,17 @@ func (h *Handlers) jobScale(ctx context.Context, r *msg.JobScaleRequest) (*msg.J
 	return registered(out), nil
 }
 
-// checkScaledSize refuses a count that makes the job too large. Scaling down is always allowed.
-func checkScaledSize(job *model.Job, group string, count int) error {
-	if count <= job.Counts()[group] {
-		return nil
-	}
-	scaled := &model.Job{}
+// checkQueries refuses a job whose count would depend on a query that nobody asks.
+func (h *Handlers) checkQueries(job *model.Job) error {
 	for _, g := range job.TaskGroups {
-		if g.Name == group {
-			g = &model.TaskGroup{Count: count}
+		for _, m := range g.Scaling.AllMetrics() {
+			if m.Query != "" && g.Autoscaled() && !h.cfg.Queries {
+				return model.Errorf(model.CodeInvalid, "the metric %q of group %q has a query, and the cluster has no Prometheus to ask: "+
+					"an operator can add autoscaling { prometheus = \"http://HOST:9090\" } to the server block of every server", m.Name, g.Name)
+			}
 		}
-		scaled.TaskGroups = append(scaled.TaskGroups, g)
-	}
-	return scaled.CheckSize()
-}
-
-// scalable refuses a new count that would override an operator's decision on a deployment. Scaling creates a new
-// job version, whose deployment would replace canaries that await promotion, or resume a rollout that was paused
-// or failed. Autoscalers match on the start of the error message, and retry.
-func scalable(snap *state.Snapshot, job *model.Job, group string, count int) error {
-	const blocked = "job scaling blocked due to active deployment"
-	var last *model.Deployment
-	for d := range snap.DeploymentsByJob(job.Namespace, job.ID) {
-		if d.IsOf(job) {
-			last = d
-		}
-	}
-	same := slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Name == group && g.Count == count })
-	switch {
-	case last == nil || same || job.Stop:
-		return nil
-	case last.Status == model.DeploymentPaused:
-		return model.Errorf(model.CodeInvalid, "%s: it is paused; steppe job resume %s continues it, steppe job revert %s VERSION rolls it back", blocked, job.ID, job.ID)
-	case last.Active() && len(last.UnpromotedGroups()) > 0:
-		return model.Errorf(model.CodeInvalid, "%s: its canaries wait; steppe job promote %s continues it, steppe job revert %s VERSION rolls it back", blocked, job.ID, job.ID)
-	case last.StatusDescription == model.DeploymentDescOperator && behind(snap, job):
-		return model.Errorf(model.CodeInvalid, "job scaling blocked: an operator failed the deployment of version %d, and it would begin again; roll it back first, with steppe job revert %s VERSION", job.Version, job.ID)
 	}
 	return nil
-}
-
-// behind reports whether any instance of the job still runs an older version.
-func behind(snap *state.Snapshot, job *model.Job) bool {
-	return seq.Any(snap.AllocsByJob(job.Namespace, job.ID), func(a *model.Allocation) bool {
-		return !a.Terminal() && a.JobVersion != job.Version
-	})
 }
 
 // checkScaling validates a scaling request, independently of the job.
@@ -135,7 +98,7 @@ func checkScaling(r *msg.JobScaleRequest) error {
 func countNotes(snap *state.Snapshot, file, now *model.Job) []string {
 	row := snap.ScalingEvents(now.Namespace, now.ID)
 	if row == nil {
-		return nil
+		row = &state.ScalingEvents{}
 	}
 	next, _ := model.SettleCounts(file, now, row.Origins, true)
 	before := now.Counts()
@@ -146,6 +109,8 @@ func countNotes(snap *state.Snapshot, file, now *model.Job) []string {
 		was, is := before[g.Name], after[g.Name]
 		origin, scaled := row.Origins[g.Name]
 		switch {
+		case is != g.Count && g.Autoscaled() && now.Group(g.Name).Autoscaled():
+			notes = append(notes, fmt.Sprintf("Group %q is autoscaled, so its count is %d and not the file's %d. %s", g.Name, is, g.Count, back))
 		case is != g.Count && is == was:
 			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and stays at %d: the file's count, %d, has not changed. %s", g.Name, was, is, g.Count, back))
 		case is != g.Count:

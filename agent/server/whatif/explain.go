@@ -73,6 +73,9 @@ func (h *Handlers) explainJob(basis *fleet.Basis, namespace, id string) (*insigh
 		return nil, model.Errorf(model.CodeNotFound, "job %q not found in namespace %q", id, namespace)
 	}
 	e.Services = query.Services(basis.Snapshot, namespace, id, "")
+	if job := basis.Snapshot.Job(namespace, id); job != nil && h.cfg.Autoscaling != nil {
+		e.Notes = append(e.Notes, h.cfg.Autoscaling(job)...)
+	}
 	return e, nil
 }
 

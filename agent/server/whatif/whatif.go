@@ -61,7 +61,7 @@ type IndexReader interface {
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// Config is what Handlers need. Contact and LeaseTTL are optional.
+// Config is what Handlers need. Contact, LeaseTTL and Autoscaling are optional.
 type Config struct {
 	Source   *Source
 	Proposer IndexReader
@@ -74,6 +74,8 @@ type Config struct {
 	// Contact tells whether a leader is known, and how long ago this server heard from it. nil means
 	// that this server leads.
 	Contact func() (known bool, ago time.Duration)
+	// Autoscaling says why the autoscaled groups of a job have their counts.
+	Autoscaling func(*model.Job) []string
 }
 
 // Handlers answers the package's RPC methods.
