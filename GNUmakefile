@@ -55,6 +55,7 @@ accept: accept-hosts ## what takes long: virtual machines, a thousand simulated 
 	./internal/setup/setup.sh rsyslog
 	$(GO) test ./internal/test/faults -run '^TestRsyslog$$' -count=1 -v -timeout 30m -rsyslog-lines 1000000
 	$(GO) test ./internal/test/faults -run '^TestAlerts$$' -count=1 -v -timeout 30m -alerts
+	$(GO) test ./internal/test/faults -run '^TestAutoscaling$$' -count=1 -v -timeout 30m -autoscale-window 40s
 	./compat/suite.sh
 	$(GO) test ./internal/test/faults -run '^TestPackageUpgrade$$' -count=1 -v -timeout 30m -upgrades 20 -upgrade-pause 10s
 
