@@ -51,13 +51,14 @@ func (m *meter) addBusy(by int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
-	m.Metrics = m.at(now)
+	before := m.at(now)
+	m.BusySeconds = before.BusySeconds
 	m.busy += by
 	m.changed = now
 	if by > 0 {
 		m.Admitted++
 	}
-	return m.Quiet
+	return before.Quiet
 }
 
 // at returns the metrics with the time since the last change. The caller holds m.mu.
