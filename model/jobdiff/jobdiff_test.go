@@ -250,3 +250,15 @@ func TestCodec(t *testing.T) {
 		t.Errorf("%d bytes of JSON, %d after the codec", len(x), len(y))
 	}
 }
+
+func TestUnsetTargetsAreNotShown(t *testing.T) {
+	scaled := job()
+	scaled.TaskGroups[0].Scaling = &model.ScalingPolicy{Max: 5, CPU: 70}
+	var names []string
+	for _, f := range Of(job(), scaled, false).TaskGroups[0].Objects[0].Fields {
+		names = append(names, f.Name)
+	}
+	if !slices.Contains(names, "CPU") || slices.Contains(names, "Memory") {
+		t.Errorf("fields %v", names)
+	}
+}

@@ -49,7 +49,7 @@ func (w walker) blocks(before, after reflect.Value) (fields []*Field, objects []
 			continue
 		}
 		c := comparison{walker: w}
-		c.value(f.Name, member(before, i), member(after, i))
+		c.value(f.Name, given(f, member(before, i)), given(f, member(after, i)))
 		fields, objects = append(fields, c.fields...), append(objects, c.objects...)
 	}
 	order(fields, objects)
@@ -61,6 +61,14 @@ func member(v reflect.Value, i int) reflect.Value {
 		return v
 	}
 	return v.Field(i)
+}
+
+// given returns a field's value, or none if it is an optional number that is not set.
+func given(f reflect.StructField, v reflect.Value) reflect.Value {
+	if v.Kind() == reflect.Int && v.IsZero() && f.Tag.Get("json") == ",omitempty" {
+		return reflect.Value{}
+	}
+	return v
 }
 
 // comparison collects the field and object diffs that result from one value.
