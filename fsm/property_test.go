@@ -78,6 +78,9 @@ func (d draw) spec(ns string) *model.Job {
 	if d.yes() {
 		j.TaskGroups[0].Update = model.NewUpdateStrategy()
 	}
+	if d.count(3) == 0 {
+		j.TaskGroups[0].Scaling = &model.ScalingPolicy{Enabled: true, Max: 5, CPU: 70}
+	}
 	switch d.count(6) {
 	case 0:
 		j.Periodic = &model.PeriodicConfig{Enabled: true, Spec: "@daily"}

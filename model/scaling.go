@@ -77,11 +77,11 @@ func (j *Job) Counts() map[string]int {
 // returns the origins, the counts from before scaling, that remain valid. It modifies none of its arguments.
 //
 // If keep is set, the job comes from a file: a group whose count equals its origin's keeps the scaled count,
-// clamped to its new bounds. So does a group that is and stays autoscaled, whatever the file says. Otherwise every
+// clamped to its new bounds. So does a group that is to be autoscaled, whatever the file says. Otherwise every
 // count is taken as sent, and an origin remains if the count is unchanged, since a program may have read the job
 // back only to change something else.
 func SettleCounts(job, now *Job, origins map[string]CountOrigin, keep bool) (*Job, map[string]CountOrigin) {
-	if now == nil || job.Type != now.Type || len(origins) == 0 && !slices.ContainsFunc(now.TaskGroups, (*TaskGroup).Autoscaled) {
+	if now == nil || job.Type != now.Type || len(origins) == 0 && !slices.ContainsFunc(job.TaskGroups, (*TaskGroup).Autoscaled) {
 		return job, nil
 	}
 	next := *job
@@ -91,10 +91,9 @@ func SettleCounts(job, now *Job, origins map[string]CountOrigin, keep bool) (*Jo
 	for i, g := range job.TaskGroups {
 		origin, scaled := origins[g.Name]
 		count, exists := counts[g.Name]
-		automatic := g.Autoscaled() && now.Group(g.Name).Autoscaled()
 		switch {
 		case !exists:
-		case keep && (automatic || scaled && g.Count == origin.Count):
+		case keep && (g.Autoscaled() || scaled && g.Count == origin.Count):
 			group := *g
 			group.Count = g.ClampCount(count)
 			next.TaskGroups[i] = &group

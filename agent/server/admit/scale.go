@@ -109,7 +109,7 @@ func countNotes(snap *state.Snapshot, file, now *model.Job) []string {
 		was, is := before[g.Name], after[g.Name]
 		origin, scaled := row.Origins[g.Name]
 		switch {
-		case is != g.Count && g.Autoscaled() && now.Group(g.Name).Autoscaled():
+		case is != g.Count && g.Autoscaled():
 			notes = append(notes, fmt.Sprintf("Group %q is autoscaled, so its count is %d and not the file's %d. %s", g.Name, is, g.Count, back))
 		case is != g.Count && is == was:
 			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and stays at %d: the file's count, %d, has not changed. %s", g.Name, was, is, g.Count, back))

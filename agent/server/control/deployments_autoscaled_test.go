@@ -118,3 +118,11 @@ func TestScalingToZeroEndsADeployment(t *testing.T) {
 	s.want("cancelled", "")
 	s.wantJob(1, 0)
 }
+
+func TestAddingTargetsKeepsTheCount(t *testing.T) {
+	s := newDeploymentStage(t)
+	s.run("one", 6, nil)
+	s.scaling = &model.ScalingPolicy{Enabled: true, Min: 2, Max: 10, CPU: 70}
+	s.run("one", 2, nil)
+	s.wantJob(1, 6)
+}
