@@ -230,6 +230,6 @@ func autoscalingLines(ctx context.Context, o *base.IO, job *model.Job) {
 		o.Print("Not known: %s", base.Clean(err.Error()))
 	}
 	for _, s := range statuses {
-		o.Print("%s: %d of %d to %d; %s", base.Clean(s.Group), s.Count, s.Min, s.Max, base.Clean(s.Reason))
+		o.Print("%s: %d (min %d, max %d); %s", base.Clean(s.Group), s.Count, s.Min, s.Max, base.Clean(s.Reason))
 	}
 }

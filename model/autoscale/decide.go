@@ -3,6 +3,7 @@ package autoscale
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/model"
@@ -56,7 +57,10 @@ func (h *History) Decide(in Input) *Decision {
 	case d.Count >= in.Count:
 	case doubt != nil:
 		d.Count = in.Count
-		d.because("the count does not fall while %s is in doubt: %s", doubt.Label(), doubt.Caveat())
+		d.because("the count does not fall while %s lacks readings", doubt.Label())
+		if caveat := doubt.Caveat(); !strings.Contains(d.Reasons[0], caveat) {
+			d.because("%s", caveat)
+		}
 	default:
 		h.pace(d, in, DownPace(in.Policy), "down")
 		if d.Count < in.Count && len(d.Metrics) > 0 && h.changedSince(in.Now.Add(-Lag)) {

@@ -21,7 +21,7 @@ type Status struct {
 	Reason  string
 	Metrics []*MetricStatus `json:",omitempty"`
 	// Time is when the leader last looked at the group.
-	Time time.Time
+	Time time.Time `json:",omitzero"`
 }
 
 // MetricStatus is the reading of one metric, and the count that it calls for.
@@ -64,15 +64,13 @@ func (m *MetricStatus) Format(figure float64) string {
 // Caveat says which instances were set aside and what went wrong, or returns "".
 func (m *MetricStatus) Caveat() string {
 	var parts []string
+	all := m.Measured + m.Unready + m.Starting + m.Missing
 	for i, n := range []int{m.Unready, m.Starting, m.Missing} {
 		if n > 0 {
-			parts = append(parts, fmt.Sprintf("%d %s", n, [...]string{"not ready", "just started", "without a sample"}[i]))
+			parts = append(parts, fmt.Sprintf("%d of %d %s", n, all, [...]string{"not ready", "just started", "without a sample"}[i]))
 		}
 	}
 	text := strings.Join(parts, ", ")
-	if text != "" {
-		text = fmt.Sprintf("of %d instances, %s", m.Measured+m.Unready+m.Starting+m.Missing, text)
-	}
 	if text != "" && m.Problem != "" {
 		return text + ": " + m.Problem
 	}

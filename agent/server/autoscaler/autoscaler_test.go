@@ -226,7 +226,7 @@ func TestNewLeaderAndMissingSamplesNeverScaleDown(t *testing.T) {
 	r.lead()
 	r.want(r.pass(window-time.Minute, 50), "the window began anew")
 	r.silent = 2
-	r.want(r.pass(2*window, 50), "1 without a sample: node n1 has not reported on web.g[2]")
+	r.want(r.pass(2*window, 50), "1 of 4 without a sample: node n1 has not reported on web.g[2]")
 	r.lead()
 	r.want(r.pass(2*window, 50), "does not fall")
 	if e := r.events(); len(e) != 1 || !e[0].Error || e[0].Count != nil {

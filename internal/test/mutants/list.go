@@ -249,4 +249,6 @@ var mutants = []mutant{
 	{"unconfirmed statuses are not sent again", "agent/client/report/report.go", "for _, e := range q.entries {\n\t\te.sent = 0", "for _, e := range q.entries {\n\t\t_ = e.sent", simulator},
 	{"after an election all nodes renew at once", "agent/client/session/session.go", "if took < min(together, every/waitShare) {", "if took < min(together, every/waitShare)+every {", tests("./agent/client/session")},
 	{"stops are not told to nodes", "agent/server/session/hub.go", "return a != nil && !(a.ServerTerminal() && a.ClientTerminal())", "return a != nil", tests("./agent/server/session")},
+	{"autoscaling makes a job version", "fsm/scaling.go", "if group.Autoscaled() {", "if false {", tests("./agent/server/control")},
+	{"missing samples scale down", "model/autoscale/decide.go", "case doubt != nil:", "case doubt != nil && false:", tests("./model/autoscale")},
 }
