@@ -34,6 +34,7 @@ func withCount(job *model.Job, group string, count int) *model.Job {
 func (x *tx) putCount(job *model.Job) {
 	job.ModifyIndex = x.index
 	x.Put(job)
+	x.updateRoutes(job) // requests start no group whose count is 0
 	now := x.currentDeployment(job)
 	if !now.Active() {
 		return

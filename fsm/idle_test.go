@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -62,6 +63,21 @@ func TestWhatEndsIdleness(t *testing.T) {
 		}
 		if got := fmt.Sprint(m.snap().Job("default", "shop").Idle, startable); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+// The count of an autoscaled group changes without a new version.
+func TestRequestsStartNoAutoscaledGroupWithCountZero(t *testing.T) {
+	m := newMachine(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Autoscaling})
+	job := routedJob("default", "shop", &model.Route{Hosts: []string{"web"}, Idle: time.Minute})
+	job.Job.TaskGroups[0].Scaling = &model.ScalingPolicy{Enabled: true, Max: 3, Metrics: []*model.ScalingMetric{{Name: "queue", Query: "q", Value: 1}}}
+	m.must(job)
+	for count, want := range []string{"", "web"} {
+		m.must(&fsm.ScaleJob{Namespace: "default", ID: "shop", Group: "web", Count: count})
+		if got := slices.Collect(m.snap().Routes())[0].IdleGroup; got != want {
+			t.Errorf("with count %d, requests start %q", count, got)
 		}
 	}
 }
