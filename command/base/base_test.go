@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -100,6 +101,15 @@ func TestFaultsOfTheCommandLine(t *testing.T) {
 		if code != ExitError || !strings.Contains(talk, c.want) || !strings.Contains(talk, "For help: steppe job probe -help") || out != "" {
 			t.Errorf("%q: exit %d, out %q, talk %q; want %q", c.line, code, out, talk, c.want)
 		}
+	}
+}
+
+func TestDaysAreExplained(t *testing.T) {
+	fs := flag.NewFlagSet("", flag.ContinueOnError)
+	fs.SetOutput(io.Discard)
+	fs.Duration("for", 0, "")
+	if got := optionError(fs, fs.Parse([]string{"-for", "1d"})); !strings.Contains(got, "24h for a day") {
+		t.Error(got)
 	}
 }
 

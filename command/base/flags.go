@@ -115,7 +115,7 @@ func optionError(fs *flag.FlagSet, err error) string {
 		if g, ok := fs.Lookup(name).Value.(flag.Getter); ok {
 			switch g.Get().(type) {
 			case time.Duration:
-				return Clean(strings.TrimSuffix(text, ": parse error")) + ": it takes a duration, such as 5m or 1h30m"
+				return Clean(strings.TrimSuffix(text, ": parse error")) + ": it takes a duration, such as 5m, 1h30m or 24h for a day"
 			case int, int64, uint, uint64, float64:
 				return Clean(strings.TrimSuffix(text, ": parse error")) + ": it takes a number"
 			}

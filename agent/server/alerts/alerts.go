@@ -16,8 +16,8 @@
 //
 //	handlers := alerts.New(cfg)
 //	handlers.Register(srv)
-//	go handlers.Lead(ctx)                     // while this server leads
-//	runner.Run(ctx, alerts.NewRules(servers)) // likewise
+//	go handlers.Lead(ctx)                             // while this server leads
+//	runner.Run(ctx, alerts.NewRules(servers, logger)) // likewise
 package alerts
 
 import (
@@ -148,12 +148,14 @@ func (h *Handlers) test(ctx context.Context, req *msg.NameRequest) (*msg.Receive
 var (
 	firingDesc  = prometheus.NewDesc("steppe_alerts_firing", "Alerts that fire, including silenced ones.", []string{"kind"}, nil)
 	failingDesc = prometheus.NewDesc("steppe_alert_receivers_failing", "Receivers of alerts whose last attempt has failed.", nil, nil)
+	roomDesc    = prometheus.NewDesc("steppe_alerts_room", "Alerts that can still be stored. At 0, new ones about jobs and hosts wait.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (h *Handlers) Describe(ch chan<- *prometheus.Desc) {
 	ch <- firingDesc
 	ch <- failingDesc
+	ch <- roomDesc
 }
 
 // Collect implements prometheus.Collector.
@@ -168,4 +170,5 @@ func (h *Handlers) Collect(ch chan<- prometheus.Metric) {
 	}
 	failing := slices.Collect(seq.Filter(snap.Receivers(), func(r *alert.Receiver) bool { return r.Problem != "" }))
 	ch <- prometheus.MustNewConstMetric(failingDesc, prometheus.GaugeValue, float64(len(failing)))
+	ch <- prometheus.MustNewConstMetric(roomDesc, prometheus.GaugeValue, float64(max(0, maxRows-snap.Count(state.TableAlerts))))
 }

@@ -159,8 +159,8 @@ func (h *Handlers) deliver(ctx context.Context, r *alert.Receiver, m *notify.Mes
 			return
 		}
 		err := h.send(ctx, r, m)
-		if err == nil {
-			h.confirm(ctx, r, m)
+		if err == nil || errors.As(err, new(notify.PartialError)) {
+			h.confirm(ctx, r, m, err)
 			return
 		}
 		h.record(ctx, r, err)
@@ -175,9 +175,14 @@ func (h *Handlers) deliver(ctx context.Context, r *alert.Receiver, m *notify.Mes
 }
 
 // confirm records a delivery. While the log takes no writes, it keeps trying, and the message is not sent again.
-func (h *Handlers) confirm(ctx context.Context, r *alert.Receiver, m *notify.Message) {
+// partial is the error of a delivery that has missed some recipients, or nil.
+func (h *Handlers) confirm(ctx context.Context, r *alert.Receiver, m *notify.Message, partial error) {
 	done := &fsm.AlertDelivery{
 		Receiver: r.Name, CreateIndex: r.CreateIndex, Status: m.Status, Alerts: seq.Map(m.Alerts, func(a *alert.Alert) string { return a.ID }),
+	}
+	if partial != nil {
+		done.Problem = alert.Line(partial.Error(), alert.MaxText)
+		h.cfg.Logger.Warn("a notification has missed some recipients", "receiver", r.Name, "error", done.Problem)
 	}
 	for {
 		if _, err := h.writer.Propose(ctx, "", done); err == nil || !wake.Sleep(ctx, firstRetry) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -89,6 +90,18 @@ func TestFailingReceivers(t *testing.T) {
 			w.t.Errorf("it still fails: %+v", r)
 		}
 	})
+	story(t, "one refuses an address", func(w *world) {
+		w.answer["mail"] = func(context.Context) error { return notify.PartialError("refused b") }
+		w.receiver(alert.Receiver{Name: "mail"})
+		w.node(model.NodeStatusDown)
+		w.elect()
+		w.node(model.NodeStatusReady)
+		w.told("mail", "firing 1", "resolved 1")
+		problem := w.store.Snapshot().Receiver("mail").Problem
+		if got, err := w.handlers.test(w.t.Context(), &msg.NameRequest{}); err != nil || got.Results[0].Error != problem || problem != "refused b" {
+			w.t.Errorf("problem %q, test %v, %v", problem, got, err)
+		}
+	})
 	story(t, "one asks for a pause", func(w *world) {
 		w.answer["chat"] = func(context.Context) error {
 			return &notify.RetryError{Err: errors.New("429"), After: 10 * time.Minute}
@@ -119,6 +132,11 @@ func TestSilences(t *testing.T) {
 		w.told("chat", "firing 1")
 		if left := slices.Collect(w.store.Snapshot().Silences()); len(left) > 0 {
 			w.t.Errorf("an expired silence stays: %v", left)
+		}
+	})
+	story(t, "a job's name is no id", func(w *world) {
+		if _, err := w.handlers.putSilence(w.t.Context(), &msg.SilenceRequest{AlertID: "web", For: time.Hour}); !strings.Contains(fmt.Sprint(err), "-job") {
+			w.t.Errorf("no hint: %v", err)
 		}
 	})
 	story(t, "an end follows its beginning", func(w *world) {

@@ -123,19 +123,31 @@ func (p *pass) crashesOf(a *model.Allocation) crashes {
 
 // memory finds a task that the kernel has killed for lack of memory.
 func (l *jobLook) memory(a *model.Allocation, c crashes) {
-	if c.killed == 0 || !l.within(c.killed, eventMemory) {
-		return
+	if c.killed != 0 && l.within(c.killed, eventMemory) {
+		l.add(outOfMemory(a, c))
 	}
-	limit := ""
+}
+
+// outOfMemory describes the newest kill for lack of memory in an allocation.
+func outOfMemory(a *model.Allocation, c crashes) finding {
+	advice := "raise memory in its resources"
 	if r := a.AllocatedResources; r != nil && r.Tasks[c.killedTask] != nil {
 		memory := r.Tasks[c.killedTask].Memory
-		limit = fmt.Sprintf("; its limit is %d MB", max(memory.MemoryMB, memory.MemoryMaxMB))
+		setting := "memory"
+		if memory.MemoryMaxMB > memory.MemoryMB {
+			setting = "memory_max"
+		}
+		advice = fmt.Sprintf("its limit is %d MB, so raise %s in its resources", max(memory.MemoryMB, memory.MemoryMaxMB), setting)
 	}
-	l.add(finding{
+	return finding{
 		kind: alert.OutOfMemory, after: memoryAfter, event: c.killed,
-		cause: fmt.Sprintf("task %q of %s ran out of memory on node %s%s", c.killedTask, a.Name, a.NodeName, limit),
-		next:  command("stats", a.Namespace, a.JobID),
-	})
+		cause: fmt.Sprintf("task %q of %s ran out of memory on node %s: %s", c.killedTask, a.Name, a.NodeName, advice),
+		next:  allocStatus(a),
+	}
+}
+
+func allocStatus(a *model.Allocation) string {
+	return command("alloc status", a.Namespace, a.ID[:min(len(a.ID), shortID)])
 }
 
 // loop finds a crash loop of the instance whose newest allocation is a.
@@ -166,28 +178,50 @@ func (l *jobLook) loop(job *model.Job, a *model.Allocation) {
 	l.add(finding{
 		kind: alert.CrashLoop, holdsOnly: count < loopCrashes,
 		cause: fmt.Sprintf("task %q of %s keeps failing: %s", worst.task, a.Name, standing.LastCrash(culprit.TaskStates[worst.task])),
-		next:  command("alloc status", a.Namespace, culprit.ID[:min(len(culprit.ID), shortID)]),
+		next:  allocStatus(culprit),
 	})
+}
+
+// lastStart returns when a task of the allocation was last started, or 0.
+func lastStart(a *model.Allocation) (started int64) {
+	for _, st := range a.TaskStates {
+		if st != nil && !st.StartedAt.IsZero() {
+			started = max(started, st.StartedAt.UnixNano())
+		}
+	}
+	return started
+}
+
+// passes reports whether an allocation has checks that count, and has met them all.
+func passes(a *model.Allocation) (has bool) {
+	for _, s := range a.Services {
+		for _, c := range s.Checks {
+			if !c.Ignored && (c.Unmet || c.Status == model.CheckCritical || c.Status == model.CheckPending) {
+				return false
+			}
+			has = has || !c.Ignored
+		}
+	}
+	return has
 }
 
 // weigh adds an allocation that should run to the state of its group.
 func (l *jobLook) weigh(g *groupState, a *model.Allocation, c crashes) {
-	var started int64
+	started := lastStart(a)
 	up := a.ClientStatus == model.ClientRunning && a.FailingCheck() == ""
 	for task, st := range a.TaskStates {
-		if st != nil && !st.StartedAt.IsZero() {
-			started = max(started, st.StartedAt.UnixNano())
-		}
 		if task == c.task && (st.State == model.TaskPending || l.within(st.StartedAt.UnixNano(), steadyAfter)) {
 			up = false
 		}
 	}
 	unspoilt := !l.within(c.last, loopWindow)
+	// An instance that has passed its checks since its last start has finished booting.
+	booted := l.passed[a.ID] == started || a.Healthy() && a.DeploymentStatus.Timestamp.After(time.Unix(0, started))
 	switch {
 	case up:
 		g.available = true
 	case unspoilt && a.ClientStatus == model.ClientPending && l.within(max(a.CreateTime, a.ModifyTime), pullTime),
-		unspoilt && a.ClientStatus == model.ClientRunning && l.within(started, bootTime):
+		unspoilt && !booted && a.ClientStatus == model.ClientRunning && l.within(started, bootTime):
 		g.starting = true
 	case g.troubled == nil || a.CreateIndex > g.troubled.CreateIndex:
 		g.troubled = a

@@ -3,6 +3,7 @@ package alerts
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -78,7 +79,7 @@ func (l *jobLook) add(f finding) {
 func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 	switch {
 	case job == nil:
-		return report{gone: "the job was purged"}
+		return report{gone: "the job was purged or collected"}
 	case job.Stop:
 		return report{gone: "the job was stopped"}
 	case !slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 }):
@@ -86,9 +87,16 @@ func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 	}
 	l := &jobLook{pass: p, firing: firing}
 	l.about = alert.Alert{Subject: "job " + job.ID, Namespace: job.Namespace, JobID: job.ID, JobVersion: job.Version}
-	if job.IsTemplate() {
+	switch {
+	case job.IsTemplate():
 		l.launches(job)
-	} else {
+	case oneOff(job):
+		l.placements(job)
+	case job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch:
+		l.placements(job)
+		l.instances(job, nil)
+		l.unscheduled(job)
+	default:
 		waiting := l.placements(job)
 		l.instances(job, waiting)
 		l.deployments(job)
@@ -132,62 +140,65 @@ func (l *jobLook) deployments(job *model.Job) {
 		if d.Status != model.DeploymentFailed || d.JobCreateIndex != job.CreateIndex || strings.HasPrefix(d.StatusDescription, model.DeploymentDescOperator) {
 			continue
 		}
+		reverted := d.AutoReverts() && d.JobVersion+1 == job.Version && l.within(d.ModifyTime, eventMemory)
+		if !d.IsOf(job) && !reverted {
+			continue
+		}
 		f := finding{
-			kind: alert.DeploymentFailed, after: deploymentAfter, cause: fmt.Sprintf("version %d: %s", d.JobVersion, d.StatusDescription),
+			kind: alert.DeploymentFailed, after: deploymentAfter, cause: fmt.Sprintf("version %d: %s%s", d.JobVersion, d.StatusDescription, l.whyFailed(job, d)),
 			next: command("deployment status", job.Namespace, d.ID[:min(len(d.ID), shortID)]),
 		}
 		if d.IsOf(job) {
 			l.add(f)
 			return
 		}
-		if d.AutoReverts() && d.JobVersion+1 == job.Version && l.within(d.ModifyTime, eventMemory) {
-			f.event = d.ModifyTime
-			l.add(f)
-		}
+		f.event = d.ModifyTime
+		l.add(f)
 	}
 	if a := firingOf(l.firing, alert.DeploymentFailed); a != nil && !known && a.JobVersion == job.Version {
 		l.add(finding{kind: alert.DeploymentFailed, holdsOnly: true}) // the deployment was collected, and nothing has changed
 	}
 }
 
-// launches looks at the children of a periodic or parameterized job.
-func (l *jobLook) launches(parent *model.Job) {
-	var last *model.Job // the newest that has ended by itself
-	for child := range l.snap.JobsByParent(parent.Namespace, parent.ID) {
-		l.rest += restPerAlloc
-		if child.Stop {
+// whyFailed says what went wrong with the instances of a failed deployment, or returns "".
+func (l *jobLook) whyFailed(job *model.Job, d *model.Deployment) string {
+	var culprit *model.Allocation
+	var cause string
+	for a := range l.snap.AllocsByDeployment(d.ID) {
+		// One that was judged unhealthy says more than one that has only just started.
+		if a.Healthy() || culprit != nil && (culprit.Unhealthy() || !a.Unhealthy()) {
 			continue
 		}
-		if child.Status != model.JobStatusDead {
-			l.placements(child)
-		} else if last == nil || child.CreateIndex > last.CreateIndex {
-			last = child
-		}
-		if parent.Periodic == nil {
-			l.instances(child, nil)
+		if why := trouble(a, d.CreateTime); why != "" {
+			culprit, cause = a, why
 		}
 	}
-	switch {
-	case parent.Periodic == nil || !parent.Periodic.Enabled:
-	case last != nil:
-		l.run(last)
-	case firingOf(l.firing, alert.RunFailed) != nil:
-		l.add(finding{kind: alert.RunFailed, holdsOnly: true}) // the run was collected, and none has succeeded since
+	if culprit != nil {
+		return fmt.Sprintf(": %s: %s", culprit.Name, cause)
 	}
+	if f := l.find(alert.Unplaced); f != nil && d.IsOf(job) {
+		return ": " + f.cause
+	}
+	return ""
 }
 
-// run judges a scheduled run that has ended.
-func (l *jobLook) run(child *model.Job) {
-	var allocs []*model.AllocListStub
-	for a := range l.snap.AllocsByJob(child.Namespace, child.ID) {
-		allocs = append(allocs, standing.Stub(a))
-	}
-	for _, a := range standing.Newest(allocs) {
-		if s := standing.OfAlloc(a); s.Word == standing.Failed || s.Word == standing.Lost {
-			cause := fmt.Sprintf("run %s: %s", child.ID, s)
-			l.add(finding{kind: alert.RunFailed, after: failureAfter, cause: cause, next: command("job status", child.Namespace, child.ID)})
-			return
+// trouble returns an allocation's newest failure since a time, or else why it is not healthy. It reads the events,
+// because they still tell after a revert has stopped the allocation.
+func trouble(a *model.Allocation, since int64) string {
+	var failure, verdict string
+	for _, task := range slices.Sorted(maps.Keys(a.TaskStates)) {
+		st := cmp.Or(a.TaskStates[task], &model.TaskState{})
+		for e := range standing.Failures(st) {
+			if e.Time >= since {
+				since = e.Time
+				failure = fmt.Sprintf("task %q: %s", task, cmp.Or(standing.LastCrash(&model.TaskState{Events: []*model.TaskEvent{e}}), e.RestartReason))
+			}
+		}
+		for _, e := range st.Events {
+			if e.Type == model.EventUnhealthy {
+				verdict = e.DisplayMessage
+			}
 		}
 	}
-	l.instances(child, nil) // it may have run out of memory before it succeeded
+	return cmp.Or(failure, a.FailingCheck(), verdict)
 }

@@ -2,6 +2,8 @@ package alerts
 
 import (
 	"cmp"
+	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -87,12 +89,18 @@ type tracked struct {
 // at those that have a problem.
 type Rules struct {
 	servers           func() []Server
+	logger            *slog.Logger
 	subjects          map[string]*tracked
 	next, nextCollect time.Time
+	// passed has, by ID, the last start of the allocations whose checks have passed and then failed. The state shows
+	// that they had passed only if a deployment has judged them.
+	passed map[string]int64
 }
 
 // NewRules makes the component. servers returns the leader's view of the servers, and must not block.
-func NewRules(servers func() []Server) *Rules { return &Rules{servers: servers} }
+func NewRules(servers func() []Server, logger *slog.Logger) *Rules {
+	return &Rules{servers: servers, logger: logger}
+}
 
 // Name implements loop.Component.
 func (r *Rules) Name() string { return "alerts" }
@@ -104,7 +112,7 @@ func (r *Rules) Reads() []state.Table {
 
 // Reset implements loop.Component.
 func (r *Rules) Reset(snap *state.Snapshot) {
-	*r = Rules{servers: r.servers, subjects: map[string]*tracked{}}
+	*r = Rules{servers: r.servers, logger: r.logger, subjects: map[string]*tracked{}, passed: map[string]int64{}}
 	for j := range snap.Jobs(state.Range{}) {
 		r.note(j)
 	}
@@ -123,6 +131,10 @@ func (r *Rules) Reset(snap *state.Snapshot) {
 func (r *Rules) Observe(changes []state.Change) {
 	for i := range changes {
 		r.note(cmp.Or(changes[i].After, changes[i].Before))
+		before, _ := changes[i].Before.(*model.Allocation)
+		if after, _ := changes[i].After.(*model.Allocation); before != nil && after != nil && after.FailingCheck() != "" && passes(before) {
+			r.passed[before.ID] = lastStart(before)
+		}
 	}
 }
 
@@ -163,7 +175,7 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 	if snap.FeatureLevel() < feature.Alerts {
 		return nil, r.next
 	}
-	p := &pass{now: now, snap: snap, servers: map[string]Server{}, room: maxRows - snap.Count(state.TableAlerts)}
+	p := &pass{now: now, snap: snap, passed: r.passed, servers: map[string]Server{}, room: maxRows - snap.Count(state.TableAlerts)}
 	for _, s := range r.servers() {
 		p.servers[s.ID] = s
 		if s.Down || s.Disk != "" {
@@ -190,6 +202,10 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 	if !now.Before(r.nextCollect) {
 		r.nextCollect = now.Add(collectEvery)
 		cmds = append(cmds, collect(snap, now)...)
+		maps.DeleteFunc(r.passed, func(_ string, started int64) bool { return !p.within(started, bootTime) })
+		if p.waiting > 0 {
+			r.logger.Warn("too many alerts are stored, so new ones about jobs and hosts wait: fix or stop the jobs in steppe alert list", "limit", maxRows, "waiting", p.waiting)
+		}
 	}
 	return cmds, r.next
 }
@@ -199,7 +215,9 @@ type pass struct {
 	now     time.Time
 	snap    *state.Snapshot
 	servers map[string]Server
+	passed  map[string]int64
 	room    int // for more rows
+	waiting int // alerts that have found no room
 	begins  []*alert.Alert
 	ends    []fsm.AlertEnd
 }
@@ -278,7 +296,11 @@ func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
 	}
 	for _, f := range ripe {
 		fires := slices.ContainsFunc(firing, func(a *alert.Alert) bool { return a.Kind == f.kind && a.Covers(f.severity) })
-		if fires || p.room <= 0 && rep.about.Namespace != "" {
+		if fires {
+			continue
+		}
+		if p.room <= 0 && rep.about.Namespace != "" {
+			p.waiting++
 			continue
 		}
 		p.room--

@@ -2,9 +2,12 @@ package alerts
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -56,10 +59,13 @@ func TestCrashes(t *testing.T) {
 	story(t, "one kill for lack of memory", func(w *world) {
 		job := newJob("web", model.JobTypeService, 1)
 		w.put(job)
-		w.put(newAlloc(job, 0, append(w.crash(job, 1, true), event(model.EventStarted))...))
+		a := newAlloc(job, 0, append(w.crash(job, 1, true), event(model.EventStarted))...)
+		a.AllocatedResources = &model.AllocatedResources{Tasks: map[string]*model.AllocatedTaskResources{"t": {}}}
+		a.AllocatedResources.Tasks["t"].Memory.MemoryMB = 16
+		w.put(a)
 		w.after(time.Minute, "warning out_of_memory job web")
 		w.after(eventMemory + clearAfter)
-		w.episodes(1, "ran out of memory")
+		w.episodes(1, "its limit is 16 MB, so raise memory in its resources; next: steppe alloc status "+a.ID[:shortID])
 	})
 	story(t, "a loop for lack of memory names the memory", func(w *world) {
 		job := newJob("web", model.JobTypeService, 1)
@@ -189,7 +195,7 @@ func TestHealthySubjectsAreForgotten(t *testing.T) {
 			job := newJob(fmt.Sprint("job", i), model.JobTypeService, 1)
 			w.put(job, newAlloc(job, 0, event(model.EventStarted)), newNode(job.ID, model.NodeStatusReady))
 		}
-		r := NewRules(func() []Server { return nil })
+		r := NewRules(func() []Server { return nil }, w.handlers.cfg.Logger)
 		r.Reset(w.store.Snapshot())
 		r.Step(time.Now(), w.store.Snapshot())
 		r.Observe([]state.Change{{After: newNode("job7", model.NodeStatusDown)}})
@@ -204,4 +210,95 @@ func TestNextStepsCanBePasted(t *testing.T) {
 	if want := `steppe explain -namespace team -- '-a'\''; rm $x\n\x1b[0m'`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
+}
+
+func failCheck(a *model.Allocation) *model.Allocation {
+	a.Services = []*model.AllocService{{Name: "web", Checks: []*model.CheckState{{Name: "up", Status: model.CheckCritical, Output: "refused"}}}}
+	return a
+}
+
+func TestTimeToPassChecks(t *testing.T) {
+	for name, unmet := range map[string]bool{"passed without a deployment": false, "passing is only the initial status": true} {
+		story(t, name, func(w *world) {
+			job := newJob("web", model.JobTypeService, 1)
+			a := newAlloc(job, 0, event(model.EventStarted))
+			a.Services = []*model.AllocService{{Checks: []*model.CheckState{{Status: model.CheckPassing, Unmet: unmet}}}}
+			w.put(job, a)
+			w.after(30 * time.Second)
+			w.put(failCheck(new(*a)))
+			if unmet {
+				w.after(bootTime)
+			}
+			w.after(outageAfter+2*tick, "critical no_instances job web")
+		})
+	}
+	for name, healthyAt := range map[string]time.Duration{"healthy before": 10 * time.Second, "restarted since": -time.Hour, "never healthy": 0} {
+		story(t, name, func(w *world) {
+			job := newJob("web", model.JobTypeService, 1)
+			a := failCheck(newAlloc(job, 0, event(model.EventStarted)))
+			if healthyAt != 0 {
+				a.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: new(true), Timestamp: time.Now().Add(healthyAt)}
+			}
+			time.Sleep(30 * time.Second)
+			w.put(job, a)
+			if healthyAt <= 0 {
+				w.after(bootTime)
+			}
+			w.after(outageAfter+2*tick, "critical no_instances job web")
+		})
+	}
+}
+
+func TestFailedDeploymentsNameTheirCause(t *testing.T) {
+	for want, instance := range map[string]func(*model.Job) *model.Allocation{
+		`task "t": exit code 1, stderr: no database`: func(job *model.Job) *model.Allocation {
+			crash := exited(false)
+			crash.Details["stderr"] = "no database"
+			a := newAlloc(job, 1, event(model.EventStarted), crash, event(model.EventStarted), event(model.EventKilling), exited(false))
+			a.DesiredStatus, a.ClientStatus = model.DesiredStop, model.ClientComplete
+			return a
+		},
+		`check "up" of service "web" fails: refused`: func(job *model.Job) *model.Allocation {
+			return failCheck(newAlloc(job, 1, event(model.EventStarted)))
+		},
+		"Not healthy": func(job *model.Job) *model.Allocation {
+			return newAlloc(job, 1, &model.TaskEvent{Type: model.EventUnhealthy, DisplayMessage: "Not healthy"})
+		},
+	} {
+		story(t, want, func(w *world) {
+			job := newJob("web", model.JobTypeService, 2)
+			d := &model.Deployment{ID: "d", Namespace: "default", JobID: "web", Status: model.DeploymentFailed, StatusDescription: model.DeploymentDescDeadline}
+			a := instance(job)
+			a.DeploymentID = d.ID
+			w.put(job, d, newAlloc(job, 0, event(model.EventStarted)), a)
+			w.after(2*time.Minute, "warning deployment_failed job web")
+			w.episodes(1, "progress_deadline: web.g[1]: "+want)
+		})
+	}
+}
+
+func TestAlertsThatWaitAreSeen(t *testing.T) {
+	story(t, "in the log and in a gauge", func(w *world) {
+		w.resign()
+		var rows []any
+		for i := range maxRows {
+			rows = append(rows, &alert.Alert{ID: fmt.Sprint(i), Key: fmt.Sprint(hostKey, i), EndedAt: time.Now().UnixNano()})
+		}
+		job := newJob("report", model.JobTypeBatch, 1)
+		w.put(append(rows, job, ended(job, model.ClientFailed, false))...)
+		w.elect()
+		w.after(collectEvery + tick)
+		registry := prometheus.NewRegistry()
+		registry.MustRegister(w.handlers)
+		gauges, err := registry.Gather()
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		w.with(func() {
+			if room := gauges[len(gauges)-1]; room.GetName() != "steppe_alerts_room" || room.Metric[0].Gauge.GetValue() != 0 || !strings.Contains(w.log, "waiting=1") {
+				w.t.Errorf("gauge %v, log %q", room, w.log)
+			}
+		})
+		w.after(keepAtLeast, "warning run_failed job report")
+	})
 }

@@ -40,6 +40,9 @@ func (h *Handlers) putSilence(ctx context.Context, req *msg.SilenceRequest) (*ms
 	}
 	if req.AlertID != "" {
 		a, err := byPrefix(snap.Alerts(), "alert", req.AlertID, func(a *alert.Alert) (string, bool) { return a.ID, a.Fires() && a.VisibleTo(who) })
+		if model.CodeOf(err) == model.CodeNotFound {
+			return nil, model.Errorf(model.CodeNotFound, "%v: see steppe alert list, or name a job with -job or a node with -node", err)
+		}
 		if err != nil {
 			return nil, err
 		}

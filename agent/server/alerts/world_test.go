@@ -35,6 +35,7 @@ type world struct {
 	diskFull bool
 	answer   map[string]func(context.Context) error // by receiver
 	sent     []sending
+	log      string
 }
 
 type sending struct {
@@ -47,7 +48,7 @@ func newWorld(t *testing.T) *world {
 	w := &world{t: t, store: state.New(), answer: map[string]func(context.Context) error{}}
 	w.machine = fsm.New(w.store)
 	w.put(&feature.Active{Level: feature.Alerts})
-	w.handlers = New(Config{Store: w.store, Host: w, Secrets: w, Send: w.send, Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
+	w.handlers = New(Config{Store: w.store, Host: w, Secrets: w, Send: w.send, Now: time.Now, Logger: slog.New(slog.NewTextHandler(w, nil))})
 	w.elect()
 	t.Cleanup(func() { w.resign() })
 	return w
@@ -63,11 +64,17 @@ func (w *world) elect() {
 	rules := NewRules(func() (servers []Server) {
 		w.with(func() { servers = w.servers })
 		return servers
-	})
+	}, w.handlers.cfg.Logger)
 	runner := loop.New(loop.Config{Source: w.store, Proposer: w, Clock: loop.SystemClock{}, Logger: w.handlers.cfg.Logger})
 	wg.Go(func() { _ = runner.Run(ctx, rules) })
 	wg.Go(func() { w.handlers.Lead(ctx) })
 	w.resign = func() { cancel(); wg.Wait() }
+}
+
+// Write takes the log.
+func (w *world) Write(line []byte) (int, error) {
+	w.with(func() { w.log += string(line) })
+	return len(line), nil
 }
 
 func (w *world) with(do func()) {
@@ -164,7 +171,7 @@ func (w *world) episodes(want int, cause string) {
 	found := want == 0
 	for _, a := range all {
 		w.t.Logf("%s: %s; next: %s", a.Kind, a.Cause, a.Next)
-		found = found || strings.Contains(a.Cause, cause)
+		found = found || strings.Contains(a.Cause+"; next: "+a.Next, cause)
 	}
 	if len(all) != want || !found {
 		w.t.Fatalf("there have been %d alerts, want %d, one of them with the cause %q", len(all), want, cause)

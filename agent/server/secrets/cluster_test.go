@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/feature"
 )
 
@@ -234,5 +235,28 @@ func TestSealedVolumeIsBoundToItsID(t *testing.T) {
 	sealed.Namespace = "b"
 	if _, err := h.OpenVolume(t.Context(), sealed); err == nil {
 		t.Error("the secrets open for a volume of another namespace")
+	}
+}
+
+func TestReceiversAreResealedWithANewKey(t *testing.T) {
+	c := newCluster("")
+	h := c.servers["a"]
+	sealed, err := h.SealReceiver(t.Context(), alert.Receiver{Name: "chat", URL: "https://example.com/hook", Secret: plainText})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.Must(&fsm.PutReceiver{Receiver: sealed})
+	next, _ := newKey()
+	if err := h.spread(t.Context(), next); err != nil {
+		t.Fatal(err)
+	}
+	c.Must(&fsm.UseVariableKey{ID: next.id, Replaces: SealedWith(sealed.Sealed)})
+	if err := h.LeaderTask().Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	stored := c.Store.Snapshot().Receiver("chat")
+	opened, err := h.OpenReceiver(t.Context(), *stored)
+	if err != nil || SealedWith(stored.Sealed) != next.id || opened.URL != "https://example.com/hook" || opened.Secret != plainText {
+		t.Errorf("sealed with %s, want %s; opened as %+v: %v", SealedWith(stored.Sealed), next.id, opened, err)
 	}
 }

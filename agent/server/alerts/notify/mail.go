@@ -34,6 +34,8 @@ const (
 	mailLimit = 100 << 10
 	// maxReplies limits all that a mail server may say in one session.
 	maxReplies = 256 << 10
+	// closing is the code with which a mail server ends the session, whatever it was asked.
+	closing = 421
 )
 
 // refusal is an error in Steppe's own words, which is safe to show.
@@ -57,7 +59,7 @@ func sendMail(ctx context.Context, r *alert.Receiver, m *Message, roots *x509.Ce
 	err = s.run(boundedConn{conn, io.LimitReader(conn, maxReplies)}, letter(r, m))
 	var reply *textproto.Error
 	switch {
-	case err == nil || errors.As(err, new(refusal)):
+	case err == nil || errors.As(err, new(refusal)) || errors.As(err, new(PartialError)):
 		return err
 	case errors.As(err, &reply): // its text may repeat the login, and often has an ID that changes
 		return fmt.Errorf("the mail server refused %s with code %d", s.step, reply.Code)
@@ -95,11 +97,13 @@ func (s *session) run(conn net.Conn, text []byte) error {
 	if err := c.Mail(s.receiver.From); err != nil {
 		return err
 	}
-	for _, to := range s.receiver.To {
-		s.step = "the recipient " + to
-		if err := c.Rcpt(to); err != nil {
-			return err
-		}
+	refused, err := s.recipients(c)
+	if err != nil {
+		return err
+	}
+	all := len(s.receiver.To)
+	if len(refused) == all {
+		return refusal("the mail server refused every recipient: " + strings.Join(refused, ", "))
 	}
 	s.step = "the message"
 	w, err := c.Data()
@@ -113,7 +117,24 @@ func (s *session) run(conn net.Conn, text []byte) error {
 		return err
 	}
 	_ = c.Quit() // the message has been accepted
+	if len(refused) > 0 {
+		return PartialError(fmt.Sprintf("the mail server took the message for %d of %d recipients, and refused %s", all-len(refused), all, strings.Join(refused, ", ")))
+	}
 	return nil
+}
+
+// recipients names each recipient to the server, and describes those that it has refused.
+func (s *session) recipients(c *smtp.Client) (refused []string, err error) {
+	for _, to := range s.receiver.To {
+		s.step = "the recipient " + to
+		err := c.Rcpt(to)
+		if reply := new(textproto.Error); errors.As(err, &reply) && reply.Code != closing {
+			refused = append(refused, fmt.Sprintf("%s with code %d", to, reply.Code))
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return refused, nil
 }
 
 func (s *session) login(c *smtp.Client) error {

@@ -49,6 +49,13 @@ type RetryError struct {
 // Error returns the text of Err.
 func (e *RetryError) Error() string { return e.Err.Error() }
 
+// PartialError is the error of a mail server that has taken a message for only some of its recipients. The message
+// must not be sent again, or those would get it twice.
+type PartialError string
+
+// Error names the recipients that were refused.
+func (e PartialError) Error() string { return string(e) }
+
 // Send sends a message to a receiver whose secrets are open. A heartbeat ignores the message.
 func Send(ctx context.Context, r *alert.Receiver, m *Message) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)

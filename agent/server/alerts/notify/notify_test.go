@@ -178,6 +178,8 @@ func mailServer(l net.Listener, config *tls.Config, scheme, offer string) (login
 		case strings.HasPrefix(line, "AUTH PLAIN "):
 			login = decode(line[len("AUTH PLAIN "):])
 			line = ask("235 ok")
+		case strings.HasPrefix(line, "RCPT TO:<5"), strings.HasPrefix(line, "RCPT TO:<4"): // the address is the code
+			line = ask(line[len("RCPT TO:<"):][:3] + " hush")
 		case line == "DATA":
 			_ = c.PrintfLine("354 go on")
 			text, _ := c.ReadDotBytes()
@@ -230,6 +232,43 @@ func TestMail(t *testing.T) {
 		body, _ := io.ReadAll(quotedprintable.NewReader(got.Body))
 		if got.Header.Get("Bcc") != "" || strings.ContainsAny(subject, "\r\n") || !strings.Contains(string(body), "Next: "+alert.Line(hostile, alert.MaxText)) {
 			t.Errorf("%v:\n%s", c, text)
+		}
+	}
+}
+
+func TestRefusedRecipients(t *testing.T) {
+	for _, c := range []struct {
+		to, want string
+		sent     bool
+	}{
+		{"550@x a@x 450@x", "1 of 3 recipients, and refused 550@x with code 550, 450@x with code 450", true},
+		{"550@x 450@x", "every recipient: 550@x with code 550, 450@x with code 450", false},
+		{"a@x 421@x", "the recipient 421@x with code 421", false},
+	} {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		done := make(chan error)
+		r := &alert.Receiver{Kind: alert.Email, URL: withoutTLS + "://" + l.Addr().String(), From: "a@x", To: strings.Fields(c.to)}
+		go func() { done <- Send(t.Context(), r, message(1)) }()
+		_, text := mailServer(l, nil, withoutTLS, "250 SIZE")
+		l.Close()
+		if err := <-done; !strings.HasSuffix(fmt.Sprint(err), c.want) || errors.As(err, new(PartialError)) != c.sent || (text != "") != c.sent {
+			t.Errorf("%s: %v, and a letter of %d bytes", c.to, err, len(text))
+		}
+	}
+}
+
+func TestDetailsFillTheRoom(t *testing.T) {
+	m := message(11)
+	name := len(m.entry(m.Alerts[10], false))
+	details := len(m.entry(m.Alerts[10], true)) - name
+	for want := range 12 {
+		limit := 11*name + want*details
+		text := m.body(limit, verbatim)
+		if len(text) > limit || strings.Count(text, "critical: ") != 11 || strings.Count(text, "\nNext: ") != want {
+			t.Errorf("want all names and the details of %d in %d bytes:\n%s", want, limit, text)
 		}
 	}
 }

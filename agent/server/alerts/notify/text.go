@@ -12,12 +12,8 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
-const (
-	// maxTitle limits the bytes of a title.
-	maxTitle = 200
-	// inDetail is the number of alerts up to which a message has the cause and the next step of each.
-	inDetail = 10
-)
+// maxTitle limits the bytes of a title.
+const maxTitle = 200
 
 // critical reports whether the message tells of the beginning of a critical alert.
 func (m *Message) critical() bool {
@@ -69,30 +65,49 @@ func (m *Message) entry(a *alert.Alert, details bool) string {
 	return text + fmt.Sprintf("Cause: %s\nNext: %s\n\n", a.Cause, a.Next)
 }
 
-// body describes as many alerts as fit into limit bytes, critical ones first, and counts the others. escape is
-// applied before the text is measured.
+// body names the alerts in at most limit bytes, critical ones first, and spends the room that is left on their
+// details. escape is applied before the text is measured.
 func (m *Message) body(limit int, escape func(string) string) string {
 	if len(m.Alerts) == 0 {
 		return "Alerts of this cluster arrive here."
 	}
-	const rest = "... and %d more: steppe alert list -all"
-	limit -= len(rest) + 8
 	alerts := slices.SortedStableFunc(slices.Values(m.Alerts), func(a, b *alert.Alert) int {
 		return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Subject, b.Subject))
 	})
-	var b strings.Builder
+	entries := make([]string, len(alerts))
+	room := limit
 	for i, a := range alerts {
-		text := escape(m.entry(a, i == 0 || len(alerts) <= inDetail))
-		if b.Len()+len(text) > limit {
-			text = escape(m.entry(a, false))
+		entries[i] = escape(m.entry(a, false))
+		room -= len(entries[i])
+	}
+	if room < 0 {
+		return shortened(entries, escape(m.entry(alerts[0], true)), limit)
+	}
+	for i, a := range alerts {
+		if long := escape(m.entry(a, true)); len(long)-len(entries[i]) <= room {
+			room -= len(long) - len(entries[i])
+			entries[i] = long
 		}
+	}
+	return strings.TrimSpace(strings.Join(entries, ""))
+}
+
+// shortened joins as many entries as fit into limit bytes, and counts the others. detailed replaces the first.
+func shortened(entries []string, detailed string, limit int) string {
+	const rest = "... and %d more: steppe alert list -all"
+	limit -= len(rest) + 8
+	if len(detailed) <= limit {
+		entries[0] = detailed
+	}
+	var b strings.Builder
+	for i, text := range entries {
 		if b.Len()+len(text) > limit {
-			fmt.Fprintf(&b, rest, len(alerts)-i)
+			fmt.Fprintf(&b, rest, len(entries)-i)
 			break
 		}
 		b.WriteString(text)
 	}
-	return strings.TrimSpace(b.String())
+	return b.String()
 }
 
 func verbatim(text string) string { return text }

@@ -1,0 +1,118 @@
+package alerts
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// A failed run that no schedule repeats counts for at most runMemory. It counts for at least runNotice, so that the
+// success of a run beside it does not hide it.
+const (
+	runMemory = 24 * time.Hour
+	runNotice = time.Minute
+)
+
+// oneOff reports whether a job is what steppe run -once registers, whose user sees how it ends. Such a job has no
+// mark, so it is known by its shape.
+func oneOff(job *model.Job) bool {
+	if job.Type != model.JobTypeBatch || len(job.TaskGroups) != 1 || len(job.TaskGroups[0].Tasks) != 1 {
+		return false
+	}
+	g := job.TaskGroups[0]
+	once := g.RestartPolicy != nil && g.RestartPolicy.Attempts == 0 && g.ReschedulePolicy != nil && g.ReschedulePolicy.Attempts == 0
+	return once && g.Name == job.ID && g.Tasks[0].Name == job.ID && g.Tasks[0].Driver == "docker"
+}
+
+// launches looks at the children of a periodic or parameterized job.
+func (l *jobLook) launches(parent *model.Job) {
+	var children []*model.Job
+	var last *model.Job // the newest that has ended by itself
+	for child := range l.snap.JobsByParent(parent.Namespace, parent.ID) {
+		l.rest += restPerAlloc
+		if child.Stop {
+			continue
+		}
+		if child.Status != model.JobStatusDead {
+			l.placements(child)
+		} else if last == nil || child.CreateIndex > last.CreateIndex {
+			last = child
+		}
+		if parent.Periodic == nil {
+			l.instances(child, nil)
+			children = append(children, child)
+		}
+	}
+	switch {
+	case parent.Periodic == nil:
+		l.unscheduled(children...)
+	case !parent.Periodic.Enabled:
+	case last != nil:
+		if r := l.runOf(last); r.failed != nil {
+			l.add(r.failure())
+		} else {
+			l.instances(last, nil) // it may have run out of memory before it succeeded
+		}
+	case firingOf(l.firing, alert.RunFailed) != nil:
+		l.add(finding{kind: alert.RunFailed, holdsOnly: true}) // the run was collected, and none has succeeded since
+	}
+}
+
+// unscheduled judges a batch job, or the dispatched runs of one.
+func (l *jobLook) unscheduled(jobs ...*model.Job) {
+	var worst run // the failed one that has ended last
+	var succeeded int64
+	for _, job := range jobs {
+		if job.Status != model.JobStatusDead {
+			continue
+		}
+		if r := l.runOf(job); r.failed == nil {
+			succeeded = max(succeeded, r.ended)
+		} else if r.ended > worst.ended {
+			worst = r
+		}
+	}
+	if worst.failed == nil || !l.within(worst.ended, runMemory) || succeeded > worst.ended && !l.within(worst.ended, runNotice) {
+		return
+	}
+	if c := l.crashesOf(worst.failed); c.killed != 0 && c.killed == c.last {
+		l.add(outOfMemory(worst.failed, c))
+	} else {
+		l.add(worst.failure())
+	}
+}
+
+// run is a batch job that has ended.
+type run struct {
+	job   *model.Job
+	ended int64
+	// failed is an allocation that has failed or is lost, and was not replaced.
+	failed *model.Allocation
+}
+
+func (l *jobLook) runOf(job *model.Job) run {
+	r := run{job: job}
+	var allocs []*model.AllocListStub
+	for a := range l.snap.AllocsByJob(job.Namespace, job.ID) {
+		if a.Job == nil || a.Job.CreateIndex == job.CreateIndex {
+			allocs = append(allocs, a.Stub(false, false))
+			r.ended = max(r.ended, a.CreateTime, a.ModifyTime)
+		}
+	}
+	for _, a := range standing.Newest(allocs) {
+		if (a.ClientStatus == model.ClientFailed || a.ClientStatus == model.ClientLost) && standing.Wanted(job, a) {
+			r.failed = l.snap.Alloc(a.ID)
+			break
+		}
+	}
+	return r
+}
+
+// failure describes a run that has failed.
+func (r run) failure() finding {
+	cause := fmt.Sprintf("run %s: %s", r.job.ID, standing.OfAlloc(standing.Stub(r.failed)))
+	return finding{kind: alert.RunFailed, after: failureAfter, cause: cause, next: command("job status", r.job.Namespace, r.job.ID)}
+}
