@@ -30,6 +30,8 @@ type authorConfig struct {
 	mark string
 	// volumesAndServices adds volumes and services to the jobs.
 	volumesAndServices bool
+	// autoscaling makes the author change the counts of services as the autoscaler would.
+	autoscaling bool
 }
 
 // author is a user who registers and stops jobs, and operates nodes and deployments, while faults
@@ -74,6 +76,8 @@ func (u *author) act() {
 	id := u.cfg.jobs[u.Rand.IntN(len(u.cfg.jobs))]
 	admin := operator{engine: u.Engine, write: u.write}
 	switch roll := u.Rand.IntN(100); {
+	case u.cfg.autoscaling && roll < 35 && len(u.marks[id]) > 0:
+		u.scale(id, next)
 	case roll < 62 || len(u.marks[id]) == 0:
 		u.register(id, next)
 	case roll < 72:
@@ -101,6 +105,9 @@ func (u *author) register(id string, next func()) {
 	if u.cfg.volumesAndServices {
 		workload.AddVolumes(u.Rand, job)
 		workload.AddServices(u.Rand, job)
+	}
+	if u.cfg.autoscaling {
+		workload.AddScaling(job)
 	}
 	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
 		r := &msg.JobRegisterRequest{Job: job}
@@ -135,6 +142,27 @@ func (u *author) deregister(id string, purge bool, next func()) {
 		}
 		next()
 	})
+}
+
+// scale gives an autoscaled group another count.
+func (u *author) scale(id string, next func()) {
+	job := u.cfg.state().Job(model.DefaultNamespace, id)
+	if job == nil {
+		next()
+		return
+	}
+	group := job.TaskGroups[u.Rand.IntN(len(job.TaskGroups))]
+	if !group.Autoscaled() {
+		next()
+		return
+	}
+	count := u.Rand.Int64N(workload.MaxAutoscaled + 1)
+	u.write(func(ctx context.Context, to rpc.Caller, rid string) error {
+		r := &msg.JobScaleRequest{JobID: id, Group: group.Name, Count: &count, EnforceIndex: true, JobModifyIndex: job.JobModifyIndex}
+		r.RequestID = rid
+		_, err := msg.JobScale.Call(ctx, to, r)
+		return err
+	}, func(error) { next() })
 }
 
 // stopOne stops a single allocation of a job, so that it is replaced.

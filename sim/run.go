@@ -60,6 +60,7 @@ func (w *world) build() {
 			name: name, jobs: jobs, write: w.writes(name), state: w.truth, mark: markKey,
 			node: func() string { return w.pickNode().id }, over: func() bool { return w.calm },
 			volumesAndServices: workload.WithVolumesAndServices(w.cfg.Seed),
+			autoscaling:        workload.WithAutoscaling(w.cfg.Seed),
 		})
 		w.users = append(w.users, u)
 		u.begin()
