@@ -76,14 +76,15 @@ func (x *tx) shrinkDeployment(d *model.Deployment, job *model.Job) bool {
 }
 
 // growDeployment adds the instances that autoscaling has asked for to the running deployment, once they are placed.
-// One that finds no room must not make the deployment fail, and revert a good version.
+// One that finds no room must not make the deployment fail, and revert a good version. Those that get the old version,
+// as they do while canaries wait, count too, because they will be replaced.
 func (p *planApply) growDeployment(g *model.PlanGroup) {
-	if p.deploymentOf(g) == "" || !p.job.Group(g.TaskGroup).Autoscaled() {
+	job := p.Job(p.plan.Namespace, p.plan.JobID)
+	if !job.Group(g.TaskGroup).Autoscaled() {
 		return
 	}
-	job := p.Job(p.job.Namespace, p.job.ID)
-	d := p.tally.row(p.deploy)
-	if !d.IsOf(job) {
+	d := p.currentDeployment(job)
+	if !d.Active() {
 		return
 	}
 	placed := 0
@@ -93,8 +94,10 @@ func (p *planApply) growDeployment(g *model.PlanGroup) {
 		}
 	}
 	count := min(placed, job.Group(g.TaskGroup).Count)
-	if s := d.TaskGroups[g.TaskGroup]; s != nil {
-		s.DesiredTotal = max(s.DesiredTotal, p.deploymentSize(withCount(job, g.TaskGroup, count), g.TaskGroup))
+	size := p.deploymentSize(withCount(job, g.TaskGroup, count), g.TaskGroup)
+	if s := d.TaskGroups[g.TaskGroup]; s != nil && size > s.DesiredTotal {
+		s = p.tally.row(d.ID).TaskGroups[g.TaskGroup]
+		s.DesiredTotal = max(s.DesiredTotal, size)
 	}
 }
 
@@ -106,6 +109,17 @@ func withAutoscaledCounts(to, now *model.Job) *model.Job {
 	}
 	for _, g := range to.TaskGroups {
 		if present := now.Group(g.Name); present != nil && g.Autoscaled() {
+			to = withCount(to, g.Name, g.ClampCount(present.Count))
+		}
+	}
+	return to
+}
+
+// withoutShrinking returns an older version of a job, to, in which no group that is autoscaled now has fewer instances.
+// A revert that ends autoscaling must not take away what the load has called for. to may be nil.
+func withoutShrinking(to, now *model.Job) *model.Job {
+	for _, present := range now.TaskGroups {
+		if g := to.Group(present.Name); g != nil && g.Gang == nil && present.Autoscaled() && present.Count > g.Count {
 			to = withCount(to, g.Name, g.ClampCount(present.Count))
 		}
 	}

@@ -11,7 +11,8 @@ import (
 const KindSetIdle Kind = 175
 
 // SetIdle stops a group until its next request, or starts it again, and records that as a scaling event. The group
-// keeps its count and its share of the quota, and the job its version. The command does nothing if the group is
+// keeps its count and its share of the quota, and the job its version. An autoscaled group goes back to its minimum.
+// The command does nothing if the group is
 // already in that state or cannot be idle, and it stops nothing if the job has changed since Eval was made. No value.
 type SetIdle struct {
 	Group   string
@@ -39,6 +40,10 @@ func (c *SetIdle) apply(x *tx) (result, error) {
 	idle := without(job.Idle, c.Group)
 	if c.Idle {
 		idle = append(idle, c.Group)
+	}
+	if c.Idle && group.Autoscaled() { // the load that called for its count is over
+		job = withCount(job, c.Group, min(group.Count, max(1, int(group.Scaling.Min))))
+		x.putCount(job)
 	}
 	x.putIdle(job, idle)
 	if _, err := x.jobResult(job, c.Eval); err != nil {

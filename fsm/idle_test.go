@@ -81,3 +81,20 @@ func TestRequestsStartNoAutoscaledGroupWithCountZero(t *testing.T) {
 		}
 	}
 }
+
+func TestAutoscaledGroupComesBackWithItsMinimum(t *testing.T) {
+	m := newMachine(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Autoscaling})
+	c := routedJob("default", "shop", &model.Route{Hosts: []string{"web"}, Idle: time.Minute})
+	c.Job.TaskGroups[0].Count = 5
+	c.Job.TaskGroups[0].Scaling = &model.ScalingPolicy{Enabled: true, Min: 2, Max: 9, Requests: 10}
+	m.must(c)
+	before := m.snap().Job("default", "shop")
+	for _, idle := range []bool{true, false} {
+		eval := &model.Evaluation{ID: fmt.Sprint(idle), Namespace: "default", JobID: "shop", Status: model.EvalPending, JobModifyIndex: before.JobModifyIndex}
+		m.must(&fsm.SetIdle{Group: "web", Idle: idle, Eval: eval})
+		if job := m.snap().Job("default", "shop"); job.IsIdle("web") != idle || job.TaskGroups[0].Count != 2 || job.Version != before.Version {
+			t.Errorf("version %d has count %d, and %v are idle", job.Version, job.TaskGroups[0].Count, job.Idle)
+		}
+	}
+}

@@ -36,7 +36,7 @@ func (c *RevertJob) apply(x *tx) (result, error) {
 	if c.EnforcePrior && now.Version != c.IfVersion {
 		return nil, model.Errorf(model.CodeConflict, "job %q is at version %d, not %d", c.ID, now.Version, c.IfVersion)
 	}
-	to := withAutoscaledCounts(x.JobVersion(c.Namespace, c.ID, c.Version), now)
+	to := withoutShrinking(withAutoscaledCounts(x.JobVersion(c.Namespace, c.ID, c.Version), now), now)
 	if err := model.CheckRevert(now, to, c.Version); err != nil {
 		return nil, err
 	}

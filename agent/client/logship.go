@@ -45,13 +45,15 @@ func (c *Client) loggingTasks() []logship.Task {
 		if group == nil {
 			continue
 		}
+		// Each launch has an id of its own, and a label with ever new values overloads a receiver.
+		job := cmp.Or(assigned.Job.ParentID, a.JobID)
 		for _, t := range group.Tasks {
 			logs := cmp.Or(t.LogConfig, model.NewLogConfig())
 			if logs.Disabled {
 				continue
 			}
 			tasks = append(tasks, logship.Task{
-				Namespace: a.Namespace, Job: a.JobID, Group: a.TaskGroup, Name: t.Name, Alloc: a.ID,
+				Namespace: a.Namespace, Job: job, Group: a.TaskGroup, Name: t.Name, Alloc: a.ID,
 				Dir: r.Dir().Path(), FileBytes: int64(max(logs.MaxFileSizeMB, 1)) << 20, Over: r.Dead(t.Name),
 			})
 		}

@@ -3,6 +3,7 @@ package ingress
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -11,6 +12,9 @@ import (
 )
 
 const metricsTimeout = 2 * time.Second
+
+// exportedBounds are the proxy's buckets that Prometheus gets, in seconds. Each one costs it a series for every route.
+var exportedBounds = []float64{0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 10, 60}
 
 type descriptions struct {
 	requests, duration, inFlight, received, sent *prometheus.Desc
@@ -64,7 +68,7 @@ func (r *Runner) Collect(out chan<- prometheus.Metric) {
 		buckets := map[float64]uint64{}
 		for i, count := range m.Durations {
 			total += count
-			if i < len(proxy.DurationBounds) {
+			if i < len(proxy.DurationBounds) && slices.Contains(exportedBounds, proxy.DurationBounds[i].Seconds()) {
 				buckets[proxy.DurationBounds[i].Seconds()] = total
 			}
 		}

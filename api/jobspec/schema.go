@@ -40,8 +40,10 @@ type field struct {
 	kind kind
 	// single lets a list of strings be written as its only element.
 	single bool
-	bits   int    // size of an integer
-	block  *block // schema of the body, for the block kinds
+	// percent marks a number that is a percentage, although its name suggests another unit.
+	percent bool
+	bits    int    // size of an integer
+	block   *block // schema of the body, for the block kinds
 }
 
 // block is the schema of a block.
@@ -93,6 +95,8 @@ func newJobBlock() *block {
 	b.of(reflect.TypeFor[model.Route]()).fields["host"].single = true
 
 	scaling := b.of(reflect.TypeFor[model.ScalingPolicy]())
+	scaling.fields["cpu"].percent = true
+	scaling.fields["memory"].percent = true
 	labelled := &block{fields: maps.Clone(scaling.fields), label: keyLabel, finish: scalingTarget}
 	task.fields["scaling"] = &field{json: "ScalingPolicies", kind: kindBlocks, block: labelled}
 

@@ -22,7 +22,7 @@ const (
 func unitDoubt(v cty.Value, plain any, f *field) string {
 	n, _ := plain.(int64)
 	switch {
-	case n <= 0:
+	case n <= 0 || f.percent:
 	case f.kind == kindDuration && v.Type() == cty.Number && n < int64(time.Second):
 		return fmt.Sprintf(`has no unit and means %s: write "%ds" for seconds`, time.Duration(n), n)
 	case f.json == "CPU" && n < leastMHz:
@@ -46,6 +46,8 @@ func unitHint(v cty.Value, f *field) string {
 		return fmt.Sprintf(`the unit is missing: "%.20ss" for seconds`, v.AsString())
 	case f.kind == kindDuration && strings.HasSuffix(v.AsString(), "d"):
 		return `the largest unit is the hour: a day is "24h"`
+	case f.percent:
+		return "it counts percent and takes no sign, as in 70"
 	case strings.HasSuffix(f.json, "MB"):
 		return "it counts MB and takes no unit: 1024 is 1 GB"
 	case f.json == "CPU":

@@ -124,7 +124,7 @@ func (c *Command) Run(args []string, in io.Reader, out, errOut io.Writer) int {
 		}
 	}
 	o.useLocal(c.Local)
-	if o.client.Stale && !c.Offline && !o.OnlyLocal && o.lacksLeader() {
+	if o.client.Stale && !c.Offline && !o.OnlyLocal && o.LacksLeader() {
 		o.Say("The cluster has no leader: this is one server's last copy, and may be out of date.")
 	}
 	return c.report(o, o.explainLocal(c.runInterruptibly(r, o, rest)))
@@ -167,14 +167,14 @@ func (o *IO) diagnose() {
 			return
 		}
 	}
-	if !o.client.Stale && o.lacksLeader() {
+	if !o.client.Stale && o.LacksLeader() {
 		o.Say("The cluster has no leader at the moment; steppe server members shows which servers are alive.")
 		o.Say("Commands that only read can do without a leader: add -stale. What they show may be a little behind.")
 	}
 }
 
-// lacksLeader reports whether a server answers, and knows of no leader.
-func (o *IO) lacksLeader() bool {
+// LacksLeader reports whether a server answers, and knows of no leader.
+func (o *IO) LacksLeader() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	meta, err := o.Client.Get(ctx, "/v1/namespaces", &api.Query{Stale: true}, nil)

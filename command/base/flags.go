@@ -116,7 +116,9 @@ func optionError(fs *flag.FlagSet, err error) string {
 			switch g.Get().(type) {
 			case time.Duration:
 				return Clean(strings.TrimSuffix(text, ": parse error")) + ": it takes a duration, such as 5m, 1h30m or 24h for a day"
-			case int, int64, uint, uint64, float64:
+			case int, int64, uint, uint64:
+				return Clean(strings.TrimSuffix(text, ": parse error")) + ": it takes a whole number"
+			case float64:
 				return Clean(strings.TrimSuffix(text, ": parse error")) + ": it takes a number"
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -111,12 +112,23 @@ func (c *cluster) mayUpdate(r *kubernetes.Applied, j *convert.Job) bool {
 	text, _, err := c.client.Jobs().Submission(c.ctx, j.ID, have.Version, q)
 	c.err = cmp.Or(c.err, unlessAbsent(err))
 	for _, known := range [][]byte{r.Before[j], r.BeforeEarlier[j], j.HCL, j.Earlier()} {
-		if err == nil && text != nil && text.Source == string(known) {
+		if err == nil && text != nil && sameJobFile(have, text.Source, string(known)) {
 			return true
 		}
 	}
 	r.Note(j.From, convert.Refused, "the job %q has changed since its manifest was run: first run that manifest again, with steppe job run FILE", j.ID)
 	return false
+}
+
+var countLine = regexp.MustCompile(`(?m)^    count += \d+\n+`)
+
+// sameJobFile compares two converted files of a job. A change of replicas does not change an autoscaled job, which
+// therefore keeps the file from before that change.
+func sameJobFile(job *model.Job, a, b string) bool {
+	if slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).Autoscaled) {
+		return countLine.ReplaceAllString(a, "") == countLine.ReplaceAllString(b, "")
+	}
+	return a == b
 }
 
 // record adds the step that stores a Kubernetes object's record, for later conversions.

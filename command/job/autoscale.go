@@ -15,13 +15,15 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/autoscale"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 // Autoscale is "job autoscale".
 var Autoscale = &base.Command{
 	Name: "job autoscale", Synopsis: "Let a group's count follow its load", Args: "JOB [GROUP]", MinArgs: 1, MaxArgs: 2,
 	Long: "Sets the bounds and targets in a group's scaling block, and switches it on. What you leave out stays as it is, and a target of 0 is removed. " +
-		"No instance is restarted. You can leave out GROUP if the job has only one. Running the job's file again replaces these settings with those of the file.\n\n" +
+		"No instance is restarted. You can leave out GROUP if the job has only one. Running the job's file again replaces these settings with those of the file. " +
+		"A change makes a new version of the job, so it starts an idle group, and is refused while a deployment is paused, has canaries or has failed.\n\n" +
 		"Without such options, it shows the settings, the current readings, and why the count is what it is.",
 	Example: "steppe job autoscale web -min 2 -max 10 -cpu 70\nsteppe job autoscale web\nsteppe job autoscale web -off",
 	New:     func() base.Runner { return &autoscaling{} },
@@ -132,12 +134,8 @@ func (a *autoscaling) register(ctx context.Context, o *base.IO, job *model.Job, 
 	if job.Stop {
 		return model.Errorf(model.CodeInvalid, "job %q is stopped, and a change would start it; start it first: steppe job start %[1]s", job.ID)
 	}
-	d, _, err := o.Client.Jobs().Deployment(ctx, job.ID, &api.Query{Namespace: job.Namespace})
-	if err != nil && !notFound(err) {
+	if err := checkDeployment(ctx, o, job); err != nil {
 		return err
-	}
-	if d.IsOf(job) && d.Active() && (d.Status == model.DeploymentPaused || len(d.UnpromotedGroups()) > 0) {
-		return model.Errorf(model.CodeConflict, "the deployment of job %q is paused or has canaries, and a change would begin it again: promote, resume or revert it first", job.ID)
 	}
 	out, err := o.Client.Jobs().Register(ctx, job, &api.Register{EnforceIndex: true, JobModifyIndex: job.JobModifyIndex, PreserveCounts: true})
 	if err != nil {
@@ -151,6 +149,27 @@ func (a *autoscaling) register(ctx context.Context, o *base.IO, job *model.Job, 
 	}
 	o.Say("Running or applying the job's file again replaces this with what the file says. To keep it, write it into the group's scaling block.")
 	return nil
+}
+
+// checkDeployment refuses a new version of a job that would resume an update which was halted.
+func checkDeployment(ctx context.Context, o *base.IO, job *model.Job) error {
+	q := &api.Query{Namespace: job.Namespace}
+	d, _, err := o.Client.Jobs().Deployment(ctx, job.ID, q)
+	switch {
+	case err != nil && !notFound(err):
+		return err
+	case !d.IsOf(job):
+		return nil
+	case d.Active() && (d.Status == model.DeploymentPaused || len(d.UnpromotedGroups()) > 0):
+		return model.Errorf(model.CodeConflict, "the deployment of job %q is paused or has canaries, and a change would begin it again: promote, resume or revert it first", job.ID)
+	case d.Status != model.DeploymentFailed:
+		return nil
+	}
+	allocs, _, err := o.Client.Jobs().Allocations(ctx, job.ID, false, q)
+	if slices.ContainsFunc(allocs, func(a *model.AllocListStub) bool { return standing.Live(a) && a.JobVersion != job.Version }) {
+		return model.Errorf(model.CodeConflict, "the deployment of job %q has failed, and a change would begin it again: run a corrected job first, or go back with steppe job revert %[1]s", job.ID)
+	}
+	return err
 }
 
 func (a *autoscaling) show(ctx context.Context, o *base.IO, job *model.Job, group string) error {
@@ -217,6 +236,22 @@ func paceRow(direction string, pace model.ScalingPace) []string {
 		limits += ", whichever is more"
 	}
 	return []string{direction, model.FormatDuration(pace.Window), fmt.Sprintf("%.4g %%", 100*pace.Tolerance), limits}
+}
+
+// noteEndedAutoscaling says which groups of a job were autoscaled before a revert, and no longer are.
+func noteEndedAutoscaling(ctx context.Context, o *base.IO, before *model.Job) {
+	if !slices.ContainsFunc(before.TaskGroups, (*model.TaskGroup).Autoscaled) {
+		return
+	}
+	after, _, err := o.Client.Jobs().Get(ctx, before.ID, &api.Query{Namespace: before.Namespace})
+	if err != nil {
+		return // the revert has been made, and this is only a remark
+	}
+	for _, g := range after.TaskGroups {
+		if before.Group(g.Name).Autoscaled() && !g.Autoscaled() {
+			o.Say("In that version, group %q is not autoscaled. It has %d instances. For the other versions: steppe job history %s", base.Clean(g.Name), g.Count, base.Clean(after.ID))
+		}
+	}
 }
 
 // autoscalingLines prints a line for each autoscaled group in job status.

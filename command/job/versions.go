@@ -51,6 +51,7 @@ func (r *revert) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	warn(o, out.Warnings)
+	noteEndedAutoscaling(ctx, o, job)
 	if job.IsTemplate() {
 		if job, err = o.Job(ctx, job.ID); err == nil {
 			registered(o, job)

@@ -89,6 +89,9 @@ func (s *stats) all(ctx context.Context, o *base.IO) error {
 	if groupsErr != nil && err != nil { // a token that may read one of the two gets that one
 		return groupsErr
 	}
+	if o.LacksLeader() {
+		o.Say("Warning: the server that answers knows no leader. If it is cut off, it lacks the newest figures of other machines.")
+	}
 	routes, err := s.routes(ctx, o, "", nil)
 	if err != nil && groupsErr == nil {
 		return err

@@ -137,7 +137,7 @@ func (h *History) pace(d *Decision, in Input, pace model.ScalingPace, direction 
 		left := obstacle.at.Add(pace.Window).Sub(in.Now).Round(time.Second)
 		d.because("the %s window of %s holds the count at %d for another %s", direction, model.FormatDuration(pace.Window), stable, model.FormatDuration(left))
 		if obstacle.assumed {
-			d.because("the window began anew with this leader or this policy")
+			d.because("the window began anew with this leader, this policy or the end of an idle time")
 		}
 	}
 	sign := 1

@@ -73,7 +73,7 @@ func (c *checker) scaling(p model.Path, g *model.TaskGroup) {
 	case s.Max == 0 && max(s.Min, n) > 0:
 		c.add(p.Attr("max"), "must be set: how many instances there may be at most", "")
 	case s.Min < 0 || s.Max < s.Min || s.Max > model.MaxCount:
-		c.add(p, fmt.Sprintf("scaling needs 0 <= min <= max <= %d, not min %d and max %d", model.MaxCount, s.Min, s.Max), "")
+		c.add(p, fmt.Sprintf("scaling needs 0 <= min <= max <= %d, not min %d and max %d", model.MaxCount, s.Min, s.Max), "a min that is left out is the group's count")
 	case n < s.Min || n > s.Max:
 		c.add(p, fmt.Sprintf("count %d is not between scaling's min %d and max %d", n, s.Min, s.Max), "")
 	}

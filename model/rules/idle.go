@@ -39,6 +39,9 @@ func (c *checker) idle(p model.Path, g *model.TaskGroup) {
 			}
 		}
 	})
+	if asked && g.Autoscaled() && g.Scaling.Min == 0 {
+		c.add(p.Attr("scaling").Attr("min"), "no request starts a group that the autoscaler has scaled to 0", "min = 1: an idle group stops whatever its minimum is")
+	}
 	if asked && len(lacking) > 0 {
 		c.add(lacking[0], fmt.Sprintf("this route has no idle time, but another route of group %q has one, and the group stops as a whole", g.Name),
 			"give idle to all routes of the group, or to none")

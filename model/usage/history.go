@@ -41,7 +41,9 @@ type Window struct {
 // Validate refuses a window that no history has.
 func (w Window) Validate() error {
 	switch {
-	case w.Since < 0 || w.Since > Kept:
+	case w.Since < 0:
+		return model.Errorf(model.CodeInvalid, "since is %s: give the time to go back without a sign, such as 15m", w.Since)
+	case w.Since > Kept:
 		return model.Errorf(model.CodeInvalid, "since is %s, but usage is kept for a day: give a duration up to 24h, such as 15m", w.Since)
 	case w.Points < 0:
 		return model.Errorf(model.CodeInvalid, "points is %d: give a number above 0, or leave it out to get all", w.Points)

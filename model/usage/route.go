@@ -3,10 +3,14 @@ package usage
 import "time"
 
 // LatencyBounds are the upper bounds of the buckets in which the ingress counts the durations of requests.
+// From 2 ms on, each is at most one and a half times the one before, which bounds the error of a percentile.
 var LatencyBounds = [...]time.Duration{
-	5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, 500 * time.Millisecond,
-	time.Second, 2500 * time.Millisecond, 10 * time.Second, time.Minute,
+	1 * ms, 2 * ms, 3 * ms, 4 * ms, 5 * ms, 7 * ms, 10 * ms, 15 * ms, 20 * ms, 25 * ms, 35 * ms, 50 * ms, 70 * ms,
+	100 * ms, 150 * ms, 200 * ms, 250 * ms, 350 * ms, 500 * ms, 700 * ms, 1000 * ms, 1500 * ms, 2000 * ms, 2500 * ms, 3500 * ms, 5000 * ms, 7000 * ms,
+	10_000 * ms, 15_000 * ms, 20_000 * ms, 30_000 * ms, 45_000 * ms, 60_000 * ms,
 }
+
+const ms = time.Millisecond
 
 // Route is the traffic of one host and path to a group, through the ingress of all nodes.
 type Route struct {

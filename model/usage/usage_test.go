@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
@@ -152,5 +153,16 @@ func TestOnePeakOfMemoryPreventsLowering(t *testing.T) {
 	d.Add(midnight.Add(10*time.Hour), sampleOf(0, 900<<20))
 	if a := d.Advice("t", midnight.Add(10*time.Hour)); a != nil {
 		t.Error(a.Sentence("g"))
+	}
+}
+
+func TestPercentileIsAtMostHalfTooHigh(t *testing.T) {
+	for took := 2 * time.Millisecond; took <= time.Minute; took += took / 20 {
+		r := RouteRates{Durations: make([]float64, len(LatencyBounds)+1), Seconds: took.Seconds()}
+		bucket, _ := slices.BinarySearch(LatencyBounds[:], took+1)
+		r.Durations[bucket] = 1
+		if ratio := float64(r.Sample()[Latency95]) / 1000 / took.Seconds(); ratio < 0.95 || ratio > 1.5 {
+			t.Errorf("requests of %v give %.2f times that", took, ratio)
+		}
 	}
 }

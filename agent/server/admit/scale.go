@@ -116,6 +116,8 @@ func countNotes(snap *state.Snapshot, file, now *model.Job) []string {
 		case is != g.Count:
 			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and gets %d, the nearest count within its new bounds; the file says %d. %s", g.Name, was, is, g.Count, back))
 		case is == was:
+		case g.Autoscaled() && g.ClampCount(was) == is:
+			notes = append(notes, fmt.Sprintf("Group %q had %d instances and gets %d, the nearest count within its new bounds.", g.Name, was, is))
 		case scaled && origin.Count != is:
 			notes = append(notes, fmt.Sprintf("Group %q was scaled to %d and gets %d: the file changed its count from %d.", g.Name, was, is, origin.Count))
 		case scaledTo(row.Groups[g.Name], was): // it was scaled before the cluster began to record original counts

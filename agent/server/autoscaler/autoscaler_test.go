@@ -293,7 +293,8 @@ func TestWhatIsLeftAlone(t *testing.T) {
 	for d := range r.Store.Snapshot().DeploymentsByJob("default", "web") {
 		r.Must(&fsm.DeploymentStatus{ID: d.ID, Status: model.DeploymentPaused})
 	}
-	r.want(r.pass(time.Minute, 500), "it is paused")
+	r.want(r.pass(time.Minute, 500), "calls for 5", 5) // it may grow
+	r.want(r.pass(2*window, 0), "")
 
 	r = newRig(t, 2, func(g *model.TaskGroup) {
 		g.Scaling.CPU, g.Scaling.Requests = 0, 10

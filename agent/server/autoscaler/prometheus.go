@@ -279,8 +279,10 @@ func parseValue(v any) (float64, error) {
 	switch value, err := strconv.ParseFloat(text, 64); {
 	case err != nil:
 		return 0, errors.New("the query's series has no plain number; for a histogram, use a function such as histogram_quantile()")
-	case math.IsNaN(value), math.Abs(value) > maxValue:
+	case math.IsNaN(value), math.IsInf(value, 0):
 		return 0, fmt.Errorf("the query returns %g, which is not a usable number; does it divide by zero?", value)
+	case value > maxValue:
+		return 0, fmt.Errorf("the query returns %g, which is more than the limit of %g", value, float64(maxValue))
 	case value < 0:
 		return 0, fmt.Errorf("the query returns the negative number %g", value)
 	default:

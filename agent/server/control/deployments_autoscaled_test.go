@@ -126,3 +126,35 @@ func TestAddingTargetsKeepsTheCount(t *testing.T) {
 	s.run("one", 2, nil)
 	s.wantJob(1, 6)
 }
+
+func TestInstancesAddedBesideCanariesAreUpdatedToo(t *testing.T) {
+	s := newAutoscaledStage(t, 2)
+	s.run("two", 2, func(u *model.UpdateStrategy) { u.Canary = 1 })
+	s.pass(10 * time.Second)
+	s.scale(5)
+	s.pass(2 * deadline)
+	s.want("running", "one=5 two*=1")
+	id := s.newest().ID
+	s.Must(&fsm.PromoteDeployment{ID: id})
+	s.look()
+	for range 100 {
+		s.pass(time.Second)
+		if s.newest().Status == model.DeploymentSuccessful {
+			break
+		}
+	}
+	s.want("successful", "two=5")
+	if s.newest().ID != id {
+		t.Error("the update began again")
+	}
+}
+
+func TestRevertToAVersionWithoutTargetsKeepsTheCount(t *testing.T) {
+	s := newDeploymentStage(t)
+	s.run("one", 1, nil)
+	s.scaling = &model.ScalingPolicy{Enabled: true, Min: 1, Max: 10, CPU: 70}
+	s.run("one", 1, nil)
+	s.scale(4)
+	s.Must(&fsm.RevertJob{Namespace: "default", ID: "web", Version: 0, DeploymentID: testID(1)})
+	s.wantJob(2, 4)
+}

@@ -1,8 +1,6 @@
 package proposal
 
 import (
-	"slices"
-
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -33,7 +31,8 @@ func checkScaledSize(job *model.Job, group string, count int) error {
 
 // scalable refuses a new count that would override an operator's decision on a deployment. Scaling creates a new
 // job version, whose deployment would replace canaries that await promotion, or resume a rollout that was paused
-// or failed. Autoscalers match on the start of the error message, and retry.
+// or failed. Autoscalers match on the start of the error message, and retry. An autoscaled group gets no new version,
+// so it may always grow: its added instances run the version of the others.
 func scalable(snap *state.Snapshot, job *model.Job, group string, count int) error {
 	const blocked = "job scaling blocked due to active deployment"
 	var last *model.Deployment
@@ -42,9 +41,10 @@ func scalable(snap *state.Snapshot, job *model.Job, group string, count int) err
 			last = d
 		}
 	}
-	same := slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Name == group && g.Count == count })
+	g := job.Group(group)
+	harmless := g != nil && (count == g.Count || count > g.Count && g.Autoscaled())
 	switch {
-	case last == nil || same || job.Stop:
+	case last == nil || harmless || job.Stop:
 		return nil
 	case last.Status == model.DeploymentPaused:
 		return model.Errorf(model.CodeInvalid, "%s: it is paused; steppe job resume %s continues it, steppe job revert %s VERSION rolls it back", blocked, job.ID, job.ID)

@@ -165,6 +165,8 @@ func (d *describer) idle(j *model.Job, g *model.TaskGroup, allocs []*model.Alloc
 		return problem("see its launches with steppe job status "+j.ID, "job %q has instances only while one of its launches runs", j.ID)
 	case j.IsIdle(g.Name):
 		return problem("a request to one of its routes starts it", "group %q of job %q is idle", g.Name, j.ID)
+	case g.Count == 0 && g.Autoscaled():
+		return problem("see why with steppe job autoscale "+j.ID, "group %q of job %q is autoscaled to 0", g.Name, j.ID)
 	case g.Count == 0:
 		return problem(fmt.Sprintf("steppe job scale %s %s 1", j.ID, g.Name), "group %q of job %q has count 0", g.Name, j.ID)
 	case slices.ContainsFunc(allocs, func(a *model.Allocation) bool { return !a.Terminal() }):

@@ -44,7 +44,7 @@ func TestRoutesAreSummedSharedAndCopied(t *testing.T) {
 	c, first := routed(t)
 	second := c.server()
 	fast := visited("one/", usage.RouteRates{Requests: 90, Admitted: 80, InFlight: 1, Seconds: 0.09, Durations: []float64{90}}, 0)
-	slow := usage.RouteRates{Requests: 10, Errors: 1, Admitted: 10, InFlight: 2, Seconds: 0.51, Durations: []float64{0, 0, 10}}
+	slow := usage.RouteRates{Requests: 10, Errors: 1, Admitted: 10, InFlight: 2, Seconds: 0.51, Durations: []float64{12: 10}} // from 50 to 70 ms
 	c.reportRoutes(first, "a", time.Hour, fast, fast, visited("unknown/", slow, 0), visited("two/", usage.RouteRates{Requests: math.NaN()}, 0))
 	c.reportRoutes(first, "b", time.Hour, visited("one/", slow, 0))
 	first.share(t.Context())
@@ -57,7 +57,7 @@ func TestRoutesAreSummedSharedAndCopied(t *testing.T) {
 		t.Fatal("nothing was copied")
 	}
 	c.now = c.now.Add(usage.Step)
-	const sum = "map[Errors:[1] InFlight:[3] Latency:[6] Latency95:[62.5] Requests:[100]]"
+	const sum = "map[Errors:[1] InFlight:[3] Latency:[6] Latency95:[60] Requests:[100]]"
 	for k, want := range map[*Keeper]string{second: "= " + sum + "; one/ = " + sum + "; two/ = map[]; ", third: "= " + sum + "; one/ = " + sum + "; "} {
 		out, err := k.routes(t.Context(), &msg.UsageQuery{ID: "web", Window: usage.Window{Since: usage.Step}})
 		if err != nil {
