@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
 )
 
 // container holds the Docker-style options of `steppe run IMAGE`.
@@ -69,6 +70,8 @@ func (c *container) hcl(name string) ([]byte, error) {
 	job := f.Body().AppendNewBlock("job", []string{name}).Body()
 	if c.once {
 		job.SetAttributeValue("type", cty.StringVal(model.JobTypeBatch))
+		// Its user sees how it ends.
+		job.SetAttributeValue("meta", cty.ObjectVal(map[string]cty.Value{alert.MetaAlerts: cty.StringVal(alert.Off)}))
 	}
 	group := job.AppendNewBlock("group", []string{name}).Body()
 	if c.count != 1 {

@@ -39,6 +39,12 @@ const (
 // Kinds lists the kinds of alert.
 var Kinds = []string{OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, CertificateEnds}
 
+// A job whose meta has MetaAlerts with the value Off raises no alert.
+const (
+	MetaAlerts = "steppe.alerts"
+	Off        = "off"
+)
+
 // The severities.
 const (
 	Warning  = "warning"

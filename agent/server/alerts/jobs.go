@@ -82,6 +82,8 @@ func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 		return report{gone: "the job was purged or collected"}
 	case job.Stop:
 		return report{gone: "the job was stopped"}
+	case job.Meta[alert.MetaAlerts] == alert.Off:
+		return report{gone: "the job's alerts were switched off"}
 	case !slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 }):
 		return report{gone: "the job was scaled to zero"}
 	}
@@ -90,8 +92,6 @@ func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 	switch {
 	case job.IsTemplate():
 		l.launches(job)
-	case oneOff(job):
-		l.placements(job)
 	case job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch:
 		l.placements(job)
 		l.instances(job, nil)

@@ -16,17 +16,6 @@ const (
 	runNotice = time.Minute
 )
 
-// oneOff reports whether a job is what steppe run -once registers, whose user sees how it ends. Such a job has no
-// mark, so it is known by its shape.
-func oneOff(job *model.Job) bool {
-	if job.Type != model.JobTypeBatch || len(job.TaskGroups) != 1 || len(job.TaskGroups[0].Tasks) != 1 {
-		return false
-	}
-	g := job.TaskGroups[0]
-	once := g.RestartPolicy != nil && g.RestartPolicy.Attempts == 0 && g.ReschedulePolicy != nil && g.ReschedulePolicy.Attempts == 0
-	return once && g.Name == job.ID && g.Tasks[0].Name == job.ID && g.Tasks[0].Driver == "docker"
-}
-
 // launches looks at the children of a periodic or parameterized job.
 func (l *jobLook) launches(parent *model.Job) {
 	var children []*model.Job

@@ -44,11 +44,9 @@ func TestBatchJobs(t *testing.T) {
 		w.after(time.Hour, "warning out_of_memory job report")
 		w.episodes(1, "raise memory")
 	})
-	story(t, "run -once raises nothing", func(w *world) {
+	story(t, "a job that has switched its alerts off raises nothing", func(w *world) {
 		job := newJob("g", model.JobTypeBatch, 1)
-		g := job.TaskGroups[0]
-		g.Tasks = []*model.Task{{Name: "g", Driver: "docker"}}
-		g.RestartPolicy, g.ReschedulePolicy = &model.RestartPolicy{}, &model.ReschedulePolicy{}
+		job.Meta = map[string]string{"steppe.alerts": "off"}
 		w.put(job, ended(job, model.ClientFailed, true))
 		w.after(time.Minute)
 	})
