@@ -2,7 +2,7 @@
 # Ubuntu machine with git, make and Go; `make setup` installs the rest.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo cluster package check test accept accept-hosts test-cgroup2 race bench fuzz generate clean soak sim matrix mutants crash
+.PHONY: help setup build demo cluster package check test test-upgrade accept accept-hosts test-cgroup2 race bench fuzz generate clean soak sim matrix mutants crash
 
 GO        ?= go
 TAGS      := seccomp,netgo,osusergo,runc_nocriu
@@ -36,11 +36,14 @@ package: build ## make Debian packages and tarballs, and the command line for ma
 check: setup ## format, vet, staticcheck, tidy, import rules, generated files
 	@./internal/check/check.sh
 
-test: setup ## run all tests
+test: setup ## run the tests
 	@[ "$$(uname -m)" != x86_64 ] || ./internal/setup/setup.sh user-mode-linux kmod || true
 	@./internal/check/test.sh "$(TEST_TIMEOUT)"
 
-accept: accept-hosts ## what takes long: virtual machines, a thousand simulated clusters, many purges, containers and upgrades, the API client's suite
+test-upgrade: setup ## build the first release, and upgrade a cluster from it under load
+	$(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout $(TEST_TIMEOUT)
+
+accept: accept-hosts test-upgrade ## what takes long: virtual machines, a thousand simulated clusters, many purges, containers and upgrades, the API client's suite
 	GOGC=400 $(GO) test ./sim -run '^TestSeeds$$' -count=1 -timeout 30m -sim.seeds=1000
 	$(GO) test ./internal/test/faults -run '^TestLargeJobs$$' -count=1 -timeout 30m -v -large-jobs 2000
 	$(GO) test ./internal/test/e2e -run '^TestScriptsWithOwnAgents$$/^unit$$' -count=1 -timeout 30m -containers 50

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # make test: every package once, and the module of compatibility tests. All parts run,
-# whatever fails.
+# whatever fails. It leaves out what make check and make test-upgrade run.
 # shellcheck disable=SC2086 # lists of packages
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
@@ -13,9 +13,10 @@ run() { go test -vet=off -timeout "$timeout" "$@" 2>&1 | tee -a "$tmp/log" || to
 say() { echo "test: ${SECONDS}s: $*"; }
 
 all=$(go list ./...) || exit 1
-# Packages with goroutine shells run under the race detector. Control loops and templates are pure.
-race=$(grep -E '/steppe/(agent|plugins|fsm)(/|$)' <<<"$all" | grep -vE '/agent/(server|render|jobcheck|server/control)$')
-plain=$(grep -vxF "$race" <<<"$all" | grep -vE '/steppe/(sim|agent/server|internal/(test/(chaos|faults|e2e)|deptest))$')
+# Packages with goroutine shells run under the race detector. The state machine, control loops
+# and templates are pure.
+race=$(grep -E '/steppe/(agent|plugins|fsm)(/|$)' <<<"$all" | grep -vE '/(fsm|agent/(server|render|jobcheck|server/control))$')
+plain=$(grep -vxF "$race" <<<"$all" | grep -vE '/steppe/(sim|agent/server|internal/(test/(chaos|faults|e2e)|deptest|tidy))$')
 
 say "building the agent"
 export STEPPE_BIN=$tmp/steppe
@@ -32,7 +33,7 @@ say "real agents, and the simulator"
 ) &
 run -count=1 -parallel 4 ./internal/test/e2e &
 e2e=$!
-run -count=1 -parallel 3 ./internal/test/chaos &
+run -count=1 -parallel 3 -skip '^TestUpgrade$' ./internal/test/chaos &
 chaos=$!
 run -count=1 -parallel 3 ./internal/test/faults
 (cd compat && run -count=1 ./...)
@@ -48,14 +49,13 @@ else
 fi
 
 say "packages"
-run -count=1 ./internal/deptest
 run -p 4 $plain
 # Fleets in virtual time are not built with the race detector (golang/go#78156).
 run -run '^(TestDetection|TestDetectionOfTenThousand|TestFalseFailures)$' ./agent/gossip
 wait
 say "packages under the race detector"
 run -race ./agent/server & # it waits for elections
-GORACE=atexit_sleep_ms=0 run -p 3 -race $race
+GORACE=atexit_sleep_ms=0 run -p 3 -race -skip '^TestGenerated$' $race
 wait
 say "done"
 [ -e "$tmp/failed" ] || exit 0
