@@ -66,6 +66,9 @@ fetch_as "$own"
 nsenter -t "$limited" -n ip addr add "$other/32" dev eth0
 if fetch_as "$other"; then false; fi
 
+step "usage agrees with the control groups"
+. ./usage-guest.sh
+
 step "a route is served without privileges, also while the agent is down"
 steppe run -name site -domain site.test nginx
 eventually route_answers
@@ -74,9 +77,6 @@ systemctl stop steppe
 route_answers
 systemctl start steppe
 eventually steppe route status site.test
-
-step "usage agrees with the control groups"
-. ./usage-guest.sh
 
 step "a saved ruleset can be loaded again"
 nft list ruleset >saved.nft
