@@ -67,6 +67,9 @@ type Allocation struct {
 	// Volumes and DiskFrom are fixed at placement. They need feature level Volumes.
 	Volumes  []*VolumeClaim `msg:",omitempty" json:",omitempty"`
 	DiskFrom []*DiskSource  `msg:",omitempty" json:",omitempty"`
+	// Suspended is why the node must stop the tasks and keep them from starting, without ending the allocation. It
+	// needs feature level Copies.
+	Suspended string `msg:",omitempty" json:",omitempty"`
 }
 
 // ServerTerminal reports whether the servers have told the allocation to stop.

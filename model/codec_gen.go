@@ -2362,8 +2362,8 @@ func (z *AllocatedTaskResources) Msgsize() (s int) {
 func (z *Allocation) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(36)
-	var zb0001Mask uint64 /* 36 bits */
+	zb0001Len := uint32(37)
+	var zb0001Mask uint64 /* 37 bits */
 	_ = zb0001Mask
 	if z.UnknownSince == 0 {
 		zb0001Len--
@@ -2380,6 +2380,10 @@ func (z *Allocation) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.DiskFrom == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800000000
+	}
+	if z.Suspended == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1000000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -2611,6 +2615,11 @@ func (z *Allocation) MarshalMsg(b []byte) (o []byte, err error) {
 					o = msgp.AppendString(o, z.DiskFrom[za0007].NodeName)
 				}
 			}
+		}
+		if (zb0001Mask & 0x1000000000) == 0 { // if not omitted
+			// string "Suspended"
+			o = append(o, 0xa9, 0x53, 0x75, 0x73, 0x70, 0x65, 0x6e, 0x64, 0x65, 0x64)
+			o = msgp.AppendString(o, z.Suspended)
 		}
 	}
 	return
@@ -3111,6 +3120,12 @@ func (z *Allocation) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Suspended":
+			z.Suspended, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Suspended")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -3203,6 +3218,7 @@ func (z *Allocation) Msgsize() (s int) {
 			s += 1 + 8 + msgp.StringPrefixSize + len(z.DiskFrom[za0007].AllocID) + 7 + msgp.StringPrefixSize + len(z.DiskFrom[za0007].NodeID) + 9 + msgp.StringPrefixSize + len(z.DiskFrom[za0007].NodeName)
 		}
 	}
+	s += 10 + msgp.StringPrefixSize + len(z.Suspended)
 	return
 }
 
@@ -9466,13 +9482,31 @@ func (z *DrainMetadata) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z DrainSpec) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
-	// string "Deadline"
-	o = append(o, 0x82, 0xa8, 0x44, 0x65, 0x61, 0x64, 0x6c, 0x69, 0x6e, 0x65)
-	o = msgp.AppendDuration(o, z.Deadline)
-	// string "IgnoreSystemJobs"
-	o = append(o, 0xb0, 0x49, 0x67, 0x6e, 0x6f, 0x72, 0x65, 0x53, 0x79, 0x73, 0x74, 0x65, 0x6d, 0x4a, 0x6f, 0x62, 0x73)
-	o = msgp.AppendBool(o, z.IgnoreSystemJobs)
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.MoveVolumes == false {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Deadline"
+		o = append(o, 0xa8, 0x44, 0x65, 0x61, 0x64, 0x6c, 0x69, 0x6e, 0x65)
+		o = msgp.AppendDuration(o, z.Deadline)
+		// string "IgnoreSystemJobs"
+		o = append(o, 0xb0, 0x49, 0x67, 0x6e, 0x6f, 0x72, 0x65, 0x53, 0x79, 0x73, 0x74, 0x65, 0x6d, 0x4a, 0x6f, 0x62, 0x73)
+		o = msgp.AppendBool(o, z.IgnoreSystemJobs)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "MoveVolumes"
+			o = append(o, 0xab, 0x4d, 0x6f, 0x76, 0x65, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+			o = msgp.AppendBool(o, z.MoveVolumes)
+		}
+	}
 	return
 }
 
@@ -9506,6 +9540,12 @@ func (z *DrainSpec) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "IgnoreSystemJobs")
 				return
 			}
+		case "MoveVolumes":
+			z.MoveVolumes, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MoveVolumes")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -9520,7 +9560,7 @@ func (z *DrainSpec) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z DrainSpec) Msgsize() (s int) {
-	s = 1 + 9 + msgp.DurationSize + 17 + msgp.BoolSize
+	s = 1 + 9 + msgp.DurationSize + 17 + msgp.BoolSize + 12 + msgp.BoolSize
 	return
 }
 
@@ -9530,13 +9570,31 @@ func (z *DrainStrategy) MarshalMsg(b []byte) (o []byte, err error) {
 	// map header, size 3
 	// string "DrainSpec"
 	o = append(o, 0x83, 0xa9, 0x44, 0x72, 0x61, 0x69, 0x6e, 0x53, 0x70, 0x65, 0x63)
-	// map header, size 2
-	// string "Deadline"
-	o = append(o, 0x82, 0xa8, 0x44, 0x65, 0x61, 0x64, 0x6c, 0x69, 0x6e, 0x65)
-	o = msgp.AppendDuration(o, z.DrainSpec.Deadline)
-	// string "IgnoreSystemJobs"
-	o = append(o, 0xb0, 0x49, 0x67, 0x6e, 0x6f, 0x72, 0x65, 0x53, 0x79, 0x73, 0x74, 0x65, 0x6d, 0x4a, 0x6f, 0x62, 0x73)
-	o = msgp.AppendBool(o, z.DrainSpec.IgnoreSystemJobs)
+	// check for omitted fields
+	zb0002Len := uint32(3)
+	var zb0002Mask uint8 /* 3 bits */
+	_ = zb0002Mask
+	if z.DrainSpec.MoveVolumes == false {
+		zb0002Len--
+		zb0002Mask |= 0x4
+	}
+	// variable map header, size zb0002Len
+	o = append(o, 0x80|uint8(zb0002Len))
+
+	// skip if no fields are to be emitted
+	if zb0002Len != 0 {
+		// string "Deadline"
+		o = append(o, 0xa8, 0x44, 0x65, 0x61, 0x64, 0x6c, 0x69, 0x6e, 0x65)
+		o = msgp.AppendDuration(o, z.DrainSpec.Deadline)
+		// string "IgnoreSystemJobs"
+		o = append(o, 0xb0, 0x49, 0x67, 0x6e, 0x6f, 0x72, 0x65, 0x53, 0x79, 0x73, 0x74, 0x65, 0x6d, 0x4a, 0x6f, 0x62, 0x73)
+		o = msgp.AppendBool(o, z.DrainSpec.IgnoreSystemJobs)
+		if (zb0002Mask & 0x4) == 0 { // if not omitted
+			// string "MoveVolumes"
+			o = append(o, 0xab, 0x4d, 0x6f, 0x76, 0x65, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+			o = msgp.AppendBool(o, z.DrainSpec.MoveVolumes)
+		}
+	}
 	// string "ForceDeadline"
 	o = append(o, 0xad, 0x46, 0x6f, 0x72, 0x63, 0x65, 0x44, 0x65, 0x61, 0x64, 0x6c, 0x69, 0x6e, 0x65)
 	o = msgp.AppendTime(o, z.ForceDeadline)
@@ -9591,6 +9649,12 @@ func (z *DrainStrategy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 						err = msgp.WrapError(err, "DrainSpec", "IgnoreSystemJobs")
 						return
 					}
+				case "MoveVolumes":
+					z.DrainSpec.MoveVolumes, bts, err = msgp.ReadBoolBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "DrainSpec", "MoveVolumes")
+						return
+					}
 				default:
 					bts, err = msgp.Skip(bts)
 					if err != nil {
@@ -9625,7 +9689,7 @@ func (z *DrainStrategy) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *DrainStrategy) Msgsize() (s int) {
-	s = 1 + 10 + 1 + 9 + msgp.DurationSize + 17 + msgp.BoolSize + 14 + msgp.TimeSize + 10 + msgp.TimeSize
+	s = 1 + 10 + 1 + 9 + msgp.DurationSize + 17 + msgp.BoolSize + 12 + msgp.BoolSize + 14 + msgp.TimeSize + 10 + msgp.TimeSize
 	return
 }
 
@@ -11129,121 +11193,226 @@ func (z *HostNetworkInfo) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *HostVolume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 23
-	// string "Namespace"
-	o = append(o, 0xde, 0x0, 0x17, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "ID"
-	o = append(o, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "Name"
-	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "PluginID"
-	o = append(o, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
-	o = msgp.AppendString(o, z.PluginID)
-	// string "NodePool"
-	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x6f, 0x6c)
-	o = msgp.AppendString(o, z.NodePool)
-	// string "NodeID"
-	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
-	o = msgp.AppendString(o, z.NodeID)
-	// string "NodeName"
-	o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.NodeName)
-	// string "Constraints"
-	o = append(o, 0xab, 0x43, 0x6f, 0x6e, 0x73, 0x74, 0x72, 0x61, 0x69, 0x6e, 0x74, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Constraints)))
-	for za0001 := range z.Constraints {
-		if z.Constraints[za0001] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			// map header, size 3
-			// string "LTarget"
-			o = append(o, 0x83, 0xa7, 0x4c, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
-			o = msgp.AppendString(o, z.Constraints[za0001].LTarget)
-			// string "RTarget"
-			o = append(o, 0xa7, 0x52, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
-			o = msgp.AppendString(o, z.Constraints[za0001].RTarget)
-			// string "Operand"
-			o = append(o, 0xa7, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x6e, 0x64)
-			o = msgp.AppendString(o, z.Constraints[za0001].Operand)
-		}
+	// check for omitted fields
+	zb0001Len := uint32(31)
+	var zb0001Mask uint32 /* 31 bits */
+	_ = zb0001Mask
+	if z.Policy == nil {
+		zb0001Len--
+		zb0001Mask |= 0x40000
 	}
-	// string "RequestedCapacityMinBytes"
-	o = append(o, 0xb9, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x4d, 0x69, 0x6e, 0x42, 0x79, 0x74, 0x65, 0x73)
-	o = msgp.AppendInt64(o, z.RequestedCapacityMinBytes)
-	// string "RequestedCapacityMaxBytes"
-	o = append(o, 0xb9, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x4d, 0x61, 0x78, 0x42, 0x79, 0x74, 0x65, 0x73)
-	o = msgp.AppendInt64(o, z.RequestedCapacityMaxBytes)
-	// string "CapacityBytes"
-	o = append(o, 0xad, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x42, 0x79, 0x74, 0x65, 0x73)
-	o = msgp.AppendInt64(o, z.CapacityBytes)
-	// string "RequestedCapabilities"
-	o = append(o, 0xb5, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x62, 0x69, 0x6c, 0x69, 0x74, 0x69, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.RequestedCapabilities)))
-	for za0002 := range z.RequestedCapabilities {
-		if z.RequestedCapabilities[za0002] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			// map header, size 2
-			// string "AttachmentMode"
-			o = append(o, 0x82, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
-			o = msgp.AppendString(o, z.RequestedCapabilities[za0002].AttachmentMode)
-			// string "AccessMode"
-			o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
-			o = msgp.AppendString(o, z.RequestedCapabilities[za0002].AccessMode)
-		}
+	if z.SizeMB == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x80000
 	}
-	// string "Parameters"
-	o = append(o, 0xaa, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x73)
-	o = msgp.AppendMapHeader(o, uint32(len(z.Parameters)))
-	for za0003, za0004 := range z.Parameters {
-		o = msgp.AppendString(o, za0003)
-		o = msgp.AppendString(o, za0004)
+	if z.Epoch == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x100000
 	}
-	// string "HostPath"
-	o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
-	o = msgp.AppendString(o, z.HostPath)
-	// string "State"
-	o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x74, 0x65)
-	o = msgp.AppendString(o, z.State)
-	// string "Static"
-	o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x69, 0x63)
-	o = msgp.AppendBool(o, z.Static)
-	// string "OnFirstUse"
-	o = append(o, 0xaa, 0x4f, 0x6e, 0x46, 0x69, 0x72, 0x73, 0x74, 0x55, 0x73, 0x65)
-	o = msgp.AppendBool(o, z.OnFirstUse)
-	// string "KeptBy"
-	o = append(o, 0xa6, 0x4b, 0x65, 0x70, 0x74, 0x42, 0x79)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.KeptBy)))
-	for za0005 := range z.KeptBy {
-		o = msgp.AppendString(o, z.KeptBy[za0005])
+	if z.Closed == "" {
+		zb0001Len--
+		zb0001Mask |= 0x200000
 	}
-	// string "CreateIndex"
-	o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.CreateIndex)
-	// string "CreateTime"
-	o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
-	o = msgp.AppendInt64(o, z.CreateTime)
-	// string "ModifyIndex"
-	o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.ModifyIndex)
-	// string "ModifyTime"
-	o = append(o, 0xaa, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x54, 0x69, 0x6d, 0x65)
-	o = msgp.AppendInt64(o, z.ModifyTime)
-	// string "Allocations"
-	o = append(o, 0xab, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Allocations)))
-	for za0006 := range z.Allocations {
-		if z.Allocations[za0006] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Allocations[za0006].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Allocations", za0006)
-				return
+	if z.Move == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000000
+	}
+	if z.Standby == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10000000
+	}
+	if z.LastBackup == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x20000000
+	}
+	if z.BackupProblem == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40000000
+	}
+	// variable map header, size zb0001Len
+	o = msgp.AppendMapHeader(o, zb0001Len)
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "PluginID"
+		o = append(o, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
+		o = msgp.AppendString(o, z.PluginID)
+		// string "NodePool"
+		o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x6f, 0x6c)
+		o = msgp.AppendString(o, z.NodePool)
+		// string "NodeID"
+		o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.NodeID)
+		// string "NodeName"
+		o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.NodeName)
+		// string "Constraints"
+		o = append(o, 0xab, 0x43, 0x6f, 0x6e, 0x73, 0x74, 0x72, 0x61, 0x69, 0x6e, 0x74, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Constraints)))
+		for za0001 := range z.Constraints {
+			if z.Constraints[za0001] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 3
+				// string "LTarget"
+				o = append(o, 0x83, 0xa7, 0x4c, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
+				o = msgp.AppendString(o, z.Constraints[za0001].LTarget)
+				// string "RTarget"
+				o = append(o, 0xa7, 0x52, 0x54, 0x61, 0x72, 0x67, 0x65, 0x74)
+				o = msgp.AppendString(o, z.Constraints[za0001].RTarget)
+				// string "Operand"
+				o = append(o, 0xa7, 0x4f, 0x70, 0x65, 0x72, 0x61, 0x6e, 0x64)
+				o = msgp.AppendString(o, z.Constraints[za0001].Operand)
 			}
+		}
+		// string "RequestedCapacityMinBytes"
+		o = append(o, 0xb9, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x4d, 0x69, 0x6e, 0x42, 0x79, 0x74, 0x65, 0x73)
+		o = msgp.AppendInt64(o, z.RequestedCapacityMinBytes)
+		// string "RequestedCapacityMaxBytes"
+		o = append(o, 0xb9, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x4d, 0x61, 0x78, 0x42, 0x79, 0x74, 0x65, 0x73)
+		o = msgp.AppendInt64(o, z.RequestedCapacityMaxBytes)
+		// string "CapacityBytes"
+		o = append(o, 0xad, 0x43, 0x61, 0x70, 0x61, 0x63, 0x69, 0x74, 0x79, 0x42, 0x79, 0x74, 0x65, 0x73)
+		o = msgp.AppendInt64(o, z.CapacityBytes)
+		// string "RequestedCapabilities"
+		o = append(o, 0xb5, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x65, 0x64, 0x43, 0x61, 0x70, 0x61, 0x62, 0x69, 0x6c, 0x69, 0x74, 0x69, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.RequestedCapabilities)))
+		for za0002 := range z.RequestedCapabilities {
+			if z.RequestedCapabilities[za0002] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 2
+				// string "AttachmentMode"
+				o = append(o, 0x82, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
+				o = msgp.AppendString(o, z.RequestedCapabilities[za0002].AttachmentMode)
+				// string "AccessMode"
+				o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
+				o = msgp.AppendString(o, z.RequestedCapabilities[za0002].AccessMode)
+			}
+		}
+		// string "Parameters"
+		o = append(o, 0xaa, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x73)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Parameters)))
+		for za0003, za0004 := range z.Parameters {
+			o = msgp.AppendString(o, za0003)
+			o = msgp.AppendString(o, za0004)
+		}
+		// string "HostPath"
+		o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
+		o = msgp.AppendString(o, z.HostPath)
+		// string "State"
+		o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x74, 0x65)
+		o = msgp.AppendString(o, z.State)
+		// string "Static"
+		o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x69, 0x63)
+		o = msgp.AppendBool(o, z.Static)
+		// string "OnFirstUse"
+		o = append(o, 0xaa, 0x4f, 0x6e, 0x46, 0x69, 0x72, 0x73, 0x74, 0x55, 0x73, 0x65)
+		o = msgp.AppendBool(o, z.OnFirstUse)
+		// string "KeptBy"
+		o = append(o, 0xa6, 0x4b, 0x65, 0x70, 0x74, 0x42, 0x79)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.KeptBy)))
+		for za0005 := range z.KeptBy {
+			o = msgp.AppendString(o, z.KeptBy[za0005])
+		}
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+			// string "Policy"
+			o = append(o, 0xa6, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
+			if z.Policy == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Policy.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Policy")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+			// string "SizeMB"
+			o = append(o, 0xa6, 0x53, 0x69, 0x7a, 0x65, 0x4d, 0x42)
+			o = msgp.AppendInt(o, z.SizeMB)
+		}
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+			// string "Epoch"
+			o = append(o, 0xa5, 0x45, 0x70, 0x6f, 0x63, 0x68)
+			o = msgp.AppendUint64(o, z.Epoch)
+		}
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+			// string "Closed"
+			o = append(o, 0xa6, 0x43, 0x6c, 0x6f, 0x73, 0x65, 0x64)
+			o = msgp.AppendString(o, z.Closed)
+		}
+		// string "CreateIndex"
+		o = append(o, 0xab, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.CreateIndex)
+		// string "CreateTime"
+		o = append(o, 0xaa, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x54, 0x69, 0x6d, 0x65)
+		o = msgp.AppendInt64(o, z.CreateTime)
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+		// string "ModifyTime"
+		o = append(o, 0xaa, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x54, 0x69, 0x6d, 0x65)
+		o = msgp.AppendInt64(o, z.ModifyTime)
+		// string "Allocations"
+		o = append(o, 0xab, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Allocations)))
+		for za0006 := range z.Allocations {
+			if z.Allocations[za0006] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Allocations[za0006].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Allocations", za0006)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
+			// string "Move"
+			o = append(o, 0xa4, 0x4d, 0x6f, 0x76, 0x65)
+			if z.Move == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Move.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Move")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
+			// string "Standby"
+			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79)
+			if z.Standby == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Standby.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Standby")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
+			// string "LastBackup"
+			o = append(o, 0xaa, 0x4c, 0x61, 0x73, 0x74, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
+			o = msgp.AppendInt64(o, z.LastBackup)
+		}
+		if (zb0001Mask & 0x40000000) == 0 { // if not omitted
+			// string "BackupProblem"
+			o = append(o, 0xad, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+			o = msgp.AppendString(o, z.BackupProblem)
 		}
 	}
 	return
@@ -11522,6 +11691,41 @@ func (z *HostVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Policy":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Policy = nil
+			} else {
+				if z.Policy == nil {
+					z.Policy = new(VolumePolicy)
+				}
+				bts, err = z.Policy.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Policy")
+					return
+				}
+			}
+		case "SizeMB":
+			z.SizeMB, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SizeMB")
+				return
+			}
+		case "Epoch":
+			z.Epoch, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Epoch")
+				return
+			}
+		case "Closed":
+			z.Closed, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Closed")
+				return
+			}
 		case "CreateIndex":
 			z.CreateIndex, bts, err = msgp.ReadUint64Bytes(bts)
 			if err != nil {
@@ -11576,6 +11780,52 @@ func (z *HostVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Move":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Move = nil
+			} else {
+				if z.Move == nil {
+					z.Move = new(VolumeMove)
+				}
+				bts, err = z.Move.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Move")
+					return
+				}
+			}
+		case "Standby":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Standby = nil
+			} else {
+				if z.Standby == nil {
+					z.Standby = new(VolumeStandby)
+				}
+				bts, err = z.Standby.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Standby")
+					return
+				}
+			}
+		case "LastBackup":
+			z.LastBackup, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "LastBackup")
+				return
+			}
+		case "BackupProblem":
+			z.BackupProblem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BackupProblem")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -11617,7 +11867,13 @@ func (z *HostVolume) Msgsize() (s int) {
 	for za0005 := range z.KeptBy {
 		s += msgp.StringPrefixSize + len(z.KeptBy[za0005])
 	}
-	s += 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.ArrayHeaderSize
+	s += 7
+	if z.Policy == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Policy.Msgsize()
+	}
+	s += 7 + msgp.IntSize + 6 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Closed) + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 11 + msgp.Int64Size + 12 + msgp.ArrayHeaderSize
 	for za0006 := range z.Allocations {
 		if z.Allocations[za0006] == nil {
 			s += msgp.NilSize
@@ -11625,6 +11881,19 @@ func (z *HostVolume) Msgsize() (s int) {
 			s += z.Allocations[za0006].Msgsize()
 		}
 	}
+	s += 5
+	if z.Move == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Move.Msgsize()
+	}
+	s += 8
+	if z.Standby == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Standby.Msgsize()
+	}
+	s += 11 + msgp.Int64Size + 14 + msgp.StringPrefixSize + len(z.BackupProblem)
 	return
 }
 
@@ -31963,20 +32232,28 @@ func (z VersionRef) Msgsize() (s int) {
 func (z *VolumeClaim) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
-	if z.PluginID == "" {
+	if z.SizeMB == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.AccessMode == "" {
+	if z.Standby == false {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.AttachmentMode == "" {
+	if z.PluginID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
+	}
+	if z.AccessMode == "" {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.AttachmentMode == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -32008,16 +32285,26 @@ func (z *VolumeClaim) MarshalMsg(b []byte) (o []byte, err error) {
 		o = append(o, 0xa4, 0x53, 0x65, 0x65, 0x64)
 		o = msgp.AppendBool(o, z.Seed)
 		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "SizeMB"
+			o = append(o, 0xa6, 0x53, 0x69, 0x7a, 0x65, 0x4d, 0x42)
+			o = msgp.AppendInt(o, z.SizeMB)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Standby"
+			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79)
+			o = msgp.AppendBool(o, z.Standby)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "PluginID"
 			o = append(o, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
 			o = msgp.AppendString(o, z.PluginID)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "AccessMode"
 			o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
 			o = msgp.AppendString(o, z.AccessMode)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "AttachmentMode"
 			o = append(o, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
 			o = msgp.AppendString(o, z.AttachmentMode)
@@ -32092,6 +32379,18 @@ func (z *VolumeClaim) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Seed")
 				return
 			}
+		case "SizeMB":
+			z.SizeMB, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SizeMB")
+				return
+			}
+		case "Standby":
+			z.Standby, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Standby")
+				return
+			}
 		case "PluginID":
 			z.PluginID, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -32124,7 +32423,192 @@ func (z *VolumeClaim) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *VolumeClaim) Msgsize() (s int) {
-	s = 1 + 8 + msgp.StringPrefixSize + len(z.Request) + 5 + msgp.StringPrefixSize + len(z.Name) + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.BoolSize + 5 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode)
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Request) + 5 + msgp.StringPrefixSize + len(z.Name) + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.BoolSize + 5 + msgp.BoolSize + 7 + msgp.IntSize + 8 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *VolumeCopies) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Move == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Standby == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Leftovers == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "VolumeID"
+		o = append(o, 0xa8, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.VolumeID)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Move"
+			o = append(o, 0xa4, 0x4d, 0x6f, 0x76, 0x65)
+			if z.Move == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Move.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Move")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Standby"
+			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79)
+			if z.Standby == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Standby.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Standby")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Leftovers"
+			o = append(o, 0xa9, 0x4c, 0x65, 0x66, 0x74, 0x6f, 0x76, 0x65, 0x72, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Leftovers)))
+			for za0001 := range z.Leftovers {
+				o = msgp.AppendString(o, z.Leftovers[za0001])
+			}
+		}
+		// string "ModifyIndex"
+		o = append(o, 0xab, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ModifyIndex)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *VolumeCopies) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "VolumeID":
+			z.VolumeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VolumeID")
+				return
+			}
+		case "Move":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Move = nil
+			} else {
+				if z.Move == nil {
+					z.Move = new(VolumeMove)
+				}
+				bts, err = z.Move.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Move")
+					return
+				}
+			}
+		case "Standby":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Standby = nil
+			} else {
+				if z.Standby == nil {
+					z.Standby = new(VolumeStandby)
+				}
+				bts, err = z.Standby.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Standby")
+					return
+				}
+			}
+		case "Leftovers":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Leftovers")
+				return
+			}
+			if cap(z.Leftovers) >= int(zb0002) {
+				z.Leftovers = (z.Leftovers)[:zb0002]
+			} else {
+				z.Leftovers = make([]string, zb0002)
+			}
+			for za0001 := range z.Leftovers {
+				z.Leftovers[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Leftovers", za0001)
+					return
+				}
+			}
+		case "ModifyIndex":
+			z.ModifyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ModifyIndex")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *VolumeCopies) Msgsize() (s int) {
+	s = 1 + 9 + msgp.StringPrefixSize + len(z.VolumeID) + 5
+	if z.Move == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Move.Msgsize()
+	}
+	s += 8
+	if z.Standby == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Standby.Msgsize()
+	}
+	s += 10 + msgp.ArrayHeaderSize
+	for za0001 := range z.Leftovers {
+		s += msgp.StringPrefixSize + len(z.Leftovers[za0001])
+	}
+	s += 12 + msgp.Uint64Size
 	return
 }
 
@@ -32217,11 +32701,408 @@ func (z *VolumeMount) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
-func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *VolumeMove) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
 	zb0001Len := uint32(13)
 	var zb0001Mask uint16 /* 13 bits */
+	_ = zb0001Mask
+	if z.Drain == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.Problem == "" {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	if z.Attempts == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	if z.StoppedAt == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.EndedAt == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Phase"
+		o = append(o, 0xa5, 0x50, 0x68, 0x61, 0x73, 0x65)
+		o = msgp.AppendString(o, z.Phase)
+		// string "NodeID"
+		o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.NodeID)
+		// string "NodeName"
+		o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.NodeName)
+		// string "FromNodeName"
+		o = append(o, 0xac, 0x46, 0x72, 0x6f, 0x6d, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.FromNodeName)
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Drain"
+			o = append(o, 0xa5, 0x44, 0x72, 0x61, 0x69, 0x6e)
+			o = msgp.AppendBool(o, z.Drain)
+		}
+		// string "Copied"
+		o = append(o, 0xa6, 0x43, 0x6f, 0x70, 0x69, 0x65, 0x64)
+		o = msgp.AppendInt64(o, z.Copied)
+		// string "Size"
+		o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
+		o = msgp.AppendInt64(o, z.Size)
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Problem"
+			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+			o = msgp.AppendString(o, z.Problem)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Attempts"
+			o = append(o, 0xa8, 0x41, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74, 0x73)
+			o = msgp.AppendInt(o, z.Attempts)
+		}
+		// string "StartedAt"
+		o = append(o, 0xa9, 0x53, 0x74, 0x61, 0x72, 0x74, 0x65, 0x64, 0x41, 0x74)
+		o = msgp.AppendInt64(o, z.StartedAt)
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "StoppedAt"
+			o = append(o, 0xa9, 0x53, 0x74, 0x6f, 0x70, 0x70, 0x65, 0x64, 0x41, 0x74)
+			o = msgp.AppendInt64(o, z.StoppedAt)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "EndedAt"
+			o = append(o, 0xa7, 0x45, 0x6e, 0x64, 0x65, 0x64, 0x41, 0x74)
+			o = msgp.AppendInt64(o, z.EndedAt)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *VolumeMove) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ID":
+			z.ID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ID")
+				return
+			}
+		case "Phase":
+			z.Phase, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Phase")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "NodeName":
+			z.NodeName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeName")
+				return
+			}
+		case "FromNodeName":
+			z.FromNodeName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "FromNodeName")
+				return
+			}
+		case "Drain":
+			z.Drain, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Drain")
+				return
+			}
+		case "Copied":
+			z.Copied, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Copied")
+				return
+			}
+		case "Size":
+			z.Size, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Size")
+				return
+			}
+		case "Problem":
+			z.Problem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problem")
+				return
+			}
+		case "Attempts":
+			z.Attempts, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Attempts")
+				return
+			}
+		case "StartedAt":
+			z.StartedAt, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "StartedAt")
+				return
+			}
+		case "StoppedAt":
+			z.StoppedAt, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "StoppedAt")
+				return
+			}
+		case "EndedAt":
+			z.EndedAt, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "EndedAt")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *VolumeMove) Msgsize() (s int) {
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 13 + msgp.StringPrefixSize + len(z.FromNodeName) + 6 + msgp.BoolSize + 7 + msgp.Int64Size + 5 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.IntSize + 10 + msgp.Int64Size + 10 + msgp.Int64Size + 8 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *VolumePolicy) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
+	_ = zb0001Mask
+	if z.Backup == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.BeforeBackup == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.MaxPause == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Standby == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.StandbyInterval == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.AutoPromote == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.SetBy == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Backup"
+			o = append(o, 0xa6, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
+			if z.Backup == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendBool(o, *z.Backup)
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "BeforeBackup"
+			o = append(o, 0xac, 0x42, 0x65, 0x66, 0x6f, 0x72, 0x65, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.BeforeBackup)))
+			for za0001 := range z.BeforeBackup {
+				o = msgp.AppendString(o, z.BeforeBackup[za0001])
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "MaxPause"
+			o = append(o, 0xa8, 0x4d, 0x61, 0x78, 0x50, 0x61, 0x75, 0x73, 0x65)
+			o = msgp.AppendDuration(o, z.MaxPause)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Standby"
+			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79)
+			o = msgp.AppendBool(o, z.Standby)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "StandbyInterval"
+			o = append(o, 0xaf, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79, 0x49, 0x6e, 0x74, 0x65, 0x72, 0x76, 0x61, 0x6c)
+			o = msgp.AppendDuration(o, z.StandbyInterval)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "AutoPromote"
+			o = append(o, 0xab, 0x41, 0x75, 0x74, 0x6f, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x65)
+			o = msgp.AppendBool(o, z.AutoPromote)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "SetBy"
+			o = append(o, 0xa5, 0x53, 0x65, 0x74, 0x42, 0x79)
+			o = msgp.AppendString(o, z.SetBy)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *VolumePolicy) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Backup":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Backup = nil
+			} else {
+				if z.Backup == nil {
+					z.Backup = new(bool)
+				}
+				*z.Backup, bts, err = msgp.ReadBoolBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Backup")
+					return
+				}
+			}
+		case "BeforeBackup":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BeforeBackup")
+				return
+			}
+			if cap(z.BeforeBackup) >= int(zb0002) {
+				z.BeforeBackup = (z.BeforeBackup)[:zb0002]
+			} else {
+				z.BeforeBackup = make([]string, zb0002)
+			}
+			for za0001 := range z.BeforeBackup {
+				z.BeforeBackup[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "BeforeBackup", za0001)
+					return
+				}
+			}
+		case "MaxPause":
+			z.MaxPause, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MaxPause")
+				return
+			}
+		case "Standby":
+			z.Standby, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Standby")
+				return
+			}
+		case "StandbyInterval":
+			z.StandbyInterval, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "StandbyInterval")
+				return
+			}
+		case "AutoPromote":
+			z.AutoPromote, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AutoPromote")
+				return
+			}
+		case "SetBy":
+			z.SetBy, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SetBy")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *VolumePolicy) Msgsize() (s int) {
+	s = 1 + 7
+	if z.Backup == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.BoolSize
+	}
+	s += 13 + msgp.ArrayHeaderSize
+	for za0001 := range z.BeforeBackup {
+		s += msgp.StringPrefixSize + len(z.BeforeBackup[za0001])
+	}
+	s += 9 + msgp.DurationSize + 8 + msgp.BoolSize + 16 + msgp.DurationSize + 12 + msgp.BoolSize + 6 + msgp.StringPrefixSize + len(z.SetBy)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(19)
+	var zb0001Mask uint32 /* 19 bits */
 	_ = zb0001Mask
 	if z.Create == false {
 		zb0001Len--
@@ -32239,8 +33120,32 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
+	if z.Backup == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2000
+	}
+	if z.BeforeBackup == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4000
+	}
+	if z.MaxPause == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
+	if z.Standby == false {
+		zb0001Len--
+		zb0001Mask |= 0x10000
+	}
+	if z.StandbyInterval == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x20000
+	}
+	if z.AutoPromote == false {
+		zb0001Len--
+		zb0001Mask |= 0x40000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -32303,6 +33208,43 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "NFS"
 			o = append(o, 0xa3, 0x4e, 0x46, 0x53)
 			o = msgp.AppendString(o, z.NFS)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "Backup"
+			o = append(o, 0xa6, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
+			if z.Backup == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o = msgp.AppendBool(o, *z.Backup)
+			}
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "BeforeBackup"
+			o = append(o, 0xac, 0x42, 0x65, 0x66, 0x6f, 0x72, 0x65, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.BeforeBackup)))
+			for za0002 := range z.BeforeBackup {
+				o = msgp.AppendString(o, z.BeforeBackup[za0002])
+			}
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "MaxPause"
+			o = append(o, 0xa8, 0x4d, 0x61, 0x78, 0x50, 0x61, 0x75, 0x73, 0x65)
+			o = msgp.AppendDuration(o, z.MaxPause)
+		}
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+			// string "Standby"
+			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79)
+			o = msgp.AppendBool(o, z.Standby)
+		}
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+			// string "StandbyInterval"
+			o = append(o, 0xaf, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79, 0x49, 0x6e, 0x74, 0x65, 0x72, 0x76, 0x61, 0x6c)
+			o = msgp.AppendDuration(o, z.StandbyInterval)
+		}
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+			// string "AutoPromote"
+			o = append(o, 0xab, 0x41, 0x75, 0x74, 0x6f, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x65)
+			o = msgp.AppendBool(o, z.AutoPromote)
 		}
 	}
 	return
@@ -32457,6 +33399,66 @@ func (z *VolumeRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NFS")
 				return
 			}
+		case "Backup":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Backup = nil
+			} else {
+				if z.Backup == nil {
+					z.Backup = new(bool)
+				}
+				*z.Backup, bts, err = msgp.ReadBoolBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Backup")
+					return
+				}
+			}
+		case "BeforeBackup":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BeforeBackup")
+				return
+			}
+			if cap(z.BeforeBackup) >= int(zb0004) {
+				z.BeforeBackup = (z.BeforeBackup)[:zb0004]
+			} else {
+				z.BeforeBackup = make([]string, zb0004)
+			}
+			for za0002 := range z.BeforeBackup {
+				z.BeforeBackup[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "BeforeBackup", za0002)
+					return
+				}
+			}
+		case "MaxPause":
+			z.MaxPause, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MaxPause")
+				return
+			}
+		case "Standby":
+			z.Standby, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Standby")
+				return
+			}
+		case "StandbyInterval":
+			z.StandbyInterval, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "StandbyInterval")
+				return
+			}
+		case "AutoPromote":
+			z.AutoPromote, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AutoPromote")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -32471,7 +33473,7 @@ func (z *VolumeRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *VolumeRequest) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Type) + 7 + msgp.StringPrefixSize + len(z.Source) + 9 + msgp.BoolSize + 7 + msgp.BoolSize + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode) + 13
+	s = 3 + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Type) + 7 + msgp.StringPrefixSize + len(z.Source) + 9 + msgp.BoolSize + 7 + msgp.BoolSize + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode) + 13
 	if z.MountOptions == nil {
 		s += msgp.NilSize
 	} else {
@@ -32480,7 +33482,126 @@ func (z *VolumeRequest) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(z.MountOptions.MountFlags[za0001])
 		}
 	}
-	s += 9 + msgp.BoolSize + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 7 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.NFS)
+	s += 9 + msgp.BoolSize + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 7 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.NFS) + 7
+	if z.Backup == nil {
+		s += msgp.NilSize
+	} else {
+		s += msgp.BoolSize
+	}
+	s += 13 + msgp.ArrayHeaderSize
+	for za0002 := range z.BeforeBackup {
+		s += msgp.StringPrefixSize + len(z.BeforeBackup[za0002])
+	}
+	s += 9 + msgp.DurationSize + 8 + msgp.BoolSize + 16 + msgp.DurationSize + 12 + msgp.BoolSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *VolumeStandby) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.At == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Problem == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "NodeID"
+		o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.NodeID)
+		// string "NodeName"
+		o = append(o, 0xa8, 0x4e, 0x6f, 0x64, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.NodeName)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "At"
+			o = append(o, 0xa2, 0x41, 0x74)
+			o = msgp.AppendInt64(o, z.At)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Problem"
+			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+			o = msgp.AppendString(o, z.Problem)
+		}
+		// string "Since"
+		o = append(o, 0xa5, 0x53, 0x69, 0x6e, 0x63, 0x65)
+		o = msgp.AppendInt64(o, z.Since)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *VolumeStandby) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "NodeName":
+			z.NodeName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeName")
+				return
+			}
+		case "At":
+			z.At, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "At")
+				return
+			}
+		case "Problem":
+			z.Problem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problem")
+				return
+			}
+		case "Since":
+			z.Since, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Since")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *VolumeStandby) Msgsize() (s int) {
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 3 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 6 + msgp.Int64Size
 	return
 }
 

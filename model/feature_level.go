@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksCopies):
+		return feature.Copies
 	case slices.ContainsFunc(j.TaskGroups, asksAutoscaling):
 		return feature.Autoscaling
 	case slices.ContainsFunc(j.TaskGroups, asksCSI):
@@ -63,6 +65,8 @@ const AttrLevel = "steppe.feature_level"
 // NodeLevel returns the lowest AttrLevel that an agent needs to run the group correctly, or 0 if any agent can.
 func (g *TaskGroup) NodeLevel() feature.Level {
 	switch {
+	case asksCopies(g):
+		return feature.Copies
 	case asksScraping(g):
 		return feature.Autoscaling
 	case asksCSI(g):

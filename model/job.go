@@ -257,10 +257,18 @@ type VolumeRequest struct {
 	PerAlloc       bool
 	// Create makes the volume on first use, if none of its name exists.
 	Create bool `msg:",omitempty" json:",omitempty"`
-	// PluginID and SizeMB say how Create makes a CSI volume. NFS, a "server:/export", takes the place of both.
+	// PluginID and SizeMB say how Create makes a CSI volume. NFS, a "server:/export", takes the place of both. A host
+	// volume with SizeMB is a file system image.
 	PluginID string `msg:",omitempty" json:",omitempty"`
 	SizeMB   int    `msg:",omitempty" json:",omitempty"`
 	NFS      string `msg:",omitempty" json:",omitempty"`
+	// The rest is the VolumePolicy of a host volume.
+	Backup          *bool         `msg:",omitempty" json:",omitempty"`
+	BeforeBackup    []string      `msg:",omitempty" json:",omitempty"`
+	MaxPause        time.Duration `msg:",omitempty" json:",omitempty"`
+	Standby         bool          `msg:",omitempty" json:",omitempty"`
+	StandbyInterval time.Duration `msg:",omitempty" json:",omitempty"`
+	AutoPromote     bool          `msg:",omitempty" json:",omitempty"`
 }
 
 // CSIMountOptions are options of a CSI volume's mount.

@@ -211,6 +211,8 @@ const MaxNodeEvents = 10
 type DrainSpec struct {
 	Deadline         time.Duration // <0 force, 0 none
 	IgnoreSystemJobs bool
+	// MoveVolumes moves the volumes that Steppe made on the node. It needs feature level Copies.
+	MoveVolumes bool `msg:",omitempty" json:",omitempty"`
 }
 
 // DrainStrategy is a drain in progress. (DrainSpec's fields are flattened in JSON.)

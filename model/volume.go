@@ -68,13 +68,27 @@ type HostVolume struct {
 	// OnFirstUse is set if the directory is created by the first allocation that uses the volume.
 	OnFirstUse bool `json:",omitempty"`
 	// KeptBy names the sticky and stateful instances that are pinned to this volume.
-	KeptBy      []string `json:",omitempty"`
+	KeptBy []string `json:",omitempty"`
+	// The next four need feature level Copies.
+	Policy *VolumePolicy `msg:",omitempty" json:",omitempty"`
+	// SizeMB is set if the volume is a file system image, and is its limit.
+	SizeMB int `msg:",omitempty" json:",omitempty"`
+	// Epoch grows whenever a copy on another node becomes the volume. Data of an older epoch is outdated.
+	Epoch uint64 `msg:",omitempty" json:",omitempty"`
+	// Closed is VolumeMoving or VolumeRestoring while no new allocation may use the volume.
+	Closed      string `msg:",omitempty" json:",omitempty"`
 	CreateIndex uint64
 	CreateTime  int64
 	ModifyIndex uint64
 	ModifyTime  int64
 	// Allocations lists the allocations that claim the volume. It is only set in API responses.
 	Allocations []*AllocListStub `json:",omitempty"`
+	// Move, Standby, LastBackup and BackupProblem are only set in API responses. LastBackup is the instant of the
+	// newest good backup, and BackupProblem why the last attempt failed.
+	Move          *VolumeMove    `msg:",omitempty" json:",omitempty"`
+	Standby       *VolumeStandby `msg:",omitempty" json:",omitempty"`
+	LastBackup    int64          `msg:",omitempty" json:",omitempty"`
+	BackupProblem string         `msg:",omitempty" json:",omitempty"`
 }
 
 // External reports whether a plugin in plugin_dir makes and removes the volume.
@@ -93,6 +107,10 @@ type VolumeClaim struct {
 	Exclusive bool // no other allocation writes
 	Make      bool // the node makes the directory if it is missing
 	Seed      bool // an empty volume gets the image's files
+	// SizeMB is that of an image at the time of the claim.
+	SizeMB int `msg:",omitempty" json:",omitempty"`
+	// Standby is set if another node may take the volume over while this one is off.
+	Standby bool `msg:",omitempty" json:",omitempty"`
 	// PluginID is set for a CSI volume. Then Name is its id, ID is "namespace/id", and HostPath is empty.
 	PluginID       string `msg:",omitempty" json:",omitempty"`
 	AccessMode     string `msg:",omitempty" json:",omitempty"`

@@ -144,7 +144,11 @@ const needs = " needs volume "
 // IsRefusal reports whether a reason came from Refusal.
 func IsRefusal(reason string) bool { return strings.Contains(reason, "]"+needs) }
 
-const takenBy = "is taken by "
+const (
+	takenBy       = "is taken by "
+	beingMoved    = "is being moved"
+	beingRestored = "is not restored yet"
+)
 
 // IsTaken reports whether a reason from Refusal says that another allocation uses the volume. Such a refusal
 // ends when that allocation does.
@@ -154,7 +158,8 @@ func IsTaken(reason string) bool {
 
 // IsTemporary reports whether a reason from Refusal is expected to end without anybody changing the job or the node.
 func IsTemporary(reason string) bool {
-	return IsTaken(reason) || IsRefusal(reason) && strings.Contains(reason, ", which "+awaitsPlugin)
+	passing := func(why string) bool { return strings.Contains(reason, ", which "+why) }
+	return IsRefusal(reason) && slices.ContainsFunc([]string{takenBy, awaitsPlugin, beingMoved, beingRestored}, passing)
 }
 
 func describeAlloc(a *model.Allocation) string {
@@ -243,6 +248,10 @@ func (l *Ledger) unusable(in *Instance, r *model.VolumeRequest, v *model.HostVol
 		return "needs a newer agent on node " + n.Name
 	case v.State != model.VolumeReady:
 		return "is being deleted on node " + n.Name
+	case v.Closed == model.VolumeMoving:
+		return beingMoved
+	case v.Closed != "":
+		return beingRestored
 	case v.Static && static == nil:
 		return "is no longer in the configuration of node " + n.Name
 	case r.AccessMode != "" && !allows(v, r.AccessMode):

@@ -134,10 +134,13 @@ const (
 	// Pending lets an unknown allocation become pending again when its node reports that no task has started: older
 	// servers would skip the report.
 	Pending Level = 39
+	// Copies keeps backups, moves, standbys and images of volumes: older servers have none of the tables, and would
+	// drop the settings of volumes.
+	Copies Level = 40
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Pending
+const Newest = Copies
 
 // Description says what a level brings.
 type Description struct {
@@ -188,6 +191,7 @@ func All() []Description {
 		{Autoscaling, "autoscaling", "Groups follow their load, and stop while their routes are idle."},
 		{Alerts, "alerts", "The cluster raises alerts, and sends notifications."},
 		{Pending, "pending", "An unknown instance that has not started yet is pending again when its node is back."},
+		{Copies, "copies", "The cluster makes backups, and volumes can move and have a standby or a size."},
 	}
 }
 

@@ -16,6 +16,12 @@ func (t *Routes) registerVolumes(srv *rpc.Server) {
 		func(r *msg.ClientVolumeRequest) (string, string) { return "", r.Volume.NodeID }))
 	rpc.HandleStream(srv, msg.ClientDisk, relay(t, msg.ClientDisk,
 		func(r *model.DiskSource) (string, string) { return "", r.NodeID }))
+	rpc.HandleStream(srv, msg.ClientCopy, relay(t, msg.ClientCopy, func(m *msg.CopyMessage) (string, string) {
+		if m.Start == nil {
+			return "", ""
+		}
+		return "", m.Start.NodeID
+	}))
 	rpc.HandleStream(srv, msg.DiskFetch, t.fetchDisk)
 }
 
