@@ -1,0 +1,218 @@
+package tree
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Root changes the files below a directory to which nobody else writes. Whatever the entries say, it follows no link
+// and stays inside. Unlike os.Root it does not follow links that stay inside either. It is for one goroutine.
+type Root struct {
+	warnings
+	path string
+	// open holds the directories from the root to the last path's parent, because the next path is usually near.
+	open []openDir
+}
+
+type openDir struct {
+	name string
+	fd   int
+}
+
+// NewRoot returns the root at path. The caller must close it.
+func NewRoot(path string) *Root { return &Root{path: path} }
+
+// Close closes the directories that are open. The root can be used again.
+func (r *Root) Close() { r.closeFrom(0) }
+
+func (r *Root) closeFrom(level int) {
+	for _, d := range r.open[level:] {
+		_ = unix.Close(d.fd)
+	}
+	r.open = r.open[:level]
+}
+
+// locate returns the directory of a path, which is open until the next call, and its name there.
+func (r *Root) locate(path string) (dir int, name string, err error) {
+	if err := CheckPath(path); err != nil {
+		return -1, "", err
+	}
+	dir, name = unix.AT_FDCWD, r.path
+	level := 0
+	if path != "." {
+		for next := range strings.SplitSeq(path, "/") {
+			if level == len(r.open) || r.open[level].name != name {
+				r.closeFrom(level)
+				fd, err := unix.Openat(dir, name, unix.O_PATH|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+				if err != nil {
+					return -1, "", err
+				}
+				r.open = append(r.open, openDir{name, fd})
+			}
+			dir, name = r.open[level].fd, next
+			level++
+		}
+	}
+	r.closeFrom(level) // the caller may remove what is below
+	return dir, name, nil
+}
+
+// at calls do with the place of a path, and describes its error.
+func (r *Root) at(op, path string, do func(dir int, name string) error) error {
+	dir, name, err := r.locate(path)
+	if err == nil {
+		err = do(dir, name)
+	}
+	if err != nil {
+		return &fs.PathError{Op: op, Path: strconv.Quote(r.path + "/" + path), Err: err}
+	}
+	return nil
+}
+
+// openRegular opens a regular file, which must have the given inode unless that is 0. It looks first, because merely
+// opening a device or a FIFO has effects.
+func openRegular(dir int, name string, flags int, inode uint64) (int, error) {
+	handle, err := unix.Openat(dir, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return -1, err
+	}
+	defer unix.Close(handle)
+	var st unix.Stat_t
+	if err := unix.Fstat(handle, &st); err != nil {
+		return -1, err
+	}
+	if st.Mode&TypeMask != TypeRegular || inode != 0 && st.Ino != inode {
+		return -1, unix.ENOENT
+	}
+	path := "/proc/self/fd/" + strconv.Itoa(handle)
+	fd, err := unix.Open(path, flags|unix.O_NOATIME|unix.O_CLOEXEC, 0)
+	if errors.Is(err, unix.EPERM) { // only the owner may spare the atime
+		return unix.Open(path, flags|unix.O_CLOEXEC, 0)
+	}
+	return fd, err
+}
+
+// OpenFile opens a regular file for reading and writing.
+func (r *Root) OpenFile(path string) (f *os.File, err error) {
+	err = r.at("open", path, func(dir int, name string) error {
+		fd, err := openRegular(dir, name, unix.O_RDWR, 0)
+		if err == nil {
+			f = os.NewFile(uintptr(fd), filepath.Join(r.path, path))
+		}
+		return err
+	})
+	return f, err
+}
+
+// Create makes an entry without its metadata. If it HasData, the result is the open file, which is one hole of the
+// entry's size. Only a directory may exist already.
+func (r *Root) Create(e *Entry) (f *os.File, err error) {
+	if e.LinkTo != "" {
+		return nil, r.link(e)
+	}
+	err = r.at("create", e.Path, func(dir int, name string) error {
+		switch e.Type() {
+		case TypeDir:
+			if typeAt(dir, name) == TypeDir {
+				return nil
+			}
+			return unix.Mkdirat(dir, name, 0o700)
+		case TypeSymlink:
+			return unix.Symlinkat(e.Target, dir, name)
+		case TypeFIFO, TypeChar, TypeBlock:
+			return unix.Mknodat(dir, name, e.Type()|0o600, int(e.Rdev))
+		case TypeRegular:
+			fd, err := unix.Openat(dir, name, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o600)
+			if err != nil {
+				return err
+			}
+			if err := unix.Ftruncate(fd, e.Size); err != nil {
+				return errors.Join(err, unix.Close(fd))
+			}
+			f = os.NewFile(uintptr(fd), filepath.Join(r.path, e.Path))
+			return nil
+		}
+		return fmt.Errorf("the mode %#o is of no known type of file", e.Mode)
+	})
+	return f, err
+}
+
+// typeAt returns the type of a file, or 0 if there is none.
+func typeAt(dir int, name string) uint32 {
+	var st unix.Stat_t
+	_ = unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW)
+	return st.Mode & TypeMask
+}
+
+// Type returns the type of the file at path, or 0 if there is none.
+func (r *Root) Type(path string) uint32 {
+	dir, name, err := r.locate(path)
+	if err != nil {
+		return 0
+	}
+	return typeAt(dir, name)
+}
+
+func (r *Root) link(e *Entry) error {
+	first := NewRoot(r.path)
+	defer first.Close()
+	return r.at("link", e.Path, func(dir int, name string) error {
+		return first.at("to", e.LinkTo, func(firstDir int, firstName string) error {
+			return unix.Linkat(firstDir, firstName, dir, name, 0)
+		})
+	})
+}
+
+// Remove removes a path with all that is below it, if it exists.
+func (r *Root) Remove(path string) error {
+	return r.at("remove", path, func(dir int, name string) error { return os.RemoveAll(pathAt(dir, name)) })
+}
+
+// SetMetadata gives a file the owner, attributes, mode and time of e. It comes after the content, whose change would
+// undo some of them. What this user or this file system cannot set becomes a warning.
+func (r *Root) SetMetadata(e *Entry) error {
+	return r.at("set the owner, mode and attributes of", e.Path, func(dir int, name string) error {
+		if typeAt(dir, name) != e.Type() { // chmod would follow a link
+			return errors.New("it is missing, or of another type")
+		}
+		mode := e.Mode &^ TypeMask
+		err := unix.Fchownat(dir, name, int(e.UID), int(e.GID), unix.AT_SYMLINK_NOFOLLOW)
+		if refused(err) {
+			r.warn("files cannot be given to their owners here: %v", err)
+			mode &^= unix.S_ISUID | unix.S_ISGID
+		} else if err != nil {
+			return err
+		}
+		if err := r.writeXattrs(pathAt(dir, name), e); err != nil {
+			return err
+		}
+		if e.Type() != TypeSymlink {
+			if err := unix.Fchmodat(dir, name, mode, 0); err != nil {
+				return err
+			}
+		}
+		times := []unix.Timespec{{Nsec: unix.UTIME_OMIT}, unix.NsecToTimespec(e.ModTime)}
+		return unix.UtimesNanoAt(dir, name, times, unix.AT_SYMLINK_NOFOLLOW)
+	})
+}
+
+// Sync makes one regular file or directory durable.
+func (r *Root) Sync(path string) error {
+	return r.at("sync", path, func(dir int, name string) error {
+		if kind := typeAt(dir, name); kind != TypeDir && kind != TypeRegular {
+			return nil // a later change has replaced it
+		}
+		fd, err := unix.Openat(dir, name, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		if err != nil {
+			return err
+		}
+		return errors.Join(unix.Fsync(fd), unix.Close(fd))
+	})
+}
