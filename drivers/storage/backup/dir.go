@@ -1,0 +1,144 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+
+	"github.com/steppe-project/steppe/internal/durable"
+)
+
+// Dir returns the store in a directory.
+//
+// Until Create has marked the directory, it refuses every call that Create does not need. So a disk that is not
+// mounted is an error, and is neither taken for one without backups nor replaced by the disk below its mount point.
+func Dir(path string) Store { return dirStore(filepath.Clean(path)) }
+
+type dirStore string
+
+// locate returns the path of an object.
+func (d dirStore) locate(ctx context.Context, name string) (string, error) {
+	if err := errors.Join(ctx.Err(), checkName(name)); err != nil {
+		return "", err
+	}
+	if name != markerName {
+		if err := d.checkMarked(); err != nil {
+			return "", err
+		}
+	}
+	return filepath.Join(string(d), filepath.FromSlash(name)), nil
+}
+
+func (d dirStore) checkMarked() error {
+	_, err := os.Stat(filepath.Join(string(d), markerName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %s lacks the file %s; its disk is not mounted, or it was emptied", ErrNoBackups, string(d), markerName)
+	}
+	return err
+}
+
+func (d dirStore) Put(ctx context.Context, name string, data []byte) error {
+	file, err := d.locate(ctx, name)
+	if err != nil {
+		return err
+	}
+	err = durable.MkdirAll(filepath.Dir(file), 0o700)
+	if err == nil {
+		err = durable.WriteFile(file, data, 0o600)
+	}
+	if err != nil {
+		_ = os.Remove(file + ".new") // what was written must not keep a disk full
+	}
+	if durable.OutOfSpace(err) {
+		return fmt.Errorf("the disk of %s is full; make room there, or keep fewer backups: %w", string(d), err)
+	}
+	return err
+}
+
+func (d dirStore) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	file, err := d.locate(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	rest := max(info.Size()-offset, 0)
+	if length < 0 || length > rest {
+		length = rest
+	}
+	if length > maxObjectBytes {
+		return nil, tooLarge(file)
+	}
+	data := make([]byte, length)
+	n, err := f.ReadAt(data, offset)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	return data[:n], nil
+}
+
+func (d dirStore) List(ctx context.Context, prefix string) ([]Object, error) {
+	if err := checkPrefix(prefix); err != nil {
+		return nil, err
+	}
+	unmarked := d.checkMarked()
+	if unmarked != nil && (prefix != "" || !errors.Is(unmarked, ErrNoBackups)) {
+		return nil, unmarked
+	}
+	var objects []Object
+	err := fs.WalkDir(os.DirFS(string(d)), path.Clean(prefix), func(name string, entry fs.DirEntry, err error) error {
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return nil
+		case err != nil:
+			return fmt.Errorf("listing %s: %w", string(d), err)
+		case name == "lost+found" && entry.IsDir():
+			return fs.SkipDir
+		case entry.IsDir():
+			return ctx.Err()
+		case len(objects) == maxListed:
+			return errTooMany
+		}
+		info, err := entry.Info()
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		objects = append(objects, Object{Name: name, Size: info.Size()})
+		if unmarked != nil {
+			return fs.SkipAll // one foreign file is enough for Create to refuse
+		}
+		return nil
+	})
+	return objects, err
+}
+
+func (d dirStore) Delete(ctx context.Context, name string) error {
+	file, err := d.locate(ctx, name)
+	if err != nil {
+		return err
+	}
+	err = os.Remove(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	// A head must be gone for good before its packs go.
+	return durable.SyncDir(filepath.Dir(file))
+}

@@ -1,0 +1,112 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+)
+
+const (
+	// blockBytes is the size of the pieces into which files are cut.
+	blockBytes = 1 << 20
+	// packBytes is the size at which a pack is complete.
+	packBytes = 16 << 20
+
+	headsPrefix   = "backups/"
+	packsPrefix   = "packs/"
+	damagedPrefix = "damaged/"
+)
+
+// Repository holds the backups of one tree. While Save or Prune runs, neither may run a second time, in any process.
+type Repository struct {
+	store Store
+	key   Key
+}
+
+// NewRepository returns the repository in a store. An empty store is an empty repository.
+func NewRepository(s Store, k Key) *Repository { return &Repository{store: s, key: k} }
+
+// Info describes a backup.
+type Info struct {
+	ID string
+	// At is the instant of the data, in unix nanoseconds.
+	At int64
+	// Files counts all entries but directories, and Size the bytes of files. Stored is what this backup has added.
+	Files, Size, Stored int64
+}
+
+// Progress is told how many bytes of files are dealt with, and of how many; 0 if that is not known. It may be nil.
+type Progress func(done, size int64)
+
+// head is the object that makes a backup exist.
+type head struct {
+	Info
+	// Manifest lists the parts of the manifest in order. Each is a pack with one block.
+	Manifest []manifestPart
+	// Packs has the size of every pack that the backup needs, those of the manifest too.
+	Packs map[string]int64
+}
+
+type manifestPart struct{ Pack, Block string }
+
+func (r *Repository) head(ctx context.Context, id string) (*head, error) {
+	if _, ok := TimeOf(id); !ok {
+		return nil, fmt.Errorf("%.80q is not the id of a backup", id)
+	}
+	h := new(head)
+	err := newSealer(r.key).getJSON(ctx, r.store, headsPrefix+id, h)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("the backup is %w or was deleted: the object %s is missing", ErrDamaged, headsPrefix+id)
+	}
+	return h, err
+}
+
+// List returns the backups, the oldest first. If some heads are damaged, it returns the others together with an error
+// that matches ErrDamaged.
+func (r *Repository) List(ctx context.Context) ([]*Info, error) {
+	return getAll[Info](ctx, r.store, newSealer(r.key), headsPrefix)
+}
+
+// Prune deletes all backups but the given ones, and every pack that these do not need. It deletes nothing if it cannot
+// read one of them. After an interruption all remaining backups are whole, and the next Prune does the rest.
+//
+// It never rewrites a pack: Save stops using those that are mostly dead, and they go with the last backup that needs them.
+func (r *Repository) Prune(ctx context.Context, keep []string) (freed int64, err error) {
+	needed := map[string]bool{}
+	for _, id := range keep {
+		h, err := r.head(ctx, id)
+		if err != nil {
+			return 0, fmt.Errorf("nothing was pruned, because a backup that is to stay cannot be read: %w", err)
+		}
+		needed[headsPrefix+id] = true
+		for pack := range h.Packs {
+			needed[packsPrefix+pack] = true
+			needed[damagedPrefix+pack] = true
+		}
+	}
+	objects, err := r.store.List(ctx, "")
+	if err != nil {
+		return 0, err
+	}
+	// A pack outlives the heads that name it, and a mark of damage its pack.
+	stage := func(o Object) int {
+		return slices.IndexFunc([]string{headsPrefix, packsPrefix, damagedPrefix, ""}, func(prefix string) bool {
+			return strings.HasPrefix(o.Name, prefix)
+		})
+	}
+	slices.SortStableFunc(objects, func(a, b Object) int { return cmp.Compare(stage(a), stage(b)) })
+	for _, o := range objects {
+		if needed[o.Name] || checkName(o.Name) != nil { // such a name is somebody else's
+			continue
+		}
+		if err := r.store.Delete(ctx, o.Name); err != nil {
+			return freed, err
+		}
+		freed += o.Size
+	}
+	return freed, nil
+}

@@ -1,0 +1,308 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/md5"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/cenkalti/backoff/v5"
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+const (
+	defaultStallTimeout = 20 * time.Second
+	// s3CallTimeout ends a transfer that trickles. It is shorter than callTimeout, so that the cause reaches a node.
+	s3CallTimeout = 8 * time.Minute
+	s3Attempts    = 5
+)
+
+// S3Options say how to reach a bucket. No other source of credentials is ever asked.
+type S3Options struct {
+	// Endpoint is the URL or host of a service other than Amazon's.
+	Endpoint string
+	// Region is asked from the service if it is empty.
+	Region                                     string
+	AccessKeyID, SecretAccessKey, SessionToken string
+	// CACert holds certificates in PEM form that are trusted beside the machine's.
+	CACert string
+	// StallTimeout is how long a connection may move no byte before the call is tried again. 0 means 20 s.
+	StallTimeout time.Duration `json:",omitempty"`
+}
+
+// S3FromEnv reads the usual AWS_* variables. Of AWS_CA_BUNDLE, which names a file, callers take care.
+func S3FromEnv() S3Options {
+	env := func(name string) string { return strings.TrimSpace(os.Getenv(name)) }
+	return S3Options{
+		Endpoint:        cmp.Or(env("AWS_ENDPOINT_URL_S3"), env("AWS_ENDPOINT_URL")),
+		Region:          cmp.Or(env("AWS_REGION"), env("AWS_DEFAULT_REGION")),
+		AccessKeyID:     env("AWS_ACCESS_KEY_ID"),
+		SecretAccessKey: env("AWS_SECRET_ACCESS_KEY"),
+		SessionToken:    env("AWS_SESSION_TOKEN"),
+	}
+}
+
+type s3Store struct {
+	client *minio.Core
+	bucket string
+	prefix string // empty, or with a slash at its end
+	stall  time.Duration
+}
+
+func openS3(address string, o S3Options) (*s3Store, error) {
+	bucket, prefix, _ := strings.Cut(strings.TrimPrefix(address, "s3://"), "/")
+	if strings.ContainsAny(bucket, ":@") || s3utils.CheckValidBucketName(bucket) != nil {
+		return nil, errors.New("the address names no valid bucket; write s3://BUCKET/PREFIX, and give the endpoint and the credentials separately")
+	}
+	prefix = strings.Trim(prefix, "/")
+	if prefix != "" {
+		if checkName(prefix) != nil {
+			return nil, fmt.Errorf("the prefix %.80q is not valid; use letters, digits, - _ and dots, with single slashes between its parts", prefix)
+		}
+		prefix += "/"
+	}
+	if o.AccessKeyID == "" || o.SecretAccessKey == "" {
+		return nil, fmt.Errorf("the bucket %s needs credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", bucket)
+	}
+	endpoint, err := parseEndpoint(cmp.Or(o.Endpoint, "s3.amazonaws.com"))
+	if err != nil {
+		return nil, err
+	}
+	s := &s3Store{bucket: bucket, prefix: prefix, stall: cmp.Or(o.StallTimeout, defaultStallTimeout)}
+	transport, err := newTransport(o.CACert, s.stall)
+	if err != nil {
+		return nil, err
+	}
+	s.client, err = minio.NewCore(endpoint.Host, &minio.Options{
+		Creds:     credentials.NewStaticV4(o.AccessKeyID, o.SecretAccessKey, o.SessionToken),
+		Secure:    endpoint.Scheme == "https",
+		Region:    o.Region,
+		Transport: transport,
+		// It takes the path style, except for the few large providers that it knows to need the other.
+		BucketLookup: minio.BucketLookupAuto,
+		MaxRetries:   1, // its retries do not cover the reading of an answer, and those of call do
+	})
+	if err != nil {
+		return nil, fmt.Errorf("the endpoint %s: %w", endpoint.Host, err)
+	}
+	return s, nil
+}
+
+func parseEndpoint(text string) (*url.URL, error) {
+	if !strings.Contains(text, "://") {
+		text = "https://" + text
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+		return nil, errors.New("the endpoint must look like https://s3.example.com, without the bucket, a path or credentials")
+	}
+	return u, nil
+}
+
+func newTransport(caCert string, stall time.Duration) (*http.Transport, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if caCert != "" {
+		pool, err := x509.SystemCertPool()
+		if err != nil {
+			pool = x509.NewCertPool()
+		}
+		if !pool.AppendCertsFromPEM([]byte(caCert)) {
+			return nil, errors.New("the CA certificate of the bucket is not in PEM form")
+		}
+		config.RootCAs = pool
+	}
+	dialer := &net.Dialer{Timeout: stall}
+	return &http.Transport{
+		Proxy: http.ProxyFromEnvironment,
+		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := dialer.DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return &watchedConn{Conn: conn, stall: stall}, nil
+		},
+		TLSClientConfig:    config,
+		IdleConnTimeout:    stall / 2,
+		DisableCompression: true,
+	}, nil
+}
+
+// watchedConn fails once no byte has moved in either direction for a while. A slow line is no failure.
+type watchedConn struct {
+	net.Conn
+	stall time.Duration
+}
+
+func (c *watchedConn) Read(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.stall)) // it fails only if Read does
+	return c.Conn.Read(p)
+}
+
+func (c *watchedConn) Write(p []byte) (int, error) {
+	_ = c.SetDeadline(time.Now().Add(c.stall)) // it fails only if Write does
+	return c.Conn.Write(p)
+}
+
+// call tries a request several times, and explains its failure.
+func (s *s3Store) call(ctx context.Context, what string, request func(context.Context) error) error {
+	limited, cancel := context.WithTimeout(ctx, s3CallTimeout)
+	defer cancel()
+	delays := backoff.NewExponentialBackOff()
+	delays.InitialInterval = s.stall / 40
+	delays.Multiplier = 2
+	var last error
+	_, err := backoff.Retry(limited, func() (struct{}, error) {
+		last = request(limited)
+		if last != nil && !mayPass(last) {
+			return struct{}{}, backoff.Permanent(last)
+		}
+		return struct{}{}, last
+	}, backoff.WithBackOff(delays), backoff.WithMaxTries(s3Attempts), backoff.WithMaxElapsedTime(s.stall*5/2))
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	return fmt.Errorf("bucket %s at %s: %s: %w", s.bucket, s.client.EndpointURL().Host, what, s.explain(last))
+}
+
+func (s *s3Store) Put(ctx context.Context, name string, data []byte) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	// Buckets with object lock insist on MD5. With both sums given, the body goes as it is, which every service takes.
+	weak, strong := md5.Sum(data), sha256.Sum256(data)
+	options := minio.PutObjectOptions{DisableContentSha256: true}
+	return s.call(ctx, "writing "+s.prefix+name, func(ctx context.Context) error {
+		body := &loan{reader: bytes.NewReader(data)}
+		defer body.end()
+		_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, body, int64(len(data)),
+			base64.StdEncoding.EncodeToString(weak[:]), hex.EncodeToString(strong[:]), options)
+		return err
+	})
+}
+
+func (s *s3Store) Get(ctx context.Context, name string, offset, length int64) ([]byte, error) {
+	if err := checkName(name); err != nil || length == 0 {
+		return nil, err
+	}
+	var options minio.GetObjectOptions
+	switch {
+	case length > 0:
+		options.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
+	case offset > 0:
+		options.Set("Range", fmt.Sprintf("bytes=%d-", offset))
+	}
+	var data []byte
+	err := s.call(ctx, "reading "+s.prefix+name, func(ctx context.Context) error {
+		body, info, _, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, options)
+		if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+			return nil // the object ends before the offset
+		}
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		// With room for the last read, the buffer is allocated once.
+		buffer := bytes.NewBuffer(make([]byte, 0, min(max(info.Size, 0), maxObjectBytes)+bytes.MinRead))
+		_, err = buffer.ReadFrom(io.LimitReader(body, maxObjectBytes+1))
+		data = buffer.Bytes()
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(data) > maxObjectBytes {
+		return nil, tooLarge(s.prefix + name)
+	}
+	return data, nil
+}
+
+func (s *s3Store) List(ctx context.Context, prefix string) ([]Object, error) {
+	objects, err := s.list(ctx, prefix, maxListed+1)
+	if len(objects) > maxListed {
+		return nil, errTooMany
+	}
+	return objects, err
+}
+
+func (s *s3Store) list(ctx context.Context, prefix string, limit int) ([]Object, error) {
+	if err := checkPrefix(prefix); err != nil {
+		return nil, err
+	}
+	var objects []Object
+	err := s.call(ctx, "listing /"+s.prefix+prefix, func(ctx context.Context) error {
+		objects = nil
+		for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true}) {
+			if o.Err != nil {
+				return o.Err
+			}
+			if !strings.HasSuffix(o.Key, "/") { // a folder, as the providers' consoles make them
+				objects = append(objects, Object{Name: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size})
+			}
+			if len(objects) == limit {
+				break
+			}
+		}
+		return ctx.Err() // the iterator just ends with its context, and a part of a list must not pass for all of it
+	})
+	return objects, err
+}
+
+// sample returns some objects of a store, without listing all of a large bucket.
+func sample(ctx context.Context, s Store) ([]Object, error) {
+	if bucket, ok := s.(*s3Store); ok {
+		return bucket.list(ctx, "", 1)
+	}
+	return s.List(ctx, "")
+}
+
+func (s *s3Store) Delete(ctx context.Context, name string) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	return s.call(ctx, "deleting "+s.prefix+name, func(ctx context.Context) error {
+		err := s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+		if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+			return nil
+		}
+		return err
+	})
+}
+
+// loan is a request's body that stops reading the caller's buffer when the call returns. net/http may go on reading a
+// body after an early answer.
+type loan struct {
+	mu     sync.Mutex
+	reader io.Reader
+}
+
+func (l *loan) Read(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.reader == nil {
+		return 0, io.ErrClosedPipe
+	}
+	return l.reader.Read(p)
+}
+
+func (l *loan) end() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reader = nil
+}

@@ -1,0 +1,84 @@
+package backup
+
+import (
+	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// ErrDamaged is what errors about altered, cut, swapped or missing objects match.
+var ErrDamaged = errors.New("damaged")
+
+// sealer compresses and encrypts data, and binds it to a name. Each goroutine needs its own. It allocates its large
+// parts on first use.
+type sealer struct {
+	aead    cipher.AEAD
+	idKey   Key
+	encoder *zstd.Encoder
+	decoder *zstd.Decoder
+	packed  []byte
+}
+
+func newSealer(k Key) *sealer {
+	secret := k.sum([]byte("encryption"))
+	block, _ := aes.NewCipher(secret[:])           // the size is right
+	aead, _ := cipher.NewGCMWithRandomNonce(block) // the cipher is AES
+	return &sealer{aead: aead, idKey: Key{k.sum([]byte("block id"))}}
+}
+
+// seal appends the sealed form of data to dst.
+func (s *sealer) seal(dst, name, data []byte) []byte {
+	if s.encoder == nil {
+		s.encoder, _ = zstd.NewWriter(nil, // the options are valid
+			zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(blockBytes), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true))
+	}
+	s.packed = s.encoder.EncodeAll(data, s.packed[:0])
+	return s.aead.Seal(dst, nil, s.packed, name)
+}
+
+// open appends to dst what was sealed under the name. It fails with ErrDamaged.
+func (s *sealer) open(dst, name, sealed []byte) ([]byte, error) {
+	if s.decoder == nil {
+		s.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxObjectBytes)) // the options are valid
+	}
+	packed, err := s.aead.Open(s.packed[:0], nil, sealed, name)
+	if err != nil {
+		return nil, ErrDamaged
+	}
+	s.packed = packed
+	data, err := s.decoder.DecodeAll(packed, dst)
+	if err != nil {
+		return nil, ErrDamaged
+	}
+	return data, nil
+}
+
+// putJSON stores a value as an object, and returns the size of that.
+func (s *sealer) putJSON(ctx context.Context, store Store, name string, value any) (int64, error) {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return 0, err
+	}
+	if len(text) > maxObjectBytes-blockBytes {
+		return 0, tooLarge(name)
+	}
+	sealed := s.seal(nil, []byte(name), text)
+	return int64(len(sealed)), store.Put(ctx, name, sealed)
+}
+
+func (s *sealer) getJSON(ctx context.Context, store Store, name string, value any) error {
+	sealed, err := store.Get(ctx, name, 0, -1)
+	if err != nil {
+		return err
+	}
+	text, err := s.open(nil, []byte(name), sealed)
+	if err != nil || json.Unmarshal(text, value) != nil {
+		return fmt.Errorf("the object %s is %w", name, ErrDamaged)
+	}
+	return nil
+}
