@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"syscall"
 
 	"github.com/steppe-project/steppe/internal/durable"
 )
@@ -83,6 +84,9 @@ func (d dirStore) Get(ctx context.Context, name string, offset, length int64) ([
 	}
 	data := make([]byte, length)
 	n, err := f.ReadAt(data, offset)
+	if errors.Is(err, syscall.EIO) { // a bad sector must not keep the other objects from being restored
+		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}

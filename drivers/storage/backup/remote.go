@@ -37,7 +37,7 @@ type reply struct {
 }
 
 // errorKinds are the errors that keep their identity across a connection.
-var errorKinds = map[string]error{"missing": fs.ErrNotExist, "no backups": ErrNoBackups}
+var errorKinds = map[string]error{"missing": fs.ErrNotExist, "damaged": ErrDamaged, "no backups": ErrNoBackups}
 
 type remoteError struct {
 	text string

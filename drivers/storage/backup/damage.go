@@ -1,0 +1,207 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+)
+
+// How many names a Damage holds, and how many of them its message has.
+const (
+	maxDamagedFiles = 10_000
+	namesInMessage  = 5
+)
+
+// Damage is the error for a backup of which a part cannot be read. It matches ErrDamaged.
+type Damage struct {
+	// Objects has the damaged objects by their names in the repository, and for each whether it is missing.
+	Objects map[string]bool
+	// Files holds the first paths whose content is affected, in the order of the tree. FileCount counts all.
+	Files     []string
+	FileCount int
+	// Gaps holds, for each lost stretch of the list of files, the last path before it. Nothing of it can be restored.
+	Gaps []string
+}
+
+func (d *Damage) Unwrap() error { return ErrDamaged }
+
+func (d *Damage) Error() string {
+	var objects, files []string
+	for _, name := range slices.Sorted(maps.Keys(d.Objects)) {
+		if d.Objects[name] {
+			name += " (missing)"
+		}
+		objects = append(objects, name)
+	}
+	text := "the backup is damaged in " + some(objects, len(objects))
+	for _, path := range d.Files[:min(len(d.Files), namesInMessage)] {
+		files = append(files, strconv.Quote(path))
+	}
+	if len(files) > 0 {
+		text += "; this affects " + some(files, d.FileCount)
+	}
+	if len(d.Gaps) > 0 {
+		text += fmt.Sprintf("; a part of its list of files is lost, beginning after %q", d.Gaps[0])
+	}
+	return text
+}
+
+func some(names []string, count int) string {
+	names = names[:min(len(names), namesInMessage)]
+	text := strings.Join(names, ", ")
+	if count > len(names) {
+		text += fmt.Sprintf(" and %d more", count-len(names))
+	}
+	return text
+}
+
+func (d *Damage) addPack(pack string, cause error) {
+	if d.Objects == nil {
+		d.Objects = map[string]bool{}
+	}
+	d.Objects[packsPrefix+pack] = errors.Is(cause, fs.ErrNotExist)
+}
+
+func (d *Damage) addFile(path string) {
+	d.FileCount++
+	if len(d.Files) < maxDamagedFiles {
+		d.Files = append(d.Files, path)
+	}
+}
+
+func (d *Damage) affects(path string) bool {
+	_, found := slices.BinarySearchFunc(d.Files, path, tree.Compare)
+	return found
+}
+
+// mark leaves a note of each damaged pack, so that no new backup relies on it.
+func (r *Repository) mark(ctx context.Context, d *Damage) error {
+	unmarked, err := packSizes(ctx, r.store)
+	for name := range d.Objects {
+		pack := strings.TrimPrefix(name, packsPrefix)
+		if _, ok := unmarked[pack]; ok && err == nil {
+			err = r.store.Put(ctx, damagedPrefix+pack, []byte("damaged\n"))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("the damage could not be noted, so new backups may have it too: %w", err)
+	}
+	return nil
+}
+
+// visitor receives the content of a backup.
+type visitor interface {
+	// enter begins an entry, and returns the path to report its damage under, or "" to pass over its blocks.
+	enter(e *tree.Entry) (string, error)
+	visit(ctx context.Context, b block) error
+}
+
+// walk goes through a backup. It goes on after damage, and returns all of that in the end, or nil.
+func (r *Repository) walk(ctx context.Context, h *head, v visitor) (*Damage, error) {
+	var damage Damage
+	var current string // the path that the blocks belong to, if they are wanted
+	var affected bool  // it is in the list
+	var missing int64  // the bytes of that file after its last block so far
+	last := &tree.Entry{Path: "."}
+	for next, err := range r.records(ctx, h) {
+		var lost *lostPart
+		switch {
+		case errors.As(err, &lost):
+			damage.addPack(lost.pack, lost.cause)
+			damage.Gaps = append(slices.DeleteFunc(damage.Gaps, func(path string) bool { return path == last.Path }), last.Path)
+			if current != "" && missing > 0 && !affected {
+				damage.addFile(current)
+			}
+			current, err = "", nil
+		case err != nil:
+		case next.entry != nil:
+			last, missing = next.entry, 0
+			if last.HasData() {
+				missing = last.Size
+			}
+			current, err = v.enter(last)
+			affected = current != "" && last.LinkTo != "" && (isDamage(err) || damage.affects(last.LinkTo))
+			if affected {
+				damage.addFile(current)
+				err = nil
+			}
+		case current != "":
+			missing = last.Size - int64(next.block.index+1)*blockBytes
+			err = v.visit(ctx, next.block)
+			if errors.As(err, new(blockError)) {
+				damage.addPack(next.block.pack.String(), err)
+				if !affected {
+					damage.addFile(current)
+				}
+				affected, err = true, nil
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if len(damage.Objects) == 0 && damage.FileCount == 0 {
+		return nil, nil
+	}
+	return &damage, nil
+}
+
+// blockError is how a visitor tells a damaged block from a failure of its own.
+type blockError struct{ error }
+
+func (e blockError) Unwrap() error { return e.error }
+
+// content returns what a block holds, or a blockError if it is damaged.
+func (r *packReader) content(ctx context.Context, b block) ([]byte, error) {
+	data, _, err := r.read(ctx, b)
+	if isDamage(err) {
+		return nil, blockError{err}
+	}
+	return data, err
+}
+
+// Verify checks that a backup can be restored. It reads the manifest, and sees that each pack is there with its size.
+// With readData it also reads and authenticates every block. It returns a *Damage, or another error that matches
+// ErrDamaged if the head is lost, and marks damaged packs so that the next backup stores their data again.
+func (r *Repository) Verify(ctx context.Context, id string, readData bool) error {
+	h, err := r.head(ctx, id)
+	if err != nil {
+		return err
+	}
+	v := &verifier{reader: newPackReader(r), want: h.Packs}
+	if !readData {
+		v.trusted, err = packSizes(ctx, r.store)
+		if err != nil {
+			return err
+		}
+	}
+	damage, err := r.walk(ctx, h, v)
+	if damage != nil {
+		return errors.Join(damage, r.mark(ctx, damage))
+	}
+	return err
+}
+
+type verifier struct {
+	reader        *packReader
+	want, trusted map[string]int64
+}
+
+func (v *verifier) enter(e *tree.Entry) (string, error) { return e.Path, nil }
+
+// visit reads a block of any pack that is in doubt, because only that shows which files are affected.
+func (v *verifier) visit(ctx context.Context, b block) error {
+	pack := b.pack.String()
+	if size, ok := v.trusted[pack]; ok && size == v.want[pack] {
+		return nil
+	}
+	_, err := v.reader.content(ctx, b)
+	return err
+}

@@ -1,0 +1,145 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"hash/crc32"
+	"iter"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+)
+
+// A manifest is a sequence of records: each entry of the tree, followed by its blocks.
+const (
+	entryTag = 'E'
+	blockTag = 'B'
+)
+
+// A manifest is cut into parts before certain paths, so that a change to a few files leaves most parts as they were.
+const (
+	entriesPerPart = 2048 // on average
+	minPartBytes   = 32 << 10
+	maxPartBytes   = 1 << 20
+)
+
+// record is an entry or, if that is nil, a block of the entry before it.
+type record struct {
+	entry *tree.Entry
+	block block
+}
+
+// lostPart is the error for a part of a manifest that cannot be read.
+type lostPart struct {
+	pack  string
+	cause error
+}
+
+func (e *lostPart) Error() string {
+	return fmt.Sprintf("the object %s is damaged or missing", packsPrefix+e.pack)
+}
+func (e *lostPart) Unwrap() error { return ErrDamaged }
+
+// records reads a manifest. After a lostPart it can go on with the next part.
+func (r *Repository) records(ctx context.Context, h *head) iter.Seq2[record, error] {
+	return func(yield func(record, error) bool) {
+		s := newSealer(r.key)
+		var data []byte
+		for _, part := range h.Manifest {
+			var err error
+			data, err = r.readPart(ctx, s, part, data[:0])
+			for rest := bytes.NewBuffer(data); err == nil && rest.Len() > 0; {
+				var next record
+				next, err = readRecord(rest)
+				if err == nil && !yield(next, nil) {
+					return
+				}
+			}
+			if isDamage(err) {
+				err = &lostPart{pack: part.Pack, cause: err}
+			}
+			if err != nil && (!yield(record{}, err) || !isDamage(err)) {
+				return
+			}
+		}
+	}
+}
+
+func (r *Repository) readPart(ctx context.Context, s *sealer, part manifestPart, dst []byte) ([]byte, error) {
+	id, err := hex.DecodeString(part.Block)
+	if err != nil || len(id) != len(blockID{}) {
+		return nil, ErrDamaged
+	}
+	sealed, err := r.store.Get(ctx, packsPrefix+part.Pack, 0, -1)
+	if err != nil {
+		return nil, err
+	}
+	return s.openBlock(dst, blockID(id), sealed)
+}
+
+func readRecord(part *bytes.Buffer) (record, error) {
+	tag, _ := part.ReadByte() // it is not empty
+	if tag == blockTag && part.Len() >= blockRecordBytes {
+		return record{block: parseBlock(part.Next(blockRecordBytes))}, nil
+	}
+	if tag != entryTag {
+		return record{}, ErrDamaged
+	}
+	e, err := tree.ReadEntry(part)
+	if err != nil || tree.CheckPath(e.Path) != nil {
+		return record{}, ErrDamaged
+	}
+	return record{entry: e}, nil
+}
+
+// manifestWriter stores a manifest, and notes its parts in a head.
+type manifestWriter struct {
+	store  Store
+	sealer *sealer
+	head   *head
+	// present has the pack of each part that need not be stored again, and sizes the size of that pack.
+	present map[string]string
+	sizes   map[string]int64
+	part    []byte
+}
+
+func (w *manifestWriter) addEntry(ctx context.Context, e *tree.Entry) error {
+	boundary := len(w.part) >= minPartBytes && crc32.ChecksumIEEE([]byte(e.Path))%entriesPerPart == 0
+	if boundary || len(w.part) >= maxPartBytes {
+		if err := w.flush(ctx); err != nil {
+			return err
+		}
+	}
+	w.part = tree.AppendEntry(append(w.part, entryTag), e)
+	return nil
+}
+
+func (w *manifestWriter) addBlock(ctx context.Context, b block) error {
+	if len(w.part) >= maxPartBytes {
+		if err := w.flush(ctx); err != nil {
+			return err
+		}
+	}
+	w.part = b.append(append(w.part, blockTag))
+	return nil
+}
+
+func (w *manifestWriter) flush(ctx context.Context) error {
+	id := w.sealer.idOf(w.part)
+	part := manifestPart{Block: hex.EncodeToString(id[:])}
+	part.Pack = w.present[part.Block]
+	if part.Pack == "" {
+		part.Pack = newPackID().String()
+		sealed := w.sealer.seal(nil, id[:], w.part)
+		if err := w.store.Put(ctx, packsPrefix+part.Pack, sealed); err != nil {
+			return err
+		}
+		w.sizes[part.Pack] = int64(len(sealed))
+		w.head.Stored += int64(len(sealed))
+	}
+	w.head.Manifest = append(w.head.Manifest, part)
+	w.head.Packs[part.Pack] = w.sizes[part.Pack]
+	w.part = w.part[:0]
+	return nil
+}

@@ -1,0 +1,288 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+)
+
+const (
+	// maxBases is how many of the newest backups are tried as the one to start from.
+	maxBases = 3
+	// minLiveShare says that the blocks of a pack are stored anew once less than a third of it is needed. So the newest
+	// backup keeps at most three times its size, and moving blocks costs at most half of what has died.
+	minLiveShare = 3
+)
+
+// Input is what Save reads.
+type Input struct {
+	// Live is the tree while it is written to, or nil. Save reads it first, so that little is left for the instant.
+	Live tree.Source
+	// Quiet returns the tree as of one instant, and that instant. Save opens only files that are not unchanged
+	// against known. It calls Quiet again if it has to start over, and has then done with the earlier tree.
+	Quiet func(known tree.Listing) (tree.Source, time.Time, error)
+	// Scratch is a directory with room for the list of files.
+	Scratch  string
+	Progress Progress
+}
+
+// SaveDir backs up a directory to which nobody writes. It needs to write to the one above.
+func (r *Repository) SaveDir(ctx context.Context, dir string) (*Info, error) {
+	return r.Save(ctx, Input{
+		Quiet:   func(tree.Listing) (tree.Source, time.Time, error) { return tree.Dir(dir), time.Now(), nil },
+		Scratch: filepath.Dir(dir),
+	})
+}
+
+// Save makes a backup. It stores only what the newest backup lacks, or has in packs that are missing, cut, or marked
+// as damaged. After a failure there is no new backup, and the next Prune removes what was stored.
+func (r *Repository) Save(ctx context.Context, in Input) (*Info, error) {
+	info, err := r.save(ctx, in)
+	if errors.Is(err, ErrDamaged) { // that is marked now, so another try avoids it
+		return r.save(ctx, in)
+	}
+	return info, err
+}
+
+// saver is the state of one try of Save.
+type saver struct {
+	*Repository
+	Input
+	// sizes has the packs that can be relied on.
+	sizes map[string]int64
+	packs *packWriter
+	// parts has the pack of each part of the previous manifest.
+	parts    map[string]string
+	large    *largeBlocks
+	expected int64 // the size of the previous backup
+	reported int64
+}
+
+func (r *Repository) save(ctx context.Context, in Input) (*Info, error) {
+	ids, err := listIDs(ctx, r.store, headsPrefix)
+	if err != nil {
+		return nil, err
+	}
+	sizes, err := packSizes(ctx, r.store)
+	if err != nil {
+		return nil, err
+	}
+	s := &saver{Repository: r, Input: in, sizes: sizes, packs: &packWriter{store: r.store, sizes: sizes}}
+	ctx, cancel := context.WithCancel(ctx)
+	defer func() {
+		cancel()
+		_ = s.packs.wait() // one is under way only after another failure
+	}()
+
+	base, err := s.loadBase(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	defer base.close()
+	workers := newWorkers(r.key)
+	if in.Live != nil {
+		base, err = (&pass{saver: s, source: in.Live, live: true, base: base, idle: slices.Clone(workers)}).run(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer base.close()
+	}
+	quiet, at, err := in.Quiet(base.listing)
+	if err != nil {
+		return nil, err
+	}
+	final, err := (&pass{saver: s, source: quiet, base: base, idle: workers}).run(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer final.close()
+	return s.publish(ctx, final, workers[0].sealer, Info{ID: nextID(ids), At: at.UnixNano()})
+}
+
+// nextID returns an id that sorts last, even if the clock has been set back.
+func nextID(ids []string) string {
+	id := NewID(time.Now())
+	if len(ids) > 0 && id <= ids[len(ids)-1] {
+		last, _ := TimeOf(ids[len(ids)-1])
+		return NewID(last.Add(time.Nanosecond))
+	}
+	return id
+}
+
+// loadBase returns the manifest of the newest backup that has a whole one, or an empty one.
+func (s *saver) loadBase(ctx context.Context, ids []string) (*spool, error) {
+	for try := 1; ; try++ {
+		s.parts, s.large = map[string]string{}, newLargeBlocks()
+		base, err := newSpool(s.Scratch)
+		if err != nil || try > min(len(ids), maxBases) {
+			return base, err
+		}
+		err = s.load(ctx, ids[len(ids)-try], base)
+		if err == nil {
+			return base, nil
+		}
+		base.close()
+		if !errors.Is(err, ErrDamaged) {
+			return nil, err
+		}
+	}
+}
+
+// load copies a manifest without the blocks that cannot be relied on. Their files lose their Version, so they are read again.
+func (s *saver) load(ctx context.Context, id string, base *spool) error {
+	h, err := s.head(ctx, id)
+	if err != nil {
+		return err
+	}
+	for pack, size := range h.Packs {
+		if s.sizes[pack] != size {
+			delete(s.sizes, pack)
+		}
+	}
+	var current *tree.Entry
+	for next, err := range s.records(ctx, h) {
+		switch {
+		case err != nil:
+		case next.entry != nil && current == nil:
+			current = next.entry
+		case next.entry != nil:
+			err = base.addEntry(current)
+			current = next.entry
+		case current == nil:
+			err = ErrDamaged
+		case s.sizes[next.block.pack.String()] == 0:
+			current.Version = tree.Version{}
+		default:
+			s.large.add(next.block)
+			err = base.addBlock(next.block)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if current == nil {
+		return ErrDamaged
+	}
+	for _, part := range h.Manifest {
+		if s.sizes[part.Pack] > 0 {
+			s.parts[part.Block] = part.Pack
+		}
+	}
+	s.expected = h.Size
+	return errors.Join(base.addEntry(current), base.finish())
+}
+
+// publish stores the manifest and then the head.
+func (s *saver) publish(ctx context.Context, final *spool, sealer *sealer, info Info) (*Info, error) {
+	if err := s.packs.flush(ctx); err != nil {
+		return nil, err
+	}
+	h := &head{Info: info, Packs: map[string]int64{}}
+	if err := s.writeManifest(ctx, final, &manifestWriter{store: s.store, sealer: sealer, head: h, present: s.parts, sizes: s.sizes}); err != nil {
+		return nil, err
+	}
+	if err := s.packs.flush(ctx); err != nil {
+		return nil, err
+	}
+	// Somebody else may have pruned meanwhile, or a store may have lost what it had confirmed.
+	present, err := packSizes(ctx, s.store)
+	if err != nil {
+		return nil, err
+	}
+	for pack := range h.Packs {
+		h.Packs[pack] = s.sizes[pack]
+		if present[pack] != s.sizes[pack] {
+			return nil, fmt.Errorf("the object %s was deleted or %w during the backup; does anything else write to this address?", packsPrefix+pack, ErrDamaged)
+		}
+	}
+	h.Stored += s.packs.stored
+	size, err := sealer.putJSON(ctx, s.store, headsPrefix+h.ID, h)
+	if err != nil {
+		return nil, err
+	}
+	h.Stored += size
+	return &h.Info, nil
+}
+
+func (s *saver) writeManifest(ctx context.Context, final *spool, w *manifestWriter) error {
+	mostlyDead, err := s.mostlyDead(final)
+	if err != nil {
+		return err
+	}
+	reader := newPackReader(s.Repository)
+	var damage Damage
+	for e, err := range final.all {
+		if err != nil {
+			return err
+		}
+		w.head.count(e.Entry)
+		if err := w.addEntry(ctx, e.Entry); err != nil {
+			return err
+		}
+		for b, err := range final.blocksIn(e.from, e.to) {
+			if err == nil && mostlyDead[b.pack] {
+				err = s.move(ctx, reader, &b, mostlyDead, &damage)
+			}
+			if err == nil {
+				err = w.addBlock(ctx, b)
+			}
+			if err != nil {
+				return err
+			}
+			w.head.Packs[b.pack.String()] = 0
+		}
+	}
+	if len(damage.Objects) > 0 {
+		return errors.Join(&damage, s.mark(ctx, &damage))
+	}
+	return w.flush(ctx)
+}
+
+func (i *Info) count(e *tree.Entry) {
+	if !e.IsDir() {
+		i.Files++
+	}
+	if e.HasData() {
+		i.Size += e.Size
+	}
+}
+
+// mostlyDead returns the packs of which a manifest needs too little.
+func (s *saver) mostlyDead(final *spool) (map[packID]bool, error) {
+	live := map[packID]int64{}
+	for b, err := range final.blocksIn(0, final.blocks.size) {
+		if err != nil {
+			return nil, err
+		}
+		live[b.pack] += int64(b.length)
+	}
+	dead := map[packID]bool{}
+	for pack, bytes := range live {
+		dead[pack] = bytes*minLiveShare < s.sizes[pack.String()]
+	}
+	return dead, nil
+}
+
+// move copies a block into a new pack. It comes from the old one, because the instant no longer has unchanged files.
+func (s *saver) move(ctx context.Context, reader *packReader, b *block, mostlyDead map[packID]bool, damage *Damage) error {
+	if moved, ok := s.large.find(b.id); ok && !mostlyDead[moved.pack] {
+		moved.index = b.index
+		*b = moved
+		return nil
+	}
+	_, sealed, err := reader.read(ctx, *b)
+	if isDamage(err) {
+		damage.addPack(b.pack.String(), err)
+		return nil
+	}
+	if err == nil {
+		err = s.packs.add(ctx, b, sealed)
+		s.large.add(*b)
+	}
+	return err
+}
