@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/command/access"
 	"github.com/steppe-project/steppe/command/alerts"
 	"github.com/steppe-project/steppe/command/alloc"
+	"github.com/steppe-project/steppe/command/backup/extract"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/cluster"
 	"github.com/steppe-project/steppe/command/deployment"
@@ -56,6 +57,7 @@ func Tree() []*base.Command {
 		quota.Apply, quota.Delete, quota.Init, quota.Inspect, quota.List, quota.Status,
 		volume.Adopt, volume.Create, volume.Delete, volume.Init, volume.List, volume.Register, volume.Status,
 		volume.Deregister, volume.Detach, volume.SnapshotCreate, volume.SnapshotDelete, volume.SnapshotList, plugin.Status,
+		extract.Command,
 		scaling.PolicyList, scaling.PolicyInfo,
 		service.List, service.Info, service.Delete, service.Renumber,
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,

@@ -195,6 +195,6 @@ func saveIn(dir string, change func(dir string, c *credentials) error) error {
 func WithoutSecrets(env []string) []string {
 	return slices.DeleteFunc(env, func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
-		return slices.Contains([]string{"STEPPE_JOIN_TOKEN", "STEPPE_TOKEN", "NOMAD_TOKEN", "SUDO_COMMAND", "SSH_ORIGINAL_COMMAND"}, name)
+		return slices.Contains([]string{"STEPPE_BACKUP_KEY", "STEPPE_JOIN_TOKEN", "STEPPE_TOKEN", "NOMAD_TOKEN", "SUDO_COMMAND", "SSH_ORIGINAL_COMMAND"}, name)
 	})
 }

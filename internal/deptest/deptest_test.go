@@ -72,7 +72,8 @@ var rules = []rule{
 	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "agent/jobcheck", "api", "website", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "command/cluster", only: []string{"model", "api", "command", "internal", "packaging", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port"},
 		why: "init, join and reset work on an agent's files"},
-	{pkgs: "command/...", but: "command/cluster", only: []string{"model", "api", "command", "internal", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/jobcheck"}, why: "the CLI talks to the HTTP API only"},
+	{pkgs: "command/backup/...", only: []string{"model", "api", "command", "internal", "drivers/storage/backup"}, why: "backups are also read where there is no cluster"},
+	{pkgs: "command/...", but: "command/cluster command/backup command/backup/source command/backup/extract", only: []string{"model", "api", "command", "internal", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/jobcheck"}, why: "the CLI talks to the HTTP API only"},
 }
 
 // onlyAllowed lists who may import something at all.

@@ -34,7 +34,14 @@ const (
 //go:linkname jsonschema github.com/santhosh-tekuri/jsonschema/v6..inittask
 var jsonschema initTask
 
+//go:linkname s3utils github.com/minio/minio-go/v7/pkg/s3utils..inittask
+var s3utils initTask
+
 func init() {
+	// It compiles 18 regular expressions, which takes 280 kB. Only agents and the command line reach buckets.
+	if len(os.Args) > 1 && strings.HasPrefix(os.Args[1], "__") && s3utils.state == pending {
+		s3utils.state = done
+	}
 	if len(os.Args) > 1 && readsNoCompose(os.Args[1]) && jsonschema.state == pending {
 		jsonschema.state = done
 	}

@@ -39,7 +39,7 @@ func (s *s3Store) explain(err error) error {
 	case answer.StatusCode != 0:
 		return fmt.Errorf("%s (%d %.60s: %.200q)", likelyCause(answer), answer.StatusCode, answer.Code, answer.Message)
 	case errors.As(err, &untrusted):
-		return fmt.Errorf("its certificate is not trusted; if it has a private CA, give that with -ca-cert: %w", untrusted)
+		return fmt.Errorf("its certificate is not trusted; if it has a private CA, give that with -s3-ca-cert: %w", untrusted)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return errors.New("the endpoint does not use TLS; if that is intended, write it with http://")
 	case errors.Is(err, context.DeadlineExceeded) && !errors.As(err, new(*net.OpError)):
@@ -63,7 +63,7 @@ func likelyCause(answer minio.ErrorResponse) string {
 	case "RequestTimeTooSkewed", "RequestNotReadyYet":
 		return "this machine's clock differs too much from the service's; set it right"
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion", "IllegalLocationConstraintException":
-		return "the region is probably wrong; name the bucket's with -region"
+		return "the region is probably wrong; name the bucket's with -s3-region"
 	case "InvalidObjectState":
 		return "the object was moved to an archive class; restore it there, and exempt the backups from that rule"
 	case "QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "InsufficientStorage":

@@ -145,12 +145,23 @@ func Create(ctx context.Context, s Store, k Key) (*Site, error) {
 	return OpenSite(ctx, s, k) // shows that what is written can be read
 }
 
-// OpenSite opens an existing site. It writes nothing.
-func OpenSite(ctx context.Context, s Store, k Key) (*Site, error) {
+// Probe tells without a key whether a store has a site.
+func Probe(ctx context.Context, s Store) error {
+	_, err := readMarker(ctx, s)
+	return err
+}
+
+func readMarker(ctx context.Context, s Store) ([]byte, error) {
 	text, err := s.Get(ctx, markerName, 0, -1)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: it lacks the file %s; check the address, and that its disk is mounted", ErrNoBackups, markerName)
 	}
+	return text, err
+}
+
+// OpenSite opens an existing site. It writes nothing.
+func OpenSite(ctx context.Context, s Store, k Key) (*Site, error) {
+	text, err := readMarker(ctx, s)
 	if err != nil {
 		return nil, err
 	}

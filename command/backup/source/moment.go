@@ -1,0 +1,102 @@
+package source
+
+import (
+	"flag"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Moment chooses among backups. The zero value admits all, and so stands for the newest.
+type Moment struct {
+	// RunID is set if one run was named. Otherwise Until is the latest time that is admitted, unless it is zero.
+	RunID string
+	Until time.Time
+}
+
+// layouts are the ways to write a time. Each stands for all of its day, minute or second, so that the time which a
+// list shows for a backup selects that backup.
+var layouts = []struct {
+	layout string
+	span   time.Duration
+}{
+	{"2006-01-02", 0},
+	{"2006-01-02 15:04", time.Minute},
+	{"2006-01-02 15:04Z07:00", time.Minute},
+	{"2006-01-02 15:04:05", time.Second},
+	{"2006-01-02 15:04:05Z07:00", time.Second},
+}
+
+// ParseMoment reads a date, a time, how long ago, or the id of a run. A time without a zone is in that of now.
+func ParseMoment(text string, now time.Time) (Moment, error) {
+	text = strings.TrimSpace(text)
+	if _, ok := backup.TimeOf(text); ok {
+		return Moment{RunID: text}, nil
+	}
+	if ago, ok := parseAge(strings.TrimSuffix(text, " ago")); ok {
+		return Moment{Until: now.Add(-ago)}, nil
+	}
+	for _, l := range layouts {
+		t, err := time.ParseInLocation(l.layout, strings.Replace(strings.ToUpper(text), "T", " ", 1), now.Location())
+		switch {
+		case err != nil:
+		case t.Nanosecond() != 0:
+			return Moment{Until: t}, nil
+		case l.span == 0: // not every day has 24 hours
+			return Moment{Until: t.AddDate(0, 0, 1).Add(-time.Nanosecond)}, nil
+		default:
+			return Moment{Until: t.Add(l.span - time.Nanosecond)}, nil
+		}
+	}
+	return Moment{}, model.Errorf(model.CodeInvalid, `write a time such as 2026-12-26, "2026-12-26 14:00" or 2026-12-26T14:00:00Z, an age such as 3h or 2d, or the id of a backup`)
+}
+
+func parseAge(text string) (time.Duration, bool) {
+	if number, ok := strings.CutSuffix(text, "d"); ok {
+		days, err := strconv.ParseUint(number, 10, 16)
+		return time.Duration(days) * 24 * time.Hour, err == nil
+	}
+	age, err := time.ParseDuration(text)
+	return age, err == nil && age >= 0
+}
+
+// Flag registers -at.
+func (m *Moment) Flag(fs *flag.FlagSet) {
+	fs.Func("at", `Take the newest backup that is not after this `+"`time`"+`: 2026-12-26, "2026-12-26 14:00", RFC 3339, an age such as 3h or 2d, or a backup's id. Default: the newest.`,
+		func(text string) (err error) {
+			*m, err = ParseMoment(text, time.Now())
+			return err
+		})
+}
+
+// Admits reports whether a backup may be taken that is part of the given run, and has data of the instant at.
+func (m Moment) Admits(runID string, at int64) bool {
+	if m.RunID != "" {
+		return runID == m.RunID
+	}
+	return m.Until.IsZero() || !time.Unix(0, at).After(m.Until)
+}
+
+// String continues a sentence such as "there is no backup". It is empty, or begins with a blank.
+func (m Moment) String() string {
+	switch {
+	case m.RunID != "":
+		return " with the id " + m.RunID
+	case !m.Until.IsZero():
+		return " from " + m.Until.Format(time.RFC3339) + " or before"
+	}
+	return ""
+}
+
+// Run returns the newest admitted run that has the cluster's state. The runs are as Site.Runs returns them.
+func (m Moment) Run(runs []*backup.Run) (*backup.Run, error) {
+	for i := len(runs) - 1; i >= 0; i-- {
+		if runs[i].State != "" && m.Admits(runs[i].ID, runs[i].Started) {
+			return runs[i], nil
+		}
+	}
+	return nil, model.Errorf(model.CodeNotFound, "there is no backup of the cluster's state%s; steppe backup extract ADDRESS lists all backups", m)
+}
