@@ -51,6 +51,12 @@ var levels = map[Kind]feature.Level{
 	KindPutVolume:    feature.Volumes,
 	KindDeleteVolume: feature.Volumes,
 
+	KindBeginMove:      feature.Copies,
+	KindAdvanceMove:    feature.Copies,
+	KindSwitchVolumes:  feature.Copies,
+	KindRecordStandby:  feature.Copies,
+	KindForgetLeftover: feature.Copies,
+
 	KindPutCSIVolume:    feature.CSI,
 	KindDeleteCSIVolume: feature.CSI,
 	KindPutAttachment:   feature.CSI,
@@ -97,6 +103,22 @@ func (c *RegisterJob) needs() feature.Level {
 func (c *ScaleJob) needs() feature.Level {
 	if c.IfCount != nil {
 		return feature.Autoscaling
+	}
+	return feature.Base
+}
+
+// needs returns feature.Copies for a volume with fields that older servers would drop.
+func (c *PutVolume) needs() feature.Level {
+	if v := &c.Volume; v.Policy != nil || v.SizeMB != 0 || v.Epoch != 0 || v.Closed != "" {
+		return feature.Copies
+	}
+	return feature.Base
+}
+
+// needs returns feature.Copies for a drain that moves volumes.
+func (c *NodeDrain) needs() feature.Level {
+	if c.Spec != nil && c.Spec.MoveVolumes {
+		return feature.Copies
 	}
 	return feature.Base
 }

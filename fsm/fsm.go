@@ -122,6 +122,12 @@ var kinds = map[Kind]kind{
 	KindPutVolume:    {func() command { return new(PutVolume) }, nil},
 	KindDeleteVolume: {func() command { return new(DeleteVolume) }, nil},
 
+	KindBeginMove:      {func() command { return new(BeginMove) }, nil},
+	KindAdvanceMove:    {func() command { return new(AdvanceMove) }, nil},
+	KindSwitchVolumes:  {func() command { return new(SwitchVolumes) }, nil},
+	KindRecordStandby:  {func() command { return new(RecordStandby) }, nil},
+	KindForgetLeftover: {func() command { return new(ForgetLeftover) }, nil},
+
 	KindPutCSIVolume:    {func() command { return new(PutCSIVolume) }, nil},
 	KindDeleteCSIVolume: {func() command { return new(DeleteCSIVolume) }, nil},
 	KindPutAttachment:   {func() command { return new(PutAttachment) }, nil},

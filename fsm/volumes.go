@@ -71,6 +71,7 @@ func (c *DeleteVolume) apply(x *tx) (result, error) {
 		x.putVolume(closed)
 	} else {
 		x.Delete(v)
+		x.abandonCopies(v.ID)
 	}
 	return nil, nil
 }
@@ -135,7 +136,8 @@ func (p *planApply) claim(g *model.PlanGroup, pl *model.Placement, n *model.Node
 	for _, v := range booking.CSIVolumes {
 		p.putClaimedVolume(*v, in.Job.ID)
 	}
-	return booking.Claims
+	marked, _ := p.withStandbys(booking.Claims)
+	return marked
 }
 
 // maxDiskSources bounds Allocation.DiskFrom.

@@ -43,6 +43,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientImagePrune, c.pruneImages)
 	rpc.HandleStream(srv, msg.ClientImageLoad, c.loadImages)
 	rpc.Handle(srv, msg.ClientVolume, c.applyVolume)
+	rpc.Handle(srv, msg.ClientSuspension, c.allocs.AwaitSuspension)
 	rpc.HandleStream(srv, msg.ClientDisk, c.sendDisk)
 	c.csi.Handle(srv)
 }

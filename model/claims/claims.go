@@ -28,6 +28,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
 )
 
 // State is what a ledger reads.
@@ -207,6 +208,9 @@ func (l *Ledger) obstacle(in *Instance, r *model.VolumeRequest, n *model.Node) s
 	case v != nil:
 		return l.unusable(in, r, v, n)
 	case r.Create && (len(all.byNode) == 0 || in.Job.OnEveryNode()):
+		if r.SizeMB > 0 && n.Attributes[copies.AttrImages] != "true" {
+			return "has a size, and so needs a node with btrfs and btrfs-progs"
+		}
 		return ""
 	case len(all.byNode) == 0 && l.state.CSIVolume(in.Job.Namespace, r.SourceFor(in.Index)) != nil:
 		return "is not a host volume"
@@ -305,7 +309,7 @@ func allows(v *model.HostVolume, modes ...string) bool {
 
 func claim(r *model.VolumeRequest, v *model.HostVolume, n *model.Node) *model.VolumeClaim {
 	c := &model.VolumeClaim{
-		Request: r.Name, Name: v.Name, ID: v.ID, HostPath: v.HostPath, Make: v.OnFirstUse, Seed: r.Create && v.PluginID != "",
+		Request: r.Name, Name: v.Name, ID: v.ID, HostPath: v.HostPath, Make: v.OnFirstUse, Seed: r.Create && v.PluginID != "", SizeMB: v.SizeMB,
 		ReadOnly:  r.ReadOnly || r.AccessMode == model.AccessReader,
 		Exclusive: r.AccessMode == model.AccessSingleWriter || !allows(v, model.AccessWriter, model.AccessMultiWriter),
 	}
@@ -350,12 +354,12 @@ func (l *Ledger) Book(in *Instance, n *model.Node, seed string) Booking {
 		if ties {
 			v.KeptBy = append(slices.Clip(v.KeptBy), in.name())
 		}
-		if ties || r.Create && v.ID == "" {
+		if configured := in.configure(&v, r); configured || ties || r.Create && v.ID == "" {
 			v.ID = cmp.Or(v.ID, derivedID(seed, name))
 			if v.HostPath == "" {
 				v.PluginID = model.VolumePlugin
 				v.OnFirstUse = true
-				v.HostPath = path.Join(n.Attributes[model.AttrVolumesDir], v.ID, "data")
+				v.HostPath = v.PathIn(n.Attributes[model.AttrVolumesDir])
 			}
 			all.put(&v)
 			b.Volumes = append(b.Volumes, &v)
@@ -365,6 +369,30 @@ func (l *Ledger) Book(in *Instance, n *model.Node, seed string) Booking {
 	holder.Volumes = b.Claims
 	l.booked[n.ID] = append(slices.Clip(l.booked[n.ID]), holder)
 	return b
+}
+
+// configure gives a volume the size and the policy that the instance's job asks for, and reports whether that changes
+// it. A job takes back only its own policy.
+func (in *Instance) configure(v *model.HostVolume, r *model.VolumeRequest) (changed bool) {
+	if isNew := v.HostPath == ""; r.SizeMB > v.SizeMB && (isNew || v.SizeMB > 0) {
+		v.SizeMB = r.SizeMB
+		changed = true
+	}
+	owner := cmp.Or(in.Job.ParentID, in.Job.ID)
+	policy := r.Policy(owner)
+	if policy == nil && (v.Policy == nil || v.Policy.SetBy != owner) {
+		return changed
+	}
+	for _, g := range in.Job.TaskGroups { // another block of the job may have the settings
+		for _, other := range g.VolumeRequests() {
+			if policy == nil && !other.IsCSI() && other.Source == r.Source {
+				policy = other.Policy(owner)
+			}
+		}
+	}
+	changed = changed || !policy.Equal(v.Policy)
+	v.Policy = policy
+	return changed
 }
 
 // Remedies suggests what to do about the volumes of an instance that could not be placed. The result is empty if
@@ -394,7 +422,9 @@ func (l *Ledger) Remedies(in *Instance, nodes iter.Seq[*model.Node]) (out []stri
 		case n == nil && v.ID != "":
 			what = fmt.Sprintf("run steppe join on that machine, or copy the volume's data to another node and run steppe volume adopt %.8s", v.ID)
 		case n != nil && n.Status == model.NodeStatusDown && v.ID != "":
-			what = fmt.Sprintf("bring the node back, or copy the volume's data to another node and run steppe volume adopt %.8s", v.ID)
+			what = fmt.Sprintf("bring the node back, or put the volume on another node: steppe volume promote %.8s if it has a standby, steppe volume restore from a backup, or steppe volume adopt with a copy of your own", v.ID)
+		case n != nil && n.Status == model.NodeStatusReady && !n.Ready() && v.Managed():
+			what = fmt.Sprintf("open the node again, or move the volume: steppe volume move %.8s NODE, or steppe node drain -enable -move-volumes %s", v.ID, n.Name)
 		case n != nil && n.Status == model.NodeStatusReady && !n.Ready() && v.ID != "":
 			what = fmt.Sprintf("a volume does not move by itself. Open the node again, or stop the job, copy the volume's data to another node and run steppe volume adopt -node NODE %.8s", v.ID)
 		case n != nil && n.DiskProblem() != "":

@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
 )
 
 // volumes checks a group's volume blocks, their mounts and its CSI plugins.
@@ -57,7 +58,15 @@ func (c *checker) volume(p model.Path, g *model.TaskGroup, v *model.VolumeReques
 		c.csiVolume(p, v)
 		single = model.HasOneWriter(v.AccessMode) || v.AccessMode == "" && v.PluginID != ""
 	} else {
-		c.hostVolume(p, v)
+		c.hostVolume(p, g, v)
+	}
+	const settings = "backup, before_backup, max_pause, standby, standby_interval and auto_promote"
+	switch {
+	case v.Policy("") == nil:
+	case v.IsCSI():
+		c.add(p, settings+" are for host volumes", "copy a CSI or NFS volume with the means of its storage system")
+	case v.ReadOnly || v.AccessMode == model.AccessReader:
+		c.add(p, settings+" need a block that writes to the volume", "set them there, or with steppe volume set")
 	}
 	if v.PerAlloc && c.job.OnEveryNode() {
 		c.add(p.Attr("per_alloc"), "a "+c.job.Type+" job has one volume on each node", "delete it")
@@ -67,14 +76,26 @@ func (c *checker) volume(p model.Path, g *model.TaskGroup, v *model.VolumeReques
 	}
 }
 
-func (c *checker) hostVolume(p model.Path, v *model.VolumeRequest) {
+func (c *checker) hostVolume(p model.Path, g *model.TaskGroup, v *model.VolumeRequest) {
 	c.oneOf(p.Attr("access_mode"), cmp.Or(v.AccessMode, model.AccessWriter), model.AccessModes...)
 	c.oneOf(p.Attr("attachment_mode"), cmp.Or(v.AttachmentMode, model.AttachFileSystem), model.AttachFileSystem)
 	if v.MountOptions != nil {
 		c.add(p.Attr("mount_options"), "a host volume has no mount options", "delete the block")
 	}
-	if makesCSI(v) {
-		c.add(p, "a host volume has no nfs, plugin_id or size", `write type = "csi"`)
+	if v.NFS != "" || v.PluginID != "" {
+		c.add(p, "a host volume has no nfs or plugin_id", `write type = "csi"`)
+	}
+	if v.SizeMB != 0 && !v.Create {
+		c.add(p.Attr("size"), "says how a volume is made on first use", "write create = true, or delete it")
+	}
+	if v.Standby && c.job.OnEveryNode() {
+		c.add(p.Attr("standby"), "a "+c.job.Type+" job has one volume on each node", "delete it")
+	}
+	if v.AutoPromote && g.StopAfter() == 0 {
+		c.add(p.Attr("auto_promote"), "needs the fence, or a node that is only cut off would go on writing", `add disconnect { stop_on_client_after = "30s" } to the group`)
+	}
+	for _, problem := range copies.Check(v.Policy(""), v.SizeMB) {
+		c.add(p.Attr(problem.Setting), problem.Fault, problem.Hint)
 	}
 }
 

@@ -50,10 +50,12 @@ type Order struct {
 	Silent, Lasts time.Duration
 	// Held keeps tasks from starting, except for poststop tasks.
 	Held bool
+	// Suspended also stops the running tasks, without ending them. It implies Held.
+	Suspended bool
 }
 
 // holds reports whether tasks of a role are kept from starting.
-func (o Order) holds(r role) bool { return o.Held && r != rolePoststop }
+func (o Order) holds(r role) bool { return (o.Held || o.Suspended) && r != rolePoststop }
 
 func (o Order) stop() bool { return o.Assigned.Alloc.Terminal() }
 
@@ -121,6 +123,7 @@ func (c *Core) Observe(o Order, i int, seen task.Observed, now time.Time, carry 
 // task's change can start or stop others.
 func (c *Core) Settle(o Order, now time.Time, carry func(Effect)) {
 	stop := o.stop() && c.delayOver(o, now)
+	c.suspend(o)
 	for range maxFixpoint {
 		moved := false
 		for i, w := range c.intents(o, stop, now) {
@@ -239,6 +242,7 @@ func (c *Core) desired(o Order, t *coreTask, w intent, now time.Time) task.Desir
 		Seed: seedOf(c.id, t.task.Name), Routed: t.routed && !c.skipsDrain(o), Unhealthy: t.unhealthy,
 	}
 	d.StayUp, d.StayDown = c.restartTurn(t)
+	d.StayDown = d.StayDown || o.Suspended && t.role != rolePoststop
 	if c.maxKill > 0 {
 		d.KillTimeout = min(d.KillTimeout, c.maxKill)
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/artifact"
@@ -100,6 +101,8 @@ type Deps struct {
 	Logger *slog.Logger
 
 	starts chan struct{} // semaphore of ParallelStarts
+	// assigned is set once the servers have sent this run of the agent its full set of allocations.
+	assigned *atomic.Bool
 	// digestOf returns the image digest that other instances of the same job version use for a task.
 	digestOf func(b build, task string) string
 }

@@ -75,8 +75,8 @@ func (c *Core) Judge(o Order, now time.Time) bool {
 	if a.DeploymentID != c.health.deployment {
 		c.health = health{deployment: a.DeploymentID, since: now}
 	}
-	if o.Held {
-		c.health.since = now // time spent waiting for dependencies does not count towards the deadline
+	if o.Held || o.Suspended {
+		c.health.since = now // time spent waiting for dependencies or a copy does not count towards the deadline
 	}
 	if a.DeploymentID == "" || u == nil || c.health.word != nil || a.Terminal() {
 		return false

@@ -48,8 +48,9 @@ type Runner struct {
 	built       bool // the directory that all tasks share has been prepared
 	attachments attachments
 	wg          sync.WaitGroup
-	evicted     atomic.Bool // it is being stopped to make room on a full disk
-	moved       []movedPort // ports whose address has changed since the agent last ran
+	evicted     atomic.Bool  // it is being stopped to make room on a full disk
+	suspensions atomic.Int32 // callers of Suspend that have not resumed
+	moved       []movedPort  // ports whose address has changed since the agent last ran
 
 	// Only the loop uses these.
 	ctx       context.Context // ends when the agent shuts down
@@ -218,9 +219,15 @@ func (r *Runner) Dir() *allocdir.Dir { return r.dir }
 // update applies a newer assignment from the servers.
 func (r *Runner) update(a *msg.AssignedAlloc) {
 	r.mu.Lock()
+	suspends := a.Alloc.Suspended != "" && r.assigned.Alloc.Suspended == ""
 	r.assigned = a
 	r.mu.Unlock()
-	r.post(event{task: -1, apply: func() { r.core.Adopt(a) }})
+	r.post(event{task: -1, apply: func() {
+		r.core.Adopt(a)
+		if suspends {
+			r.announce(a.Alloc.Suspended)
+		}
+	}})
 }
 
 // forgottenByServers reports whether the servers believe that an ended allocation is still running. That happens
@@ -279,6 +286,7 @@ func (r *Runner) loop(ctx context.Context) {
 		r.restoreServices()
 		r.restore(ctx)
 		r.restoreAttachments()
+		r.explainWait()
 		r.report(true) // the last report before the restart may not have arrived
 	}
 	timer := time.NewTimer(time.Hour)
@@ -363,7 +371,11 @@ func (r *Runner) order() Order {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	silent, lasts := r.deps.Lease()
-	return Order{Assigned: r.assigned, Hard: r.hard, Silent: silent, Lasts: lasts, Held: r.deps.Gate.Holds(r.id)}
+	a := r.assigned.Alloc
+	return Order{
+		Assigned: r.assigned, Hard: r.hard, Silent: silent, Lasts: lasts,
+		Held: r.deps.Gate.Holds(r.id) || r.awaitsServers(a), Suspended: a.Suspended != "" || r.suspensions.Load() > 0,
+	}
 }
 
 // finished reports whether all tasks have ended and have been destroyed in their drivers.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
@@ -39,6 +40,7 @@ type Set struct {
 // NewSet makes an empty set.
 func NewSet(deps Deps) *Set {
 	deps.starts = make(chan struct{}, max(deps.ParallelStarts, 1))
+	deps.assigned = new(atomic.Bool)
 	if deps.Lease == nil {
 		deps.Lease = func() (time.Duration, time.Duration) { return 0, 0 }
 	}
@@ -177,6 +179,9 @@ func (s *Set) apply(ctx context.Context, a *msg.NodeAssign) {
 		ops = append(ops, s.unassign(id)...)
 	}
 	s.save(ctx, fresh, ops)
+	if full {
+		s.confirmAll()
+	}
 	for _, r := range fresh {
 		r.after = s.predecessors(r)
 		s.launch(ctx, r)

@@ -28,7 +28,7 @@ func movedTo(v model.HostVolume, nodeID, nodeName, volumesDir string) model.Host
 	v.NodeID, v.NodeName = nodeID, nodeName
 	v.OnFirstUse = false
 	if v.PluginID == model.VolumePlugin {
-		v.HostPath = path.Join(volumesDir, v.ID, "data")
+		v.HostPath = v.PathIn(volumesDir)
 	}
 	return v
 }

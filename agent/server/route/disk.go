@@ -14,6 +14,8 @@ import (
 func (t *Routes) registerVolumes(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientVolume, call(t, msg.ClientVolume,
 		func(r *msg.ClientVolumeRequest) (string, string) { return "", r.Volume.NodeID }))
+	rpc.Handle(srv, msg.ClientSuspension, call(t, msg.ClientSuspension,
+		func(r *msg.SuspensionRequest) (string, string) { return "", r.NodeID }))
 	rpc.HandleStream(srv, msg.ClientDisk, relay(t, msg.ClientDisk,
 		func(r *model.DiskSource) (string, string) { return "", r.NodeID }))
 	rpc.HandleStream(srv, msg.ClientCopy, relay(t, msg.ClientCopy, func(m *msg.CopyMessage) (string, string) {

@@ -12,11 +12,12 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
 )
 
 // markerPrefix starts the name of a marker: an empty volume that records which node has the data of an absolute
 // path. Its name depends only on the path, so projects that write to the same path share a node.
-const markerPrefix = "node.path"
+const markerPrefix = copies.MarkerPrefix
 
 // systemPath matches paths that exist on every node and contain no application data.
 var systemPath = regexp.MustCompile(`^/(proc|sys|dev|boot|s?bin|lib(32|64)?|usr/(s?bin|lib(32|64|exec)?|src|share)|var/run|var/lib/(docker|containerd|dbus))(/|$)|` +

@@ -1,0 +1,162 @@
+package alloc
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/db"
+	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+)
+
+// A suspension stops an allocation's tasks without ending it, so that its volumes can be copied or replaced. It is
+// a restart whose second half waits. The allocation keeps its place, and so can go on even on a draining node.
+
+// haltPoll is how often a caller that waits for a suspension looks at the tasks.
+const haltPoll = 5 * time.Millisecond
+
+// suspend asks the running tasks to restart while the order suspends them. Core.desired keeps them down.
+func (c *Core) suspend(o Order) {
+	if !o.Suspended || o.stop() {
+		return
+	}
+	for _, t := range c.tasks {
+		if t.role != rolePoststop && t.status.Phase == task.Running && !t.restarting() {
+			t.nonce++
+			t.revive = false
+			t.unhealthy = ""
+		}
+	}
+}
+
+// halted reports whether no task has a process.
+func (r *Runner) halted() bool {
+	return !slices.ContainsFunc(r.tasks, func(t *taskRun) bool { return t.status.Alive() || !isClosed(t.gone) })
+}
+
+// awaitHalt waits until no task has a process, or the allocation has ended.
+func (r *Runner) awaitHalt(ctx context.Context) error {
+	for {
+		halted := false
+		err := r.ask(ctx, func() { halted = r.halted() })
+		if err != nil && isClosed(r.ended) || err == nil && halted {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		wake.Sleep(ctx, haltPoll)
+	}
+}
+
+// announce adds the reason for a suspension to the history of the running tasks.
+func (r *Runner) announce(reason string) {
+	for _, t := range r.tasks {
+		if t.status.Up() {
+			t.note(task.SetupEvent(time.Now(), "Stopping while "+reason))
+		}
+	}
+}
+
+// Suspend stops the allocation's tasks, and returns once none runs. They start again when resume is called, or when
+// the agent restarts. The reason completes the sentence "Stopping while ...".
+func (r *Runner) Suspend(ctx context.Context, reason string) (resume func(), err error) {
+	r.suspensions.Add(1)
+	r.post(event{task: -1, apply: func() { r.announce(reason) }})
+	resume = sync.OnceFunc(func() {
+		r.suspensions.Add(-1)
+		r.post(event{task: -1})
+	})
+	if err := r.awaitHalt(ctx); err != nil {
+		resume()
+		return nil, err
+	}
+	return resume, nil
+}
+
+// Suspended reports whether the servers have suspended the allocation, and none of its tasks runs.
+func (r *Runner) Suspended() bool {
+	halted := false
+	err := r.ask(context.Background(), func() { halted = r.halted() })
+	return err == nil && halted && r.Assigned().Alloc.Suspended != ""
+}
+
+// AwaitSuspension returns once the given allocations write no more until the servers decide otherwise: each has
+// ended, or its suspension is on disk and its tasks have stopped.
+func (s *Set) AwaitSuspension(ctx context.Context, req *msg.SuspensionRequest) (*msg.BoolResponse, error) {
+	for _, id := range req.AllocIDs {
+		r, err := s.awaitAssignment(ctx, id, req.Index)
+		if err != nil {
+			return nil, err
+		}
+		if a := r.Assigned().Alloc; a.Suspended == "" && !a.Terminal() {
+			return nil, model.Errorf(model.CodeConflict, "allocation %s is no longer suspended", a.Name)
+		}
+		if err := s.saveNow(ctx, r); err != nil {
+			return nil, model.Errorf(model.CodeInternal, "the suspension of allocation %.8s cannot be stored: %w", id, err)
+		}
+		if err := r.awaitHalt(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return &msg.BoolResponse{Value: true}, nil
+}
+
+// awaitAssignment waits until the node knows what the servers decided about an allocation at a log index.
+func (s *Set) awaitAssignment(ctx context.Context, id string, index uint64) (*Runner, error) {
+	for ctx.Err() == nil {
+		r, err := s.Get(id)
+		if err == nil && (r.Assigned().Alloc.AllocModifyIndex >= index || isClosed(r.ended)) {
+			return r, nil
+		}
+		wake.Sleep(ctx, haltPoll)
+	}
+	return nil, ctx.Err()
+}
+
+// saveNow writes a runner's assignment, and waits for the disk.
+func (s *Set) saveNow(ctx context.Context, r *Runner) error {
+	var done <-chan error
+	var failure error
+	err := s.do(ctx, func(ctx context.Context) { done, failure = s.deps.DB.Begin(ctx, db.PutAlloc(r.Assigned())) })
+	if err != nil {
+		return err
+	}
+	if failure != nil {
+		return failure
+	}
+	return waitFor(ctx, done)
+}
+
+// awaitsServers reports whether an allocation must not start before the servers have confirmed it. While this agent
+// was away, the standby of one of its volumes may have been promoted.
+func (r *Runner) awaitsServers(a *model.Allocation) bool {
+	return !r.deps.assigned.Load() && slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.Standby })
+}
+
+// explainWait tells the tasks that were lost in a reboot why they do not start at once.
+func (r *Runner) explainWait() {
+	if !r.deps.Boot || !r.awaitsServers(r.Assigned().Alloc) {
+		return
+	}
+	for _, t := range r.tasks {
+		if t.status.Phase != task.Dead && t.role != rolePoststop {
+			t.note(task.SetupEvent(time.Now(), "Waiting for a server to confirm that the standby of a volume has not taken over"))
+		}
+	}
+}
+
+// confirmAll lets the allocations start that have waited for the servers' first full assignment. The caller holds
+// mu.
+func (s *Set) confirmAll() {
+	if s.deps.assigned.Swap(true) {
+		return
+	}
+	for _, r := range s.runners {
+		r.post(event{task: -1})
+	}
+}

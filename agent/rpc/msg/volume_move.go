@@ -1,0 +1,61 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/copies"
+)
+
+// The methods that change where a host volume and its copies are.
+var (
+	VolumeSet     = rpc.Method[VolumeSetRequest, VolumeResponse]{Name: "HostVolume.Set", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
+	VolumeMove    = rpc.Method[VolumeMoveRequest, VolumeMoveResponse]{Name: "HostVolume.Move", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
+	VolumePromote = rpc.Method[VolumePromoteRequest, VolumePromoteResponse]{Name: "HostVolume.Promote", Forward: rpc.Leader, Needs: named(acl.HostVolumeDelete)}
+
+	// ClientSuspension returns once a node has stopped the tasks of suspended allocations, and would not start them
+	// even if its agent restarted.
+	ClientSuspension = rpc.Method[SuspensionRequest, BoolResponse]{Name: "ClientVolume.AwaitSuspension", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+)
+
+// VolumeSetRequest changes the settings of a volume.
+type VolumeSetRequest struct {
+	WriteOptions
+	ID     string
+	Change copies.Change
+}
+
+// VolumeMoveRequest begins the move of a volume, and of those that must stay with it, or cancels it. Without a
+// NodeID the servers choose one.
+type VolumeMoveRequest struct {
+	WriteOptions
+	ID, NodeID string
+	Cancel     bool
+}
+
+// VolumeMoveResponse lists the volumes that move.
+type VolumeMoveResponse struct {
+	WriteMeta
+	Volumes []*model.HostVolume
+}
+
+// VolumePromoteRequest makes the standbys of a volume, and of those that must stay with it, the volumes. With
+// DryRun it only says what would happen. Unless AcceptLoss is set, it is refused if writes would be lost.
+type VolumePromoteRequest struct {
+	WriteOptions
+	ID                 string
+	DryRun, AcceptLoss bool
+}
+
+// VolumePromoteResponse describes a promotion.
+type VolumePromoteResponse struct {
+	WriteMeta
+	Promotion copies.Promotion
+}
+
+// SuspensionRequest names the allocations that the log entry at Index has suspended.
+type SuspensionRequest struct {
+	NodeID   string
+	AllocIDs []string
+	Index    uint64
+}

@@ -1,0 +1,28 @@
+package state
+
+import (
+	"iter"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// TableVolumeCopies holds the moves and standbys of host volumes.
+const TableVolumeCopies Table = "volume_copies"
+
+var volumeCopiesSchema = declare(keyed(TableVolumeCopies, 66, func(c *model.VolumeCopies) string { return c.VolumeID }))
+
+// VolumeCopies returns the record of a volume's copies. It is empty if there are none.
+func (s *Snapshot) VolumeCopies(volumeID string) model.VolumeCopies {
+	if c := volumeCopiesSchema.get(s, volumeID); c != nil {
+		return *c
+	}
+	return model.VolumeCopies{VolumeID: volumeID}
+}
+
+// AllVolumeCopies yields the records by volume ID. One outlives its volume until its leftovers are gone.
+func (s *Snapshot) AllVolumeCopies() iter.Seq[*model.VolumeCopies] { return volumeCopiesSchema.all(s) }
+
+// JobsIn yields the jobs of a namespace.
+func (s *Snapshot) JobsIn(namespace string) iter.Seq[*model.Job] {
+	return s.Jobs(Range{Namespace: namespace})
+}

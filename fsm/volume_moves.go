@@ -1,0 +1,351 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Command kinds for the moves and standbys of volumes.
+const (
+	KindBeginMove      Kind = 190
+	KindAdvanceMove    Kind = 191
+	KindSwitchVolumes  Kind = 192
+	KindRecordStandby  Kind = 193
+	KindForgetLeftover Kind = 194
+)
+
+// DescVolumeMoved is why an allocation is stopped whose volume has gone to another node. The scheduler knows the
+// text, and replaces such an allocation.
+const DescVolumeMoved = "alloc is being migrated"
+
+// BeginMove begins the move of volumes to a node. Without a NodeID it only records the Problem that keeps a drain from
+// moving them. It fails with conflict if one of them is moving or closed. No value.
+type BeginMove struct {
+	ID        string
+	VolumeIDs []string
+	NodeID    string
+	Drain     bool
+	Problem   string
+}
+
+// Kind is KindBeginMove.
+func (*BeginMove) Kind() Kind { return KindBeginMove }
+
+func (c *BeginMove) apply(x *tx) (result, error) {
+	target := x.Node(c.NodeID)
+	if target == nil && c.Problem == "" {
+		return nil, model.Errorf(model.CodeNotFound, "node not found")
+	}
+	for _, id := range c.VolumeIDs {
+		v, row := x.Volume(id), x.VolumeCopies(id)
+		switch {
+		case v == nil:
+			return nil, model.Errorf(model.CodeNotFound, "volume not found")
+		case row.Move.Active():
+			return nil, model.Errorf(model.CodeConflict, "volume %q is being moved to node %s: wait, or run steppe volume move -cancel %[1]s", v.Name, row.Move.NodeName)
+		case v.Closed != "" || v.State != model.VolumeReady:
+			return nil, model.Errorf(model.CodeConflict, "volume %q is being restored or deleted", v.Name)
+		case v.NodeID == c.NodeID:
+			return nil, model.Errorf(model.CodeConflict, "volume %q is on node %s already", v.Name, v.NodeName)
+		}
+		row.Move = &model.VolumeMove{ID: c.ID, Phase: model.MoveFailed, FromNodeName: v.NodeName, Drain: c.Drain, Problem: c.Problem, StartedAt: x.time, EndedAt: x.time}
+		if target != nil {
+			row.Move.Phase, row.Move.EndedAt = model.MoveCopying, 0
+			row.Move.NodeID, row.Move.NodeName = target.ID, target.Name
+		}
+		x.putCopies(row)
+	}
+	return nil, nil
+}
+
+// AdvanceMove sets the phase of a move. MoveStopping closes its volumes and suspends their allocations, and any other
+// phase undoes that. It fails with conflict if the move has ended. No value.
+type AdvanceMove struct {
+	ID      string
+	Phase   string
+	Problem string
+	// Failed counts an attempt.
+	Failed bool
+}
+
+// Kind is KindAdvanceMove.
+func (*AdvanceMove) Kind() Kind { return KindAdvanceMove }
+
+func (c *AdvanceMove) apply(x *tx) (result, error) {
+	if !slices.Contains([]string{model.MoveCopying, model.MoveStopping, model.MoveFailed}, c.Phase) {
+		return nil, model.Errorf(model.CodeInvalid, "a move cannot be set to %q", c.Phase)
+	}
+	rows := x.moving(c.ID)
+	if len(rows) == 0 {
+		return nil, errMoveEnded
+	}
+	for _, row := range rows {
+		x.advanceMove(row, c)
+	}
+	return nil, nil
+}
+
+var errMoveEnded = model.Errorf(model.CodeConflict, "the move has ended or was cancelled")
+
+// moving returns the records of the volumes that a move is still moving.
+func (x *tx) moving(moveID string) (rows []model.VolumeCopies) {
+	for row := range x.AllVolumeCopies() {
+		if row.Move.Active() && row.Move.ID == moveID {
+			rows = append(rows, *row)
+		}
+	}
+	return rows
+}
+
+func (x *tx) advanceMove(row model.VolumeCopies, c *AdvanceMove) {
+	move := *row.Move
+	move.Phase, move.Problem = c.Phase, c.Problem
+	if c.Failed {
+		move.Attempts++
+	}
+	closed, reason := "", ""
+	switch c.Phase {
+	case model.MoveStopping:
+		move.StoppedAt = max(x.time, move.StoppedAt+1) // it also tells the attempts apart
+		closed, reason = model.VolumeMoving, "its volumes move to node "+move.NodeName
+	case model.MoveFailed:
+		move.EndedAt = x.time
+		row.Leftovers = with(row.Leftovers, move.NodeID)
+	}
+	row.Move = &move
+	x.putCopies(row)
+	v := x.Volume(row.VolumeID)
+	if v == nil {
+		return
+	}
+	if v.Closed != closed && v.Closed != model.VolumeRestoring {
+		next := *v
+		next.Closed = closed
+		x.putVolume(next)
+	}
+	for _, a := range slices.Collect(x.Claimants(v)) {
+		if a.Suspended != reason || reason != "" {
+			next := *a
+			next.Suspended = reason
+			x.touch(&next)
+			x.Put(&next)
+		}
+	}
+}
+
+// SwitchVolumes gives volumes to the node that has activated its copies of them. With a MoveID it ends that move,
+// provided that the tasks have been suspended ever since StoppedAt. Without one it is a promotion. It fails with
+// conflict if a volume is no longer of the given epoch. No value.
+type SwitchVolumes struct {
+	Volumes   []VolumeEpoch
+	NodeID    string
+	MoveID    string
+	StoppedAt int64
+}
+
+// VolumeEpoch names a volume on the node that has it.
+type VolumeEpoch struct {
+	ID, NodeID string
+	Epoch      uint64
+}
+
+// EpochOf returns the VolumeEpoch of a volume.
+func EpochOf(v *model.HostVolume) VolumeEpoch {
+	return VolumeEpoch{ID: v.ID, NodeID: v.NodeID, Epoch: v.Epoch}
+}
+
+// unmoved returns a volume if it is still where the command expects it.
+func (x *tx) unmoved(expected VolumeEpoch) (*model.HostVolume, error) {
+	v := x.Volume(expected.ID)
+	if v == nil || EpochOf(v) != expected || v.State != model.VolumeReady {
+		return nil, model.Errorf(model.CodeConflict, "the volume has been moved or deleted meanwhile")
+	}
+	return v, nil
+}
+
+// Kind is KindSwitchVolumes.
+func (*SwitchVolumes) Kind() Kind { return KindSwitchVolumes }
+
+func (c *SwitchVolumes) apply(x *tx) (result, error) {
+	target := x.Node(c.NodeID)
+	if target == nil {
+		return nil, model.Errorf(model.CodeNotFound, "node not found")
+	}
+	for _, expected := range c.Volumes {
+		v, err := x.unmoved(expected)
+		if err != nil {
+			return nil, err
+		}
+		move := x.VolumeCopies(v.ID).Move
+		stopped := move.Active() && move.ID == c.MoveID && move.Phase == model.MoveStopping && move.StoppedAt == c.StoppedAt
+		if c.MoveID != "" && !stopped {
+			return nil, errMoveEnded
+		}
+		if err := x.relocate(*v, target); err != nil {
+			return nil, err
+		}
+		if stopped {
+			row, done := x.VolumeCopies(v.ID), *move
+			done.Phase, done.Problem, done.EndedAt = model.MoveDone, "", x.time
+			row.Move = &done
+			x.putCopies(row)
+		}
+	}
+	return nil, nil
+}
+
+// relocate gives a volume to a node that has its data. The allocations that use it on its old node are stopped, and
+// their jobs evaluated. The volume is open afterwards, unless it is being restored.
+func (x *tx) relocate(v model.HostVolume, n *model.Node) error {
+	for _, other := range x.VolumesNamed(v.Namespace, v.Name) {
+		if other.NodeID == n.ID {
+			return model.Errorf(model.CodeConflict, "node %s has a volume %q already", n.Name, v.Name)
+		}
+	}
+	for _, a := range slices.Collect(x.Claimants(&v)) {
+		if !a.ServerTerminal() {
+			next := *a
+			next.DesiredStatus, next.DesiredDescription = model.DesiredStop, DescVolumeMoved
+			next.DesiredTransition.NoShutdownDelay = new(true) // its tasks have stopped already, or write to outdated data
+			x.touch(&next)
+			x.Put(&next)
+		}
+		x.evaluateMoved(a)
+	}
+	row := x.VolumeCopies(v.ID)
+	row.Leftovers = with(row.Leftovers, v.NodeID)
+	if row.Move.Active() {
+		row.Leftovers = with(row.Leftovers, row.Move.NodeID)
+	}
+	row.Leftovers = without(row.Leftovers, n.ID)
+	row.Move = nil
+	if row.Standby != nil && row.Standby.NodeID == n.ID {
+		row.Standby = &model.VolumeStandby{Since: x.time}
+	}
+	x.putCopies(row)
+	moved := v.MovedTo(n)
+	moved.Epoch++
+	if moved.Closed == model.VolumeMoving {
+		moved.Closed = ""
+	}
+	x.putVolume(moved)
+	return nil
+}
+
+// evaluateMoved writes an evaluation of an allocation's job. A job gets one for each log entry.
+func (x *tx) evaluateMoved(a *model.Allocation) {
+	job := cmp.Or(x.Job(a.Namespace, a.JobID), a.Job)
+	if job == nil {
+		return
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "volume moved/%d/%s/%s", x.index, a.Namespace, a.JobID))
+	x.putEval(&model.Evaluation{
+		ID: fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16]), Namespace: a.Namespace, JobID: a.JobID,
+		Type: job.Type, Priority: job.Priority, JobModifyIndex: job.JobModifyIndex, TriggeredBy: TriggerVolumeMove, Status: model.EvalPending,
+	})
+}
+
+// TriggerVolumeMove is the cause of the evaluations that follow a volume to its new node.
+const TriggerVolumeMove = "volume-move"
+
+// RecordStandby records the state of a volume's standby, or with nil that it has none. It fails with conflict if the
+// volume is no longer of the given epoch. No value.
+type RecordStandby struct {
+	Volume  VolumeEpoch
+	Standby *model.VolumeStandby
+}
+
+// Kind is KindRecordStandby.
+func (*RecordStandby) Kind() Kind { return KindRecordStandby }
+
+func (c *RecordStandby) apply(x *tx) (result, error) {
+	v, err := x.unmoved(c.Volume)
+	if err != nil {
+		return nil, err
+	}
+	row := x.VolumeCopies(v.ID)
+	if old := row.Standby; old != nil && old.NodeID != v.NodeID && (c.Standby == nil || c.Standby.NodeID != old.NodeID) {
+		row.Leftovers = with(row.Leftovers, old.NodeID)
+	}
+	row.Standby = c.Standby
+	x.putCopies(row)
+	for _, a := range slices.Collect(x.Claimants(v)) {
+		if claims, changed := x.withStandbys(a.Volumes); changed {
+			next := *a
+			next.Volumes = claims
+			x.touch(&next)
+			x.Put(&next)
+		}
+	}
+	return nil, nil
+}
+
+// withStandbys returns claims that say which of their volumes have a standby, and whether that is news.
+func (x *tx) withStandbys(claims []*model.VolumeClaim) (out []*model.VolumeClaim, changed bool) {
+	out = slices.Clone(claims)
+	for i, c := range claims {
+		if has := x.VolumeCopies(c.ID).Standby != nil; has != c.Standby {
+			out[i] = new(*c)
+			out[i].Standby = has
+			changed = true
+		}
+	}
+	return out, changed
+}
+
+// ForgetLeftover records that a node no longer has outdated data of a volume. It does nothing if the record has
+// changed since ModifyIndex. No value.
+type ForgetLeftover struct {
+	VolumeID, NodeID string
+	ModifyIndex      uint64
+}
+
+// Kind is KindForgetLeftover.
+func (*ForgetLeftover) Kind() Kind { return KindForgetLeftover }
+
+func (c *ForgetLeftover) apply(x *tx) (result, error) {
+	if row := x.VolumeCopies(c.VolumeID); row.ModifyIndex == c.ModifyIndex {
+		row.Leftovers = without(row.Leftovers, c.NodeID)
+		x.putCopies(row)
+	}
+	return nil, nil
+}
+
+// abandonCopies turns the copies of a deleted volume into leftovers.
+func (x *tx) abandonCopies(volumeID string) {
+	row := x.VolumeCopies(volumeID)
+	if row.Standby != nil {
+		row.Leftovers = with(row.Leftovers, row.Standby.NodeID)
+	}
+	if row.Move.Active() {
+		row.Leftovers = with(row.Leftovers, row.Move.NodeID)
+	}
+	row.Move, row.Standby = nil, nil
+	x.putCopies(row)
+}
+
+// putCopies writes a record, or deletes it if it says nothing.
+func (x *tx) putCopies(row model.VolumeCopies) {
+	if row.Move != nil || row.Standby != nil || len(row.Leftovers) > 0 {
+		row.ModifyIndex = x.index
+		x.Put(&row)
+	} else if row.ModifyIndex != 0 {
+		x.Delete(&row)
+	}
+}
+
+// with returns a list that has a node's ID, unless that is empty.
+func with(ids []string, id string) []string {
+	if id == "" || slices.Contains(ids, id) {
+		return ids
+	}
+	return append(slices.Clip(ids), id)
+}
+
+func without(ids []string, id string) []string {
+	return slices.DeleteFunc(slices.Clone(ids), func(other string) bool { return other == id })
+}

@@ -1,0 +1,131 @@
+// Package copies has the rules for the copies of host volumes on other nodes: which settings are valid, which volumes
+// must stay together, and which nodes can take them.
+//
+// Example:
+//
+//	set := copies.Together(snapshot, volume)
+//	if set.Obstacle == "" && set.Refusal(snapshot, node) == "" {
+//		// the set can move to the node
+//	}
+package copies
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// AttrImages is set on nodes that can have image volumes.
+	AttrImages = "steppe.storage.images"
+	// MinSizeMB and MaxSizeMB bound the size of an image.
+	MinSizeMB = 64
+	MaxSizeMB = 16 << 20
+	// MaxStandbyInterval is the longest time between two passes of a standby.
+	MaxStandbyInterval = 24 * time.Hour
+	// maxCommandBytes bounds before_backup, which is stored with the volume.
+	maxCommandBytes = 4096
+)
+
+// Change lists the settings of a volume that an operator changes. Nil fields keep their value.
+type Change struct {
+	Backup          *bool          `json:",omitempty"`
+	BeforeBackup    *[]string      `json:",omitempty"`
+	MaxPause        *time.Duration `json:",omitempty"`
+	Standby         *bool          `json:",omitempty"`
+	StandbyInterval *time.Duration `json:",omitempty"`
+	AutoPromote     *bool          `json:",omitempty"`
+	SizeMB          *int           `json:",omitempty"`
+}
+
+// ChangesPolicy reports whether the change has anything besides the size.
+func (c Change) ChangesPolicy() bool {
+	c.SizeMB = nil
+	return c != Change{}
+}
+
+// Apply returns a policy with the change made, or nil if only defaults remain.
+func (c Change) Apply(before *model.VolumePolicy) *model.VolumePolicy {
+	p := new(model.VolumePolicy)
+	if before != nil {
+		*p = *before
+	}
+	p.SetBy = ""
+	if c.Backup != nil {
+		p.Backup = c.Backup
+	}
+	if c.Standby != nil && !*c.Standby {
+		p.StandbyInterval = 0
+		p.AutoPromote = false
+	}
+	assign(&p.BeforeBackup, c.BeforeBackup)
+	assign(&p.MaxPause, c.MaxPause)
+	assign(&p.Standby, c.Standby)
+	assign(&p.StandbyInterval, c.StandbyInterval)
+	assign(&p.AutoPromote, c.AutoPromote)
+	if p.IsDefault() {
+		return nil
+	}
+	return p
+}
+
+func assign[T any](to, from *T) {
+	if from != nil {
+		*to = *from
+	}
+}
+
+// Problem is a fault of one setting, which has the name of its attribute in a volume block.
+type Problem struct{ Setting, Fault, Hint string }
+
+// Check returns the faults of a policy, which may be nil, and of an image's size, which may be 0.
+func Check(p *model.VolumePolicy, sizeMB int) (out []Problem) {
+	if sizeMB != 0 && (sizeMB < MinSizeMB || sizeMB > MaxSizeMB) {
+		out = append(out, Problem{"size", fmt.Sprintf("must be between %d MB and %d TB", MinSizeMB, MaxSizeMB>>20), "write it in MB, such as 10240"})
+	}
+	if p == nil {
+		return out
+	}
+	if p.MaxPause != 0 && (p.MaxPause < 100*time.Millisecond || p.MaxPause > model.MaxMaxPause) {
+		out = append(out, Problem{"max_pause", fmt.Sprintf("must be between 100ms and %v", model.MaxMaxPause), `such as "5s"`})
+	}
+	if every := p.StandbyInterval; every != 0 && (every < model.MinStandbyInterval || every > MaxStandbyInterval) {
+		out = append(out, Problem{"standby_interval", fmt.Sprintf("must be between %v and 24h", model.MinStandbyInterval), `such as "30s"`})
+	}
+	if !p.Standby && p.StandbyInterval != 0 {
+		out = append(out, Problem{"standby_interval", "has no effect without a standby", "turn standby on"})
+	}
+	if !p.Standby && p.AutoPromote {
+		out = append(out, Problem{"auto_promote", "has no effect without a standby", "turn standby on"})
+	}
+	size := 0
+	for _, word := range p.BeforeBackup {
+		size += len(word) + 1
+	}
+	switch {
+	case size > maxCommandBytes:
+		out = append(out, Problem{"before_backup", fmt.Sprintf("has more than %d bytes", maxCommandBytes), "put the command into a script of the image"})
+	case size > 0 && p.BeforeBackup[0] == "":
+		out = append(out, Problem{"before_backup", "names no program", `such as ["redis-cli", "SAVE"]`})
+	}
+	return out
+}
+
+// Promotion says what promoting the standbys of some volumes does. Times are unix nanoseconds.
+type Promotion struct {
+	// Volumes are the names of the volumes, and Jobs the IDs of the jobs that use them.
+	Volumes, Jobs []string
+	// FromNodeName has the volumes, and NodeName their standbys.
+	FromNodeName, NodeID, NodeName string
+	// Lossless is set if the old node answers. The promotion is then a move, and loses nothing.
+	Lossless bool
+	// At is the instant of the oldest standby, and Until the time at which the old node was given up.
+	At, Until int64
+	// Fenced is set if the old node stops the jobs by itself when it is cut off.
+	Fenced bool
+	// Wait says why the promotion is not possible yet; "" if it is.
+	Wait string `json:",omitempty"`
+	// Warning says why the jobs may not start on the new node.
+	Warning string `json:",omitempty"`
+}
