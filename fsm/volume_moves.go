@@ -70,6 +70,8 @@ type AdvanceMove struct {
 	Problem string
 	// Failed counts an attempt.
 	Failed bool
+	// Copied and Size are the progress of the current pass.
+	Copied, Size int64
 }
 
 // Kind is KindAdvanceMove.
@@ -104,6 +106,7 @@ func (x *tx) moving(moveID string) (rows []model.VolumeCopies) {
 func (x *tx) advanceMove(row model.VolumeCopies, c *AdvanceMove) {
 	move := *row.Move
 	move.Phase, move.Problem = c.Phase, c.Problem
+	move.Copied, move.Size = c.Copied, c.Size
 	if c.Failed {
 		move.Attempts++
 	}
@@ -114,7 +117,7 @@ func (x *tx) advanceMove(row model.VolumeCopies, c *AdvanceMove) {
 		closed, reason = model.VolumeMoving, "its volumes move to node "+move.NodeName
 	case model.MoveFailed:
 		move.EndedAt = x.time
-		row.Leftovers = with(row.Leftovers, move.NodeID)
+		row.Leftovers = withNode(row.Leftovers, move.NodeID)
 	}
 	row.Move = &move
 	x.putCopies(row)
@@ -217,11 +220,11 @@ func (x *tx) relocate(v model.HostVolume, n *model.Node) error {
 		x.evaluateMoved(a)
 	}
 	row := x.VolumeCopies(v.ID)
-	row.Leftovers = with(row.Leftovers, v.NodeID)
+	row.Leftovers = withNode(row.Leftovers, v.NodeID)
 	if row.Move.Active() {
-		row.Leftovers = with(row.Leftovers, row.Move.NodeID)
+		row.Leftovers = withNode(row.Leftovers, row.Move.NodeID)
 	}
-	row.Leftovers = without(row.Leftovers, n.ID)
+	row.Leftovers = withoutNode(row.Leftovers, n.ID)
 	row.Move = nil
 	if row.Standby != nil && row.Standby.NodeID == n.ID {
 		row.Standby = &model.VolumeStandby{Since: x.time}
@@ -269,7 +272,7 @@ func (c *RecordStandby) apply(x *tx) (result, error) {
 	}
 	row := x.VolumeCopies(v.ID)
 	if old := row.Standby; old != nil && old.NodeID != v.NodeID && (c.Standby == nil || c.Standby.NodeID != old.NodeID) {
-		row.Leftovers = with(row.Leftovers, old.NodeID)
+		row.Leftovers = withNode(row.Leftovers, old.NodeID)
 	}
 	row.Standby = c.Standby
 	x.putCopies(row)
@@ -309,7 +312,7 @@ func (*ForgetLeftover) Kind() Kind { return KindForgetLeftover }
 
 func (c *ForgetLeftover) apply(x *tx) (result, error) {
 	if row := x.VolumeCopies(c.VolumeID); row.ModifyIndex == c.ModifyIndex {
-		row.Leftovers = without(row.Leftovers, c.NodeID)
+		row.Leftovers = withoutNode(row.Leftovers, c.NodeID)
 		x.putCopies(row)
 	}
 	return nil, nil
@@ -319,10 +322,10 @@ func (c *ForgetLeftover) apply(x *tx) (result, error) {
 func (x *tx) abandonCopies(volumeID string) {
 	row := x.VolumeCopies(volumeID)
 	if row.Standby != nil {
-		row.Leftovers = with(row.Leftovers, row.Standby.NodeID)
+		row.Leftovers = withNode(row.Leftovers, row.Standby.NodeID)
 	}
 	if row.Move.Active() {
-		row.Leftovers = with(row.Leftovers, row.Move.NodeID)
+		row.Leftovers = withNode(row.Leftovers, row.Move.NodeID)
 	}
 	row.Move, row.Standby = nil, nil
 	x.putCopies(row)
@@ -338,14 +341,14 @@ func (x *tx) putCopies(row model.VolumeCopies) {
 	}
 }
 
-// with returns a list that has a node's ID, unless that is empty.
-func with(ids []string, id string) []string {
+// withNode returns a list that has a node's ID, unless that is empty.
+func withNode(ids []string, id string) []string {
 	if id == "" || slices.Contains(ids, id) {
 		return ids
 	}
 	return append(slices.Clip(ids), id)
 }
 
-func without(ids []string, id string) []string {
+func withoutNode(ids []string, id string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(other string) bool { return other == id })
 }

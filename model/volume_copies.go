@@ -140,7 +140,7 @@ type VolumeMove struct {
 	FromNodeName     string
 	// Drain is set if a drain began the move, which then ends with that drain.
 	Drain bool `msg:",omitempty" json:",omitempty"`
-	// Copied and Size are bytes. They are only set in API responses, while the move is under way.
+	// Copied and Size are the progress of the current pass in bytes, for all volumes of the move.
 	Copied, Size int64 `msg:",omitempty" json:",omitempty"`
 	// Problem says what the move waits for, or why it failed.
 	Problem   string `msg:",omitempty" json:",omitempty"`

@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
 )
 
 func (s *Server) volumeRoutes() []Route {
@@ -17,6 +18,9 @@ func (s *Server) volumeRoutes() []Route {
 		put("/v1/volume/host/register", "Offer a path of a node as a host volume.", putVolume(msg.VolumeRegister)),
 		put("/v1/volume/host/adopt", "Reassign a host volume to the node that its data was copied to.", putVolume(msg.VolumeAdopt)),
 		get("/v1/volume/host/{id}", "Read or delete a host volume.", s.getVolume).with(http.MethodDelete, s.deleteVolume),
+		put("/v1/volume/host/{id}/set", "Change how a host volume is copied, or grow it.", s.setVolume),
+		put("/v1/volume/host/{id}/move", "Begin to move a host volume to another node, or cancel that.", s.moveVolume).with(http.MethodDelete, s.cancelVolumeMove),
+		put("/v1/volume/host/{id}/promote", "Make the standby of a host volume the volume, or say what that would do.", s.promoteVolume),
 	}
 }
 
@@ -74,6 +78,56 @@ func (s *Server) deleteVolume(q *request) (any, error) {
 		return nil, err
 	}
 	out, err := msg.VolumeDelete.Call(q.r.Context(), q.servers(), &msg.VolumeDeleteRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Force: force})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return out, nil
+}
+
+func (s *Server) setVolume(q *request) (any, error) {
+	var change copies.Change
+	if err := q.body(&change, false); err != nil {
+		return nil, err
+	}
+	out, err := msg.VolumeSet.Call(q.r.Context(), q.servers(), &msg.VolumeSetRequest{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), Change: change})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return out, nil
+}
+
+func (s *Server) moveVolume(q *request) (any, error) {
+	var body struct{ NodeID string } // "" lets the servers choose
+	if err := q.body(&body, true); err != nil {
+		return nil, err
+	}
+	return callVolumeMove(q, &msg.VolumeMoveRequest{NodeID: body.NodeID})
+}
+
+func (s *Server) cancelVolumeMove(q *request) (any, error) {
+	return callVolumeMove(q, &msg.VolumeMoveRequest{Cancel: true})
+}
+
+func callVolumeMove(q *request, r *msg.VolumeMoveRequest) (any, error) {
+	r.WriteOptions, r.ID = q.writeOptions(), q.r.PathValue("id")
+	out, err := msg.VolumeMove.Call(q.r.Context(), q.servers(), r)
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return out, nil
+}
+
+func (s *Server) promoteVolume(q *request) (any, error) {
+	var body struct{ DryRun, AcceptLoss bool }
+	if err := q.body(&body, true); err != nil {
+		return nil, err
+	}
+	out, err := msg.VolumePromote.Call(q.r.Context(), q.servers(), &msg.VolumePromoteRequest{
+		WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), DryRun: body.DryRun, AcceptLoss: body.AcceptLoss,
+	})
 	if err != nil {
 		return nil, err
 	}

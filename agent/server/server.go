@@ -56,6 +56,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/idle"
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/agent/server/logins"
+	"github.com/steppe-project/steppe/agent/server/mover"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/query"
@@ -167,6 +168,7 @@ type Server struct {
 	logins    *logins.Handlers
 	certs     *certificates.Handlers
 	volumes   *csi.Handlers
+	mover     *mover.Mover
 	turns     *turns.Handlers
 	usage     *usage.Keeper
 	idle      *idle.Handlers
@@ -205,6 +207,9 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.watches = watch.New(watch.Config{Store: deps.Store, Host: deps.Host, Open: s.secrets.OpenLocal, Logger: deps.Logger})
 	s.logins = &logins.Handlers{Store: deps.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
 	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
+	s.mover = mover.New(mover.Config{
+		Region: cfg.Region, Store: deps.Store, Proposer: deps.Host, Node: deps.RPC.Node, Basis: s.worlds.Basis, Pull: s.newPuller().PullOn, Now: deps.Now, Logger: deps.Logger,
+	})
 	s.turns = turns.New(deps.Store, deps.Host.Leadership)
 	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers})
 	s.idle = idle.New(idle.Config{Store: deps.Store, Proposer: deps.Host, Quiet: s.usage.Quiet, Now: deps.Now})
@@ -273,6 +278,7 @@ func (s *Server) register() {
 	s.certs.Register(srv)
 	s.alerts.Register(srv)
 	s.volumes.Register(srv)
+	s.mover.Register(srv)
 	s.turns.Register(srv)
 	s.idle.Register(srv)
 	s.usage.Register(srv)

@@ -54,10 +54,8 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	g.Go(func() error { s.certs.Lead(ctx); return nil })
 	g.Go(func() error { s.volumes.Lead(ctx); return nil })
 	g.Go(func() error { s.alerts.Lead(ctx); return nil })
-	puller := prepull.New(prepull.Config{
-		Store: s.deps.Store, Proposer: s.deps.Host, Node: s.deps.RPC.ReadyNode, Login: s.logins.LoginAhead, Now: s.deps.Now, Logger: s.deps.Logger,
-	})
-	g.Go(func() error { puller.Run(ctx); return nil })
+	g.Go(func() error { s.mover.Lead(ctx); return nil })
+	g.Go(func() error { s.newPuller().Run(ctx); return nil })
 	// The cluster's time follows jumps of the machine's clock, which would end locks early. time.Now is monotonic.
 	locks := loop.New(loop.Config{Source: s.deps.Store, Proposer: s.deps.Host, Clock: clock(time.Now), Logger: s.deps.Logger, OnStep: s.metrics.step})
 	g.Go(func() error { return locks.Run(ctx, control.NewLocks()) })
@@ -67,6 +65,12 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 		return nil
 	}
 	return err
+}
+
+func (s *Server) newPuller() *prepull.Puller {
+	return prepull.New(prepull.Config{
+		Store: s.deps.Store, Proposer: s.deps.Host, Node: s.deps.RPC.ReadyNode, Login: s.logins.LoginAhead, Now: s.deps.Now, Logger: s.deps.Logger,
+	})
 }
 
 // leaderTasks is the leader's recurring work that does I/O.

@@ -61,6 +61,9 @@ func (b *Board) Fork() *Board {
 	return f
 }
 
+// Fleet returns the board's nodes with its placements. Fork it before changing it.
+func (b *Board) Fleet() *Fleet { return b.fleet }
+
 // Node returns the node with the given id, or nil. This is faster than a lookup in the state store.
 func (b *Board) Node(id string) *model.Node {
 	if row, ok := b.fleet.row(id); ok {

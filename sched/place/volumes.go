@@ -1,6 +1,8 @@
 package place
 
 import (
+	"slices"
+
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
 )
@@ -23,6 +25,15 @@ func (a *Ask) ForIndex(index int) *Ask {
 	}
 	next := *a
 	next.volumes.Index = index
+	return &next
+}
+
+// WithoutVolumes returns the ask as it would be if the named volumes were on every node.
+func (a *Ask) WithoutVolumes(names []string) *Ask {
+	next := *a
+	next.volumes.Requests = slices.DeleteFunc(slices.Clone(a.volumes.Requests), func(r *model.VolumeRequest) bool {
+		return !r.IsCSI() && slices.Contains(names, r.SourceFor(a.volumes.Index))
+	})
 	return &next
 }
 

@@ -89,6 +89,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	handle(h, srv, msg.NodeEvaluate, h.nodeEvaluate)
 	handle(h, srv, msg.VolumeCreate, h.volumeCreate)
 	handle(h, srv, msg.VolumeRegister, h.volumeRegister)
+	handle(h, srv, msg.VolumeSet, h.volumeSet)
 	handle(h, srv, msg.VolumeAdopt, h.volumeAdopt)
 	handle(h, srv, msg.NodeReplace, h.nodeReplace)
 	handle(h, srv, msg.VolumeDelete, h.volumeDelete)

@@ -117,6 +117,9 @@ func (h *Handlers) volumeAdopt(ctx context.Context, r *msg.VolumeRequest) (*msg.
 	if r.Volume.NodeID == v.NodeID || r.Volume.NodeID == "" && answers {
 		return &msg.VolumeResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Volume: v}, nil
 	}
+	if snap.VolumeCopies(v.ID).Move.Active() {
+		return nil, model.Errorf(model.CodeConflict, "volume %q is being moved: wait, or run steppe volume move -cancel %[1]s", v.Name)
+	}
 	heir, err := h.nodeWithData(ctx, snap, v, r.Volume.NodeID)
 	if err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
+	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/sched/place"
 )
@@ -60,6 +61,11 @@ func (h *Handlers) putVolume(ctx context.Context, o *msg.WriteOptions, asked *mo
 	v.RequestedCapacityMinBytes = asked.RequestedCapacityMinBytes
 	v.RequestedCapacityMaxBytes = asked.RequestedCapacityMaxBytes
 	v.CapacityBytes = asked.CapacityBytes
+	if asked.SizeMB != 0 || !asked.Policy.IsDefault() {
+		if v, err = withSettings(ctx, snap, v, asked); err != nil {
+			return nil, err
+		}
+	}
 	made, err := msg.ClientVolume.Call(ctx, h.cfg.Node(v.NodeID), &msg.ClientVolumeRequest{Volume: v})
 	if err != nil {
 		return nil, err
@@ -72,7 +78,7 @@ func (h *Handlers) putVolume(ctx context.Context, o *msg.WriteOptions, asked *mo
 		return nil, err
 	}
 	resp := &msg.VolumeResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Volume: cmp.Or(h.cfg.Store.Snapshot().Volume(id), &v)}
-	if max(v.RequestedCapacityMinBytes, v.RequestedCapacityMaxBytes, v.CapacityBytes) > 0 {
+	if max(v.RequestedCapacityMinBytes, v.RequestedCapacityMaxBytes, v.CapacityBytes) > 0 && v.SizeMB == 0 {
 		resp.Warnings = "capacity is neither reserved nor enforced: a volume may fill its node's disk"
 	}
 	_, err = h.nodeEvaluate(ctx, &msg.NodeWriteRequest{NodeID: v.NodeID}) // system jobs may run there now
@@ -132,6 +138,8 @@ func (h *Handlers) volumeNode(snap *state.Snapshot, v *model.HostVolume) (best *
 			why = "node " + n.Name + " needs a newer agent"
 		case v.External() && n.Attributes[model.AttrStoragePlugin+v.PluginID] == "":
 			why = fmt.Sprintf("node %s has no storage plugin %q: put it into plugin_dir, or write plugin_id = %q", n.Name, v.PluginID, model.VolumePlugin)
+		case v.SizeMB > 0 && n.Attributes[copies.AttrImages] != "true":
+			why = "node " + n.Name + " cannot have a volume with a size, which needs btrfs and btrfs-progs"
 		case has[n.ID] || n.HostVolumes[v.Name] != nil:
 			why = "node " + n.Name + " has a volume of that name already"
 		case unmet >= 0:
@@ -156,6 +164,12 @@ func (h *Handlers) volumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 	case v == nil || v.Namespace != r.RequestNamespace():
 		return nil, model.Errorf(model.CodeNotFound, "volume not found")
 	}
+	if s := snap.VolumeCopies(v.ID).Standby; s != nil && s.At != 0 && r.Force && abandoned(snap, snap.Node(v.NodeID)) {
+		return nil, model.Errorf(model.CodeConflict, "node %s has a standby of volume %q, which may be the last copy: run steppe volume promote %[2]s, and delete it then if you still want to", s.NodeName, v.Name)
+	}
+	if snap.VolumeCopies(v.ID).Move.Active() {
+		return nil, model.Errorf(model.CodeConflict, "volume %q is being moved: wait, or run steppe volume move -cancel %[1]s", v.Name)
+	}
 	const force = "-force forgets the volume and leaves its data there"
 	switch n := snap.Node(v.NodeID); {
 	case v.PluginID == "": // the operator chose the path, so the data is never deleted
@@ -168,7 +182,7 @@ func (h *Handlers) volumeDelete(ctx context.Context, r *msg.VolumeDeleteRequest)
 		}
 	case !r.Force:
 		return nil, model.Errorf(model.CodeConflict, "volume %q is on node %s, which is down: %s. A job that makes the volume on first use then starts empty. "+
-			"If you have a copy of the data, use steppe volume adopt instead", v.Name, v.NodeName, force)
+			"If you have a backup or a copy of the data, use steppe volume restore or steppe volume adopt instead", v.Name, v.NodeName, force)
 	}
 	return h.write(ctx, r.RequestID, &fsm.DeleteVolume{ID: v.ID})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
 	"github.com/steppe-project/steppe/sched/disruption"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
@@ -34,6 +35,7 @@ const unmountTime = 2 * time.Minute
 //   - A drain completes only when the node reports that every task has ended. It never completes
 //     while the node is down.
 //   - Plugins stay, and the drain goes on, until the node's CSI volumes are detached or unmountTime is over.
+//   - A drain that moves host volumes goes on until they have left, even after its deadline.
 type Drainer struct {
 	draining map[string]bool
 }
@@ -46,7 +48,7 @@ func (d *Drainer) Name() string { return "drain" }
 
 // Reads implements loop.Component.
 func (d *Drainer) Reads() []state.Table {
-	return []state.Table{state.TableNodes, state.TableAllocs, state.TableJobs, state.TableAttachments}
+	return []state.Table{state.TableNodes, state.TableAllocs, state.TableJobs, state.TableAttachments, state.TableVolumeCopies, state.TableVolumes}
 }
 
 // Reset implements loop.Component.
@@ -133,9 +135,25 @@ func (p *drainPass) node(n *model.Node) {
 			p.move(a, forced)
 		}
 	}
-	if left+len(system)+len(plugins) == 0 {
+	if left+len(system)+len(plugins) == 0 && !p.awaitsMoves(n, forced) {
 		p.done = append(p.done, proposal.Of(&fsm.NodeDrain{NodeID: n.ID, Complete: true, StartedAt: strategy.StartedAt}))
 	}
+}
+
+// awaitsMoves reports whether a draining node still has host volumes that the drain is to move. It does not wait for
+// those that can never move, nor after the deadline for those whose move has failed.
+func (p *drainPass) awaitsMoves(n *model.Node, forced bool) bool {
+	if !n.DrainStrategy.MoveVolumes {
+		return false
+	}
+	return seq.Any(p.snap.Volumes(state.Range{}), func(v *model.HostVolume) bool {
+		if v.NodeID != n.ID || !v.Managed() {
+			return false
+		}
+		move := p.snap.VolumeCopies(v.ID).Move
+		failed := move != nil && move.Phase == model.MoveFailed && move.StartedAt >= n.DrainStrategy.StartedAt.UnixNano()
+		return !failed || !forced && copies.Together(p.snap, v).Obstacle == ""
+	})
 }
 
 // awaitsVolumes reports whether a draining node has yet to let go of a CSI volume that none of the given

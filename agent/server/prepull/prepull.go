@@ -182,13 +182,14 @@ func (p *Puller) pullGroup(ctx context.Context, snap *state.Snapshot, d *model.D
 	g.SetLimit(nodesAtOnce)
 	for _, id := range d.TaskGroups[group].PullOn {
 		for _, t := range tasks {
-			g.Go(func() error { return p.pullOn(ctx, id, &next, t) })
+			g.Go(func() error { return p.PullOn(ctx, id, &next, t) })
 		}
 	}
 	return g.Wait()
 }
 
-func (p *Puller) pullOn(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task) error {
+// PullOn has a node pull the image of a task. It fails with CodeInvalid if a retry would not help.
+func (p *Puller) PullOn(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task) error {
 	n := p.cfg.Store.Snapshot().Node(nodeID)
 	if n == nil || n.Status != model.NodeStatusReady {
 		return nil

@@ -32,6 +32,8 @@ func volumeView(snap *state.Snapshot, v model.HostVolume, claims bool) *model.Ho
 	if n := snap.Node(v.NodeID); n == nil || n.Status != model.NodeStatusReady {
 		v.State = model.VolumeUnavailable
 	}
+	row := snap.VolumeCopies(v.ID)
+	v.Move, v.Standby = row.Move, row.Standby
 	if claims {
 		for a := range snap.Claimants(&v) {
 			v.Allocations = append(v.Allocations, a.Stub(false, false))

@@ -1,0 +1,172 @@
+package mover
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
+)
+
+const (
+	// lookPause is the least time between two looks at all volumes.
+	lookPause = 50 * time.Millisecond
+	// maxBackoff is the longest pause after failures.
+	maxBackoff = 5 * time.Minute
+)
+
+// leader starts the tasks that the state calls for. Only the goroutine of Lead uses it.
+type leader struct {
+	*Mover
+	wg   sync.WaitGroup
+	snap *state.Snapshot
+	next time.Time // when a paused task is due; zero for never
+}
+
+// Lead moves volumes and renews standbys until ctx ends.
+func (m *Mover) Lead(ctx context.Context) {
+	created := m.cfg.Store.Watch(state.TopicTable(state.TableVolumes))
+	for snap := m.cfg.Store.Snapshot(); snap.Count(state.TableVolumes)+snap.Count(state.TableVolumeCopies) == 0; snap = m.cfg.Store.Snapshot() {
+		if created.Wait(ctx) != nil {
+			break
+		}
+	}
+	created.Close()
+	changed := m.cfg.Store.Watch(state.TopicTable(state.TableVolumes), state.TopicTable(state.TableVolumeCopies),
+		state.TopicTable(state.TableNodes), state.TopicTable(state.TableConfig))
+	defer changed.Close()
+	l := &leader{Mover: m}
+	defer l.wg.Wait()
+	m.tasks.forget(func(string) bool { return true })
+	for ctx.Err() == nil {
+		l.look(ctx)
+		var due <-chan time.Time
+		if !l.next.IsZero() {
+			due = time.After(time.Until(l.next))
+		}
+		wake.Sleep(ctx, lookPause)
+		select {
+		case <-changed.C():
+		case <-m.tasks.ended:
+		case <-due:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// look starts what is due.
+func (l *leader) look(ctx context.Context) {
+	l.snap, l.next = l.cfg.Store.Snapshot(), time.Time{}
+	defer func() { l.snap = nil }()
+	if l.snap.SchedulerConfig().RestoreHold {
+		return
+	}
+	for row := range l.snap.AllVolumeCopies() {
+		if row.Move.Active() {
+			l.startMove(ctx, row)
+		} else if len(row.Leftovers) > 0 {
+			l.startRetire(ctx, row)
+		}
+	}
+	for v := range l.snap.Volumes(state.Range{}) {
+		row := l.snap.VolumeCopies(v.ID)
+		if row.Move.Active() || v.State != model.VolumeReady || v.Closed != "" {
+			continue
+		}
+		if n := l.snap.Node(v.NodeID); v.Managed() && movesVolumes(n) && n.Status == model.NodeStatusReady {
+			l.startOnSet(ctx, kindBegin, v, l.beginForDrain)
+		}
+		if row.Standby != nil || v.Policy.StandbyEvery() > 0 {
+			l.startStandby(ctx, v, row.Standby)
+		}
+	}
+	l.tasks.forget(func(id string) bool { return l.snap.Volume(id) == nil && l.snap.VolumeCopies(id).ModifyIndex == 0 })
+}
+
+// movesVolumes reports whether a node is being drained of its volumes. n may be nil.
+func movesVolumes(n *model.Node) bool {
+	return n != nil && n.DrainStrategy != nil && n.DrainStrategy.MoveVolumes
+}
+
+// due reports whether a kind of task may start for a volume. If it must wait, the leader wakes when it may.
+func (l *leader) due(k kind, volumeID string) bool {
+	if l.tasks.busy(volumeID) != nil {
+		return false
+	}
+	at := l.tasks.paused(k, volumeID)
+	if !at.After(time.Now()) {
+		return true
+	}
+	if l.next.IsZero() || at.Before(l.next) {
+		l.next = at
+	}
+	return false
+}
+
+// start runs a task, unless one of its volumes is busy.
+func (l *leader) start(ctx context.Context, k kind, volumes []*model.HostVolume, work func(context.Context)) {
+	ctx, release, busy := l.tasks.claim(ctx, k, volumes)
+	if busy != nil {
+		if k == kindMove && busy.yields() {
+			busy.cancel()
+		}
+		return
+	}
+	l.wg.Go(func() {
+		defer release()
+		work(ctx)
+	})
+}
+
+// startOnSet runs a task, if it is due, on a volume and those that stay with it.
+func (l *leader) startOnSet(ctx context.Context, k kind, v *model.HostVolume, work func(context.Context, *copies.Set)) {
+	if l.due(k, v.ID) {
+		set := copies.Together(l.snap, v)
+		l.start(ctx, k, set.Volumes, func(ctx context.Context) { work(ctx, set) })
+	}
+}
+
+func (l *leader) startMove(ctx context.Context, row *model.VolumeCopies) {
+	if busy := l.tasks.busy(row.VolumeID); busy != nil && !busy.yields() {
+		return
+	}
+	move := *row.Move
+	volumes := movingVolumes(l.snap, move.ID)
+	l.start(ctx, kindMove, volumes, func(ctx context.Context) { l.runMove(ctx, move.ID) })
+}
+
+func (l *leader) startStandby(ctx context.Context, v *model.HostVolume, standby *model.VolumeStandby) {
+	n := l.snap.Node(v.NodeID)
+	if n != nil && n.Status == model.NodeStatusDown && v.Policy != nil && v.Policy.AutoPromote {
+		l.startOnSet(ctx, kindPromote, v, l.promoteIfFenced)
+	}
+	if standby != nil && l.tasks.paused(kindStandby, v.ID).IsZero() { // a new leader keeps to the old one's rhythm
+		age := l.cfg.Now().Sub(time.Unix(0, standby.At))
+		l.tasks.rest(kindStandby, []*model.HostVolume{v}, time.Now().Add(v.Policy.StandbyEvery()-max(age, 0)))
+	}
+	l.startOnSet(ctx, kindStandby, v, l.tendStandby)
+}
+
+// startRetire cleans up on the nodes that no longer need their data of a volume, once they are back.
+func (l *leader) startRetire(ctx context.Context, row *model.VolumeCopies) {
+	i := slices.IndexFunc(row.Leftovers, func(id string) bool {
+		n := l.snap.Node(id)
+		return n == nil || n.Status == model.NodeStatusReady
+	})
+	if i < 0 || !l.due(kindRetire, row.VolumeID) {
+		return
+	}
+	volumes := []*model.HostVolume{{ID: row.VolumeID}}
+	l.start(ctx, kindRetire, volumes, func(ctx context.Context) {
+		if err := l.retire(ctx, row.VolumeID, row.Leftovers[i]); err != nil {
+			l.cfg.Logger.Debug("a node cannot set aside its outdated data of a volume yet", "volume_id", row.VolumeID, "node_id", row.Leftovers[i], "error", err)
+			l.tasks.backOff(kindRetire, volumes, time.Second)
+			return
+		}
+		l.tasks.rest(kindRetire, volumes, time.Time{})
+	})
+}

@@ -1,0 +1,299 @@
+package mover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
+)
+
+const (
+	// A move fails for good after maxAttempts. The pause after the first is firstRetry, and then doubles.
+	maxAttempts = 6
+	firstRetry  = time.Second
+	// Passes are repeated while the job runs, until one takes less than shortPass or there have been maxLivePasses.
+	// The last pass, for which the job stops, then has little to do.
+	shortPass     = 2 * time.Second
+	maxLivePasses = 5
+	// progressPause is the least time between two records of a move's progress.
+	progressPause = 2 * time.Second
+	// stopSlack is added to the time that a group may take to stop.
+	stopSlack = 30 * time.Second
+	// batchPause is how often a move looks whether the batch jobs that use its volumes have finished.
+	batchPause = time.Second
+)
+
+// errEnded says that a move was cancelled, or has ended otherwise.
+var errEnded = errors.New("the move has ended")
+
+// final is an error after which a move is not tried again.
+type final struct{ error }
+
+// movingVolumes returns the volumes of a move that is under way.
+func movingVolumes(snap *state.Snapshot, moveID string) (out []*model.HostVolume) {
+	for row := range snap.AllVolumeCopies() {
+		if v := snap.Volume(row.VolumeID); v != nil && row.Move.Active() && row.Move.ID == moveID {
+			out = append(out, v)
+		}
+	}
+	return out
+}
+
+// attempt is one try at a move.
+type attempt struct {
+	*Mover
+	move    model.VolumeMove
+	volumes []*model.HostVolume
+	to      *model.Node
+}
+
+// runMove tries a move until it has ended or ctx ends.
+func (m *Mover) runMove(ctx context.Context, id string) {
+	for ctx.Err() == nil {
+		snap := m.cfg.Store.Snapshot()
+		volumes := movingVolumes(snap, id)
+		if len(volumes) == 0 {
+			return
+		}
+		a := &attempt{Mover: m, move: *snap.VolumeCopies(volumes[0].ID).Move, volumes: volumes}
+		a.to = snap.Node(a.move.NodeID)
+		err := a.run(ctx)
+		if err == nil {
+			m.cfg.Logger.Info("a volume has moved", "volume", volumes[0].Name, "from", a.move.FromNodeName, "to", a.move.NodeName)
+			return
+		}
+		if ctx.Err() != nil || errors.Is(err, errEnded) {
+			return
+		}
+		next := &fsm.AdvanceMove{ID: id, Phase: model.MoveCopying, Problem: problem(err), Failed: true}
+		if errors.As(err, new(final)) || a.move.Attempts+1 >= maxAttempts {
+			next.Phase = model.MoveFailed
+		}
+		m.cfg.Logger.Warn("a volume could not be moved, and stays where it is", "volume", volumes[0].Name, "to", a.move.NodeName, "error", err, "retrying", next.Phase != model.MoveFailed)
+		if _, err := m.propose(ctx, next); err == nil && next.Phase == model.MoveFailed {
+			return
+		}
+		wake.Sleep(ctx, firstRetry<<a.move.Attempts)
+	}
+}
+
+func (a *attempt) run(ctx context.Context) (err error) {
+	if err := a.check(ctx); err != nil {
+		return err
+	}
+	ctx, stop := watched(ctx, a.check)
+	defer stop()
+	if a.move.Phase == model.MoveCopying { // otherwise an earlier leader has stopped the job, and every second counts
+		err = a.prepare(ctx)
+	}
+	if err == nil {
+		err = a.finish(ctx)
+	}
+	return cause(ctx, err)
+}
+
+// check returns why the attempt cannot go on, or nil.
+func (a *attempt) check(context.Context) error {
+	snap, first := a.cfg.Store.Snapshot(), a.volumes[0]
+	move := snap.VolumeCopies(first.ID).Move
+	switch {
+	case !move.Active() || move.ID != a.move.ID:
+		return errEnded
+	case a.move.Drain && !movesVolumes(snap.Node(first.NodeID)):
+		return final{errors.New("the drain has ended")}
+	case a.to == nil:
+		return final{fmt.Errorf("node %s is gone", a.move.NodeName)}
+	}
+	return cmp.Or(a.absent(first.NodeID, first.NodeName), a.absent(a.to.ID, a.to.Name))
+}
+
+// prepare does all that can be done while the job runs.
+func (a *attempt) prepare(ctx context.Context) error {
+	if err := a.awaitBatchJobs(ctx); err != nil {
+		return err
+	}
+	release, err := acquire(ctx, a.whole)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := a.pullImages(ctx); err != nil {
+		return err
+	}
+	for range maxLivePasses {
+		began := time.Now()
+		if err := a.livePass(ctx); err != nil {
+			return err
+		}
+		if time.Since(began) < shortPass {
+			break
+		}
+	}
+	if err := a.awaitBatchJobs(ctx); err != nil {
+		return err
+	}
+	return a.stillFits(ctx)
+}
+
+// pullImages has the new node pull the images of the instances that will start there.
+func (a *attempt) pullImages(ctx context.Context) error {
+	for _, alloc := range claimants(a.cfg.Store.Snapshot(), a.volumes) {
+		g := alloc.Job.Group(alloc.TaskGroup)
+		if g == nil || alloc.Terminal() {
+			continue
+		}
+		for _, t := range g.Tasks {
+			err := a.cfg.Pull(ctx, a.to.ID, alloc, t)
+			if err == nil {
+				continue
+			}
+			err = fmt.Errorf("task %q could not start: %w", t.Name, err)
+			if model.CodeOf(err) == model.CodeInvalid {
+				return final{err}
+			}
+			return err
+		}
+	}
+	return nil
+}
+
+// livePass copies each volume once while it is in use, and records the progress.
+func (a *attempt) livePass(ctx context.Context) error {
+	var before msg.CopyProgress // of the volumes that this pass has finished
+	recorded := time.Now()
+	for _, v := range a.volumes {
+		result, err := a.pass(ctx, v, a.to, msg.SendLive, func(p msg.CopyProgress) {
+			if time.Since(recorded) >= progressPause {
+				recorded = time.Now()
+				// If this fails, so does the next step.
+				_, _ = a.propose(ctx, &fsm.AdvanceMove{ID: a.move.ID, Phase: model.MoveCopying, Copied: before.Done + p.Done, Size: before.Size + p.Size})
+			}
+		})
+		if err != nil {
+			return err
+		}
+		before.Done += result.Size
+		before.Size += result.Size
+	}
+	return nil
+}
+
+// awaitBatchJobs waits until no batch job uses the volumes. Stopping one would throw its work away.
+func (a *attempt) awaitBatchJobs(ctx context.Context) error {
+	awaited := ""
+	for {
+		live := claimants(a.cfg.Store.Snapshot(), a.volumes)
+		i := slices.IndexFunc(live, func(o *model.Allocation) bool {
+			return o.Job != nil && o.Job.Type == model.JobTypeBatch && !o.Terminal()
+		})
+		if i < 0 {
+			return nil
+		}
+		if awaited != live[i].JobID {
+			awaited = live[i].JobID
+			note := &fsm.AdvanceMove{ID: a.move.ID, Phase: model.MoveCopying, Problem: fmt.Sprintf("waits until the batch job %q has finished", awaited)}
+			if _, err := a.propose(ctx, note); err != nil {
+				return err
+			}
+		}
+		if !wake.Sleep(ctx, batchPause) {
+			return ctx.Err()
+		}
+	}
+}
+
+// stillFits checks once more, before the job is stopped, that it will be able to start on the new node.
+func (a *attempt) stillFits(ctx context.Context) error {
+	basis, err := a.cfg.Basis(ctx)
+	if err != nil {
+		return err
+	}
+	v, to := basis.Volume(a.volumes[0].ID), basis.Node(a.to.ID)
+	if v == nil || to == nil {
+		return errEnded
+	}
+	set := copies.Together(basis.Snapshot, v)
+	for _, other := range set.Volumes {
+		if !slices.ContainsFunc(a.volumes, func(v *model.HostVolume) bool { return v.ID == other.ID }) {
+			return final{fmt.Errorf("a job has begun to use volume %q too: begin the move again", other.Name)}
+		}
+	}
+	if why := cmp.Or(set.Obstacle, a.refusal(basis, set, to)); why != "" {
+		return final{fmt.Errorf("node %s can no longer take it: %s", to.Name, why)}
+	}
+	return nil
+}
+
+// finish stops the job, copies the rest, and switches the volumes.
+func (a *attempt) finish(ctx context.Context) error {
+	ctx, stop := watched(ctx, func(ctx context.Context) error {
+		if !a.answers(ctx, a.to) {
+			return fmt.Errorf("node %s does not answer", a.to.Name)
+		}
+		return nil
+	})
+	defer stop()
+	stoppedAt, err := a.suspend(ctx)
+	if err != nil {
+		return cause(ctx, err)
+	}
+	passes, passCtx := errgroup.WithContext(ctx)
+	passes.SetLimit(wholeAtOnce)
+	for _, v := range a.volumes {
+		passes.Go(func() error {
+			_, err := a.pass(passCtx, v, a.to, msg.SendStopped, nil)
+			return err
+		})
+	}
+	if err := passes.Wait(); err != nil {
+		return cause(ctx, err)
+	}
+	switched, err := a.activate(ctx, a.volumes, a.to)
+	if err != nil {
+		return cause(ctx, err)
+	}
+	// The switch ends the move, and with it the context.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopSlack)
+	defer cancel()
+	_, err = a.propose(ctx, &fsm.SwitchVolumes{Volumes: switched, NodeID: a.to.ID, MoveID: a.move.ID, StoppedAt: stoppedAt})
+	return err
+}
+
+// suspend closes the volumes, and returns once their node has confirmed that nothing writes to them.
+func (a *attempt) suspend(ctx context.Context) (stoppedAt int64, err error) {
+	index, err := a.propose(ctx, &fsm.AdvanceMove{ID: a.move.ID, Phase: model.MoveStopping})
+	if err != nil {
+		return 0, err
+	}
+	snap := a.cfg.Store.Snapshot()
+	volumes := movingVolumes(snap, a.move.ID)
+	if len(volumes) == 0 {
+		return 0, errEnded
+	}
+	first, live := volumes[0], claimants(snap, volumes)
+	patience := stopSlack
+	for _, alloc := range live {
+		if g := alloc.Job.Group(alloc.TaskGroup); g != nil {
+			patience = max(patience, g.EndWithin()+stopSlack)
+		}
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("the tasks have not stopped within %v", patience))
+	defer cancel()
+	ids := seq.Map(live, func(alloc *model.Allocation) string { return alloc.ID })
+	if _, err := msg.ClientSuspension.Call(ctx, a.cfg.Node(first.NodeID), &msg.SuspensionRequest{NodeID: first.NodeID, AllocIDs: ids, Index: index}); err != nil {
+		return 0, onNode(first.NodeName, cause(ctx, err))
+	}
+	return snap.VolumeCopies(first.ID).Move.StoppedAt, nil
+}

@@ -1,0 +1,185 @@
+package mover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
+)
+
+const (
+	// maxRate is how many bytes a second one pass may take of the leader's network while the job runs.
+	maxRate = 100 << 20
+	// relayBytes is the size of the buffer for each direction of a pass.
+	relayBytes = 256 << 10
+	// watchPause is the time between two checks that a pass is still wanted and its nodes still answer.
+	watchPause = 500 * time.Millisecond
+	// stepTimeout bounds the calls that copy nothing.
+	stepTimeout = 2 * time.Minute
+)
+
+// pass copies what has changed in a volume to its copy on another node, and returns the sender's result.
+func (m *Mover) pass(ctx context.Context, v *model.HostVolume, to *model.Node, mode string, progress func(msg.CopyProgress)) (*msg.CopyResult, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	receiver, err := msg.OpenCopy(ctx, m.cfg.Node(to.ID), &msg.CopyStart{NodeID: to.ID, Op: msg.CopyReceive, Volume: v.MovedTo(to)})
+	if err != nil {
+		return nil, onNode(to.Name, err)
+	}
+	defer receiver.Close()
+	sender, err := msg.OpenCopy(ctx, m.cfg.Node(v.NodeID), &msg.CopyStart{NodeID: v.NodeID, Op: msg.CopySend, Volume: *v, Mode: mode})
+	if err != nil {
+		return nil, onNode(v.NodeName, err)
+	}
+	defer sender.Close()
+	sender.OnProgress = progress
+	rate := maxRate
+	if mode == msg.SendStopped {
+		rate = math.MaxInt // the job is down meanwhile
+	}
+	var (
+		first   sync.Once
+		failure error
+		wg      sync.WaitGroup
+	)
+	// The side that fails first has the cause. The other one only sees its stream end.
+	fail := func(node string, err error) {
+		if err != nil {
+			first.Do(func() { failure = onNode(node, err) })
+			cancel()
+		}
+	}
+	wg.Go(func() {
+		_, err := relay(ctx, sender, receiver, math.MaxInt)
+		fail(to.Name, err)
+	})
+	result, err := relay(ctx, receiver, sender, rate)
+	fail(v.NodeName, err)
+	wg.Wait()
+	return result, failure
+}
+
+// relay passes the bytes of one node to another, and returns the result of the first. If the second no longer reads,
+// its own relay reports why.
+func relay(ctx context.Context, to, from *msg.CopyConn, bytesPerSecond int) (*msg.CopyResult, error) {
+	buffer := make([]byte, relayBytes)
+	allowedAt := time.Now()
+	for {
+		n, err := from.Read(buffer)
+		if errors.Is(err, io.EOF) {
+			_ = to.CloseWrite()
+			return from.Result()
+		}
+		if err != nil {
+			return nil, err
+		}
+		_, _ = to.Write(buffer[:n])
+		if burst := time.Now().Add(-time.Second); allowedAt.Before(burst) {
+			allowedAt = burst
+		}
+		allowedAt = allowedAt.Add(time.Duration(n) * time.Second / time.Duration(bytesPerSecond))
+		if wait := time.Until(allowedAt); wait > 0 {
+			wake.Sleep(ctx, wait)
+		}
+	}
+}
+
+func onNode(name string, err error) error { return fmt.Errorf("node %s: %w", name, err) }
+
+// call runs an operation that exchanges no data.
+func (m *Mover) call(ctx context.Context, n *model.Node, start msg.CopyStart) (*msg.CopyResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	start.NodeID = n.ID
+	conn, err := msg.OpenCopy(ctx, m.cfg.Node(n.ID), &start)
+	if err != nil {
+		return nil, onNode(n.Name, err)
+	}
+	defer conn.Close()
+	result, err := conn.Result()
+	if err != nil {
+		return nil, onNode(n.Name, err)
+	}
+	return result, nil
+}
+
+// activate makes a node's copies the data of the volumes' next epoch. Nothing uses it until the volumes are switched.
+func (m *Mover) activate(ctx context.Context, volumes []*model.HostVolume, to *model.Node) (switched []fsm.VolumeEpoch, err error) {
+	for _, v := range volumes {
+		next := v.MovedTo(to)
+		next.Epoch++
+		if _, err := m.call(ctx, to, msg.CopyStart{Op: msg.CopyActivate, Volume: next}); err != nil {
+			return nil, err
+		}
+		switched = append(switched, fsm.EpochOf(v))
+	}
+	return switched, nil
+}
+
+// retire has a node set aside its outdated data of a volume, and remove a copy that nobody renews.
+func (m *Mover) retire(ctx context.Context, volumeID, nodeID string) error {
+	snap := m.cfg.Store.Snapshot()
+	row, n := snap.VolumeCopies(volumeID), snap.Node(nodeID)
+	v := snap.Volume(volumeID)
+	if v == nil {
+		v = &model.HostVolume{ID: volumeID, Name: volumeID, PluginID: model.VolumePlugin, Epoch: math.MaxUint64}
+	}
+	if n != nil && n.ID != v.NodeID && v.Managed() && !copies.TooOld(n) {
+		start := msg.CopyStart{Op: msg.CopyRetire, Volume: v.MovedTo(n)}
+		start.KeepCopy = row.Standby != nil && row.Standby.NodeID == n.ID
+		start.Lossless = row.Move != nil && row.Move.Phase == model.MoveDone && row.Move.FromNodeName == n.Name
+		result, err := m.call(ctx, n, start)
+		if err != nil {
+			return err
+		}
+		if result.SetAside != "" {
+			m.cfg.Logger.Info("outdated data of a volume is set aside", "volume", v.Name, "node", n.Name, "path", result.SetAside)
+		}
+	}
+	_, err := m.propose(ctx, &fsm.ForgetLeftover{VolumeID: volumeID, NodeID: nodeID, ModifyIndex: row.ModifyIndex})
+	return err
+}
+
+// watched returns a context that ends when check returns an error, which is then its cause. A stream to a machine that
+// has lost power would otherwise hang for a long time.
+func watched(ctx context.Context, check func(context.Context) error) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for wake.Sleep(ctx, watchPause) {
+			if err := check(ctx); err != nil {
+				cancel(err)
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		wg.Wait()
+	}
+}
+
+// absent returns an error if a node is not ready.
+func (m *Mover) absent(nodeID, name string) error {
+	switch n := m.cfg.Store.Snapshot().Node(nodeID); {
+	case n == nil:
+		return fmt.Errorf("node %s is gone", name)
+	case n.Status != model.NodeStatusReady:
+		return fmt.Errorf("node %s is %s", name, n.Status)
+	}
+	return nil
+}
+
+// answers reports whether a node is ready and its agent responds.
+func (m *Mover) answers(ctx context.Context, n *model.Node) bool {
+	return n != nil && n.Status == model.NodeStatusReady && rpc.Answers(ctx, m.cfg.Node(n.ID))
+}
