@@ -56,6 +56,7 @@ func Tree() []*base.Command {
 		namespace.Apply, namespace.Delete, namespace.Inspect, namespace.List, namespace.Status,
 		quota.Apply, quota.Delete, quota.Init, quota.Inspect, quota.List, quota.Status,
 		volume.Adopt, volume.Create, volume.Delete, volume.Init, volume.List, volume.Register, volume.Status,
+		volume.Move, volume.Promote, volume.Set,
 		volume.Deregister, volume.Detach, volume.SnapshotCreate, volume.SnapshotDelete, volume.SnapshotList, plugin.Status,
 		extract.Command,
 		scaling.PolicyList, scaling.PolicyInfo,

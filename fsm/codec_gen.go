@@ -107,9 +107,9 @@ func (z *AcquireLock) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *AdvanceMove) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
+	// map header, size 6
 	// string "ID"
-	o = append(o, 0x84, 0xa2, 0x49, 0x44)
+	o = append(o, 0x86, 0xa2, 0x49, 0x44)
 	o = msgp.AppendString(o, z.ID)
 	// string "Phase"
 	o = append(o, 0xa5, 0x50, 0x68, 0x61, 0x73, 0x65)
@@ -120,6 +120,12 @@ func (z *AdvanceMove) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Failed"
 	o = append(o, 0xa6, 0x46, 0x61, 0x69, 0x6c, 0x65, 0x64)
 	o = msgp.AppendBool(o, z.Failed)
+	// string "Copied"
+	o = append(o, 0xa6, 0x43, 0x6f, 0x70, 0x69, 0x65, 0x64)
+	o = msgp.AppendInt64(o, z.Copied)
+	// string "Size"
+	o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
+	o = msgp.AppendInt64(o, z.Size)
 	return
 }
 
@@ -165,6 +171,18 @@ func (z *AdvanceMove) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Failed")
 				return
 			}
+		case "Copied":
+			z.Copied, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Copied")
+				return
+			}
+		case "Size":
+			z.Size, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Size")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -179,7 +197,7 @@ func (z *AdvanceMove) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *AdvanceMove) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 8 + msgp.StringPrefixSize + len(z.Problem) + 7 + msgp.BoolSize
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 8 + msgp.StringPrefixSize + len(z.Problem) + 7 + msgp.BoolSize + 7 + msgp.Int64Size + 5 + msgp.Int64Size
 	return
 }
 

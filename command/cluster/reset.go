@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/steppe-project/steppe/agent"
@@ -66,7 +65,7 @@ func (r *reset) Run(ctx context.Context, o *base.IO, _ []string) error {
 	}
 	r.announce(o, m)
 	if !r.yes {
-		if err := confirm(ctx, o); err != nil {
+		if err := o.Confirm(ctx); err != nil {
 			return err
 		}
 		if err := r.guard(ctx, o, m); err != nil { // check again: the user may have taken long to answer
@@ -208,19 +207,6 @@ func (r *reset) announce(o *base.IO, m agent.Machine) {
 	case count > 0:
 		o.Say("It keeps the volumes in %s (%d).", m.VolumesDir(), count)
 	}
-}
-
-// confirm asks the user. Ctrl-C ends the wait.
-func confirm(ctx context.Context, o *base.IO) error {
-	fmt.Fprint(o.Err, "Go on? [y/N] ")
-	line, err := o.ReadLine(ctx)
-	if err != nil {
-		return err
-	}
-	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
-		return &base.Exit{Code: base.ExitError, Text: "Nothing was changed. In a script, give -yes."}
-	}
-	return nil
 }
 
 // leave ends the agent, and takes it out of Raft and gossip.

@@ -32,16 +32,17 @@ const (
 var Drain = &base.Command{
 	Name: "node drain", Synopsis: "Move all work off a node", Args: "[NODE]", MaxArgs: 1,
 	Long: `With -enable, the node takes no new work and its allocations are moved away. Services move as fast as their migrate blocks allow, each instance once another node has room for it. Batch jobs are left to finish, and system jobs are stopped last. Anything that is still on the node at the deadline is stopped. The command follows the drain until all tasks on the node have ended. Interrupting the command does not cancel the drain.
+Host volumes stay on the node, and so do their jobs until the deadline. With -move-volumes, each volume that Steppe made is copied to a node that has room for its job, and the job follows it. The drain then lasts until they have moved.
 With -disable, the drain is cancelled and the node takes new work again. This also reopens a node whose drain is complete.
-Exit codes: 0 the drain is complete or, with -detach, has begun; 1 an error occurred, or the drain was cancelled; 130 interrupted.`,
-	Example: "steppe node drain -enable -deadline 30m -m 'new disk' node-3\nsteppe node drain -enable -self\nsteppe node drain -monitor node-3\nsteppe node drain -disable node-3",
+Exit codes: 0 the drain is complete or, with -detach, has begun; 1 an error occurred, the drain was cancelled, or a volume could not move; 130 interrupted.`,
+	Example: "steppe node drain -enable -deadline 30m -m 'new disk' node-3\nsteppe node drain -enable -move-volumes node-3\nsteppe node drain -enable -self\nsteppe node drain -monitor node-3\nsteppe node drain -disable node-3",
 	New:     func() base.Runner { return &drain{} },
 }
 
 type drain struct {
 	enable, disable, monitor, detach, self bool
 	force, noDeadline, ignoreSystem        bool
-	keepIneligible                         bool
+	keepIneligible, moveVolumes            bool
 	deadline                               time.Duration
 	message                                string
 	flags                                  *flag.FlagSet
@@ -59,6 +60,7 @@ func (d *drain) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&d.force, "force", false, "Stop everything now.")
 	fs.BoolVar(&d.noDeadline, "no-deadline", false, "Never stop tasks by force, however long the drain takes.")
 	fs.BoolVar(&d.ignoreSystem, "ignore-system", false, "Let system jobs stay.")
+	fs.BoolVar(&d.moveVolumes, "move-volumes", false, "Move the volumes that Steppe made on the node, so that their jobs can leave too.")
 	fs.BoolVar(&d.keepIneligible, "keep-ineligible", false, "With -disable: keep the node closed for new work.")
 	fs.StringVar(&d.message, "m", "", "A `text` that gives the reason; it is stored with the drain.")
 	fs.Var(&d.meta, "meta", "`Key=value` that is kept with the drain; may be given many times.")
@@ -96,11 +98,15 @@ func (d *drain) Run(ctx context.Context, o *base.IO, args []string) error {
 			return err
 		}
 		o.Say("Node %s is being drained, %s", name, limit(spec))
+		if !d.moveVolumes {
+			mentionVolumes(ctx, o, n)
+		}
 	}
 	if d.detach {
 		return nil
 	}
-	w := &drainWatch{o: o, id: n.ID, name: name, keeps: d.ignoreSystem}
+	w := &drainWatch{o: o, id: n.ID, name: name, keeps: d.ignoreSystem, moves: d.moveVolumes}
+	w.volumes = drainVolumes{o: o, nodeID: n.ID, said: map[string]string{}}
 	return w.follow(ctx)
 }
 
@@ -115,6 +121,8 @@ func (d *drain) wanted() (*model.DrainSpec, map[string]string, error) {
 	switch {
 	case chosen != 1:
 		return nil, nil, model.Errorf(model.CodeInvalid, "give one of -enable, -disable and -monitor")
+	case d.moveVolumes && !d.enable:
+		return nil, nil, model.Errorf(model.CodeInvalid, "-move-volumes needs -enable")
 	case d.force && d.noDeadline:
 		return nil, nil, model.Errorf(model.CodeInvalid, "-force and -no-deadline exclude each other")
 	case base.Given(d.flags, "deadline") && (d.force || d.noDeadline):
@@ -133,7 +141,7 @@ func (d *drain) wanted() (*model.DrainSpec, map[string]string, error) {
 	if d.message != "" {
 		meta["message"] = d.message
 	}
-	spec := &model.DrainSpec{Deadline: d.deadline, IgnoreSystemJobs: d.ignoreSystem}
+	spec := &model.DrainSpec{Deadline: d.deadline, IgnoreSystemJobs: d.ignoreSystem, MoveVolumes: d.moveVolumes}
 	switch {
 	case d.force:
 		spec.Deadline = -1
@@ -157,7 +165,9 @@ func limit(s *model.DrainSpec) string {
 type drainWatch struct {
 	o        *base.IO
 	id, name string
-	keeps    bool              // system jobs stay
+	keeps    bool // system jobs stay
+	moves    bool // volumes move
+	volumes  drainVolumes
 	said     map[string]string // the state last printed for each instance
 	waiting  string
 	reasoned time.Time // when the reasons for stuck allocations were last checked
@@ -172,7 +182,10 @@ func (w *drainWatch) follow(ctx context.Context) error {
 			return w.interrupted(err)
 		}
 		if s := now.node.DrainStrategy; s != nil {
-			w.keeps = s.IgnoreSystemJobs
+			w.keeps, w.moves = s.IgnoreSystemJobs, s.MoveVolumes
+		}
+		if w.moves {
+			w.volumes.tell(ctx, now.node)
 		}
 		w.tell(now.node, now.allocs)
 		if now.node.DrainStrategy == nil {
@@ -214,6 +227,9 @@ func (w *drainWatch) conclude(n *model.Node) error {
 			what = "every task on it has ended but those of system jobs"
 		}
 		w.o.Say("%s", w.o.Paint(base.Green, "Drain of node "+w.name+" is complete: "+what))
+		if left := w.volumes.left; len(left) > 0 {
+			return &base.Exit{Code: base.ExitError, Text: "These volumes are still on the node: " + some(left)}
+		}
 		return nil
 	}
 	w.o.Say("%s", w.o.Paint(base.Yellow, "Drain of node "+w.name+" was called off"))
@@ -251,7 +267,8 @@ const (
 	runsOut = "ends by itself, or at the deadline"
 	waits   = "waits until others of its group are healthy elsewhere"
 	looks   = "leaves when it has a place elsewhere"
-	bound   = "cannot leave its volume, and is stopped at the deadline: see steppe volume adopt -help"
+	bound   = "cannot leave its volume, and is stopped at the deadline: -move-volumes would take the volume along"
+	follows = "leaves with its volume"
 	spare   = ", and its disruption_budget can spare it"
 	stops   = "is being stopped"
 )
@@ -268,6 +285,9 @@ func (w *drainWatch) state(a *model.Allocation) string {
 	case system && w.keeps:
 		return stays
 	case !system && a.Job != nil && a.Job.Type != model.JobTypeBatch && slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.ID != "" && !c.IsCSI() }):
+		if w.moves {
+			return follows
+		}
 		return bound
 	case a.Migrating() && budgeted:
 		return looks + spare
@@ -290,10 +310,7 @@ func (w *drainWatch) wait(n *model.Node, left []string) {
 	if n.DrainStrategy == nil || len(left) == 0 {
 		return
 	}
-	text := fmt.Sprintf("Waiting for %d: %s", len(left), strings.Join(left[:min(len(left), maxLeft)], " "))
-	if len(left) > maxLeft {
-		text += " ..."
-	}
+	text := fmt.Sprintf("Waiting for %d: %s", len(left), some(left))
 	if n.Status == model.NodeStatusDown {
 		text = "The node is down: its allocations are replaced. The drain completes when the node comes back and reports that they have ended, or when it is purged"
 	}
@@ -303,12 +320,21 @@ func (w *drainWatch) wait(n *model.Node, left []string) {
 	}
 }
 
+// some names the first few of a list.
+func some(names []string) string {
+	text := strings.Join(names[:min(len(names), maxLeft)], " ")
+	if len(names) > maxLeft {
+		text += " ..."
+	}
+	return text
+}
+
 // reason prints, for each group that must move but cannot be placed elsewhere, the command that explains why.
 func (w *drainWatch) reason(ctx context.Context, allocs []*model.Allocation) {
 	asked := 0
 	for _, a := range allocs {
 		key := "reason " + a.Namespace + "/" + a.JobID + "/" + a.TaskGroup
-		if a.Terminal() || !a.Migrating() || w.said[key] != "" {
+		if a.Terminal() || !a.Migrating() || w.said[key] != "" || w.said[a.ID] == follows {
 			continue
 		}
 		asked++

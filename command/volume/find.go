@@ -95,7 +95,7 @@ func findCSI(ctx context.Context, o *base.IO, text string, exact bool) (*model.C
 
 func (all volumes) rows(o *base.IO, verbose bool) (out [][]string) {
 	for _, v := range all.host {
-		out = append(out, []string{base.ShortID(v.ID, verbose), o.Name(v.Namespace, v.Name), v.NodeName, kind(v), v.State})
+		out = append(out, []string{base.ShortID(v.ID, verbose), o.Name(v.Namespace, v.Name), v.NodeName, kind(v), hostState(v), backupCell(v), standbyCell(v)})
 	}
 	for _, v := range all.csi {
 		var nodes []string
@@ -103,7 +103,7 @@ func (all volumes) rows(o *base.IO, verbose bool) (out [][]string) {
 			nodes = append(nodes, a.NodeName)
 		}
 		slices.Sort(nodes)
-		out = append(out, []string{v.ID, o.Name(v.Namespace, v.ID), base.Dash(strings.Join(nodes, ",")), csiKind(v), csiState(v)})
+		out = append(out, []string{v.ID, o.Name(v.Namespace, v.ID), base.Dash(strings.Join(nodes, ",")), csiKind(v), csiState(v), "-", "-"})
 	}
 	slices.SortFunc(out, func(a, b []string) int { return slices.Compare(a[1:], b[1:]) })
 	return out

@@ -20,7 +20,7 @@ import (
 // Create is "volume create".
 var Create = &base.Command{
 	Name: "volume create", Synopsis: "Make a volume: on a node, from an NFS export, or with a CSI plugin", Args: "NAME|FILE", MinArgs: 1, MaxArgs: 1,
-	Long: `Takes a name, or a file in HCL or JSON; - is standard input. A name alone makes a host volume, which is a directory on one node and has no size limit. With -nfs, the volume is that export, which all nodes can mount.
+	Long: `Takes a name, or a file in HCL or JSON; - is standard input. A name alone makes a host volume, which is a directory on one node. With -size, it is a file system image there. With -nfs, the volume is that export, which all nodes can mount.
 A file with type = "csi" has a CSI plugin make the volume. To expand it, raise capacity_min and run the command again.`,
 	Example: "steppe volume create pgdata\nsteppe volume create media -nfs nas:/export/media -o nfsvers=4.1\nsteppe volume create volume.hcl",
 	New:     func() base.Runner { return &put{} },
@@ -111,6 +111,7 @@ type put struct {
 	register      bool
 	node, id, nfs string
 	options       base.Strings
+	sizeMB        int
 }
 
 func (p *put) Flags(fs *flag.FlagSet) {
@@ -120,6 +121,7 @@ func (p *put) Flags(fs *flag.FlagSet) {
 	if p.register {
 		return
 	}
+	sizeFlag(fs, &p.sizeMB, "Make a host volume a file system image of this `size`, such as 10GiB. That about halves a database's rate of commits.")
 	fs.Func("nfs", "The NFS `export` that the volume is, as server:/path.", func(export string) error {
 		if export == "" { // an unset variable in a script must not make a host volume
 			return model.Errorf(model.CodeInvalid, "write server:/path")
@@ -141,6 +143,8 @@ func isFileName(arg string) bool {
 
 func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 	switch {
+	case p.nfs != "" && p.sizeMB != 0:
+		return model.Errorf(model.CodeInvalid, "-size is for host volumes: the NFS server decides the size of its export")
 	case p.nfs != "" && (strings.Contains(args[0], "/") || isFileName(args[0])):
 		return model.Errorf(model.CodeInvalid, `-nfs takes a NAME, and %q is a file. In a file, write nfs = "server:/export"`, args[0])
 	case p.nfs != "":
@@ -156,6 +160,8 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 			return err
 		}
 		switch same := all.where(func(name string) bool { return name == args[0] }); {
+		case len(same.host) > 0 && p.sizeMB != 0 && p.sizeMB != same.host[0].SizeMB:
+			return model.Errorf(model.CodeConflict, "volume %s exists, and does not have that size: see steppe volume set -help", args[0])
 		case len(same.host) > 0:
 			o.Say("Volume %s exists on node %s", args[0], base.Clean(same.host[0].NodeName))
 			return nil
@@ -172,6 +178,9 @@ func (p *put) putFile(ctx context.Context, o *base.IO, name string) error {
 		return err
 	}
 	if tenantspec.IsCSIVolume(name, src) {
+		if p.sizeMB != 0 {
+			return model.Errorf(model.CodeInvalid, "-size is for host volumes: write capacity_min in the file of a CSI volume")
+		}
 		v, err := tenantspec.CSIVolume(name, src)
 		if err != nil {
 			return err
@@ -190,7 +199,7 @@ func (p *put) putHost(ctx context.Context, o *base.IO, v *model.HostVolume) erro
 	if p.register {
 		send = o.Client.Volumes().Register
 	}
-	v.ID = cmp.Or(p.id, v.ID)
+	v.ID, v.SizeMB = cmp.Or(p.id, v.ID), cmp.Or(p.sizeMB, v.SizeMB)
 	if p.node != "" {
 		n, err := o.Node(ctx, p.node)
 		if err != nil {
@@ -266,7 +275,7 @@ func (s *status) list(ctx context.Context, o *base.IO) error {
 		}
 		return err
 	}
-	o.TableOr("No volumes", []string{"ID", "Name", "Node", "Kind", "State"}, all.rows(o, s.data.Verbose))
+	o.TableOr("No volumes", []string{"ID", "Name", "Node", "Kind", "State", "Last Backup", "Standby"}, all.rows(o, s.data.Verbose))
 	if s.plugin == "" || !s.data.Verbose {
 		return nil
 	}
@@ -298,8 +307,9 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if done, err := o.Data(s.data, v); done {
 		return err
 	}
-	o.Fields("ID", v.ID, "Name", v.Name, "Namespace", v.Namespace, "Kind", kind(v), "State", v.State, "Node", v.NodeName,
-		"Host Path", v.HostPath, "Size", "not limited", "Kept By", base.Dash(strings.Join(v.KeptBy, ", ")))
+	fields := []string{"ID", v.ID, "Name", v.Name, "Namespace", v.Namespace, "Kind", kind(v), "State", hostState(v), "Node", v.NodeName,
+		"Host Path", v.HostPath, "Kept By", base.Dash(strings.Join(v.KeptBy, ", "))}
+	o.Fields(append(fields, copyFields(v)...)...)
 	if s.short {
 		return nil
 	}

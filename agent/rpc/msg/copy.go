@@ -60,6 +60,8 @@ type CopyStart struct {
 	// Mode is for CopySend, and KeepCopy for CopyRetire.
 	Mode     string `msg:",omitempty"`
 	KeepCopy bool   `msg:",omitempty"`
+	// Lossless is for CopyRetire after a move: the volume's new node has everything that is set aside.
+	Lossless bool `msg:",omitempty"`
 	// Key opens the repository of one volume, and BackupID names a backup in it.
 	Key      []byte `msg:",omitempty"`
 	BackupID string `msg:",omitempty"`

@@ -476,8 +476,8 @@ func (z *CopyResult) Msgsize() (s int) {
 func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(7)
-	var zb0001Mask uint8 /* 7 bits */
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
 	_ = zb0001Mask
 	if z.Mode == "" {
 		zb0001Len--
@@ -487,13 +487,17 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.Key == nil {
+	if z.Lossless == false {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.BackupID == "" {
+	if z.Key == nil {
 		zb0001Len--
 		zb0001Mask |= 0x40
+	}
+	if z.BackupID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x80
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -524,11 +528,16 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.KeepCopy)
 		}
 		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Lossless"
+			o = append(o, 0xa8, 0x4c, 0x6f, 0x73, 0x73, 0x6c, 0x65, 0x73, 0x73)
+			o = msgp.AppendBool(o, z.Lossless)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "Key"
 			o = append(o, 0xa3, 0x4b, 0x65, 0x79)
 			o = msgp.AppendBytes(o, z.Key)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "BackupID"
 			o = append(o, 0xa8, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70, 0x49, 0x44)
 			o = msgp.AppendString(o, z.BackupID)
@@ -585,6 +594,12 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "KeepCopy")
 				return
 			}
+		case "Lossless":
+			z.Lossless, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Lossless")
+				return
+			}
 		case "Key":
 			z.Key, bts, err = msgp.ReadBytesBytes(bts, z.Key)
 			if err != nil {
@@ -611,6 +626,6 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyStart) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID)
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID)
 	return
 }

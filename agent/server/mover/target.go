@@ -56,7 +56,7 @@ func jobRefusal(basis *fleet.Basis, set *copies.Set, n *model.Node) string {
 		if job == nil {
 			continue
 		}
-		board := place.NewBoard(nodes.Fork(), place.Settings{Region: job.Region})
+		board := place.NewBoard(nodes.Fork(), place.Settings{})
 		for _, a := range basis.AllocsByJob(job.Namespace, id) {
 			board.Add(a)
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 func (q *Queries) volumes(ctx context.Context, r *msg.VolumeQuery) (*msg.VolumesResponse, error) {
-	return run(ctx, q, &r.QueryOptions, table(state.TableVolumes),
+	return run(ctx, q, &r.QueryOptions, table(state.TableVolumes, state.TableVolumeCopies),
 		func(snap *state.Snapshot) (result[msg.VolumesResponse], error) {
 			span := state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: cmp.Or(r.ID, r.Prefix), From: state.Key{ID: r.NextToken}, Reverse: r.Reverse}
 			rows := func(yield func(*model.HostVolume) bool) {
@@ -22,7 +22,7 @@ func (q *Queries) volumes(ctx context.Context, r *msg.VolumeQuery) (*msg.Volumes
 				}
 			}
 			list, next, err := page(rows, &r.QueryOptions, nil, func(v *model.HostVolume) string { return v.ID })
-			return result[msg.VolumesResponse]{&msg.VolumesResponse{Volumes: list}, snap.TableIndex(state.TableVolumes), next}, err
+			return result[msg.VolumesResponse]{&msg.VolumesResponse{Volumes: list}, tableIndex(snap, state.TableVolumes, state.TableVolumeCopies), next}, err
 		})
 }
 

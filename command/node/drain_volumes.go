@@ -1,0 +1,58 @@
+package node
+
+import (
+	"context"
+	"slices"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/command/volume"
+	"github.com/steppe-project/steppe/model"
+)
+
+// drainVolumes follows the host volumes that Steppe made on a draining node.
+type drainVolumes struct {
+	o      *base.IO
+	nodeID string
+	said   map[string]string // by ID: the last line about each volume that has been on the node
+	left   []string          // the names of those that are still there
+}
+
+// tell prints what has changed. A token that may not read volumes sees none.
+func (d *drainVolumes) tell(ctx context.Context, n *model.Node) {
+	all, _, err := d.o.Client.Volumes().List(ctx, &api.Query{Namespace: model.AllNamespaces})
+	if err != nil || n.LastDrain == nil {
+		return
+	}
+	d.left = nil
+	for _, v := range all {
+		here := v.NodeID == d.nodeID && v.Managed()
+		ofThisDrain := v.Move != nil && v.Move.FromNodeName == n.Name && (v.Move.Active() || v.Move.EndedAt >= n.LastDrain.StartedAt.UnixNano())
+		name := base.Clean(d.o.Name(v.Namespace, v.Name))
+		if here {
+			d.left = append(d.left, name)
+		}
+		if !ofThisDrain {
+			continue
+		}
+		if text := volume.MoveText(v.Move); text != d.said[v.ID] {
+			d.said[v.ID] = text
+			d.o.Say("  volume %s: %s", name, base.Clean(text))
+		}
+	}
+	slices.Sort(d.left)
+}
+
+// mentionVolumes says that a drain leaves the node's volumes behind, if it has any that could move.
+func mentionVolumes(ctx context.Context, o *base.IO, n *model.Node) {
+	all, _, _ := o.Client.Volumes().List(ctx, &api.Query{Namespace: model.AllNamespaces, Params: map[string]string{"node_id": n.ID}})
+	var names []string
+	for _, v := range all {
+		if v.Managed() {
+			names = append(names, base.Clean(o.Name(v.Namespace, v.Name)))
+		}
+	}
+	if len(names) > 0 {
+		o.Say("These volumes stay on it: %s\nTo move them with their jobs: steppe node drain -enable -move-volumes %s", some(names), base.ShortID(n.ID, false))
+	}
+}

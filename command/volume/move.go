@@ -1,0 +1,153 @@
+package volume
+
+import (
+	"context"
+	"flag"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+)
+
+const (
+	// followPause is how often a command that follows a volume reads it.
+	followPause = 100 * time.Millisecond
+	// startPatience is how long a command waits for the instances to run on a volume's new node.
+	startPatience = time.Minute
+)
+
+// Move is "volume move".
+var Move = &base.Command{
+	Name: "volume move", Synopsis: "Move a volume and its job to another node", Args: "VOLUME [NODE]", MinArgs: 1, MaxArgs: 2,
+	Long: `Copies the volume while its job runs, stops the job, copies the rest, and starts the job on the new node. If anything fails before that, the job runs on where it was. Volumes that one group uses move together. Without NODE, Steppe chooses one that has room for the job. The old node keeps its data for a day.
+The command follows the move. Interrupting it does not cancel the move.
+Exit codes: 0 the volume has moved or, with -detach, the move has begun; 1 it has not moved, or its job does not run there yet; 130 interrupted.`,
+	Example: "steppe volume move pgdata node-2\nsteppe volume move -cancel pgdata",
+	New:     func() base.Runner { return &move{} },
+}
+
+type move struct{ detach, cancel bool }
+
+func (m *move) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&m.detach, "detach", false, "Do not follow the move.")
+	fs.BoolVar(&m.cancel, "cancel", false, "Cancel the move that is under way.")
+}
+
+func (m *move) Run(ctx context.Context, o *base.IO, args []string) error {
+	v, err := findHost(ctx, o, args[0])
+	if err != nil {
+		return err
+	}
+	if m.cancel {
+		if err := o.Client.Volumes().CancelMove(ctx, v.Namespace, v.ID); err != nil {
+			return err
+		}
+		o.Say("The move is cancelled. Volume %s stays on node %s", base.Clean(v.Name), base.Clean(v.NodeName))
+		return nil
+	}
+	nodeID := ""
+	if len(args) > 1 {
+		n, err := o.Node(ctx, args[1])
+		if err != nil {
+			return err
+		}
+		if n.ID == v.NodeID && !v.Move.Active() {
+			o.Say("Volume %s is on node %s already", base.Clean(v.Name), base.Clean(n.Name))
+			return nil
+		}
+		nodeID = n.ID
+	}
+	users, err := runningUsers(ctx, o, v)
+	if err != nil {
+		return err
+	}
+	all, err := o.Client.Volumes().Move(ctx, v.Namespace, v.ID, nodeID)
+	if err != nil {
+		return err
+	}
+	if len(all) > 1 {
+		names := seq.Map(all, func(v *model.HostVolume) string { return v.Name })
+		o.Say("These volumes move together, because they are used together: %s", base.Clean(strings.Join(names, ", ")))
+	}
+	if m.detach {
+		o.Say("The move has begun. See: %s", commandFor("status", v))
+		return nil
+	}
+	return followMove(ctx, o, v, users)
+}
+
+// read returns a volume as it is now, with its allocations.
+func read(ctx context.Context, o *base.IO, v *model.HostVolume) (*model.HostVolume, error) {
+	return base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*model.HostVolume, error) {
+		now, _, err := o.Client.Volumes().Get(ctx, v.ID, inNamespace(v.Namespace))
+		return now, err
+	})
+}
+
+// runningUsers returns the service instances that use a volume and are meant to run.
+func runningUsers(ctx context.Context, o *base.IO, v *model.HostVolume) (users []*model.AllocListStub, err error) {
+	if v, err = read(ctx, o, v); err != nil {
+		return nil, err
+	}
+	for _, a := range v.Allocations {
+		if a.DesiredStatus == model.DesiredRun && a.JobType == model.JobTypeService {
+			users = append(users, a)
+		}
+	}
+	return users, nil
+}
+
+// followMove prints the progress of a volume's move until it has ended, and its users run again.
+func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, users []*model.AllocListStub) error {
+	said := ""
+	for {
+		now, err := read(ctx, o, v)
+		if err != nil {
+			o.Say("No longer following; the move continues. See: %s", commandFor("status", v))
+			return err
+		}
+		if now.Move == nil {
+			return model.Errorf(model.CodeConflict, "the move has ended, because volume %s was promoted or restored on node %s", base.Clean(v.Name), base.Clean(now.NodeName))
+		}
+		text := "Volume " + base.Clean(v.Name+": "+MoveText(now.Move))
+		switch {
+		case now.Move.Phase == model.MoveFailed:
+			return &base.Exit{Code: base.ExitError, Text: text}
+		case text != said:
+			said = text
+			o.Say("%s", text)
+		}
+		if now.Move.Phase == model.MoveDone {
+			return awaitUsers(ctx, o, now, seq.Map(users, func(a *model.AllocListStub) string { return a.JobID }))
+		}
+		wake.Sleep(ctx, followPause)
+	}
+}
+
+// awaitUsers waits until an instance of each job runs on a volume.
+func awaitUsers(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []string) error {
+	waiting := map[string]bool{}
+	for _, id := range jobs {
+		waiting[id] = true
+	}
+	for end := time.Now().Add(startPatience); len(waiting) > 0; wake.Sleep(ctx, followPause) {
+		now, err := read(ctx, o, v)
+		if err != nil {
+			return err
+		}
+		for _, a := range now.Allocations {
+			if waiting[a.JobID] && a.ClientStatus == model.ClientRunning {
+				delete(waiting, a.JobID)
+				o.Say("%s", o.Paint(base.Green, "Job "+base.Clean(a.JobID)+" runs on node "+base.Clean(now.NodeName)))
+			}
+		}
+		if len(waiting) > 0 && time.Now().After(end) {
+			job := base.Clean(base.Keys(waiting)[0])
+			return &base.Exit{Code: base.ExitError, Text: "The volume is on node " + base.Clean(now.NodeName) + ", but job " + job + " does not run there yet. See: steppe explain " + job}
+		}
+	}
+	return nil
+}

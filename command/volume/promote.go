@@ -1,0 +1,126 @@
+package volume
+
+import (
+	"context"
+	"flag"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
+)
+
+const (
+	// promotePatience is how long a promotion waits for the old node to be given up, and for its fence.
+	promotePatience = 2 * time.Minute
+	promotePause    = 250 * time.Millisecond
+)
+
+// Promote is "volume promote".
+var Promote = &base.Command{
+	Name: "volume promote", Synopsis: "Start a volume's job on its standby", Args: "VOLUME", MinArgs: 1, MaxArgs: 1,
+	Long: `If the volume's node is down, the command says how much time is lost, asks, and then makes the standby the volume. When the old node returns, it stops its tasks and sets its data aside. If that node is only cut off, its tasks go on writing until then, unless their group has stop_on_client_after. So turn the machine off first.
+If the volume's node answers, nothing is lost: the volume moves to the node of its standby.`,
+	Example: "steppe volume promote pgdata\nsteppe volume promote -dry-run pgdata",
+	New:     func() base.Runner { return &promote{} },
+}
+
+type promote struct{ yes, dryRun bool }
+
+func (p *promote) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&p.yes, "yes", false, "Do not ask.")
+	fs.BoolVar(&p.dryRun, "dry-run", false, "Only say what would happen.")
+}
+
+func (p *promote) Run(ctx context.Context, o *base.IO, args []string) error {
+	v, err := findHost(ctx, o, args[0])
+	if err != nil {
+		return err
+	}
+	plan, err := p.plan(ctx, o, v)
+	if err != nil {
+		return err
+	}
+	describePromotion(o, plan)
+	if p.dryRun {
+		return nil
+	}
+	if !plan.Lossless && !p.yes {
+		if err := o.Confirm(ctx); err != nil {
+			return err
+		}
+	}
+	users, err := runningUsers(ctx, o, v)
+	if err != nil {
+		return err
+	}
+	done, err := o.Client.Volumes().Promote(ctx, v.Namespace, v.ID, api.PromoteOptions{AcceptLoss: !plan.Lossless})
+	if err != nil {
+		return err
+	}
+	if done.Lossless {
+		return followMove(ctx, o, v, users)
+	}
+	o.Say("Volume %s is on node %s", base.Clean(strings.Join(done.Volumes, ", ")), base.Clean(done.NodeName))
+	return awaitUsers(ctx, o, v, servicesOf(ctx, o, v, done.Jobs))
+}
+
+// plan asks what the promotion would do. It waits while the old node has not been given up.
+func (p *promote) plan(ctx context.Context, o *base.IO, v *model.HostVolume) (*copies.Promotion, error) {
+	said := false
+	for end := time.Now().Add(promotePatience); ; wake.Sleep(ctx, promotePause) {
+		plan, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*copies.Promotion, error) {
+			return o.Client.Volumes().Promote(ctx, v.Namespace, v.ID, api.PromoteOptions{DryRun: true})
+		})
+		switch {
+		case err != nil || plan.Wait == "":
+			return plan, err
+		case p.dryRun:
+			o.Say("Not possible yet: %s", base.Clean(plan.Wait))
+			return plan, nil
+		case time.Now().After(end):
+			return nil, model.Errorf(model.CodeConflict, "nothing was changed: %s", base.Clean(plan.Wait))
+		case !said:
+			said = true
+			o.Say("Waiting: %s", base.Clean(plan.Wait))
+		}
+	}
+}
+
+func describePromotion(o *base.IO, p *copies.Promotion) {
+	volumes, from, to := base.Clean(strings.Join(p.Volumes, ", ")), base.Clean(p.FromNodeName), base.Clean(p.NodeName)
+	if p.Lossless {
+		o.Say("Node %s answers, so nothing is lost: %s moves to node %s.", from, volumes, to)
+		return
+	}
+	o.Say("The standby of %s on node %s is of %s.", volumes, to, base.Time(time.Unix(0, p.At)))
+	o.Say("%s", o.Paint(base.Yellow, "What was written after that is lost: at most "+base.Age(time.Duration(p.Until-p.At).Round(time.Second))+", until node "+from+" was given up."))
+	if !p.Fenced {
+		o.Say("Make sure that %s is off. If it is only cut off, its tasks still run, and what they write is lost too.", from)
+	}
+	if p.Warning != "" {
+		o.Say("Warning: node %s does not suit the volume now, because %s.", to, base.Clean(p.Warning))
+	}
+}
+
+// servicesOf returns those of the jobs that are services and want to run on a volume. A token that may not read jobs gets none.
+func servicesOf(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []string) (out []string) {
+	for _, id := range jobs {
+		job, _, err := o.Client.Jobs().Get(ctx, id, inNamespace(v.Namespace))
+		if err != nil || job.Stop || job.Type != model.JobTypeService {
+			continue
+		}
+		index := max(model.AllocIndex(v.Name), 0)
+		for _, g := range job.TaskGroups {
+			for _, r := range g.VolumeRequests() {
+				if index < g.Count && r.SourceFor(index) == v.Name {
+					out = append(out, id)
+				}
+			}
+		}
+	}
+	return out
+}
