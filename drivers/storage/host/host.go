@@ -19,6 +19,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/drivers/storage/image"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -45,6 +46,9 @@ func (p *Provider) volumeDir(id string) (string, error) {
 	}
 	return filepath.Join(p.dir, id), nil
 }
+
+// defaultMode opens a new volume to whichever user a task runs as.
+const defaultMode = 0o777
 
 // settings holds a volume's parameters. A value of -1 leaves that attribute unchanged.
 type settings struct{ mode, uid, gid int }
@@ -84,6 +88,18 @@ func (s settings) apply(path string) error {
 	return os.NewSyscallError("chmod", unix.Chmod(path, uint32(s.mode)))
 }
 
+// SetParameters gives the directory of a volume that was made elsewhere the owner and mode in its parameters.
+func SetParameters(path string, parameters map[string]string, isNew bool) error {
+	s, err := parse(parameters)
+	if err != nil {
+		return err
+	}
+	if isNew && s.mode < 0 {
+		s.mode = defaultMode
+	}
+	return s.apply(path)
+}
+
 // CreateVolume implements plugins.Storage. A new directory appears atomically, with its owner and mode already
 // set.
 func (p *Provider) CreateVolume(_ context.Context, id string, parameters map[string]string) (string, error) {
@@ -100,7 +116,7 @@ func (p *Provider) CreateVolume(_ context.Context, id string, parameters map[str
 		return data, s.apply(data)
 	}
 	if s.mode < 0 {
-		s.mode = 0o777
+		s.mode = defaultMode
 	}
 	if err := os.MkdirAll(p.dir, 0o711); err != nil {
 		return "", err
@@ -122,7 +138,8 @@ func syncDir(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// DeleteVolume implements plugins.Storage. It refuses to delete a volume that contains a mount point.
+// DeleteVolume implements plugins.Storage. It refuses to delete a volume that contains a mount point,
+// other than that of an image.
 func (p *Provider) DeleteVolume(_ context.Context, id string) error {
 	home, err := p.volumeDir(id)
 	if err != nil {
@@ -133,6 +150,9 @@ func (p *Provider) DeleteVolume(_ context.Context, id string) error {
 		return nil
 	}
 	if err != nil {
+		return err
+	}
+	if err := image.UnmountAll(real); err != nil {
 		return err
 	}
 	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(real))

@@ -119,6 +119,11 @@ func (f *Found) Peek() (*os.File, error) {
 	if err != nil {
 		return nil, f.tree.failure("open", f.Path, err)
 	}
+	if !f.tree.begun.IsZero() && fileSystem(fd) == unix.BTRFS_SUPER_MAGIC {
+		// A snapshot's pages are not cached, and filling the cache costs four times the processor time. btrfs
+		// still serves reads that are not aligned.
+		_, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, unix.O_DIRECT|unix.O_NOATIME)
+	}
 	return os.NewFile(uintptr(fd), filepath.Join(f.tree.path, f.Path)), nil
 }
 

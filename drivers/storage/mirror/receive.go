@@ -1,0 +1,318 @@
+package mirror
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/durable"
+)
+
+// Copy is the receiving end of passes. Its methods must not run at the same time.
+type Copy struct {
+	// Dir holds the copy's state and journal.
+	Dir string
+	// Data is the directory of the tree. Only root may be able to reach it.
+	Data string
+
+	// step is called between the changes on disk, so that tests can fail there.
+	step func() error
+}
+
+// state is what a copy knows of itself.
+type state struct {
+	Version int
+	// ID is the pass that the tree with all of its journal is the result of.
+	ID passID
+	// At is the instant that the tree holds, or 0 if it is not whole.
+	At int64
+	// Journaled is the length of the journal's complete rounds. They are applied once Committed is set, and the tree
+	// then holds At. Applied is the length of those that are done.
+	Journaled, Applied int64
+	Committed          bool
+	// Growth is the room that the journal's rounds add to the tree.
+	Growth int64
+}
+
+// Received describes a pass.
+type Received struct {
+	// At is the instant that the copy holds now, in unix nanoseconds, or 0 if it is not whole.
+	At       int64
+	Warnings []string
+}
+
+func (c *Copy) statePath() string   { return filepath.Join(c.Dir, "state") }
+func (c *Copy) journalPath() string { return filepath.Join(c.Dir, "journal") }
+
+func (c *Copy) stepped() error {
+	if c.step == nil {
+		return nil
+	}
+	return c.step()
+}
+
+func (c *Copy) load() (s state, err error) {
+	if _, err := os.Stat(c.Data); errors.Is(err, fs.ErrNotExist) {
+		return s, nil
+	}
+	text, err := durable.ReadFile(c.statePath())
+	if err != nil || json.Unmarshal(text, &s) != nil {
+		return state{}, err // without a state the copy is not whole
+	}
+	if s.Version != version {
+		return s, fmt.Errorf("the copy in %s has format %d, which this version of Steppe does not know", c.Dir, s.Version)
+	}
+	return s, nil
+}
+
+func (c *Copy) save(s state) error {
+	s.Version = version
+	text, err := json.Marshal(s)
+	if err := errors.Join(err, c.stepped()); err != nil {
+		return err
+	}
+	return durable.WriteFile(c.statePath(), text, 0o600)
+}
+
+// Settle applies a committed journal. It returns the instant that Data holds, or 0 if there is no whole copy.
+func (c *Copy) Settle() (at int64, err error) {
+	s, err := c.load()
+	if err == nil && s.Committed {
+		_, err = c.replay(&s)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return s.At, nil
+}
+
+// replay applies the journal. It notes each round as done, because a round can only be repeated on its own result.
+func (c *Copy) replay(s *state) (warnings []string, err error) {
+	journal, err := os.Open(c.journalPath())
+	if err != nil {
+		return nil, err
+	}
+	defer journal.Close()
+	a := newApplier(c.Data)
+	defer a.close()
+	start := s.Applied
+	rest := io.NewSectionReader(journal, start, s.Journaled-start)
+	records := &recordReader{r: bufio.NewReaderSize(rest, bufferBytes)}
+	for s.Committed {
+		r, err := records.next()
+		if err := errors.Join(err, c.stepped()); err != nil {
+			return nil, err
+		}
+		if err := a.apply(r); err != nil {
+			return nil, err
+		}
+		if r.kind != kindEnd {
+			continue
+		}
+		read, _ := rest.Seek(0, io.SeekCurrent)
+		if s.Applied = start + read - int64(records.r.Buffered()); s.Applied == s.Journaled {
+			*s = state{ID: s.ID, At: s.At}
+		}
+		if err := a.sync(); err != nil {
+			return nil, err
+		}
+		if err := c.save(*s); err != nil {
+			return nil, err
+		}
+	}
+	return a.root.Warnings(), os.Remove(c.journalPath())
+}
+
+// Receive takes one pass from the Sender at the other end of conn.
+func (c *Copy) Receive(ctx context.Context, conn io.ReadWriter) (*Received, error) {
+	s, err := c.prepare()
+	if err != nil {
+		return nil, err
+	}
+	records := &recordReader{r: bufio.NewReaderSize(conn, bufferBytes)}
+	if err := c.greet(ctx, conn, records.r, &s); err != nil {
+		return nil, err
+	}
+	receive := c.receiveInPlace
+	if s.At != 0 {
+		receive = c.receiveJournaled
+	}
+	warnings, err := receive(records, &s)
+	if err != nil {
+		return nil, err
+	}
+	_, err = conn.Write([]byte{kindFinish})
+	return &Received{At: s.At, Warnings: warnings}, err
+}
+
+// prepare makes the copy if it is missing, finishes an earlier pass, and returns the state.
+func (c *Copy) prepare() (state, error) {
+	s, err := c.load()
+	if err != nil {
+		return s, err
+	}
+	if s.Committed {
+		// A journal that cannot be applied for a lasting reason would block every later pass.
+		if _, err := c.replay(&s); durable.OutOfSpace(err) {
+			return s, err
+		} else if err != nil {
+			s = state{}
+		}
+	}
+	if s.At == 0 && s.ID == (passID{}) { // the stored state may be that of a tree that is gone
+		if err := errors.Join(durable.MkdirAll(c.Dir, 0o700), c.save(s)); err != nil {
+			return s, err
+		}
+		if err := errors.Join(os.RemoveAll(c.journalPath()), durable.MkdirAll(c.Data, 0o700)); err != nil {
+			return s, err
+		}
+	}
+	return s, nil
+}
+
+// greet tells the sender what the copy holds.
+func (c *Copy) greet(ctx context.Context, conn io.Writer, r *bufio.Reader, s *state) error {
+	if _, err := conn.Write(append([]byte{version}, s.ID[:]...)); err != nil {
+		return err
+	}
+	answer, err := r.ReadByte()
+	if err != nil || answer == haveIndex {
+		return unexpected(err)
+	}
+	var key sumKey
+	if _, err := io.ReadFull(r, key[:]); err != nil || answer != needIndex {
+		return errors.Join(errProtocol, unexpected(err))
+	}
+	if err := c.dropJournal(s); err != nil {
+		return err
+	}
+	summer, err := newSummer(key)
+	if err != nil {
+		return err
+	}
+	d := &diff{
+		ctx: ctx, reading: hurried, old: &indexReader{number: noBlock}, index: newIndexWriter(conn, key),
+		out: bufio.NewWriter(io.Discard), summer: summer, progress: func(int64) {},
+	}
+	return d.run(tree.Dir(c.Data))
+}
+
+// dropJournal forgets the rounds that have not been committed.
+func (c *Copy) dropJournal(s *state) error {
+	if s.Journaled == 0 {
+		return nil
+	}
+	*s = state{At: s.At}
+	if err := c.save(*s); err != nil {
+		return err
+	}
+	return os.RemoveAll(c.journalPath())
+}
+
+// receiveInPlace writes a pass into a tree that is not whole.
+func (c *Copy) receiveInPlace(records *recordReader, s *state) ([]string, error) {
+	if err := c.save(state{}); err != nil {
+		return nil, err
+	}
+	a := newApplier(c.Data)
+	defer a.close()
+	room := tree.Room{Dir: c.Data}
+	for {
+		r, err := records.next()
+		if err := errors.Join(err, c.stepped()); err != nil {
+			return nil, err
+		}
+		switch r.kind {
+		case kindFinish:
+			*s = state{ID: passID(r.data), At: r.offset}
+			if err := a.sync(); err != nil {
+				return nil, err
+			}
+			return a.root.Warnings(), c.save(*s)
+		case kindCreate, kindData:
+			err = room.Take(max(entryBytes, r.length))
+		}
+		if err != nil {
+			return nil, err
+		}
+		if err := a.apply(r); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// receiveJournaled adds a pass to the journal, and applies that if the pass is of one instant.
+func (c *Copy) receiveJournaled(records *recordReader, s *state) ([]string, error) {
+	next, err := c.journal(records, *s)
+	if err == nil && next.Committed {
+		err = tree.CheckRoom(c.Data, next.Growth)
+	}
+	if err != nil {
+		_ = os.Truncate(c.journalPath(), s.Journaled) // the next pass does so too
+		if durable.OutOfSpace(err) {
+			_ = c.dropJournal(s)
+		}
+		return nil, err
+	}
+	*s = next
+	if err := c.save(*s); err != nil || !s.Committed {
+		return nil, err
+	}
+	return c.replay(s)
+}
+
+// journal writes a pass behind the journal's complete rounds, and returns the state that includes it.
+func (c *Copy) journal(records *recordReader, s state) (state, error) {
+	f, err := os.OpenFile(c.journalPath(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	if err != nil {
+		return s, err
+	}
+	defer f.Close()
+	if err := f.Truncate(s.Journaled); err != nil {
+		return s, err
+	}
+	out := &counter{Writer: &roomWriter{f, tree.Room{Dir: c.Dir}}}
+	w := bufio.NewWriterSize(out, bufferBytes)
+	for {
+		r, err := records.next()
+		if err := errors.Join(err, c.stepped()); err != nil {
+			return s, err
+		}
+		switch r.kind {
+		case kindEnd:
+			s.Growth += r.length
+		case kindFinish:
+			if err := errors.Join(w.Flush(), f.Sync()); err != nil {
+				return s, err
+			}
+			if out.written == 0 {
+				return s, errProtocol
+			}
+			s.ID, s.Journaled = passID(r.data), s.Journaled+out.written
+			if r.offset != 0 {
+				s.At, s.Committed = r.offset, true
+			}
+			return s, nil
+		}
+		if err := writeRecord(w, r); err != nil {
+			return s, err
+		}
+	}
+}
+
+// Invalidate marks the copy as not whole. It comes before the copy is removed.
+func (c *Copy) Invalidate() error {
+	if err := os.Remove(c.statePath()); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return durable.SyncDir(c.Dir)
+}

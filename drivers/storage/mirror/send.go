@@ -1,0 +1,267 @@
+package mirror
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/durable"
+)
+
+// keptIndexes is enough for a standby and a move, each with a pass whose end is in doubt.
+const keptIndexes = 4
+
+// Sender is the sending end of one pass. After an error it can only be closed.
+type Sender struct {
+	// Progress is told how many bytes of the tree the current round has dealt with. It may be nil.
+	Progress func(done int64)
+	// Files and Size describe the tree of the last round.
+	Files, Size int64
+
+	dir     string
+	conn    *counter
+	answers *bufio.Reader
+	key     sumKey
+	base    passID   // of the receiver's copy before this pass
+	index   *os.File // of what the receiver has been sent
+}
+
+type counter struct {
+	io.Writer
+	written int64
+}
+
+func (c *counter) Write(p []byte) (int, error) {
+	n, err := c.Writer.Write(p)
+	c.written += int64(n)
+	return n, err
+}
+
+// roomWriter fails before it fills a disk.
+type roomWriter struct {
+	io.Writer
+	room tree.Room
+}
+
+func (w *roomWriter) Write(p []byte) (int, error) {
+	if err := w.room.Take(int64(len(p))); err != nil {
+		return 0, err
+	}
+	return w.Writer.Write(p)
+}
+
+// Begin starts a pass to the Receive at the other end of conn. dir keeps the indexes of this tree's passes, and may
+// be removed between them. The caller must close the result.
+func Begin(conn io.ReadWriter, dir string) (*Sender, error) {
+	s := &Sender{dir: dir, conn: &counter{Writer: conn}, answers: bufio.NewReaderSize(conn, bufferBytes)}
+	var hello [1 + len(passID{})]byte
+	if _, err := io.ReadFull(s.answers, hello[:]); err != nil {
+		return nil, unexpected(err)
+	}
+	if hello[0] != version {
+		return nil, fmt.Errorf("the other node copies volumes in format %d, and this one in format %d: upgrade the older agent", hello[0], version)
+	}
+	s.base = passID(hello[1:])
+	err := os.MkdirAll(dir, 0o700)
+	if err == nil && s.openIndex() {
+		_, err = s.conn.Write([]byte{haveIndex})
+	} else if err == nil {
+		err = s.fetchIndex()
+	}
+	if err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *Sender) indexPath(id passID) string { return filepath.Join(s.dir, hex.EncodeToString(id[:])) }
+
+func readIndex(f *os.File) *indexReader {
+	return newIndexReader(bufio.NewReaderSize(io.NewSectionReader(f, 0, math.MaxInt64), bufferBytes))
+}
+
+// openIndex opens the index of the receiver's copy, if it is here and can be read to its end.
+func (s *Sender) openIndex() bool {
+	f, err := os.Open(s.indexPath(s.base))
+	if err != nil {
+		return false
+	}
+	x := readIndex(f)
+	for x.entry != nil {
+		x.nextEntry()
+	}
+	if x.err != nil {
+		_ = f.Close()
+		return false
+	}
+	s.index, s.key = f, x.key
+	return true
+}
+
+func (s *Sender) fetchIndex() error {
+	rand.Read(s.key[:])
+	if _, err := s.conn.Write(append([]byte{needIndex}, s.key[:]...)); err != nil {
+		return err
+	}
+	f, to, err := s.draftIndex()
+	if err != nil {
+		return err
+	}
+	s.index = f
+	from := newIndexReader(s.answers)
+	for ; from.entry != nil; from.nextEntry() {
+		from.entry.Version = tree.Version{} // it is of the other machine
+		if err := to.entry(from.entry); err != nil {
+			return err
+		}
+		from.copyBlocks(to)
+	}
+	return errors.Join(from.err, to.close())
+}
+
+// draftIndex begins the next index. It takes the name of the last draft, which stays readable while it is open.
+func (s *Sender) draftIndex() (*os.File, *indexWriter, error) {
+	name := filepath.Join(s.dir, "draft")
+	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, err
+	}
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, nil, err
+	}
+	return f, newIndexWriter(f, s.key), nil
+}
+
+// round writes what has changed to out, and returns the new index.
+func (s *Sender) round(ctx context.Context, from *tree.Directory, how reading, out io.Writer, progress func(int64)) (*os.File, error) {
+	summer, err := newSummer(s.key)
+	if err != nil {
+		return nil, err
+	}
+	next, index, err := s.draftIndex()
+	if err != nil {
+		return nil, err
+	}
+	if progress == nil {
+		progress = func(int64) {}
+	}
+	d := &diff{
+		ctx: ctx, reading: how, old: readIndex(s.index), index: index, out: bufio.NewWriterSize(out, bufferBytes),
+		summer: summer, progress: progress,
+	}
+	if err := d.run(from); err != nil {
+		return nil, errors.Join(err, next.Close())
+	}
+	s.Files, s.Size = d.files, d.size
+	return next, nil
+}
+
+func (s *Sender) send(ctx context.Context, from *tree.Directory, how reading) error {
+	next, err := s.round(ctx, from, how, s.conn, s.Progress)
+	if err == nil {
+		_ = s.index.Close() // it has only been read since it was flushed
+		s.index = next
+	}
+	return err
+}
+
+// Live sends a tree that is being written to. That shortens a later round, but is of no one instant.
+func (s *Sender) Live(ctx context.Context, from *tree.Directory) error {
+	return s.send(ctx, from, live)
+}
+
+// Snapshot sends a tree that cannot change.
+func (s *Sender) Snapshot(ctx context.Context, from *tree.Directory) error {
+	return s.send(ctx, from, settled)
+}
+
+// Stopped sends a tree whose writers wait for the end of the pass.
+func (s *Sender) Stopped(ctx context.Context, from *tree.Directory) error {
+	return s.send(ctx, from, hurried)
+}
+
+// Paused sends a tree as it is during a pause. The changed blocks go to the local disk first, so that the network
+// has no part in the length of the pause.
+func (s *Sender) Paused(ctx context.Context, from *tree.Directory, pause tree.Pause) error {
+	var spool, next *os.File
+	defer func() { _, _ = spool.Close(), next.Close() }() // both accept nil
+	err := pause(ctx, func(ctx context.Context) (err error) {
+		_, _ = spool.Close(), next.Close() // of an earlier try
+		if spool, err = tree.TempFile(s.dir); err != nil {
+			return err
+		}
+		next, err = s.round(ctx, from, hurried, &roomWriter{spool, tree.Room{Dir: s.dir}}, nil)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	s.index, next = next, s.index
+	_, err = io.CopyBuffer(s.conn, io.NewSectionReader(spool, 0, math.MaxInt64), make([]byte, bufferBytes))
+	return err
+}
+
+// Finish ends the pass, and waits until the receiver has it on disk. at is the instant of the last round, or zero
+// if that was Live.
+func (s *Sender) Finish(at time.Time) error {
+	var id passID
+	rand.Read(id[:])
+	finish := record{kind: kindFinish, length: int64(len(id)), data: id[:]}
+	if !at.IsZero() {
+		finish.offset = at.UnixNano()
+	}
+	w := bufio.NewWriter(s.conn)
+	if err := errors.Join(writeRecord(w, finish), w.Flush()); err != nil {
+		return err
+	}
+	// An index that is not stored only makes the next pass slower.
+	if s.index.Sync() == nil && os.Rename(s.index.Name(), s.indexPath(id)) == nil {
+		_ = durable.SyncDir(s.dir)
+		s.prune()
+	}
+	answer, err := s.answers.ReadByte()
+	if err != nil {
+		return unexpected(err)
+	}
+	if answer != kindFinish {
+		return errProtocol
+	}
+	_ = os.Remove(s.indexPath(s.base))
+	return nil
+}
+
+// prune removes all but the newest indexes.
+func (s *Sender) prune() {
+	entries, _ := os.ReadDir(s.dir)
+	var files []fs.FileInfo
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			files = append(files, info)
+		}
+	}
+	slices.SortFunc(files, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
+	for _, info := range files[min(keptIndexes, len(files)):] {
+		_ = os.Remove(filepath.Join(s.dir, info.Name()))
+	}
+}
+
+// Sent returns the bytes that have been sent.
+func (s *Sender) Sent() int64 { return s.conn.written }
+
+// Close frees what the pass holds.
+func (s *Sender) Close() {
+	_ = s.index.Close() // it accepts nil
+	_ = os.Remove(filepath.Join(s.dir, "draft"))
+}

@@ -1,0 +1,260 @@
+package tree
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// chunkBytes is small enough for two buffers to stay in the processor's cache.
+	chunkBytes = 128 << 10
+	// maxCopiers bounds the files that are copied at the same time.
+	maxCopiers = 4
+	// A round that took longer than longRound has left much to do, so another comes before the pause.
+	longRound     = time.Second
+	maxLiveRounds = 3
+)
+
+// Pause runs read while nobody writes to a tree. It may call read again if a writer got in the way.
+type Pause func(ctx context.Context, read func(context.Context) error) error
+
+// CatchUp runs round, which copies a tree that is being written to, until little is left for a pause.
+func CatchUp(round func() error) error {
+	for range maxLiveRounds {
+		begun := time.Now()
+		if err := round(); err != nil || time.Since(begun) < longRound {
+			return err
+		}
+	}
+	return nil
+}
+
+// Staged is a Source that holds a tree as of one instant.
+type Staged struct {
+	from    *Directory
+	scratch string
+	known   Listing
+	// onDemand is set if files that have a Version are only copied when they are opened.
+	onDemand bool
+	list     *List
+}
+
+// Stage copies a tree that is being written to, and then pauses its writers to copy what they have changed. It
+// leaves out the files that are Unchanged against known, and those cannot be opened. The copies are kept in the
+// directory scratch, which Close removes.
+func Stage(ctx context.Context, from *Directory, scratch string, known Listing, pause Pause) (*Staged, error) {
+	s := &Staged{from: from, scratch: scratch, known: known}
+	return s.fill(ctx, pause)
+}
+
+// StageIdle is Stage for a tree that has no writers, and needs room only for the files that are open. If a writer
+// appears after all, Open fails for the files that it has changed.
+func StageIdle(ctx context.Context, from *Directory, scratch string, pause Pause) (*Staged, error) {
+	s := &Staged{from: from, scratch: scratch, onDemand: true}
+	return s.fill(ctx, pause)
+}
+
+func (s *Staged) fill(ctx context.Context, pause Pause) (*Staged, error) {
+	err := CatchUp(func() error { return s.round(ctx, false) })
+	if err == nil {
+		err = pause(ctx, func(ctx context.Context) error { return s.round(ctx, true) })
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// Entries implements Source.
+func (s *Staged) Entries(context.Context) Listing { return s.list.All }
+
+// Open implements Source.
+func (s *Staged) Open(e *Entry) (*os.File, error) {
+	if !s.onDemand || e.Version == (Version{}) {
+		f, err := os.Open(s.copyOf(e))
+		if errors.Is(err, fs.ErrNotExist) { // callers must not take it for a file that has been removed
+			return nil, fmt.Errorf("%q was not staged", e.Path)
+		}
+		return f, err
+	}
+	changed := fmt.Errorf("a task has begun to write to the volume, and has changed %q: try again", e.Path)
+	from, err := s.from.Open(e)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, changed
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer from.Close()
+	to, err := TempFile(s.scratch)
+	if err != nil {
+		return nil, err
+	}
+	err = s.update(context.Background(), to, from, e.Size)
+	var st unix.Stat_t
+	if err == nil && (unix.Fstat(int(from.Fd()), &st) != nil || st.Ctim.Nano() != e.Version.Changed) {
+		err = changed
+	}
+	if err != nil {
+		return nil, errors.Join(err, to.Close())
+	}
+	return to, nil
+}
+
+// Close removes the copies.
+func (s *Staged) Close() error {
+	if s.list != nil {
+		_ = s.list.Close() // it has no name, so nothing can be lost
+	}
+	return os.RemoveAll(s.scratch)
+}
+
+func (s *Staged) copyOf(e *Entry) string {
+	sum := sha256.Sum256([]byte(e.Path))
+	return filepath.Join(s.scratch, hex.EncodeToString(sum[:]))
+}
+
+// stageRound is one walk that brings the copies up to date.
+type stageRound struct {
+	*Staged
+	paused          bool
+	known, previous *Cursor
+	next            *List
+	copiers         *errgroup.Group
+	// removed holds the files that vanished before they were opened, because their other names must go too.
+	removed map[string]bool
+}
+
+func (s *Staged) round(ctx context.Context, paused bool) error {
+	next, err := NewList(s.scratch)
+	if err != nil {
+		return err
+	}
+	var previous Listing
+	if s.list != nil {
+		previous = s.list.All
+		defer s.list.Close()
+	}
+	s.list = next
+	r := &stageRound{Staged: s, paused: paused, known: NewCursor(s.known), previous: NewCursor(previous), next: next, removed: map[string]bool{}}
+	defer r.known.Close()
+	defer r.previous.Close()
+	r.copiers, ctx = errgroup.WithContext(ctx)
+	r.copiers.SetLimit(min(maxCopiers, runtime.GOMAXPROCS(0)))
+	err = s.from.Walk(ctx, func(f *Found) error { return r.visit(ctx, f) })
+	if failure := r.copiers.Wait(); failure != nil {
+		return failure
+	}
+	if err != nil {
+		return err
+	}
+	return next.w.Flush()
+}
+
+func (r *stageRound) visit(ctx context.Context, f *Found) error {
+	known, err := r.known.Find(f.Path)
+	if err != nil {
+		return err
+	}
+	previous, err := r.previous.Find(f.Path)
+	if err != nil || r.removed[f.LinkTo] {
+		return err
+	}
+	if err := f.ReadXattrs(previous); err != nil {
+		return err
+	}
+	if !f.HasData() || f.Unchanged(known) || f.Unchanged(previous) || r.onDemand && f.Version != (Version{}) {
+		return r.next.Add(f.Entry)
+	}
+	if r.paused {
+		f.Version = Version{} // to keep it true, the pause would have to wait for the disk
+	}
+	from, err := f.Open()
+	if errors.Is(err, fs.ErrNotExist) {
+		r.removed[f.Path] = true
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	r.copiers.Go(func() error {
+		defer from.Close()
+		to, err := os.OpenFile(r.copyOf(f.Entry), os.O_RDWR|os.O_CREATE, 0o600)
+		if err != nil {
+			return err
+		}
+		return errors.Join(r.update(ctx, to, from, f.Size), to.Close())
+	})
+	return r.next.Add(f.Entry)
+}
+
+var chunks = sync.Pool{New: func() any { return new([2][chunkBytes]byte) }}
+
+// update gives a copy the first size bytes of a file. It only writes what differs, since comparing is several times
+// faster than writing, and is not held back when the disk is slow.
+func (s *Staged) update(ctx context.Context, to, from *os.File, size int64) error {
+	if unix.IoctlFileClone(int(to.Fd()), int(from.Fd())) == nil {
+		return to.Truncate(size)
+	}
+	info, err := to.Stat()
+	if err != nil {
+		return err
+	}
+	if err := to.Truncate(size); err != nil {
+		return err
+	}
+	had := min(info.Size(), size)
+	buffers := chunks.Get().(*[2][chunkBytes]byte)
+	defer chunks.Put(buffers)
+	room := Room{Dir: s.scratch}
+	for offset := int64(0); offset < size; {
+		start, end := NextData(from, offset, size)
+		if err := Zero(to, offset, min(start, had)-offset); err != nil {
+			return err
+		}
+		for offset = start; offset < end; offset = min(offset+chunkBytes, end) {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			wanted := buffers[0][:min(chunkBytes, end-offset)]
+			if err := ReadAt(from, wanted, offset); err != nil {
+				return err
+			}
+			present := buffers[1][:len(wanted)]
+			if offset < had && ReadAt(to, present, offset) == nil && bytes.Equal(wanted, present) {
+				continue
+			}
+			if err := room.Take(int64(len(wanted))); err != nil {
+				return err
+			}
+			if _, err := to.WriteAt(wanted, offset); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// ReadAt fills p from a file, with zeros for what is past its end because it has just shrunk.
+func ReadAt(f *os.File, p []byte, offset int64) error {
+	n, err := f.ReadAt(p, offset)
+	if errors.Is(err, io.EOF) {
+		clear(p[n:])
+		return nil
+	}
+	return err
+}
