@@ -24,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/agent/keyring"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/drivers/storage/host"
+	"github.com/steppe-project/steppe/drivers/storage/image"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/join"
@@ -63,10 +64,19 @@ func (m Machine) VolumesDir() string {
 
 // Volumes are the ids of the volumes that have their data in VolumesDir.
 func (m Machine) Volumes() []string {
+	return slices.DeleteFunc(m.volumeHomes(), func(id string) bool {
+		home := filepath.Join(m.VolumesDir(), id)
+		_, err := os.Stat(filepath.Join(home, "data"))
+		return err != nil && !image.Image(home).Exists()
+	})
+}
+
+// volumeHomes are the ids of the volumes that have their data, a copy or set-aside data in VolumesDir.
+func (m Machine) volumeHomes() []string {
 	var ids []string
 	entries, _ := os.ReadDir(m.VolumesDir()) // it is made with the first volume
 	for _, e := range entries {
-		if _, err := os.Stat(filepath.Join(m.VolumesDir(), e.Name(), "data")); err == nil && uuid.Validate(e.Name()) == nil {
+		if uuid.Validate(e.Name()) == nil {
 			ids = append(ids, e.Name())
 		}
 	}
@@ -134,6 +144,9 @@ func (m Machine) ForgetNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := image.UnmountAll(m.VolumesDir()); err != nil {
+		return err
+	}
 	if past.NodeID != "" {
 		// Ignore errors: if the disk is broken, the cluster recognizes the node by its name instead.
 		_ = durable.WriteFile(m.path(formerFile), []byte(past.NodeID+" "+past.Secret+"\n"), 0o600)
@@ -178,10 +191,10 @@ func (m Machine) Become(id string) error {
 // Settled deletes the record of the earlier node. Call it once the cluster has transferred that node's volumes.
 func (m Machine) Settled() error { return m.remove(formerFile) }
 
-// DeleteVolumes deletes the data of the volumes that the agent has made.
+// DeleteVolumes deletes the data of the volumes that the agent has made, with copies and set-aside data.
 func (m Machine) DeleteVolumes(ctx context.Context) error {
 	var errs []error
-	for _, id := range m.Volumes() {
+	for _, id := range m.volumeHomes() {
 		errs = append(errs, host.New(m.VolumesDir()).DeleteVolume(ctx, id))
 	}
 	return errors.Join(errs...)

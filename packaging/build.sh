@@ -42,7 +42,7 @@ Version: ${version/-/\~}
 Architecture: $arch
 Maintainer: The Steppe project <steppe@localhost>
 Installed-Size: $(du -sk --apparent-size "$root" | cut -f1)
-Recommends: ca-certificates
+Recommends: ca-certificates, btrfs-progs
 Section: admin
 Priority: optional
 Description: workload orchestrator in one binary

@@ -38,6 +38,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/storage/image"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -78,6 +79,7 @@ type Client struct {
 	storage    volume.External
 	place      *network.Place // this agent's bridge, subnet and state directory
 	volumes    *volume.Attacher
+	copier     *volume.Copier
 	csi        *csi.Manager
 	catalog    *catalog.Catalog
 	proxy      *ingress.Runner
@@ -216,6 +218,7 @@ func (c *Client) assemble(ctx context.Context) error {
 		c.log.Error("some allocations could not be restored", "error", err)
 	}
 	c.store.Forget()
+	c.assembleCopier()
 	c.gc = gc.New(gc.Config{
 		Interval: cfg.GC.Interval, MaxAllocs: cfg.GC.MaxAllocs, MaxAge: cfg.GC.MaxAge,
 		DiskPercent: cfg.GC.DiskPercent, InodePercent: cfg.GC.InodePercent,
@@ -376,6 +379,7 @@ func (c *Client) Run(ctx context.Context) error {
 	}
 	allocs.run(c.allocs.Run, stop)
 	talk.run(c.gc.Run, stop)
+	talk.run(c.copier.Run, stop)
 	talk.run(c.watchDisk, stop)
 	talk.run(c.watchPressure, stop)
 	talk.run(c.sampler.Run, stop)
@@ -413,7 +417,7 @@ func (c *Client) Run(ctx context.Context) error {
 	away.Wait()
 	errs = append(errs, state.end())
 	if forGood {
-		errs = append(errs, driverset.RemoveGroups(), c.place.Leave(), csi.Remove(c.cfg.CSIDir))
+		errs = append(errs, driverset.RemoveGroups(), c.place.Leave(), csi.Remove(c.cfg.CSIDir), image.UnmountAll(c.cfg.VolumesDir))
 	}
 	return errors.Join(errs...)
 }

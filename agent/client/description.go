@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/steppe-project/steppe/agent/client/fingerprint"
+	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 )
@@ -45,6 +46,7 @@ func newNodeDescription(c *Config, id, secret string, f *fingerprint.Facts, repo
 	attrs := maps.Clone(f.Attributes)
 	attrs["nomad.advertise.address"] = c.HTTPAddr
 	attrs[model.AttrVolumesDir] = c.VolumesDir
+	volume.AnnounceImages(attrs)
 	attrs[model.AttrLevel] = strconv.Itoa(int(feature.Newest))
 	n := &model.Node{
 		ID: id, SecretID: secret, Datacenter: c.Datacenter, Name: name, HTTPAddr: c.HTTPAddr, TLSEnabled: c.TLS,

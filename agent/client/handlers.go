@@ -44,6 +44,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.ClientImageLoad, c.loadImages)
 	rpc.Handle(srv, msg.ClientVolume, c.applyVolume)
 	rpc.Handle(srv, msg.ClientSuspension, c.allocs.AwaitSuspension)
+	rpc.HandleStream(srv, msg.ClientCopy, c.copier.Handle)
 	rpc.HandleStream(srv, msg.ClientDisk, c.sendDisk)
 	c.csi.Handle(srv)
 }

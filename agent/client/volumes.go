@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/steppe-project/steppe/agent/client/taskexec"
 	"github.com/steppe-project/steppe/agent/client/volume"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -22,18 +23,22 @@ func (c *Client) applyVolume(ctx context.Context, r *msg.ClientVolumeRequest) (*
 	err := error(nil)
 	switch {
 	case r.Delete:
-		err = c.deleteVolume(ctx, &v)
+		err = c.copier.Delete(ctx, &v, func() error { return c.deleteVolume(ctx, &v) })
 	case v.External():
 		v.HostPath, err = c.storage.Create(ctx, &v)
 		if err == nil && subpath.Within(v.HostPath, filepath.Clean(c.cfg.AllocDir)) {
 			err = errors.New("its plugin chose a path in alloc_dir, where garbage collection would remove it")
 		}
+	case v.PluginID != "" && v.SizeMB > 0:
+		v.HostPath, err = volume.CreateImage(ctx, c.cfg.VolumesDir, &v)
 	case v.PluginID != "":
 		v.HostPath, err = c.volumes.Create(ctx, v.ID, v.Parameters)
 	case subpath.Within(v.HostPath, filepath.Clean(c.cfg.AllocDir)):
 		err = errors.New("the path is in alloc_dir, where garbage collection would remove it")
 	default:
-		_, err = os.Stat(v.HostPath)
+		if err = volume.OpenImage(ctx, &v); err == nil {
+			_, err = os.Stat(v.HostPath)
+		}
 	}
 	out := &msg.VolumeResponse{Volume: &v}
 	if err == nil && r.Own {
@@ -62,6 +67,44 @@ func (c *Client) deleteVolume(ctx context.Context, v *model.HostVolume) error {
 		return errors.New(v.HostPath + " is not in the present host_volumes_dir")
 	}
 	return c.volumes.Delete(ctx, v.ID)
+}
+
+// assembleCopier creates the copier of volumes, once the allocations are known.
+func (c *Client) assembleCopier() {
+	c.copier = &volume.Copier{
+		Dir: c.cfg.VolumesDir, Static: c.cfg.HostVolumes, Exec: c.runInTask, Logger: c.log,
+		Allocations: func() (all []volume.Allocation) {
+			for _, r := range c.allocs.All() {
+				all = append(all, r)
+			}
+			return all
+		},
+	}
+	c.copier.Recover()
+}
+
+// runInTask implements volume.Copier.Exec.
+func (c *Client) runInTask(ctx context.Context, allocID, task string, command []string, output func([]byte)) (exitCode int, err error) {
+	r, err := c.allocs.Get(allocID)
+	if err != nil {
+		return 0, err
+	}
+	live, err := runningTask(ctx, r, task)
+	if err != nil {
+		return 0, err
+	}
+	d, err := r.Driver(ctx, *live)
+	if err != nil {
+		return 0, err
+	}
+	noInput := func() (*msg.ExecInput, error) { return nil, io.EOF }
+	err = taskexec.Run(ctx, d, live.ID, &msg.ExecStart{Command: command}, noInput, func(out *msg.ExecOutput) error {
+		output(out.Stdout)
+		output(out.Stderr)
+		exitCode = out.ExitCode
+		return nil
+	})
+	return exitCode, err
 }
 
 // diskPartBytes is the size of the messages in which an ephemeral disk is sent.

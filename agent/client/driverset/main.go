@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/mock"
 	"github.com/steppe-project/steppe/drivers/network/bridge"
 	"github.com/steppe-project/steppe/drivers/rawexec"
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	hostdirs "github.com/steppe-project/steppe/drivers/storage/host"
 	"github.com/steppe-project/steppe/internal/memtrim"
 	"github.com/steppe-project/steppe/plugins"
@@ -41,6 +42,9 @@ func Main(args []string) (handled bool) {
 	if len(args) == 3 && args[1] == networkArg {
 		memtrim.AfterStartup()
 		bridge.Serve(args[2])
+		return true
+	}
+	if cgroup.FreezerMain(args) {
 		return true
 	}
 	if len(args) == 3 && args[1] == storageArg {

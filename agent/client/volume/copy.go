@@ -21,7 +21,7 @@ const ownerFile = "last-node"
 
 // ownerPath returns the path of a volume's ownerFile, or "" if the operator chose the volume's path.
 func ownerPath(id, hostPath string) string {
-	if home := filepath.Dir(hostPath); filepath.Base(home) == id {
+	if home := homeOf(id, hostPath); home != "" {
 		return filepath.Join(home, ownerFile)
 	}
 	return ""

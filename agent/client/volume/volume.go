@@ -1,11 +1,13 @@
 // Package volume gives allocations the data that outlives them: volumes, and the disks of
-// their predecessors.
+// their predecessors. Its Copier reads and replaces that data for backups, moves and standbys.
 //
 // Invariants:
 //
-//   - This package mounts nothing. Drivers mount a host volume in the task's own mount namespace,
-//     so removing an allocation's directory cannot reach a volume's data.
-//   - Only Delete removes data, and only of volumes that a storage plugin made.
+//   - Drivers mount a host volume in the task's own mount namespace, so removing an allocation's directory cannot
+//     reach a volume's data. This package only mounts images, in their volume's home.
+//   - Only Delete removes a volume's data, and only if a storage plugin made it. Data that a Copier replaces is set
+//     aside, and removed when its time is over.
+//   - A copy or set-aside data is never where a volume's data is looked for.
 //   - The provider's process runs only during a call.
 //
 // Example:
@@ -107,6 +109,9 @@ func (h *Attacher) find(ctx context.Context, c *model.VolumeClaim) error {
 	mark := filepath.Join(h.Seen, c.ID)
 	_, err := os.Stat(mark)
 	first := c.Make && errors.Is(err, fs.ErrNotExist)
+	if err := openImage(ctx, c.ID, c.HostPath, c.SizeMB, first, nil); err != nil {
+		return err
+	}
 	if _, err = os.Stat(c.HostPath); first && errors.Is(err, fs.ErrNotExist) {
 		if _, err = h.Create(ctx, c.ID, nil); err == nil {
 			_, err = os.Stat(c.HostPath)
@@ -124,7 +129,7 @@ func (h *Attacher) find(ctx context.Context, c *model.VolumeClaim) error {
 // allowTraversal makes the parent directory of a plugin-created volume traversable, for a non-root task that uses
 // the host path.
 func allowTraversal(c *model.VolumeClaim) error {
-	if home := filepath.Dir(c.HostPath); filepath.Base(home) == c.ID {
+	if home := homeOf(c.ID, c.HostPath); home != "" {
 		return os.Chmod(home, 0o711)
 	}
 	return nil

@@ -1,0 +1,68 @@
+package volume
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/steppe-project/steppe/drivers/storage/host"
+	"github.com/steppe-project/steppe/drivers/storage/image"
+	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
+)
+
+// AnnounceImages adds the node attribute that says that volumes with a size can be made here.
+func AnnounceImages(attrs map[string]string) {
+	if image.Supported() == nil {
+		attrs[copies.AttrImages] = "true"
+	}
+}
+
+// homeOf returns the home of the volume whose data is at hostPath, or "" if the operator chose that path.
+func homeOf(id, hostPath string) string {
+	home := filepath.Dir(hostPath)
+	if outer := filepath.Dir(home); image.Image(outer).Data() == hostPath {
+		home = outer
+	}
+	if filepath.Base(home) != id {
+		return ""
+	}
+	return home
+}
+
+// CreateImage makes a volume with a size in dir, or grows it, and returns the path of its data.
+func CreateImage(ctx context.Context, dir string, v *model.HostVolume) (string, error) {
+	path := v.PathIn(dir)
+	if err := openImage(ctx, v.ID, path, v.SizeMB, true, v.Parameters); err != nil {
+		return "", err
+	}
+	return path, host.SetParameters(path, v.Parameters, false)
+}
+
+// OpenImage mounts a volume's image, if it has one on this node.
+func OpenImage(ctx context.Context, v *model.HostVolume) error {
+	return openImage(ctx, v.ID, v.HostPath, v.SizeMB, false, nil)
+}
+
+// openImage mounts the image whose data is at hostPath, and raises its limit to sizeMB. It does nothing for a volume
+// without a size, or for a missing image unless create is set.
+func openImage(ctx context.Context, id, hostPath string, sizeMB int, create bool, parameters map[string]string) error {
+	if sizeMB == 0 {
+		return nil
+	}
+	home := holder{homeOf(id, hostPath), sizeMB}
+	if !isID(id) || home.data() != hostPath {
+		return fmt.Errorf("%s is not the path of a volume with a size", hostPath)
+	}
+	if create {
+		if err := durable.MkdirAll(filepath.Dir(home.dir), 0o711); err != nil {
+			return err
+		}
+		prepare := func(data string) error { return host.SetParameters(data, parameters, true) }
+		if err := home.image().Create(ctx, sizeMB, prepare); err != nil {
+			return err
+		}
+	}
+	return serve(ctx, home)
+}

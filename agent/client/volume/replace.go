@@ -1,0 +1,203 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Replace gives a volume new data, and makes it if the node lacks it. fill writes the data into an empty directory
+// and syncs it, while the volume's tasks go on. They are only stopped for the swap. The old data is set aside.
+func (c *Copier) Replace(ctx context.Context, v *model.HostVolume, fill func(dir string) error) (*msg.CopyResult, error) {
+	path, err := c.pathOf(v)
+	if err != nil {
+		return nil, err
+	}
+	result := &msg.CopyResult{HostPath: path}
+	home, err := c.makeHome(v)
+	target := home.content()
+	if err == nil && !v.Managed() {
+		target = withoutLinks(path)
+		home, err = homeNextTo(target, home)
+	}
+	if err != nil {
+		return nil, err
+	}
+	draft := home.below(draftName)
+	defer func() {
+		if err := draft.remove(); err != nil {
+			c.Logger.Warn("cannot remove the draft of a volume", "path", draft.dir, "error", err)
+		}
+		_ = unix.Rmdir(home.dir) // fails, as intended, unless it is empty
+	}()
+	if err := fillDraft(ctx, draft, fill); err != nil {
+		return nil, err
+	}
+	resume, err := c.suspend(ctx, v, withoutLinks(path))
+	if err != nil {
+		return nil, err
+	}
+	defer resume()
+	if v.Managed() {
+		if err := writeEpoch(home, epoch{number: v.Epoch}); err != nil {
+			return nil, err
+		}
+	}
+	err = home.image().Unmounted(func() (err error) {
+		result.SetAside, err = swap(home, draft, target)
+		return err
+	})
+	if err := errors.Join(err, serve(context.WithoutCancel(ctx), home)); err != nil {
+		return nil, err
+	}
+	if v.Managed() {
+		MarkOwner(v.ID, path, v.NodeID, v.NodeName)
+	}
+	c.Logger.Info("replaced the data of a volume", "volume", v.Name, "path", path, "set_aside", result.SetAside)
+	if result.SetAside != "" {
+		// A task that has started since the others were stopped may have got the old data, so it is restarted.
+		late, err := c.suspend(ctx, v, withoutLinks(result.SetAside))
+		if err != nil {
+			return nil, err
+		}
+		late()
+	}
+	return result, nil
+}
+
+// homeNextTo makes the home of a volume at a path that the operator chose, and links to it from the usual one.
+func homeNextTo(path string, usual holder) (holder, error) {
+	home := holder{dir: path + homeSuffix}
+	if mounted, _ := mountinfo.Mounted(path); mounted { // it fails for a path that is missing
+		return home, model.Errorf(model.CodeInvalid, "%s is a mount point, so its data cannot be swapped: restore the volume under a new name, and copy the files", path)
+	}
+	if err := durable.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return home, err
+	}
+	if err := durable.MkdirAll(home.dir, 0o700); err != nil {
+		return home, err
+	}
+	if err := checkHome(home.dir); err != nil {
+		return home, err
+	}
+	link := filepath.Join(usual.dir, elsewhereName)
+	if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return home, err
+	}
+	return home, os.Symlink(home.dir, link)
+}
+
+// checkHome refuses a home next to an operator's path that somebody else has made.
+func checkHome(dir string) error {
+	var st unix.Stat_t
+	if err := unix.Lstat(dir, &st); err != nil || st.Mode != unix.S_IFDIR|0o700 && st.Mode != unix.S_IFDIR|unix.S_ISGID|0o700 || int(st.Uid) != os.Geteuid() {
+		return model.Errorf(model.CodeConflict, "%s is in the way: Steppe keeps the volume's replaced data there, in a directory that only the agent can enter", dir)
+	}
+	return nil
+}
+
+func fillDraft(ctx context.Context, draft holder, fill func(dir string) error) error {
+	if err := draft.remove(); err != nil {
+		return err
+	}
+	if err := draft.make(ctx); err != nil {
+		return err
+	}
+	if err := errors.Join(tree.CheckRoom(draft.dir, 0), os.MkdirAll(draft.data(), 0o700)); err != nil {
+		return err
+	}
+	if err := fill(draft.data()); err != nil {
+		return err
+	}
+	return draft.image().Unmount()
+}
+
+// suspend stops the allocations that use a volume at path.
+func (c *Copier) suspend(ctx context.Context, v *model.HostVolume, path string) (resume func(), err error) {
+	users := c.claimants(v)
+	for _, u := range c.uses(v, path) {
+		if !u.possible && !slices.Contains(users, u.alloc) {
+			users = append(users, u.alloc)
+		}
+	}
+	resumes := make([]func(), len(users))
+	errs := make(chan error)
+	for i, a := range users {
+		go func() {
+			var err error
+			resumes[i], err = a.Suspend(ctx, fmt.Sprintf("the data of volume %q is replaced", v.Name))
+			errs <- err
+		}()
+	}
+	for range users {
+		err = errors.Join(err, <-errs)
+	}
+	resume = func() {
+		for _, r := range resumes {
+			if r != nil {
+				r()
+			}
+		}
+	}
+	if err != nil {
+		resume()
+		return nil, err
+	}
+	return resume, nil
+}
+
+// swap puts a draft's data at target in one step, and returns where the old data is. The draft first goes to that
+// place, so that old data is never where drafts are removed.
+func swap(home, draft holder, target string) (aside string, err error) {
+	if !exists(target) {
+		return "", rename(draft.content(), target)
+	}
+	if aside, err = newAside(home, asideReplaced); err != nil {
+		return "", err
+	}
+	if err := rename(draft.content(), aside); err != nil {
+		return "", err
+	}
+	err = unix.Renameat2(unix.AT_FDCWD, aside, unix.AT_FDCWD, target, unix.RENAME_EXCHANGE)
+	if errors.Is(err, unix.EINVAL) { // NFS, for one, cannot exchange
+		return swapInSteps(home, aside, target)
+	}
+	if err != nil {
+		return "", errors.Join(fmt.Errorf("swap the data at %s: %w", target, err), os.RemoveAll(aside))
+	}
+	return aside, errors.Join(durable.SyncDir(filepath.Dir(aside)), durable.SyncDir(filepath.Dir(target)))
+}
+
+// swapInSteps is swap with a moment in which target is missing, so that no task starts if the agent dies in it.
+func swapInSteps(home holder, fresh, target string) (aside string, err error) {
+	if aside, err = newAside(home, asideReplaced); err != nil {
+		return "", err
+	}
+	if err := rename(target, aside); err != nil {
+		return "", err
+	}
+	return aside, rename(fresh, target)
+}
+
+// serve makes the data in a home ready for tasks.
+func serve(ctx context.Context, home holder) error {
+	if home.sizeMB == 0 || !home.image().Exists() {
+		return nil
+	}
+	if err := home.image().Mount(); err != nil {
+		return err
+	}
+	return home.image().Limit(ctx, home.sizeMB)
+}

@@ -1,0 +1,104 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/storage/image"
+)
+
+// sweepEvery is how often expired data is looked for.
+const sweepEvery = time.Hour
+
+// The names of staging directories in Copier.Dir begin with scratchPrefix, and with abandonedPrefix once their agent
+// is gone.
+const (
+	scratchPrefix   = ".staging-"
+	abandonedPrefix = ".abandoned-"
+)
+
+// abandonScratch marks all staging directories for removal, which may take long.
+func (c *Copier) abandonScratch() {
+	entries, _ := os.ReadDir(c.Dir) // it is made with the first volume
+	for _, e := range entries {
+		if rest, ok := strings.CutPrefix(e.Name(), scratchPrefix); ok {
+			_ = os.Rename(filepath.Join(c.Dir, e.Name()), filepath.Join(c.Dir, abandonedPrefix+rest)) // the next start tries again
+		}
+	}
+}
+
+// sweep removes what interrupted operations have left, and data that has been set aside for long enough.
+func (c *Copier) sweep(ctx context.Context, now time.Time) (err error) {
+	entries, _ := os.ReadDir(c.Dir) // it is made with the first volume
+	for _, e := range entries {
+		dir := filepath.Join(c.Dir, e.Name())
+		if strings.HasPrefix(e.Name(), abandonedPrefix) {
+			err = errors.Join(err, os.RemoveAll(dir))
+		} else if isID(e.Name()) && hasLeftovers(dir) {
+			err = errors.Join(err, c.sweepVolume(ctx, e.Name(), now))
+		}
+	}
+	return err
+}
+
+func hasLeftovers(home string) bool {
+	for _, name := range []string{draftName, asideName, elsewhereName, image.FileName} {
+		if exists(filepath.Join(home, name)) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *Copier) sweepVolume(ctx context.Context, id string, now time.Time) error {
+	soon, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	unlock, err := c.locks.Lock(soon, id)
+	if err != nil {
+		return nil // the volume is busy, and has its turn at the next sweep
+	}
+	defer unlock()
+	home := filepath.Join(c.Dir, id)
+	link := filepath.Join(home, elsewhereName)
+	if other, err := os.Readlink(link); err == nil {
+		if checkHome(other) == nil {
+			if err := c.sweepHome(other, now); err != nil {
+				return err
+			}
+		}
+		if !exists(other) && exists(filepath.Dir(other)) {
+			_ = os.Remove(link)
+		}
+	}
+	return errors.Join(image.Image(home).DropSnapshot(), c.sweepHome(home, now))
+}
+
+func (c *Copier) sweepHome(home string, now time.Time) error {
+	err := holder{dir: filepath.Join(home, draftName)}.remove()
+	aside := filepath.Join(home, asideName)
+	entries, _ := os.ReadDir(aside) // most volumes have none
+	for _, e := range entries {
+		if path := filepath.Join(aside, e.Name()); expired(e.Name(), now) {
+			c.Logger.Info("removing data of a volume that was set aside", "path", path)
+			err = errors.Join(err, os.RemoveAll(path))
+		}
+	}
+	if unix.Rmdir(aside) == nil || !exists(aside) { // both calls fail, as intended, unless the directory is empty
+		_ = unix.Rmdir(home)
+	}
+	return err
+}
+
+// expired reports whether set-aside data of that name is to be removed. An operator keeps it by renaming it.
+func expired(name string, now time.Time) bool {
+	date, why, _ := strings.Cut(strings.TrimSuffix(name, ".btrfs"), "-")
+	since, err := time.Parse(asideTime, date)
+	age := now.Sub(since)
+	return err == nil && (why == asideMoved && age > keepMoved || why == asideReplaced && age > keepReplaced)
+}

@@ -1,0 +1,179 @@
+package volume
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/moby/sys/mountinfo"
+
+	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/internal/subpath"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// use is the access that a task has to a volume, or will have once it runs.
+type use struct {
+	alloc Allocation
+	task  string
+	// claimed is set if the task has the volume by a claim, and not only by its path.
+	claimed bool
+	writes  bool
+	// possible is set if only a running task's mounts can tell.
+	possible bool
+}
+
+func (u use) allocID() string { return u.alloc.Assigned().Alloc.ID }
+
+func (u use) String() string {
+	return fmt.Sprintf("task %q of allocation %s", u.task, u.alloc.Assigned().Alloc.Name)
+}
+
+// state returns the task's last reported state, which is empty before the first.
+func (u use) state() model.TaskState {
+	if status := u.alloc.Status(); status != nil && status.TaskStates[u.task] != nil {
+		return *status.TaskStates[u.task]
+	}
+	return model.TaskState{}
+}
+
+func groupOf(a Allocation) *model.TaskGroup {
+	assigned := a.Assigned()
+	if assigned.Job == nil {
+		return nil
+	}
+	return assigned.Job.Group(assigned.Alloc.TaskGroup)
+}
+
+func overlap(a, b string) bool { return subpath.Within(a, b) || subpath.Within(b, a) }
+
+// claimsOn returns an allocation's claims on a volume, or on a path that overlaps that of its data.
+func (c *Copier) claimsOn(a Allocation, v *model.HostVolume, path string) (out []*model.VolumeClaim) {
+	if !a.EndedAt().IsZero() {
+		return nil
+	}
+	for _, claim := range a.Assigned().Alloc.Volumes {
+		claimed := claim.HostPath
+		if static := c.Static[claim.Name]; claim.ID == "" && static != nil {
+			claimed = static.Path
+		}
+		if !claim.IsCSI() && (claim.ID == v.ID || !v.Managed() && claimed != "" && overlap(withoutLinks(claimed), path)) {
+			out = append(out, claim)
+		}
+	}
+	return out
+}
+
+// claimants returns the allocations that have not ended and have a claim on a volume that Steppe has made.
+func (c *Copier) claimants(v *model.HostVolume) []Allocation {
+	return slices.DeleteFunc(c.Allocations(), func(a Allocation) bool { return len(c.claimsOn(a, v, "")) == 0 })
+}
+
+// uses returns the tasks that have access to a volume whose data is at path. Only claims lead to a volume that
+// Steppe has made. For other paths the processes are asked, because only the driver knows what a job's bind mounts
+// come to.
+func (c *Copier) uses(v *model.HostVolume, path string) (out []use) {
+	where := sync.OnceValue(func() *location { return locate(path) })
+	for _, a := range c.Allocations() {
+		group := groupOf(a)
+		if group == nil || !a.EndedAt().IsZero() {
+			continue
+		}
+		claims := c.claimsOn(a, v, path)
+		for _, t := range group.Tasks {
+			u := use{alloc: a, task: t.Name}
+			for _, claim := range claims {
+				mounts := Mounts(t, claim)
+				unconfined := t.Driver == footprint.RawExec
+				u.claimed = u.claimed || len(mounts) > 0 || unconfined
+				u.writes = u.writes || unconfined && !claim.ReadOnly || slices.ContainsFunc(mounts, func(m *plugins.Mount) bool { return !m.ReadOnly })
+			}
+			if !u.writes && !v.Managed() && footprint.Of(tenancy.FootprintTask(group, t)).Has(footprint.Paths, footprint.Machine) {
+				reads, writes := where().accessOf(u.allocID(), t.Name)
+				u.writes, u.possible = writes, !reads && !u.claimed
+				out = append(out, u)
+			} else if u.claimed {
+				out = append(out, u)
+			}
+		}
+	}
+	return out
+}
+
+// location names a path as every mount namespace does: by its file system and the way from that one's root.
+type location struct {
+	groups *cgroup.Tree
+	path   string
+	mount  mountinfo.Info // its Root is that of path
+	system mountinfo.Info // the machine's "/"
+}
+
+func locate(path string) *location {
+	l := &location{groups: cgroup.Detect(), path: path}
+	mounts, _ := mountinfo.GetMounts(nil) // without /proc nothing else works either
+	for _, m := range mounts {
+		if m.Mountpoint == "/" {
+			l.system = *m
+		}
+		if rest, err := filepath.Rel(m.Mountpoint, path); err == nil && filepath.IsLocal(rest) && len(m.Mountpoint) >= len(l.mount.Mountpoint) {
+			l.mount = *m
+			l.mount.Root = filepath.Join(m.Root, rest)
+		}
+	}
+	return l
+}
+
+func sameFileSystem(a, b *mountinfo.Info) bool { return a.Major == b.Major && a.Minor == b.Minor }
+
+// accessOf says what a running task can do at the location.
+func (l *location) accessOf(allocID, task string) (reads, writes bool) {
+	pids := append(l.groups.Scope(allocID, task, false).PIDs(), l.groups.Scope(allocID, task, true).PIDs()...)
+	for _, pid := range pids {
+		mounts := mountsOf(pid)
+		if len(mounts) == 0 { // it has just ended
+			continue
+		}
+		for _, m := range mounts {
+			if m.Mountpoint == "/" && sameFileSystem(m, &l.system) && m.Root == l.system.Root {
+				// It could write anywhere. Pausing every such task for every volume would do more harm than good.
+				open := slices.ContainsFunc(pids, l.isOpenIn)
+				return open, open
+			}
+		}
+		for _, m := range mounts {
+			if sameFileSystem(m, &l.mount) && overlap(m.Root, l.mount.Root) {
+				reads = true
+				writes = writes || strings.HasPrefix(m.Options, "rw")
+			}
+		}
+		break
+	}
+	return reads, writes
+}
+
+func mountsOf(pid int) []*mountinfo.Info {
+	f, err := os.Open("/proc/" + strconv.Itoa(pid) + "/mountinfo")
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	mounts, _ := mountinfo.GetMountsFromReader(f, nil)
+	return mounts
+}
+
+// isOpenIn reports whether a process has its directory or an open file at the location.
+func (l *location) isOpenIn(pid int) bool {
+	dir := "/proc/" + strconv.Itoa(pid)
+	links, _ := filepath.Glob(dir + "/fd/*") // the pattern is valid
+	return slices.ContainsFunc(append(links, dir+"/cwd"), func(link string) bool {
+		target, err := os.Readlink(link)
+		return err == nil && subpath.Within(target, l.path)
+	})
+}
