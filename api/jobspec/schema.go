@@ -143,6 +143,10 @@ func (b *builder) field(f reflect.StructField) *field {
 	case reflect.Float64:
 		out.kind = kindFloat
 	case reflect.Pointer:
+		if t.Elem().Kind() == reflect.Bool { // false differs from unset
+			out.kind = kindBool
+			break
+		}
 		out.kind, out.block = kindBlock, b.of(t.Elem())
 	case reflect.Slice:
 		if t.Elem().Kind() == reflect.String {
