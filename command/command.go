@@ -58,7 +58,7 @@ func Tree() []*base.Command {
 		volume.Adopt, volume.Create, volume.Delete, volume.Init, volume.List, volume.Register, volume.Status,
 		volume.Move, volume.Promote, volume.Set,
 		volume.Deregister, volume.Detach, volume.SnapshotCreate, volume.SnapshotDelete, volume.SnapshotList, plugin.Status,
-		extract.Command,
+		extract.Command, volume.Export, volume.Import,
 		scaling.PolicyList, scaling.PolicyInfo,
 		service.List, service.Info, service.Delete, service.Renumber,
 		eval.List, eval.Status, explain.Eval, explain.Explain, whatif.WhatIf,

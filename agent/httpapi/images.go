@@ -170,13 +170,7 @@ func (q *request) sendArchive(st *rpc.Stream[msg.ImageLoadPart, msg.ImagesRespon
 	body := http.MaxBytesReader(q.w, q.r.Body, MaxImageBytes)
 	for {
 		buf := make([]byte, archivePartBytes) // messages within a process are not copied
-		n := 0
-		err := error(nil)
-		for n < len(buf) && err == nil {
-			var more int
-			more, err = body.Read(buf[n:])
-			n += more
-		}
+		n, err := fill(buf, body)
 		if n > 0 {
 			if err := st.Send(&msg.ImageLoadPart{Data: buf[:n]}); err != nil {
 				return ended(err)

@@ -73,6 +73,7 @@ func declarations() map[string]declaration {
 		"PUT /v1/client/images/inspect":        {nullable: true},
 		"PUT /v1/client/images/load":           {rawBody: archive},
 		"PUT /v1/client/images/pull":           {answer: stream},
+		"PUT /v1/volume/host/{id}/archive":     {rawBody: archive},
 		"GET /v1/metrics":                      {answer: stream},
 
 		"PUT /v1/operator/autopilot/configuration": {body: "api.AutopilotConfiguration"},

@@ -64,6 +64,14 @@ func (c *Copier) operation(op string) operation {
 		return c.activate
 	case msg.CopyRetire:
 		return c.retire
+	case msg.CopyBackup:
+		return c.backUp
+	case msg.CopyRestore:
+		return c.restore
+	case msg.CopyExport:
+		return c.export
+	case msg.CopyImport:
+		return c.importArchive
 	}
 	return nil
 }

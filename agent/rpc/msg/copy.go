@@ -65,6 +65,8 @@ type CopyStart struct {
 	// Key opens the repository of one volume, and BackupID names a backup in it.
 	Key      []byte `msg:",omitempty"`
 	BackupID string `msg:",omitempty"`
+	// Strip is how many leading elements CopyImport removes from each name.
+	Strip int `msg:",omitempty"`
 }
 
 // CopyProgress counts the bytes of files that an operation has dealt with. Size is 0 if it is not known.
@@ -78,6 +80,8 @@ type CopyResult struct {
 	At int64 `msg:",omitempty"`
 	// Paused is how long the writers were paused, in nanoseconds.
 	Paused int64 `msg:",omitempty"`
+	// BackupID names the backup that was made or restored.
+	BackupID string `msg:",omitempty"`
 	// HostPath is where the node has put the data, and SetAside where it has put what that replaced.
 	HostPath string `msg:",omitempty"`
 	SetAside string `msg:",omitempty"`

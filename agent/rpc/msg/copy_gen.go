@@ -303,8 +303,8 @@ func (z CopyProgress) Msgsize() (s int) {
 func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
 	_ = zb0001Mask
 	if z.At == 0 {
 		zb0001Len--
@@ -314,17 +314,21 @@ func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.HostPath == "" {
+	if z.BackupID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.SetAside == "" {
+	if z.HostPath == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Warnings == nil {
+	if z.SetAside == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.Warnings == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -351,16 +355,21 @@ func (z *CopyResult) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendInt64(o, z.Paused)
 		}
 		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "BackupID"
+			o = append(o, 0xa8, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70, 0x49, 0x44)
+			o = msgp.AppendString(o, z.BackupID)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "HostPath"
 			o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
 			o = msgp.AppendString(o, z.HostPath)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "SetAside"
 			o = append(o, 0xa8, 0x53, 0x65, 0x74, 0x41, 0x73, 0x69, 0x64, 0x65)
 			o = msgp.AppendString(o, z.SetAside)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Warnings"
 			o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Warnings)))
@@ -420,6 +429,12 @@ func (z *CopyResult) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Paused")
 				return
 			}
+		case "BackupID":
+			z.BackupID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BackupID")
+				return
+			}
 		case "HostPath":
 			z.HostPath, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -465,7 +480,7 @@ func (z *CopyResult) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyResult) Msgsize() (s int) {
-	s = 1 + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 12 + msgp.Int64Size + 3 + msgp.Int64Size + 7 + msgp.Int64Size + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 9 + msgp.ArrayHeaderSize
+	s = 1 + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 12 + msgp.Int64Size + 3 + msgp.Int64Size + 7 + msgp.Int64Size + 9 + msgp.StringPrefixSize + len(z.BackupID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 9 + msgp.ArrayHeaderSize
 	for za0001 := range z.Warnings {
 		s += msgp.StringPrefixSize + len(z.Warnings[za0001])
 	}
@@ -476,8 +491,8 @@ func (z *CopyResult) Msgsize() (s int) {
 func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
 	_ = zb0001Mask
 	if z.Mode == "" {
 		zb0001Len--
@@ -498,6 +513,10 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.BackupID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.Strip == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -541,6 +560,11 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "BackupID"
 			o = append(o, 0xa8, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70, 0x49, 0x44)
 			o = msgp.AppendString(o, z.BackupID)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Strip"
+			o = append(o, 0xa5, 0x53, 0x74, 0x72, 0x69, 0x70)
+			o = msgp.AppendInt(o, z.Strip)
 		}
 	}
 	return
@@ -612,6 +636,12 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "BackupID")
 				return
 			}
+		case "Strip":
+			z.Strip, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Strip")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -626,6 +656,6 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyStart) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID)
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 6 + msgp.IntSize
 	return
 }

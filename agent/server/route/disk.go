@@ -25,6 +25,8 @@ func (t *Routes) registerVolumes(srv *rpc.Server) {
 		return "", m.Start.NodeID
 	}))
 	rpc.HandleStream(srv, msg.DiskFetch, t.fetchDisk)
+	rpc.HandleStream(srv, msg.VolumeExport, t.exportVolume)
+	rpc.HandleStream(srv, msg.VolumeImport, t.importVolume)
 }
 
 // diskSource returns where to fetch an ephemeral disk from. Only the node of a live allocation that inherits the

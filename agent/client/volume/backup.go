@@ -1,0 +1,167 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"syscall"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/storage/archive"
+	"github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/model"
+)
+
+// repositoryOn returns the repository that the server serves on a stream.
+func repositoryOn(start *msg.CopyStart, conn *msg.CopyConn) (*backup.Repository, error) {
+	key, err := backup.KeyFrom(start.Key)
+	if err != nil {
+		return nil, err
+	}
+	// Hide Close: the stream has yet to carry the outcome, and it ends with the operation anyway.
+	return backup.NewRepository(backup.Remote(struct{ io.ReadWriter }{conn}), key), nil
+}
+
+// backUp is msg.CopyBackup.
+func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
+	defer debug.FreeOSMemory() // an idle agent would keep the buffers for minutes
+	v := &start.Volume
+	repository, err := repositoryOn(start, conn)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.BeforeBackup(ctx, v); err != nil {
+		return nil, err
+	}
+	live, err := c.Live(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	if err := durable.MkdirAll(c.Dir, 0o711); err != nil {
+		return nil, err
+	}
+	var instant *Instant
+	defer func() { c.closeInstant(instant) }()
+	info, err := repository.Save(ctx, backup.Input{
+		Live: live, Scratch: c.Dir, Progress: reporter(conn),
+		Quiet: func(known tree.Listing) (_ tree.Source, _ time.Time, err error) {
+			c.closeInstant(instant)
+			instant, err = c.Quiet(ctx, v, known)
+			if err != nil {
+				return nil, time.Time{}, err
+			}
+			return instant, instant.At, nil
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &msg.CopyResult{
+		BackupID: info.ID, Files: info.Files, Size: info.Size, Transferred: info.Stored,
+		At: info.At, Paused: int64(instant.Paused), Warnings: instant.Warnings(),
+	}, nil
+}
+
+// closeInstant accepts nil. What it cannot remove is swept later.
+func (c *Copier) closeInstant(instant *Instant) {
+	if instant == nil {
+		return
+	}
+	if err := instant.Close(); err != nil {
+		c.Logger.Warn("cannot remove the temporary copy of a volume", "error", err)
+	}
+}
+
+// restore is msg.CopyRestore. A damaged backup replaces nothing.
+func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
+	defer debug.FreeOSMemory()
+	repository, err := repositoryOn(start, conn)
+	if err != nil {
+		return nil, err
+	}
+	var restored *backup.Restored
+	result, err := c.Replace(ctx, &start.Volume, func(dir string) (err error) {
+		restored, err = repository.Extract(ctx, start.BackupID, dir, backup.RestoreOptions{Progress: reporter(conn), MarkDamage: true})
+		return explainFull(err)
+	})
+	if errors.As(err, new(*backup.Damage)) {
+		return nil, model.Errorf(model.CodeConflict, "%w. Nothing was replaced. Restore an earlier backup, or save the other files with steppe backup extract", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	result.BackupID, result.At = restored.ID, restored.At
+	result.Files, result.Size, result.Warnings = restored.Files, restored.Size, restored.Warnings
+	return result, nil
+}
+
+func explainFull(err error) error {
+	if durable.OutOfSpace(err) {
+		return model.Errorf(model.CodeConflict, "there is no room for the new data beside the old, so nothing was replaced: %w", err)
+	}
+	return err
+}
+
+// export is msg.CopyExport.
+func (c *Copier) export(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
+	instant, err := c.Quiet(ctx, &start.Volume, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer c.closeInstant(instant)
+	sum, err := archive.Export(ctx, instant, filepath.Base(start.Volume.HostPath), conn)
+	if err != nil {
+		if ctx.Err() == nil { // the caller only sees its stream break
+			c.Logger.Warn("the export of a volume has failed", "volume", start.Volume.Name, "error", err)
+		}
+		return nil, err
+	}
+	return &msg.CopyResult{Files: sum.Files, Size: sum.Size, At: instant.At.UnixNano(), Paused: int64(instant.Paused), Warnings: instant.Warnings()}, nil
+}
+
+// importArchive is msg.CopyImport.
+func (c *Copier) importArchive(ctx context.Context, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
+	defer debug.FreeOSMemory()
+	top, err := c.topOf(ctx, &start.Volume)
+	if err != nil {
+		return nil, err
+	}
+	var sum archive.Summary
+	result, err := c.Replace(ctx, &start.Volume, func(dir string) (err error) {
+		sum, err = archive.Import(ctx, conn, dir, archive.Options{Strip: start.Strip, Top: top})
+		return explainFull(err)
+	})
+	if errors.As(err, new(archive.InvalidError)) {
+		return nil, model.Errorf(model.CodeInvalid, "%w. Nothing was changed", err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	result.Files, result.Size, result.Warnings = sum.Files, sum.Size, sum.Warnings
+	return result, nil
+}
+
+// topOf returns the owner and mode that a volume's directory has, or would get.
+func (c *Copier) topOf(ctx context.Context, v *model.HostVolume) (tree.Entry, error) {
+	top := tree.Entry{Path: ".", Mode: tree.TypeDir | 0o777, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), ModTime: time.Now().UnixNano()}
+	path, err := c.find(ctx, v)
+	if err != nil {
+		return top, nil // Replace makes the volume, or says why it cannot
+	}
+	var st syscall.Stat_t
+	if err := syscall.Stat(path, &st); err != nil {
+		return top, &fs.PathError{Op: "stat", Path: path, Err: err}
+	}
+	if st.Mode&tree.TypeMask != tree.TypeDir {
+		return top, model.Errorf(model.CodeInvalid, "%s is a single file, and an archive can only replace a directory", path)
+	}
+	top.Mode, top.UID, top.GID = st.Mode, st.Uid, st.Gid
+	return top, nil
+}

@@ -1,0 +1,113 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model"
+)
+
+type archiveStream = rpc.Stream[msg.ArchivePart, msg.ArchiveAnswer]
+
+func archiveResult(r *msg.CopyResult) *api.VolumeArchive {
+	return &api.VolumeArchive{Files: r.Files, Size: r.Size, SetAside: r.SetAside, Warnings: orEmpty(r.Warnings)}
+}
+
+// nextAnswer fails if the stream ends before its result.
+func nextAnswer(st *archiveStream) (*msg.ArchiveAnswer, error) {
+	answer, err := st.Recv()
+	if errors.Is(err, io.EOF) {
+		return nil, model.Errorf(model.CodeUnavailable, "the leader has ended the transfer without a result")
+	}
+	return answer, err
+}
+
+// exportVolume answers with a tar archive, and describes it in a trailer. A failure on the way breaks the connection.
+func (s *Server) exportVolume(q *request) (any, error) {
+	st, err := msg.VolumeExport.Open(q.r.Context(), q.servers())
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	if err := ended(st.Send(&msg.ArchivePart{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id")})); err != nil {
+		return nil, err
+	}
+	answer, err := nextAnswer(st)
+	if err != nil {
+		return nil, err
+	}
+	header := q.w.Header()
+	header.Set("Content-Type", "application/x-tar")
+	header.Set("Content-Disposition", "attachment")
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Cache-Control", "no-store")
+	header.Set("Trailer", api.VolumeArchiveTrailer)
+	q.w.WriteHeader(http.StatusOK)
+	for answer.Result == nil {
+		if q.flushed(answer.Data) != nil {
+			return nil, errBroken
+		}
+		answer, err = nextAnswer(st)
+		if err != nil {
+			return nil, errBroken
+		}
+	}
+	summary, err := json.Marshal(archiveResult(answer.Result))
+	if err != nil {
+		return nil, errBroken
+	}
+	header.Set(api.VolumeArchiveTrailer, string(summary))
+	return nil, errDone
+}
+
+// importVolume takes a tar archive as the request's body.
+func (s *Server) importVolume(q *request) (any, error) {
+	first := &msg.ArchivePart{WriteOptions: q.writeOptions(), ID: q.r.PathValue("id")}
+	if text := q.param("strip"); text != "" {
+		strip, err := strconv.ParseUint(text, 10, 16)
+		if err != nil {
+			return nil, bad("strip must be a small number, not %q", text)
+		}
+		first.Strip = int(strip)
+	}
+	st, err := msg.VolumeImport.Open(q.r.Context(), q.servers())
+	if err != nil {
+		return nil, err
+	}
+	defer st.Close()
+	err = st.Send(first)
+	for end := false; err == nil && !end; {
+		part := make([]byte, archivePartBytes) // messages within a process are not copied
+		var n int
+		n, err = fill(part, q.r.Body)
+		end = errors.Is(err, io.EOF)
+		if err != nil && !end {
+			return nil, bad("the archive ended early: %v", err)
+		}
+		err = st.Send(&msg.ArchivePart{Data: part[:n], End: end})
+	}
+	if err := ended(err); err != nil {
+		return nil, err
+	}
+	answer, err := nextAnswer(st)
+	if err != nil {
+		return nil, err
+	}
+	return archiveResult(answer.Result), nil
+}
+
+// fill is like io.ReadFull, but passes on the reader's own error, so that a body that ends differs from one that breaks.
+func fill(buf []byte, r io.Reader) (n int, err error) {
+	for n < len(buf) && err == nil {
+		var more int
+		more, err = r.Read(buf[n:])
+		n += more
+	}
+	return n, err
+}

@@ -1,0 +1,28 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// These methods give the access that a job has which mounts the volume, so the leader also asks for the permission to
+// mount it. The last answer has the Result.
+var (
+	VolumeExport = rpc.StreamMethod[ArchivePart, ArchiveAnswer]{Name: "HostVolume.Export", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
+	VolumeImport = rpc.StreamMethod[ArchivePart, ArchiveAnswer]{Name: "HostVolume.Import", Forward: rpc.Leader, Needs: named(acl.SubmitJob)}
+)
+
+// ArchivePart is a message to the leader. The first names the volume. For an import the archive follows, and then End.
+type ArchivePart struct {
+	WriteOptions
+	ID    string `json:",omitempty"`
+	Strip int    `json:",omitempty"`
+	Data  []byte `json:",omitempty"`
+	End   bool   `json:",omitempty"`
+}
+
+// ArchiveAnswer has a part of an exported archive, or the result.
+type ArchiveAnswer struct {
+	Data   []byte      `json:",omitempty"`
+	Result *CopyResult `json:",omitempty"`
+}
