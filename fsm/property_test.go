@@ -320,7 +320,9 @@ func (d draw) certificate() fsm.Body {
 
 func (d draw) volume() fsm.Body {
 	id := d.of("v1", "v2")
-	switch d.count(6) {
+	switch d.count(9) {
+	case 7, 8, 9:
+		return d.copies(id)
 	case 4:
 		return &fsm.PutCSIVolume{Volume: model.CSIVolume{Namespace: d.namespace(), ID: id, ExternalID: d.of("a", "b"), State: model.VolumeReady}}
 	case 5:
@@ -331,7 +333,19 @@ func (d draw) volume() fsm.Body {
 	if d.yes() {
 		return &fsm.DeleteVolume{ID: id, Begin: d.yes()}
 	}
-	return &fsm.PutVolume{Volume: model.HostVolume{ID: id, Namespace: d.of("default", "other"), Name: d.of("a", "b"), NodeID: d.node()}}
+	return &fsm.PutVolume{Volume: model.HostVolume{ID: id, Namespace: d.of("default", "other"), Name: d.of("a", "b"), NodeID: d.node(), State: model.VolumeReady}}
+}
+
+func (d draw) copies(id string) fsm.Body {
+	move, at := d.of("m1", "m2"), fsm.VolumeEpoch{ID: id, NodeID: d.node(), Epoch: uint64(d.count(1))}
+	return []fsm.Body{
+		&fsm.BeginMove{ID: move, VolumeIDs: []string{id}, NodeID: d.node()},
+		&fsm.AdvanceMove{ID: move, Phase: d.of(model.MoveCopying, model.MoveStopping, model.MoveFailed)},
+		&fsm.SwitchVolumes{Volumes: []fsm.VolumeEpoch{at}, NodeID: d.node(), MoveID: d.of("", move)},
+		&fsm.RecordStandby{Volume: at, Standby: &model.VolumeStandby{NodeID: d.node()}},
+		&fsm.RecordStandby{Volume: at},
+		&fsm.ForgetLeftover{VolumeID: id, NodeID: d.node(), ModifyIndex: uint64(d.count(40))},
+	}[d.count(5)]
 }
 
 func (d draw) config() fsm.Body {
@@ -453,6 +467,9 @@ func rowsOf(s *state.Snapshot) map[row]any {
 	}
 	for v := range s.Volumes(state.Range{}) {
 		rows[row{state.TableVolumes, v.ID}] = v
+	}
+	for c := range s.AllVolumeCopies() {
+		rows[row{state.TableVolumeCopies, c.VolumeID}] = c
 	}
 	for v := range s.CSIVolumes(state.Range{}) {
 		rows[row{state.TableCSIVolumes, v.Namespace + "/" + v.ID}] = v

@@ -191,7 +191,7 @@ func (w *refuser) inherited(t reflect.Type, f reflect.StructField, v reflect.Val
 // descend goes into the blocks of a supported field.
 func (w *refuser) descend(v reflect.Value, p Path, name string) {
 	switch {
-	case v.Kind() == reflect.Pointer:
+	case v.Kind() == reflect.Pointer && v.Elem().Kind() == reflect.Struct:
 		w.walk(v.Elem(), p.Attr(name))
 	case v.Kind() == reflect.Slice && holdsBlocks(v.Type()):
 		seen := map[string]int{}

@@ -96,7 +96,7 @@ func describePromotion(o *base.IO, p *copies.Promotion) {
 		o.Say("Node %s answers, so nothing is lost: %s moves to node %s.", from, volumes, to)
 		return
 	}
-	o.Say("The standby of %s on node %s is of %s.", volumes, to, base.Time(time.Unix(0, p.At)))
+	o.Say("The standby of %s on node %s is of %s (%s).", volumes, to, base.Time(time.Unix(0, p.At)), ago(p.At))
 	o.Say("%s", o.Paint(base.Yellow, "What was written after that is lost: at most "+base.Age(time.Duration(p.Until-p.At).Round(time.Second))+", until node "+from+" was given up."))
 	if !p.Fenced {
 		o.Say("Make sure that %s is off. If it is only cut off, its tasks still run, and what they write is lost too.", from)

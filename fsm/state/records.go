@@ -117,6 +117,7 @@ type allocRecord struct {
 	Services              []*model.AllocService
 	Volumes               []*model.VolumeClaim
 	DiskFrom              []*model.DiskSource
+	Suspended             string
 }
 
 // short encodes a record without its trailing zero fields from later versions. A state that does not use those
@@ -128,7 +129,7 @@ func (s short) MarshalMsg(b []byte) ([]byte, error) {
 	at := len(b)
 	o, err := s.allocRecord.MarshalMsg(b)
 	out := uint16(0)
-	for _, zero := range [...]bool{len(s.DiskFrom) == 0, len(s.Volumes) == 0, len(s.Services) == 0, s.UnknownSince == 0, s.ReportOrder == 0} {
+	for _, zero := range [...]bool{s.Suspended == "", len(s.DiskFrom) == 0, len(s.Volumes) == 0, len(s.Services) == 0, s.UnknownSince == 0, s.ReportOrder == 0} {
 		if !zero {
 			break
 		}
@@ -138,7 +139,7 @@ func (s short) MarshalMsg(b []byte) ([]byte, error) {
 		const header = 2 // the array16 marker, followed by the number of fields
 		n := binary.BigEndian.Uint16(o[at+header-1:])
 		binary.BigEndian.PutUint16(o[at+header-1:], n-out)
-		o = o[:len(o)-int(out)] // a zero or an empty list is one byte
+		o = o[:len(o)-int(out)] // a zero, an empty text or an empty list is one byte
 	}
 	return o, err
 }

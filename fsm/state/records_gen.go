@@ -586,8 +586,8 @@ func (z *Submission) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *allocRecord) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// array header, size 41
-	o = append(o, 0xdc, 0x0, 0x29)
+	// array header, size 42
+	o = append(o, 0xdc, 0x0, 0x2a)
 	o = msgp.AppendString(o, z.ID)
 	o = msgp.AppendString(o, z.Namespace)
 	o = msgp.AppendString(o, z.EvalID)
@@ -709,6 +709,7 @@ func (z *allocRecord) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 	}
+	o = msgp.AppendString(o, z.Suspended)
 	return
 }
 
@@ -1213,6 +1214,14 @@ func (z *allocRecord) UnmarshalMsg(bts []byte) (o []byte, err error) {
 		if zb0001--; zb0001 == 0 {
 			break
 		}
+		z.Suspended, bts, err = msgp.ReadStringBytes(bts)
+		if err != nil {
+			err = msgp.WrapError(err, "Suspended")
+			return
+		}
+		if zb0001--; zb0001 == 0 {
+			break
+		}
 		for ; zb0001 > 0; zb0001-- {
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1290,6 +1299,7 @@ func (z *allocRecord) Msgsize() (s int) {
 			s += z.DiskFrom[za0006].Msgsize()
 		}
 	}
+	s += msgp.StringPrefixSize + len(z.Suspended)
 	return
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // cluster starts three servers and three clients, each on its own machine.
-func cluster(t *testing.T) (s *Site, servers, clients []*Agent) {
+func cluster(t testing.TB) (s *Site, servers, clients []*Agent) {
 	s = NewSite(t, Namespaces)
 	first := subnet + "11"
 	for i := range 3 {

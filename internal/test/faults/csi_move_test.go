@@ -3,7 +3,6 @@ package faults
 import (
 	"flag"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -13,31 +12,13 @@ import (
 
 var withPostgres = flag.Bool("postgres", false, "the writer of TestVolumeFollows is Debian's postgresql")
 
-// postgresStore listens only on a socket in its task's directory, whose absolute path is too long for one.
-const postgresStore = `
-PATH=%s:$PATH
-export PGDATA=data/pg PGHOST=/proc/$$/cwd/local
-sql() { psql -qAtc "$1" postgres 9>&-; }
-open() {
-  [ -d data/pg ] || { rm -rf data/new && initdb --no-sync data/new && mv data/new data/pg; } || return 1
-  pg_ctl start -o "-c listen_addresses= -k $PGHOST" && sql 'create table if not exists rows (n int primary key)'
-}
-close() { pg_ctl stop -m fast; }
-count() { sql 'select count(*) from rows'; }
-insert() { sql "insert into rows values ($1)"; }
-`
-
 // TestVolumeFollows moves a single writer between three machines in every way. The data follows, and there are never
 // two writers.
 func TestVolumeFollows(t *testing.T) {
 	t.Parallel()
 	s := newCSISite(t, 3)
 	if *withPostgres {
-		dirs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
-		if len(dirs) == 0 {
-			t.Fatal("install the package postgresql")
-		}
-		s.store = store{user: "postgres", functions: fmt.Sprintf(postgresStore, dirs[len(dirs)-1])}
+		s.store = postgres(t)
 	}
 	job := s.writer()
 	g := job.TaskGroups[0]
