@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -13,27 +12,19 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
 // markerPrefix starts the name of a marker: an empty volume that records which node has the data of an absolute
 // path. Its name depends only on the path, so projects that write to the same path share a node.
 const markerPrefix = copies.MarkerPrefix
 
-// systemPath matches paths that exist on every node and contain no application data.
-var systemPath = regexp.MustCompile(`^/(proc|sys|dev|boot|s?bin|lib(32|64)?|usr/(s?bin|lib(32|64|exec)?|src|share)|var/run|var/lib/(docker|containerd|dbus))(/|$)|` +
-	`^/(|etc|usr|var|tmp|var/tmp|var/log|var/log/journal|tmp/\.X11-unix)$|\.sock(et)?$|` +
-	`^/etc/(localtime|timezone|hosts|hostname|resolv\.conf|passwd|group|shadow|machine-id|os-release|ssl/certs(/.*)?)$`)
-
-func isSystemPath(name string) bool {
-	return systemPath.MatchString(name) || within(name, "/run") && !within(name, "/run/media")
-}
-
 // IsMarker reports whether a volume of a converted job only ties it to the node of an absolute path.
 func IsMarker(v *model.VolumeRequest) bool { return strings.HasPrefix(v.Source, markerPrefix) }
 
 // holdsData reports whether a mount is a path of the node that may have an application's data.
 func (b *bindMount) holdsData() bool {
-	return b.ofNode && path.IsAbs(b.Source) && !isSystemPath(b.Source)
+	return b.ofNode && path.IsAbs(b.Source) && !footprint.IsSystemPath(b.Source)
 }
 
 // spreads reports whether the Compose file asks for the replicas to run on several nodes.

@@ -1,0 +1,113 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// Backups. The leader answers the reads too, because only it knows the progress. Whoever chooses the address learns the
+// key, and so can read every secret of the cluster.
+var (
+	BackupStatus  = rpc.Method[StatusRequest, BackupStatusResponse]{Name: "Backup.Status", Forward: rpc.Leader, Idempotent: true, Needs: operatorRead.Unaudited()}
+	BackupRuns    = rpc.Method[StatusRequest, BackupRunsResponse]{Name: "Backup.Runs", Forward: rpc.Leader, Idempotent: true, Needs: operatorRead.Unaudited()}
+	BackupVolumes = rpc.Method[BackupVolumeQuery, BackupVolumesResponse]{Name: "Backup.Volumes", Forward: rpc.Leader, Idempotent: true, Needs: list(acl.HostVolumeRead).Unaudited()}
+
+	BackupSetup   = rpc.Method[BackupSetupRequest, BackupSetupResponse]{Name: "Backup.Setup", Forward: rpc.Leader, Needs: rpc.Management}
+	BackupChange  = rpc.Method[BackupChangeRequest, BackupConfigResponse]{Name: "Backup.Change", Forward: rpc.Leader, Idempotent: true, Needs: operatorWrite}
+	BackupRun     = rpc.Method[BackupStartRequest, BackupConfigResponse]{Name: "Backup.Run", Forward: rpc.Leader, Idempotent: true, Needs: operatorWrite}
+	BackupVerify  = rpc.Method[BackupStartRequest, BackupConfigResponse]{Name: "Backup.Verify", Forward: rpc.Leader, Idempotent: true, Needs: operatorWrite}
+	BackupRelease = rpc.Method[BackupReleaseRequest, BackupReleaseResponse]{Name: "Backup.Release", Forward: rpc.Leader, Idempotent: true, Needs: rpc.Management}
+
+	// The handlers of these two ask for more if data is replaced, or if the operator chose the volume's path.
+	BackupInclude = rpc.Method[BackupIncludeRequest, VolumesResponse]{Name: "Backup.Include", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
+	BackupRestore = rpc.Method[BackupRestoreRequest, BackupRestoreResponse]{Name: "Backup.Restore", Forward: rpc.Leader, Needs: named(acl.HostVolumeCreate)}
+)
+
+// ServerBackupDir and ClientBackupDir have an agent serve one of its directories as a store of backups. Start has the
+// agent's ID as NodeID, and the directory as Volume.HostPath.
+var (
+	ServerBackupDir = rpc.StreamMethod[CopyMessage, CopyMessage]{Name: "Backup.Directory", Inside: true, Needs: rpc.ServerOnly}
+	ClientBackupDir = rpc.StreamMethod[CopyMessage, CopyMessage]{Name: "ClientBackup.Directory", Inside: true, Needs: rpc.ServerOnly}
+)
+
+// BackupStatusResponse has the state of backups.
+type BackupStatusResponse struct {
+	QueryMeta
+	Status *backup.Status
+}
+
+// BackupRunsResponse lists runs, the newest first.
+type BackupRunsResponse struct {
+	QueryMeta
+	Runs []*backup.Run
+}
+
+// BackupVolumeQuery selects volumes by name or by the beginning of their ID, or all if Volume is empty.
+type BackupVolumeQuery struct {
+	QueryOptions
+	Volume string
+}
+
+// BackupVolumesResponse lists the backups of volumes.
+type BackupVolumesResponse struct {
+	QueryMeta
+	Volumes []*backup.Volume
+}
+
+// BackupSetupRequest sets the address of backups.
+type BackupSetupRequest struct {
+	WriteOptions
+	Setup backup.Setup
+}
+
+// BackupSetupResponse has a new key.
+type BackupSetupResponse struct {
+	WriteMeta
+	Result backup.SetupResult
+}
+
+// BackupChangeRequest changes the settings of backups.
+type BackupChangeRequest struct {
+	WriteOptions
+	Change backup.Change
+}
+
+// BackupStartRequest asks for a run or a verification.
+type BackupStartRequest struct{ WriteOptions }
+
+// BackupConfigResponse has the configuration as it was written, without its secrets.
+type BackupConfigResponse struct {
+	WriteMeta
+	Config *backup.Config
+}
+
+// BackupReleaseRequest ends the hold of a restored cluster.
+type BackupReleaseRequest struct {
+	WriteOptions
+	Release backup.Release
+}
+
+// BackupReleaseResponse says what the release does.
+type BackupReleaseResponse struct {
+	WriteMeta
+	Result backup.ReleaseResult
+}
+
+// BackupIncludeRequest includes a volume or a path, or leaves it out.
+type BackupIncludeRequest struct {
+	WriteOptions
+	Inclusion backup.Inclusion
+}
+
+// BackupRestoreRequest begins the restore of a volume.
+type BackupRestoreRequest struct {
+	WriteOptions
+	Restore backup.RestoreRequest
+}
+
+// BackupRestoreResponse says what the restore does.
+type BackupRestoreResponse struct {
+	WriteMeta
+	Plan backup.RestorePlan
+}

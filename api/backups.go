@@ -1,0 +1,65 @@
+package api
+
+import (
+	"context"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// Backups is the API for the backups of the cluster and its volumes.
+type Backups struct{ c *Client }
+
+// Backups returns the API for backups.
+func (c *Client) Backups() Backups { return Backups{c} }
+
+// Status returns the settings, the outcome and progress of the work, and the data that backups do not cover.
+func (b Backups) Status(ctx context.Context) (*backup.Status, error) {
+	return withoutMeta(getObject[backup.Status](ctx, b.c, "/v1/backup", nil))
+}
+
+// Setup tries an address, and makes it the place of backups. The result has the key, which no later call reveals.
+func (b Backups) Setup(ctx context.Context, s *backup.Setup) (*backup.SetupResult, error) {
+	return put[backup.SetupResult](ctx, b.c, "/v1/backup/init", nil, s)
+}
+
+// Change changes settings or credentials.
+func (b Backups) Change(ctx context.Context, c *backup.Change) (*backup.Config, error) {
+	return put[backup.Config](ctx, b.c, "/v1/backup/settings", nil, c)
+}
+
+// Run asks for a backup now. That has ended once Saving.Served in Status has reached the result's Saving.Requested.
+func (b Backups) Run(ctx context.Context) (*backup.Config, error) {
+	return put[backup.Config](ctx, b.c, "/v1/backup/run", nil, nil)
+}
+
+// Verify asks for a verification now. It is followed like Run, by Verifying.
+func (b Backups) Verify(ctx context.Context) (*backup.Config, error) {
+	return put[backup.Config](ctx, b.c, "/v1/backup/verify", nil, nil)
+}
+
+// Runs lists the backups of the cluster, the newest first.
+func (b Backups) Runs(ctx context.Context) ([]*backup.Run, error) {
+	return withoutMeta(get[[]*backup.Run](ctx, b.c, "/v1/backup/runs", nil))
+}
+
+// Volumes lists the backups of the volumes with a name or the beginning of an ID, or of all if volume is empty.
+func (b Backups) Volumes(ctx context.Context, volume string, q *Query) ([]*backup.Volume, error) {
+	return withoutMeta(get[[]*backup.Volume](ctx, b.c, "/v1/backup/volumes", with(q, "volume", volume)))
+}
+
+// Include includes a volume or a path in backups, or leaves it out. It returns the volumes concerned.
+func (b Backups) Include(ctx context.Context, in *backup.Inclusion, q *Query) ([]*model.HostVolume, error) {
+	out, err := put[[]*model.HostVolume](ctx, b.c, "/v1/backup/include", q, in)
+	return *out, err
+}
+
+// Restore begins to restore a volume. Volumes shows how that goes on.
+func (b Backups) Restore(ctx context.Context, r *backup.RestoreRequest, q *Query) (*backup.RestorePlan, error) {
+	return put[backup.RestorePlan](ctx, b.c, "/v1/backup/restore", q, r)
+}
+
+// Release ends the hold of a cluster that was restored from a backup.
+func (b Backups) Release(ctx context.Context, r backup.Release) (*backup.ReleaseResult, error) {
+	return put[backup.ReleaseResult](ctx, b.c, "/v1/backup/release", nil, r)
+}

@@ -1,0 +1,34 @@
+package state
+
+import (
+	"iter"
+
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// The tables of backups.
+const (
+	TableBackupConfig  Table = "backup_config"
+	TableBackupRuns    Table = "backup_runs"
+	TableBackupVolumes Table = "backup_volumes"
+)
+
+const backupConfigKey = "config"
+
+var (
+	backupConfigSchema = declare(keyed(TableBackupConfig, 67, func(*backup.Config) string { return backupConfigKey }))
+	backupRunSchema    = declare(keyed(TableBackupRuns, 68, func(r *backup.Run) string { return r.ID }))
+	backupVolumeSchema = declare(keyed(TableBackupVolumes, 69, func(v *backup.Volume) string { return v.ID }))
+)
+
+// BackupConfig returns the configuration of backups, or nil if they are not set up.
+func (s *Snapshot) BackupConfig() *backup.Config { return backupConfigSchema.get(s, backupConfigKey) }
+
+// BackupRuns yields the runs that are kept, the oldest first.
+func (s *Snapshot) BackupRuns() iter.Seq[*backup.Run] { return backupRunSchema.all(s) }
+
+// BackupVolume returns the backups of the volume with an ID, or nil.
+func (s *Snapshot) BackupVolume(id string) *backup.Volume { return backupVolumeSchema.get(s, id) }
+
+// BackupVolumes yields the backups of all volumes, including deleted ones, by ID.
+func (s *Snapshot) BackupVolumes() iter.Seq[*backup.Volume] { return backupVolumeSchema.all(s) }

@@ -1,0 +1,111 @@
+// Package backup has the cluster's records of its backups, and the rule for which of them are kept. The data itself
+// is the concern of drivers/storage/backup.
+//
+// Contract and invariants:
+//
+//   - The address is the truth about which backups exist. Run and Volume.Points are a copy that is renewed after each run.
+//   - The newest run is always kept. It names the last good backup of every volume that it failed to save.
+//
+// Example:
+//
+//	keep := settings.Keep.Select(starts, zone)
+package backup
+
+import (
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// Defaults and limits of Settings.
+const (
+	DefaultSchedule    = "0 3 * * *"
+	DefaultVerifyEvery = 7 * 24 * time.Hour
+	MinVerifyEvery     = time.Minute
+	// MaxRecent bounds the runs that Retention.Hours keeps, and MaxPeriods the sum of its other fields.
+	MaxRecent  = 100
+	MaxPeriods = 200
+	MaxHours   = 24 * 366
+)
+
+// The phases of a Restore.
+const (
+	Waiting  = "waiting"
+	Running  = "running"
+	Missing  = "missing" // no backup has the data, and the volume stays closed
+	Restored = "restored"
+	Skipped  = "skipped" // the volume was opened with what its node has
+	Failed   = "failed"
+)
+
+// DefaultSettings returns the settings that backups begin with.
+func DefaultSettings() Settings {
+	return Settings{Schedule: DefaultSchedule, Keep: Retention{Hours: 24, Daily: 7, Weekly: 4, Monthly: 6}, VerifyEvery: DefaultVerifyEvery}
+}
+
+// IsDirectory reports whether the address is a directory of one machine.
+func (d Destination) IsDirectory() bool { return strings.HasPrefix(d.Address, "/") }
+
+// String returns the address, with its machine if it is a directory.
+func (d Destination) String() string {
+	if d.IsDirectory() {
+		return d.MachineName + ":" + d.Address
+	}
+	return d.Address
+}
+
+// Recovering reports whether the cluster was restored from a backup and has not resumed scheduling. c may be nil.
+func (c *Config) Recovering() bool { return c != nil && c.Recovery != nil && c.Recovery.ResumedAt == 0 }
+
+// OK reports whether the work last ended without any failure, or has never run.
+func (a Activity) OK() bool { return a.Problem == "" && a.Failed == 0 }
+
+// Pending reports whether the restore has yet to end. r may be nil.
+func (r *Restore) Pending() bool {
+	return r != nil && (r.Phase == Waiting || r.Phase == Running || r.Phase == Missing)
+}
+
+// Last returns the newest backup, or nil. v may be nil.
+func (v *Volume) Last() *Point {
+	if v == nil || len(v.Points) == 0 {
+		return nil
+	}
+	return &v.Points[0]
+}
+
+// Check returns an error if a number is out of range.
+func (r Retention) Check() error {
+	switch {
+	case min(r.Hours, r.Daily, r.Weekly, r.Monthly) < 0:
+		return model.Errorf(model.CodeInvalid, "a number of backups to keep cannot be negative")
+	case r.Hours > MaxHours:
+		return model.Errorf(model.CodeInvalid, "all backups are kept for at most %d hours", MaxHours)
+	case max(r.Daily, r.Weekly, r.Monthly) > MaxPeriods || r.Daily+r.Weekly+r.Monthly > MaxPeriods:
+		return model.Errorf(model.CodeInvalid, "at most %d daily, weekly and monthly backups are kept in all", MaxPeriods)
+	}
+	return nil
+}
+
+// Select says which runs are kept, given their starts with the newest first. Ages are counted from the newest run, and
+// only periods that have a run count, so that backups do not expire while none are made.
+func (r Retention) Select(starts []int64, zone *time.Location) []bool {
+	keep := make([]bool, len(starts))
+	for i, at := range starts {
+		keep[i] = i == 0 || i < MaxRecent && starts[0]-at < int64(r.Hours)*int64(time.Hour)
+	}
+	lastOfEach := func(count int, period func(time.Time) (int, int)) {
+		var newer [2]int
+		for i := 0; i < len(starts) && count > 0; i++ {
+			year, number := period(time.Unix(0, starts[i]).In(zone))
+			if this := [2]int{year, number}; this != newer {
+				keep[i], newer = true, this
+				count--
+			}
+		}
+	}
+	lastOfEach(r.Daily, func(t time.Time) (int, int) { return t.Year(), t.YearDay() })
+	lastOfEach(r.Weekly, time.Time.ISOWeek)
+	lastOfEach(r.Monthly, func(t time.Time) (int, int) { return t.Year(), int(t.Month()) })
+	return keep
+}
