@@ -260,7 +260,7 @@ func (a *Agent) httpPart() *part {
 	}
 	return &part{name: "http", run: func(ctx context.Context) error {
 		conf := httpapi.Config{
-			Servers: a.servers(), Agent: (*httpAgent)(a), Region: a.cfg.Region, Gatherer: a.registry, Guard: a.guard,
+			Servers: a.servers(), Agent: (*httpAgent)(a), ID: a.id, Region: a.cfg.Region, Gatherer: a.registry, Guard: a.guard,
 			Logger: a.log.With("component", "http"), Headers: a.cfg.HTTPHeaders, Debug: a.cfg.EnableDebug,
 			TLS: a.httpTLSConf, OwnTLS: a.ownTLS, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer, Doctor: a.doctor,
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/backups"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -142,6 +143,7 @@ func (a *Agent) newClient() error {
 	rpc.Handle(conf.Handlers, msg.ClientCertificate, a.showCertificate)
 	rpc.Handle(conf.Handlers, msg.ClientRenew, a.renewNow)
 	rpc.HandleStream(conf.Handlers, msg.ClientProbe, a.probe)
+	rpc.HandleStream(conf.Handlers, msg.ClientBackupDir, backups.ServeDirectory)
 	role := &clientRole{handlers: conf.Handlers, allocDir: conf.AllocDir, id: a.id, conns: make(chan net.Conn)}
 	conf.TaskConns = role.conns
 	if role.client, err = client.New(context.Background(), conf); err != nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/join"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -198,6 +199,234 @@ func (z *AdvanceMove) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *AdvanceMove) Msgsize() (s int) {
 	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 8 + msgp.StringPrefixSize + len(z.Problem) + 7 + msgp.BoolSize + 7 + msgp.Int64Size + 5 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *AdvanceRestore) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
+	_ = zb0001Mask
+	if z.NodeID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Problem == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Evals == nil {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Volume"
+		o = append(o, 0xa6, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65)
+		// map header, size 3
+		// string "ID"
+		o = append(o, 0x83, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.Volume.ID)
+		// string "NodeID"
+		o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.Volume.NodeID)
+		// string "Epoch"
+		o = append(o, 0xa5, 0x45, 0x70, 0x6f, 0x63, 0x68)
+		o = msgp.AppendUint64(o, z.Volume.Epoch)
+		// string "RestoreID"
+		o = append(o, 0xa9, 0x52, 0x65, 0x73, 0x74, 0x6f, 0x72, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.RestoreID)
+		// string "Phase"
+		o = append(o, 0xa5, 0x50, 0x68, 0x61, 0x73, 0x65)
+		o = msgp.AppendString(o, z.Phase)
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "NodeID"
+			o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+			o = msgp.AppendString(o, z.NodeID)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Problem"
+			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
+			o = msgp.AppendString(o, z.Problem)
+		}
+		// string "HostPath"
+		o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
+		o = msgp.AppendString(o, z.HostPath)
+		// string "SetAside"
+		o = append(o, 0xa8, 0x53, 0x65, 0x74, 0x41, 0x73, 0x69, 0x64, 0x65)
+		o = msgp.AppendString(o, z.SetAside)
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Evals"
+			o = append(o, 0xa5, 0x45, 0x76, 0x61, 0x6c, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Evals)))
+			for za0001 := range z.Evals {
+				if z.Evals[za0001] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Evals[za0001].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Evals", za0001)
+						return
+					}
+				}
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *AdvanceRestore) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Volume":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Volume")
+				return
+			}
+			for zb0002 > 0 {
+				zb0002--
+				field, bts, err = msgp.ReadMapKeyZC(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Volume")
+					return
+				}
+				switch msgp.UnsafeString(field) {
+				case "ID":
+					z.Volume.ID, bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Volume", "ID")
+						return
+					}
+				case "NodeID":
+					z.Volume.NodeID, bts, err = msgp.ReadStringBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Volume", "NodeID")
+						return
+					}
+				case "Epoch":
+					z.Volume.Epoch, bts, err = msgp.ReadUint64Bytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Volume", "Epoch")
+						return
+					}
+				default:
+					bts, err = msgp.Skip(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Volume")
+						return
+					}
+				}
+			}
+		case "RestoreID":
+			z.RestoreID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RestoreID")
+				return
+			}
+		case "Phase":
+			z.Phase, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Phase")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "Problem":
+			z.Problem, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Problem")
+				return
+			}
+		case "HostPath":
+			z.HostPath, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "HostPath")
+				return
+			}
+		case "SetAside":
+			z.SetAside, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SetAside")
+				return
+			}
+		case "Evals":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Evals")
+				return
+			}
+			if cap(z.Evals) >= int(zb0003) {
+				z.Evals = (z.Evals)[:zb0003]
+			} else {
+				z.Evals = make([]*model.Evaluation, zb0003)
+			}
+			for za0001 := range z.Evals {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Evals[za0001] = nil
+				} else {
+					if z.Evals[za0001] == nil {
+						z.Evals[za0001] = new(model.Evaluation)
+					}
+					bts, err = z.Evals[za0001].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Evals", za0001)
+						return
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *AdvanceRestore) Msgsize() (s int) {
+	s = 1 + 7 + 1 + 3 + msgp.StringPrefixSize + len(z.Volume.ID) + 7 + msgp.StringPrefixSize + len(z.Volume.NodeID) + 6 + msgp.Uint64Size + 10 + msgp.StringPrefixSize + len(z.RestoreID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.ArrayHeaderSize
+	for za0001 := range z.Evals {
+		if z.Evals[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Evals[za0001].Msgsize()
+		}
+	}
 	return
 }
 
@@ -881,6 +1110,233 @@ func (z *BeginMove) Msgsize() (s int) {
 		s += msgp.StringPrefixSize + len(z.VolumeIDs[za0001])
 	}
 	s += 7 + msgp.StringPrefixSize + len(z.NodeID) + 6 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *BeginRecovery) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Static == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Config"
+		o = append(o, 0xa6, 0x43, 0x6f, 0x6e, 0x66, 0x69, 0x67)
+		o, err = z.Config.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Config")
+			return
+		}
+		// string "Points"
+		o = append(o, 0xa6, 0x50, 0x6f, 0x69, 0x6e, 0x74, 0x73)
+		o = msgp.AppendMapHeader(o, uint32(len(z.Points)))
+		for za0001, za0002 := range z.Points {
+			o = msgp.AppendString(o, za0001)
+			o, err = za0002.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Points", za0001)
+				return
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Static"
+			o = append(o, 0xa6, 0x53, 0x74, 0x61, 0x74, 0x69, 0x63)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Static)))
+			for za0003 := range z.Static {
+				o, err = z.Static[za0003].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Static", za0003)
+					return
+				}
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *BeginRecovery) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Config":
+			bts, err = z.Config.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Config")
+				return
+			}
+		case "Points":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Points")
+				return
+			}
+			if z.Points == nil {
+				z.Points = make(map[string]backup.Point, zb0002)
+			} else if len(z.Points) > 0 {
+				clear(z.Points)
+			}
+			for zb0002 > 0 {
+				var za0002 backup.Point
+				zb0002--
+				var za0001 string
+				za0001, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Points")
+					return
+				}
+				bts, err = za0002.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Points", za0001)
+					return
+				}
+				z.Points[za0001] = za0002
+			}
+		case "Static":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Static")
+				return
+			}
+			if cap(z.Static) >= int(zb0003) {
+				z.Static = (z.Static)[:zb0003]
+			} else {
+				z.Static = make([]model.HostVolume, zb0003)
+			}
+			for za0003 := range z.Static {
+				bts, err = z.Static[za0003].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Static", za0003)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *BeginRecovery) Msgsize() (s int) {
+	s = 1 + 7 + z.Config.Msgsize() + 7 + msgp.MapHeaderSize
+	if z.Points != nil {
+		for za0001, za0002 := range z.Points {
+			_ = za0002
+			s += msgp.StringPrefixSize + len(za0001) + za0002.Msgsize()
+		}
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0003 := range z.Static {
+		s += z.Static[za0003].Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *BeginRestore) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "Volume"
+	o = append(o, 0x83, 0xa6, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65)
+	o, err = z.Volume.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Volume")
+		return
+	}
+	// string "NodeID"
+	o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+	o = msgp.AppendString(o, z.NodeID)
+	// string "Restore"
+	o = append(o, 0xa7, 0x52, 0x65, 0x73, 0x74, 0x6f, 0x72, 0x65)
+	o, err = z.Restore.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Restore")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *BeginRestore) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Volume":
+			bts, err = z.Volume.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Volume")
+				return
+			}
+		case "NodeID":
+			z.NodeID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeID")
+				return
+			}
+		case "Restore":
+			bts, err = z.Restore.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Restore")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *BeginRestore) Msgsize() (s int) {
+	s = 1 + 7 + z.Volume.Msgsize() + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + z.Restore.Msgsize()
 	return
 }
 
@@ -3096,6 +3552,129 @@ func (z *EnableACL) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *EndRecovery) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "NodeIDs"
+	o = append(o, 0x82, 0xa7, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.NodeIDs)))
+	for za0001 := range z.NodeIDs {
+		o = msgp.AppendString(o, z.NodeIDs[za0001])
+	}
+	// string "Evals"
+	o = append(o, 0xa5, 0x45, 0x76, 0x61, 0x6c, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Evals)))
+	for za0002 := range z.Evals {
+		if z.Evals[za0002] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Evals[za0002].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Evals", za0002)
+				return
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *EndRecovery) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "NodeIDs":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NodeIDs")
+				return
+			}
+			if cap(z.NodeIDs) >= int(zb0002) {
+				z.NodeIDs = (z.NodeIDs)[:zb0002]
+			} else {
+				z.NodeIDs = make([]string, zb0002)
+			}
+			for za0001 := range z.NodeIDs {
+				z.NodeIDs[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "NodeIDs", za0001)
+					return
+				}
+			}
+		case "Evals":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Evals")
+				return
+			}
+			if cap(z.Evals) >= int(zb0003) {
+				z.Evals = (z.Evals)[:zb0003]
+			} else {
+				z.Evals = make([]*model.Evaluation, zb0003)
+			}
+			for za0002 := range z.Evals {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Evals[za0002] = nil
+				} else {
+					if z.Evals[za0002] == nil {
+						z.Evals[za0002] = new(model.Evaluation)
+					}
+					bts, err = z.Evals[za0002].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Evals", za0002)
+						return
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *EndRecovery) Msgsize() (s int) {
+	s = 1 + 8 + msgp.ArrayHeaderSize
+	for za0001 := range z.NodeIDs {
+		s += msgp.StringPrefixSize + len(z.NodeIDs[za0001])
+	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0002 := range z.Evals {
+		if z.Evals[za0002] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Evals[za0002].Msgsize()
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z ExpireLock) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 3
@@ -4910,6 +5489,62 @@ func (z *PutAttachment) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *PutBackupConfig) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Config"
+	o = append(o, 0x81, 0xa6, 0x43, 0x6f, 0x6e, 0x66, 0x69, 0x67)
+	o, err = z.Config.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Config")
+		return
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *PutBackupConfig) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Config":
+			bts, err = z.Config.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Config")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *PutBackupConfig) Msgsize() (s int) {
+	s = 1 + 7 + z.Config.Msgsize()
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *PutCSIVolume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 1
@@ -5525,6 +6160,202 @@ func (z *PutVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *PutVolume) Msgsize() (s int) {
 	s = 1 + 7 + z.Volume.Msgsize()
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *RecordBackups) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Runs == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Volumes == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ConfigIndex"
+		o = append(o, 0xab, 0x43, 0x6f, 0x6e, 0x66, 0x69, 0x67, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.ConfigIndex)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Runs"
+			o = append(o, 0xa4, 0x52, 0x75, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Runs)))
+			for za0001 := range z.Runs {
+				o, err = z.Runs[za0001].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Runs", za0001)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Volumes"
+			o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Volumes)))
+			for za0002 := range z.Volumes {
+				o, err = z.Volumes[za0002].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Volumes", za0002)
+					return
+				}
+			}
+		}
+		// string "RemoveRuns"
+		o = append(o, 0xaa, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x52, 0x75, 0x6e, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.RemoveRuns)))
+		for za0003 := range z.RemoveRuns {
+			o = msgp.AppendString(o, z.RemoveRuns[za0003])
+		}
+		// string "RemoveVolumes"
+		o = append(o, 0xad, 0x52, 0x65, 0x6d, 0x6f, 0x76, 0x65, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.RemoveVolumes)))
+		for za0004 := range z.RemoveVolumes {
+			o = msgp.AppendString(o, z.RemoveVolumes[za0004])
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *RecordBackups) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "ConfigIndex":
+			z.ConfigIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ConfigIndex")
+				return
+			}
+		case "Runs":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Runs")
+				return
+			}
+			if cap(z.Runs) >= int(zb0002) {
+				z.Runs = (z.Runs)[:zb0002]
+			} else {
+				z.Runs = make([]backup.Run, zb0002)
+			}
+			for za0001 := range z.Runs {
+				bts, err = z.Runs[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Runs", za0001)
+					return
+				}
+			}
+		case "Volumes":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Volumes")
+				return
+			}
+			if cap(z.Volumes) >= int(zb0003) {
+				z.Volumes = (z.Volumes)[:zb0003]
+			} else {
+				z.Volumes = make([]backup.Volume, zb0003)
+			}
+			for za0002 := range z.Volumes {
+				bts, err = z.Volumes[za0002].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Volumes", za0002)
+					return
+				}
+			}
+		case "RemoveRuns":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RemoveRuns")
+				return
+			}
+			if cap(z.RemoveRuns) >= int(zb0004) {
+				z.RemoveRuns = (z.RemoveRuns)[:zb0004]
+			} else {
+				z.RemoveRuns = make([]string, zb0004)
+			}
+			for za0003 := range z.RemoveRuns {
+				z.RemoveRuns[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "RemoveRuns", za0003)
+					return
+				}
+			}
+		case "RemoveVolumes":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RemoveVolumes")
+				return
+			}
+			if cap(z.RemoveVolumes) >= int(zb0005) {
+				z.RemoveVolumes = (z.RemoveVolumes)[:zb0005]
+			} else {
+				z.RemoveVolumes = make([]string, zb0005)
+			}
+			for za0004 := range z.RemoveVolumes {
+				z.RemoveVolumes[za0004], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "RemoveVolumes", za0004)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *RecordBackups) Msgsize() (s int) {
+	s = 1 + 12 + msgp.Uint64Size + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Runs {
+		s += z.Runs[za0001].Msgsize()
+	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0002 := range z.Volumes {
+		s += z.Volumes[za0002].Msgsize()
+	}
+	s += 11 + msgp.ArrayHeaderSize
+	for za0003 := range z.RemoveRuns {
+		s += msgp.StringPrefixSize + len(z.RemoveRuns[za0003])
+	}
+	s += 14 + msgp.ArrayHeaderSize
+	for za0004 := range z.RemoveVolumes {
+		s += msgp.StringPrefixSize + len(z.RemoveVolumes[za0004])
+	}
 	return
 }
 

@@ -57,6 +57,13 @@ var levels = map[Kind]feature.Level{
 	KindRecordStandby:  feature.Copies,
 	KindForgetLeftover: feature.Copies,
 
+	KindPutBackupConfig: feature.Copies,
+	KindRecordBackups:   feature.Copies,
+	KindBeginRestore:    feature.Copies,
+	KindAdvanceRestore:  feature.Copies,
+	KindBeginRecovery:   feature.Copies,
+	KindEndRecovery:     feature.Copies,
+
 	KindPutCSIVolume:    feature.CSI,
 	KindDeleteCSIVolume: feature.CSI,
 	KindPutAttachment:   feature.CSI,

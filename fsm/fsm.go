@@ -128,6 +128,13 @@ var kinds = map[Kind]kind{
 	KindRecordStandby:  {func() command { return new(RecordStandby) }, nil},
 	KindForgetLeftover: {func() command { return new(ForgetLeftover) }, nil},
 
+	KindPutBackupConfig: {func() command { return new(PutBackupConfig) }, nil},
+	KindRecordBackups:   {func() command { return new(RecordBackups) }, nil},
+	KindBeginRestore:    {func() command { return new(BeginRestore) }, nil},
+	KindAdvanceRestore:  {func() command { return new(AdvanceRestore) }, nil},
+	KindBeginRecovery:   {func() command { return new(BeginRecovery) }, nil},
+	KindEndRecovery:     {func() command { return new(EndRecovery) }, nil},
+
 	KindPutCSIVolume:    {func() command { return new(PutCSIVolume) }, nil},
 	KindDeleteCSIVolume: {func() command { return new(DeleteCSIVolume) }, nil},
 	KindPutAttachment:   {func() command { return new(PutAttachment) }, nil},

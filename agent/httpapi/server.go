@@ -62,6 +62,8 @@ type Config struct {
 	Local   Local
 	Agent   Agent
 	Region  string
+	// ID is the agent's.
+	ID string
 	// Doctor runs the checks of steppe doctor, with the caller's token for other nodes.
 	Doctor func(context.Context, msg.WriteOptions) []api.Finding
 	// Guard is access control; nil checks nothing here.

@@ -44,6 +44,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/alerts"
 	"github.com/steppe-project/steppe/agent/server/alerts/notify"
 	"github.com/steppe-project/steppe/agent/server/autoscaler"
+	"github.com/steppe-project/steppe/agent/server/backups"
 	"github.com/steppe-project/steppe/agent/server/catalog"
 	"github.com/steppe-project/steppe/agent/server/certificates"
 	"github.com/steppe-project/steppe/agent/server/coldstart"
@@ -173,6 +174,7 @@ type Server struct {
 	usage     *usage.Keeper
 	idle      *idle.Handlers
 	alerts    *alerts.Handlers
+	backups   *backups.Handlers
 	queries   *autoscaler.Prometheus
 	scaler    *autoscaler.Autoscaler
 	worlds    *whatif.Source
@@ -214,6 +216,10 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.usage = usage.New(usage.Config{Store: deps.Store, Peers: s.otherServers})
 	s.idle = idle.New(idle.Config{Store: deps.Store, Proposer: deps.Host, Quiet: s.usage.Quiet, Now: deps.Now})
 	s.alerts = alerts.New(alerts.Config{Region: cfg.Region, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Send: notify.Send, Now: deps.Now, Logger: deps.Logger})
+	s.backups = backups.New(backups.Config{
+		Region: cfg.Region, KeyDir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode,
+		Members: deps.Members, Reach: s.reach, Now: deps.Now, Logger: deps.Logger,
+	})
 	s.queries = autoscaler.NewPrometheus(cfg.Prometheus)
 	s.scaler = autoscaler.New(autoscaler.Config{Store: deps.Store, Usage: s.usage, Queries: s.queries})
 	s.access = access.New(cfg.ACL, access.Deps{
@@ -267,7 +273,7 @@ func (s *Server) register() {
 	route.New(route.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.logins.Login}).Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
-		Reach: s.reach, Caller: srv.Caller(), Leaving: s.autopilot.Leaving,
+		Reach: s.reach, Caller: srv.Caller(), Leaving: s.autopilot.Leaving, ReleaseBackup: s.backups.Release,
 	}).Register(srv)
 	(&enroll.Handlers{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Reach: s.reach, Node: srv.Node}).Register(srv)
 	s.features.Register(srv)
@@ -277,6 +283,7 @@ func (s *Server) register() {
 	s.logins.Register(srv)
 	s.certs.Register(srv)
 	s.alerts.Register(srv)
+	s.backups.Register(srv)
 	s.volumes.Register(srv)
 	s.mover.Register(srv)
 	s.turns.Register(srv)

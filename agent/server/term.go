@@ -56,6 +56,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	g.Go(func() error { s.alerts.Lead(ctx); return nil })
 	g.Go(func() error { s.mover.Lead(ctx); return nil })
 	g.Go(func() error { s.newPuller().Run(ctx); return nil })
+	g.Go(func() error { s.backups.Lead(ctx); return nil })
 	// The cluster's time follows jumps of the machine's clock, which would end locks early. time.Now is monotonic.
 	locks := loop.New(loop.Config{Source: s.deps.Store, Proposer: s.deps.Host, Clock: clock(time.Now), Logger: s.deps.Logger, OnStep: s.metrics.step})
 	g.Go(func() error { return locks.Run(ctx, control.NewLocks()) })

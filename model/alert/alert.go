@@ -34,10 +34,16 @@ const (
 	ServerDown       = "server_down"
 	DiskFull         = "disk_full"
 	CertificateEnds  = "certificate_expiring"
+	BackupFailed     = "backup_failed"
+	BackupOverdue    = "backup_overdue"
+	BackupUnverified = "backup_verification_failed"
 )
 
 // Kinds lists the kinds of alert.
-var Kinds = []string{OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, CertificateEnds}
+var Kinds = []string{
+	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, CertificateEnds,
+	BackupFailed, BackupOverdue, BackupUnverified,
+}
 
 // A job whose meta has MetaAlerts with the value Off raises no alert.
 const (

@@ -29,6 +29,19 @@ const (
 	MaxHours   = 24 * 366
 )
 
+// The files of a backup of the cluster's state. KeysDir has the server keys for which IsSavedKey is true.
+const (
+	SnapshotFile = "state.snap"
+	RegionFile   = "region"
+	KeysDir      = "keys"
+)
+
+// IsSavedKey reports whether a server key is part of backups. Only those that open the secrets in the state are.
+func IsSavedKey(name string) bool {
+	id, ok := strings.CutPrefix(name, "variables-")
+	return ok && id != "" && strings.Trim(id, "0123456789abcdef") == ""
+}
+
 // The phases of a Restore.
 const (
 	Waiting  = "waiting"

@@ -162,8 +162,8 @@ func (z *Activity) Msgsize() (s int) {
 func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.Sealed == "" {
 		zb0001Len--
@@ -173,9 +173,13 @@ func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Recovery == nil {
+	if z.Unpruned == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.Recovery == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -224,6 +228,11 @@ func (z *Config) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.Displaced)
 		}
 		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Unpruned"
+			o = append(o, 0xa8, 0x55, 0x6e, 0x70, 0x72, 0x75, 0x6e, 0x65, 0x64)
+			o = msgp.AppendString(o, z.Unpruned)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Recovery"
 			o = append(o, 0xa8, 0x52, 0x65, 0x63, 0x6f, 0x76, 0x65, 0x72, 0x79)
 			if z.Recovery == nil {
@@ -306,6 +315,12 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Displaced")
 				return
 			}
+		case "Unpruned":
+			z.Unpruned, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Unpruned")
+				return
+			}
 		case "Recovery":
 			if msgp.IsNil(bts) {
 				bts, err = msgp.ReadNilBytes(bts)
@@ -349,7 +364,7 @@ func (z *Config) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Config) Msgsize() (s int) {
-	s = 1 + 12 + z.Destination.Msgsize() + 9 + z.Settings.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Sealed) + 7 + z.Saving.Msgsize() + 10 + z.Verifying.Msgsize() + 10 + msgp.Int64Size + 10 + msgp.BoolSize + 9
+	s = 1 + 12 + z.Destination.Msgsize() + 9 + z.Settings.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Sealed) + 7 + z.Saving.Msgsize() + 10 + z.Verifying.Msgsize() + 10 + msgp.Int64Size + 10 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.Unpruned) + 9
 	if z.Recovery == nil {
 		s += msgp.NilSize
 	} else {

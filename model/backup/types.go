@@ -22,6 +22,8 @@ type Config struct {
 	OverdueAt int64
 	// Displaced is set if the last run found that another cluster has taken the address over.
 	Displaced bool `msg:",omitempty" json:",omitempty"`
+	// Unpruned is why the last run could not remove old backups.
+	Unpruned string `msg:",omitempty" json:",omitempty"`
 	// Recovery is set in a cluster that was restored from a backup.
 	Recovery *Recovery `msg:",omitempty" json:",omitempty"`
 

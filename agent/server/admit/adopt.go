@@ -58,6 +58,7 @@ func (h *Handlers) nodeReplace(ctx context.Context, r *msg.NodeReplaceRequest) (
 		}
 		switch {
 		case v.NodeID == heir.ID:
+		case v.Closed == model.VolumeRestoring: // its data comes from the backup
 		case inherited && (hasData || v.PluginID != model.VolumePlugin):
 			moved := movedTo(*v, heir.ID, heir.Name, r.Return.VolumesDir)
 			if _, err := h.propose(ctx, "", &fsm.PutVolume{Volume: moved}); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 )
@@ -44,6 +45,7 @@ const (
 	jobKey     = "job/"
 	machineKey = "machine/"
 	hostKey    = "host/"
+	backupKey  = "backup/" // followed by a namespace, or by nothing for the cluster
 )
 
 // finding is a problem that a rule sees in one look at a subject.
@@ -107,7 +109,8 @@ func (r *Rules) Name() string { return "alerts" }
 
 // Reads implements loop.Component.
 func (r *Rules) Reads() []state.Table {
-	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments, state.TableNodes, state.TableCertificates, state.TableAlerts}
+	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments, state.TableNodes, state.TableCertificates, state.TableAlerts,
+		state.TableBackupConfig, state.TableBackupVolumes}
 }
 
 // Reset implements loop.Component.
@@ -121,6 +124,12 @@ func (r *Rules) Reset(snap *state.Snapshot) {
 	}
 	for c := range snap.Certificates() {
 		r.note(c)
+	}
+	if c := snap.BackupConfig(); c != nil {
+		r.note(c)
+	}
+	for v := range snap.BackupVolumes() {
+		r.note(v)
 	}
 	for a := range snap.Alerts() {
 		r.note(a)
@@ -153,6 +162,10 @@ func (r *Rules) note(row any) {
 		r.touch(machineKey + row.ID)
 	case *routing.Certificate:
 		r.touch(hostKey + row.Host)
+	case *backup.Config:
+		r.touch(backupKey)
+	case *backup.Volume:
+		r.touch(backupKey + row.Namespace)
 	case *alert.Alert:
 		r.touch(row.Key)
 	}
@@ -242,6 +255,8 @@ func (r *Rules) look(p *pass, key string) {
 		rep = p.machine(name, firing)
 	case hostKey:
 		rep = p.certificate(name)
+	case backupKey:
+		rep = p.backups(name)
 	}
 	rep.about.Key = key
 	t := r.subjects[key]

@@ -50,6 +50,9 @@ func (p *pass) dispatch(ctx context.Context, wanted map[string]wish) {
 			busy++
 		}
 	}
+	if snap.SchedulerConfig().RestoreHold {
+		return // a copy of another cluster would spend the original's rate limits, and finish its orders
+	}
 	var due []*routing.Certificate
 	for row := range snap.Certificates() {
 		if row.Progress.Settings != p.digest || row.UnusedSince != 0 || p.workers.byHost[row.Host] != nil {

@@ -32,6 +32,8 @@ import (
 
 // Config is what Handlers needs. All fields are required.
 type Config struct {
+	// ReleaseBackup ends the hold of a cluster that was restored from a backup.
+	ReleaseBackup func(context.Context, *msg.BackupReleaseRequest) (*msg.BackupReleaseResponse, error)
 	// ID is this server's ID.
 	ID    string
 	Store *state.Store

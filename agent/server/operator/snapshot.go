@@ -74,6 +74,13 @@ func (h *Handlers) snapshotRelease(ctx context.Context, r *msg.BrakeReleaseReque
 	if !config.RestoreHold {
 		return &msg.CASResponse{WriteMeta: *h.written()}, nil
 	}
+	if h.cfg.Store.Snapshot().BackupConfig().Recovering() {
+		out, err := h.cfg.ReleaseBackup(ctx, &msg.BackupReleaseRequest{WriteOptions: r.WriteOptions})
+		if err != nil {
+			return nil, err
+		}
+		return &msg.CASResponse{WriteMeta: out.WriteMeta, Updated: out.Result.Held}, nil
+	}
 	config.RestoreHold = false
 	// Release the mass-loss brake too: the snapshot's nodes that have not connected will all be lost at once, and
 	// the operator expects that.

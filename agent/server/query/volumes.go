@@ -34,6 +34,15 @@ func volumeView(snap *state.Snapshot, v model.HostVolume, claims bool) *model.Ho
 	}
 	row := snap.VolumeCopies(v.ID)
 	v.Move, v.Standby = row.Move, row.Standby
+	if saved := snap.BackupVolume(v.ID); saved != nil {
+		v.BackupProblem = cmp.Or(saved.Problem, saved.Damage)
+		if last := saved.Last(); last != nil {
+			v.LastBackup = last.At
+		}
+	}
+	if c := snap.BackupConfig(); c != nil && c.Saving.Problem != "" && !c.Settings.Disabled && v.BackedUp() {
+		v.BackupProblem = "the cluster's last backup has failed: see steppe backup status"
+	}
 	if claims {
 		for a := range snap.Claimants(&v) {
 			v.Allocations = append(v.Allocations, a.Stub(false, false))

@@ -18,15 +18,18 @@ func (t *Routes) registerVolumes(srv *rpc.Server) {
 		func(r *msg.SuspensionRequest) (string, string) { return "", r.NodeID }))
 	rpc.HandleStream(srv, msg.ClientDisk, relay(t, msg.ClientDisk,
 		func(r *model.DiskSource) (string, string) { return "", r.NodeID }))
-	rpc.HandleStream(srv, msg.ClientCopy, relay(t, msg.ClientCopy, func(m *msg.CopyMessage) (string, string) {
-		if m.Start == nil {
-			return "", ""
-		}
-		return "", m.Start.NodeID
-	}))
+	rpc.HandleStream(srv, msg.ClientCopy, relay(t, msg.ClientCopy, copyNode))
+	rpc.HandleStream(srv, msg.ClientBackupDir, relay(t, msg.ClientBackupDir, copyNode))
 	rpc.HandleStream(srv, msg.DiskFetch, t.fetchDisk)
 	rpc.HandleStream(srv, msg.VolumeExport, t.exportVolume)
 	rpc.HandleStream(srv, msg.VolumeImport, t.importVolume)
+}
+
+func copyNode(m *msg.CopyMessage) (allocID, nodeID string) {
+	if m.Start == nil {
+		return "", ""
+	}
+	return "", m.Start.NodeID
 }
 
 // diskSource returns where to fetch an ephemeral disk from. Only the node of a live allocation that inherits the

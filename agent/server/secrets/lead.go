@@ -34,7 +34,7 @@ func (h *Handlers) tend(ctx context.Context) error {
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return err
 	}
-	return errors.Join(h.tendSigningKeys(ctx), h.reseal(ctx), h.resealVolumes(ctx), h.resealReceivers(ctx))
+	return errors.Join(h.tendSigningKeys(ctx), h.reseal(ctx), h.resealVolumes(ctx), h.resealReceivers(ctx), h.resealBackup(ctx))
 }
 
 // outdated reports whether keyID is not the cluster's current key, and the current key is available to re-encrypt

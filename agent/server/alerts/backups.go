@@ -1,0 +1,89 @@
+package alerts
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// closedAfter is how long a volume may go unsaved only because it is being moved or restored.
+const closedAfter = 15 * time.Minute
+
+// backups applies the rules for the backups of a namespace's volumes, or for those of the cluster if namespace is empty.
+func (p *pass) backups(namespace string) report {
+	c := p.snap.BackupConfig()
+	switch {
+	case c == nil || c.Settings.Disabled:
+		return report{gone: "backups are turned off"}
+	case namespace != "":
+		return p.volumeBackups(namespace)
+	}
+	const next = "steppe backup status"
+	rep := report{about: alert.Alert{Subject: "backups"}}
+	add := func(kind, severity, cause string) {
+		rep.findings = append(rep.findings, finding{kind: kind, severity: severity, cause: cause, next: next})
+	}
+	switch {
+	case c.Displaced:
+		add(alert.BackupFailed, alert.Critical, c.Saving.Problem)
+	case c.Saving.Problem != "":
+		add(alert.BackupFailed, alert.Warning, "no backup was made: "+c.Saving.Problem)
+	case c.Unpruned != "":
+		add(alert.BackupFailed, alert.Warning, "old backups were not removed: "+c.Unpruned)
+	}
+	if c.Verifying.Problem != "" {
+		add(alert.BackupUnverified, alert.Critical, c.Verifying.Problem)
+	}
+	switch left := time.Duration(c.OverdueAt - p.now.UnixNano()); {
+	case left > 0:
+		rep.again = left
+	case c.Saving.Succeeded == 0:
+		add(alert.BackupOverdue, alert.Critical, "no backup has saved everything yet")
+	default:
+		add(alert.BackupOverdue, alert.Critical, "no backup has saved everything since "+time.Unix(0, c.Saving.Succeeded).UTC().Format("2006-01-02 15:04 UTC"))
+	}
+	return rep
+}
+
+// volumeBackups makes one alert of each kind for a namespace, because a node that is down fails all of its volumes.
+func (p *pass) volumeBackups(namespace string) report {
+	var failed, damaged []*backup.Volume
+	after := closedAfter
+	for saved := range p.snap.BackupVolumes() {
+		if saved.Namespace != namespace {
+			continue
+		}
+		if v := p.snap.Volume(saved.ID); saved.Problem != "" && v != nil && v.BackedUp() {
+			failed = append(failed, saved)
+			if v.Closed == "" {
+				after = 0
+			}
+		}
+		if saved.Damage != "" {
+			damaged = append(damaged, saved)
+		}
+	}
+	rep := report{about: alert.Alert{Subject: "volumes of namespace " + namespace, Namespace: namespace}}
+	if len(failed) > 0 {
+		rep.findings = append(rep.findings, finding{
+			kind: alert.BackupFailed, severity: alert.Warning, after: after,
+			cause: "no backup was made of " + firstOf(failed) + ": " + failed[0].Problem, next: command("backup list", namespace, failed[0].Name),
+		})
+	}
+	if len(damaged) > 0 {
+		rep.findings = append(rep.findings, finding{
+			kind: alert.BackupUnverified, severity: alert.Critical,
+			cause: "a backup of " + firstOf(damaged) + " is damaged: " + damaged[0].Damage, next: command("backup list", namespace, damaged[0].Name),
+		})
+	}
+	return rep
+}
+
+func firstOf(volumes []*backup.Volume) string {
+	if len(volumes) > 1 {
+		return fmt.Sprintf("volume %s (and of %d more)", volumes[0].Name, len(volumes)-1)
+	}
+	return "volume " + volumes[0].Name
+}

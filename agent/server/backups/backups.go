@@ -1,0 +1,178 @@
+// Package backups has the leader save the cluster's state and volumes, prune and verify what it has saved, and restore
+// volumes.
+//
+//	node ◄── ClientCopy: one volume's repository ──► leader ◄──► bucket, or the agent that has the directory
+//
+// Contract and invariants:
+//
+//   - The key and the credentials are sealed before they are proposed. Only the answer that makes the key has it.
+//   - A node gets the key and the store of one volume's repository, for one operation.
+//   - Nothing is written to the address, or deleted there, while the cluster is on hold or the address names another
+//     cluster as its owner.
+//   - A run exists once its record is stored, which happens last. It names a backup of every volume that has one, so
+//     the last good backup of a volume that keeps failing is never pruned.
+//   - A volume without its data is closed. Its restore is in the state, and is repeated until it has succeeded.
+//     A restore in place is never repeated, because tasks may have written since.
+//
+// Example:
+//
+//	handlers := backups.New(cfg)
+//	handlers.Register(srv)
+//	go handlers.Lead(ctx) // while this server leads
+package backups
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/consensus"
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// Host is the Raft host.
+type Host interface {
+	loop.Proposer
+	ReadIndex(ctx context.Context) (uint64, error)
+	SaveSnapshot(ctx context.Context, w io.Writer) (consensus.ArchiveMeta, error)
+}
+
+// Secrets seals and opens the key and the credentials.
+type Secrets interface {
+	SealBackup(ctx context.Context, plain string) (string, error)
+	OpenBackup(ctx context.Context, sealed string) (string, error)
+	// HasKey fetches a key of variables into Config.KeyDir, if another server has it.
+	HasKey(ctx context.Context, id string) bool
+}
+
+// Config is what Handlers needs.
+type Config struct {
+	Region string
+	// KeyDir has this server's keys.
+	KeyDir  string
+	Store   *state.Store
+	Host    Host
+	Secrets Secrets
+	// Node calls a node. Reach calls any of the Members, also a server that is no node.
+	Node    func(id string) rpc.Caller
+	Members func() []gossip.Member
+	Reach   func(gossip.Member) rpc.Caller
+	Now     func() time.Time
+	Logger  *slog.Logger
+}
+
+// Handlers answers the calls about backups, and does the leader's work.
+type Handlers struct {
+	cfg    Config
+	writer proposal.Writer
+
+	// writing is held while a record is read, changed and proposed.
+	writing sync.Mutex
+	// reading is shared by verifications and restores. Pruning is left to the next run while it is.
+	reading           sync.RWMutex
+	saving, verifying atomic.Bool
+	progress          sync.Map // by volume ID: *backup.Progress
+}
+
+// New makes the handlers.
+func New(cfg Config) *Handlers {
+	return &Handlers{cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Host}}
+}
+
+// Register adds the handlers to srv.
+func (h *Handlers) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.BackupStatus, h.status)
+	rpc.Handle(srv, msg.BackupRuns, h.listRuns)
+	rpc.Handle(srv, msg.BackupVolumes, h.listVolumes)
+	rpc.Handle(srv, msg.BackupSetup, h.setUp)
+	rpc.Handle(srv, msg.BackupChange, h.change)
+	rpc.Handle(srv, msg.BackupRun, h.requestRun)
+	rpc.Handle(srv, msg.BackupVerify, h.requestVerification)
+	rpc.Handle(srv, msg.BackupInclude, h.include)
+	rpc.Handle(srv, msg.BackupRestore, h.requestRestore)
+	rpc.Handle(srv, msg.BackupRelease, h.Release)
+	rpc.HandleStream(srv, msg.ServerBackupDir, ServeDirectory)
+}
+
+var (
+	errNotSetUp = model.Errorf(model.CodeConflict, "backups are not set up: run steppe backup init ADDRESS")
+	errOnHold   = model.Errorf(model.CodeConflict, "this cluster was restored and is on hold, so it writes no backups: see steppe backup release")
+	errDisabled = model.Errorf(model.CodeConflict, "backups are turned off: run steppe backup enable")
+	errReplaced = model.Errorf(model.CodeConflict, "the address of backups was changed meanwhile")
+)
+
+func invalid(format string, args ...any) error {
+	return model.Errorf(model.CodeInvalid, format, args...)
+}
+
+func conflict(format string, args ...any) error {
+	return model.Errorf(model.CodeConflict, format, args...)
+}
+
+// problem returns an error's text as the state keeps it; "" for nil.
+func problem(err error) string {
+	if err == nil {
+		return ""
+	}
+	return alert.Line(err.Error(), alert.MaxText)
+}
+
+// current returns a state that has every committed write.
+func (h *Handlers) current(ctx context.Context) (*state.Snapshot, error) {
+	_, err := h.cfg.Host.ReadIndex(ctx)
+	return h.cfg.Store.Snapshot(), err
+}
+
+// configured is like current, and fails if backups are not set up.
+func (h *Handlers) configured(ctx context.Context) (*state.Snapshot, *backup.Config, error) {
+	snap, err := h.current(ctx)
+	if err == nil && snap.BackupConfig() == nil {
+		err = errNotSetUp
+	}
+	return snap, snap.BackupConfig(), err
+}
+
+// update changes the configuration, provided that it still has the address of seen.
+func (h *Handlers) update(ctx context.Context, seen *backup.Config, change func(*backup.Config)) (*msg.BackupConfigResponse, error) {
+	h.writing.Lock()
+	defer h.writing.Unlock()
+	for {
+		_, now, err := h.configured(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if now.CreateIndex != seen.CreateIndex {
+			return nil, errReplaced
+		}
+		next := *now
+		change(&next)
+		out, err := h.writer.Propose(ctx, "", &fsm.PutBackupConfig{Config: next})
+		if model.CodeOf(err) == model.CodeConflict && h.cfg.Store.Snapshot().BackupConfig() != now {
+			continue // it was sealed with a new key meanwhile
+		}
+		next.ModifyIndex = out.Index
+		return &msg.BackupConfigResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Config: public(&next)}, err
+	}
+}
+
+// public returns a configuration without its secrets. c may be nil.
+func public(c *backup.Config) *backup.Config {
+	if c == nil {
+		return nil
+	}
+	out := *c
+	out.Sealed = ""
+	return &out
+}

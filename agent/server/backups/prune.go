@@ -1,0 +1,87 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/cron"
+)
+
+// prune deletes the runs that the retention does not keep, and then the backups that no remaining run names. It returns
+// the runs that remain, also with an error. Whatever it leaves undone, the next run does.
+func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) ([]*engine.Run, error) {
+	if !r.reading.TryLock() {
+		return known, nil
+	}
+	defer r.reading.Unlock()
+	runs, err := r.site.Runs(ctx)
+	if err != nil {
+		return known, err // a damaged record may name backups that no other does
+	}
+	if !slices.ContainsFunc(runs, func(other *engine.Run) bool { return other.ID == own.ID }) {
+		return known, errors.New("the address does not list the backup that was just stored")
+	}
+	settings := cmp.Or(r.cfg.Store.Snapshot().BackupConfig(), r.config).Settings
+	zone, err := cron.Zone(settings.TimeZone)
+	if err != nil {
+		zone = time.UTC
+	}
+	starts := seq.Map(runs, func(run *engine.Run) int64 { return run.Started })
+	slices.Reverse(starts)
+	keep := settings.Keep.Select(starts, zone)
+	slices.Reverse(keep)
+	var kept []*engine.Run
+	for i, run := range runs {
+		if keep[i] || run.ID == own.ID { // another run is newer than this one if a clock was wrong
+			kept = append(kept, run)
+			continue
+		}
+		if err := r.site.DeleteRun(ctx, run.ID); err != nil {
+			return append(kept, runs[i:]...), err
+		}
+	}
+	return kept, r.pruneRepositories(ctx, kept)
+}
+
+func (r *run) pruneRepositories(ctx context.Context, kept []*engine.Run) error {
+	needed := backupsOf(kept)
+	for v := range r.cfg.Store.Snapshot().BackupVolumes() {
+		if v.Restore.Pending() && v.Restore.Point.ID != "" {
+			name := engine.VolumeRepository(v.Restore.Source)
+			needed[name] = append(needed[name], v.Restore.Point.ID)
+		}
+	}
+	names, err := r.site.Repositories(ctx)
+	for _, name := range names {
+		if err := r.mayWrite(ctx, r.site, r.config); err != nil {
+			return err
+		}
+		if _, failed := r.site.Repository(name).Prune(ctx, needed[name]); failed != nil && err == nil {
+			err = fmt.Errorf("%s: %w", name, failed)
+		}
+	}
+	return err
+}
+
+// backupsOf returns the backups that runs name, by repository and in the order of the runs.
+func backupsOf(runs []*engine.Run) map[string][]string {
+	out := map[string][]string{}
+	add := func(repository, id string) {
+		if id != "" && !slices.Contains(out[repository], id) {
+			out[repository] = append(out[repository], id)
+		}
+	}
+	for _, run := range runs {
+		add(engine.StateRepository, run.State)
+		for _, v := range run.Volumes {
+			add(engine.VolumeRepository(v.ID), v.BackupID)
+		}
+	}
+	return out
+}

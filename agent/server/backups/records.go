@@ -1,0 +1,126 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"reflect"
+	"slices"
+
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+const (
+	// volumesPerCommand keeps a command below 2 MB, with the most backups that a volume can have.
+	volumesPerCommand = 50
+	// maxWarnings bounds what the state keeps of a node's warnings about one volume.
+	maxWarnings = 10
+)
+
+// recordRuns makes the state list the given runs and their backups, and no others. outcomes are those of the run that
+// has just ended, if any.
+func (h *Handlers) recordRuns(ctx context.Context, c *backup.Config, runs []*engine.Run, outcomes []*outcome) error {
+	h.writing.Lock()
+	defer h.writing.Unlock()
+	snap, err := h.current(ctx)
+	if err != nil {
+		return err
+	}
+	last := &fsm.RecordBackups{ConfigIndex: c.CreateIndex, Runs: seq.Map(runs, summarize)}
+	for r := range snap.BackupRuns() {
+		if !slices.ContainsFunc(runs, func(run *engine.Run) bool { return run.ID == r.ID }) {
+			last.RemoveRuns = append(last.RemoveRuns, r.ID)
+		}
+	}
+	rows := volumeRecords(snap, runs, outcomes)
+	var changed []backup.Volume
+	for _, id := range slices.Sorted(maps.Keys(rows)) {
+		row := rows[id]
+		switch useless := len(row.Points) == 0 && row.Problem == "" && (row.Restore == nil || snap.Volume(id) == nil); {
+		case useless && !row.Restore.Pending():
+			last.RemoveVolumes = append(last.RemoveVolumes, id)
+		case !reflect.DeepEqual(row, snap.BackupVolume(id)):
+			changed = append(changed, *row)
+		}
+	}
+	if err := h.putVolumes(ctx, c, changed); err != nil {
+		return err
+	}
+	_, err = h.writer.Propose(ctx, "", last)
+	return err
+}
+
+func (h *Handlers) putVolumes(ctx context.Context, c *backup.Config, rows []backup.Volume) error {
+	for some := range slices.Chunk(rows, volumesPerCommand) {
+		if _, err := h.writer.Propose(ctx, "", &fsm.RecordBackups{ConfigIndex: c.CreateIndex, Volumes: some}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func summarize(run *engine.Run) backup.Run {
+	out := backup.Run{ID: run.ID, Started: run.Started, Ended: run.Ended, Volumes: len(run.Volumes)}
+	for _, v := range run.Volumes {
+		out.Size += v.Size
+		out.Stored += v.Stored
+		if v.Problem != "" {
+			out.Failed++
+		}
+	}
+	return out
+}
+
+func pointOf(v engine.RunVolume) backup.Point {
+	return backup.Point{ID: v.BackupID, At: v.At, Files: v.Files, Size: v.Size, Stored: v.Stored}
+}
+
+// volumeRecords returns, by volume ID, the records that follow from the runs.
+func volumeRecords(snap *state.Snapshot, runs []*engine.Run, outcomes []*outcome) map[string]*backup.Volume {
+	rows := map[string]*backup.Volume{}
+	for now := range snap.BackupVolumes() {
+		rows[now.ID] = new(*now)
+		rows[now.ID].Points = nil
+	}
+	row := func(id string) *backup.Volume {
+		rows[id] = cmp.Or(rows[id], &backup.Volume{ID: id})
+		return rows[id]
+	}
+	for _, run := range runs {
+		for _, v := range run.Volumes {
+			r := row(v.ID)
+			r.Namespace, r.Name, r.NodeName = v.Namespace, v.Name, v.NodeName
+			if v.BackupID != "" && !slices.ContainsFunc(r.Points, func(p backup.Point) bool { return p.ID == v.BackupID }) {
+				r.Points = append(r.Points, pointOf(v))
+			}
+		}
+	}
+	for _, o := range outcomes {
+		r := row(o.volume.ID)
+		if o.tried {
+			r.Problem = problem(o.err)
+		}
+		if o.result != nil {
+			r.Warnings = nil
+			for _, w := range o.result.Warnings[:min(len(o.result.Warnings), maxWarnings)] {
+				r.Warnings = append(r.Warnings, alert.Line(w, alert.MaxText))
+			}
+		}
+	}
+	for id, r := range rows {
+		slices.Reverse(r.Points)
+		v := snap.Volume(id)
+		if v != nil {
+			r.Namespace, r.Name, r.NodeName, r.Record = v.Namespace, v.Name, v.NodeName, v
+		}
+		if v == nil || !v.BackedUp() {
+			r.Problem = ""
+		}
+	}
+	return rows
+}

@@ -1,0 +1,186 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/subpath"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// beginRecovery has a cluster that has just restored the state of a run get the volumes of that run. It only reads the
+// address, which still belongs to the cluster that made the backup.
+func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *backup.Setup) (*msg.BackupSetupResponse, error) {
+	snap := h.cfg.Store.Snapshot()
+	if !snap.SchedulerConfig().RestoreHold || snap.BackupConfig().Recovering() {
+		return nil, conflict("only steppe init -restore, on a new machine, restores a whole cluster")
+	}
+	secret := credentials{Key: in.Key, Access: in.Access}
+	s, err := h.openWith(ctx, next.Destination, secret, engine.OpenSite)
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	runs, err := readableRuns(ctx, s)
+	if err != nil {
+		return nil, invalid("%s: %v", s.at, err)
+	}
+	run := seq.Find(slices.Values(runs), func(r *engine.Run) bool { return r.ID == in.RunID })
+	if run == nil {
+		return nil, model.Errorf(model.CodeNotFound, "%s has no backup %.64q", s.at, in.RunID)
+	}
+	if next.Sealed, err = h.seal(ctx, secret); err != nil {
+		return nil, err
+	}
+	next.Recovery = &backup.Recovery{RunID: run.ID, At: run.Started}
+	reschedule(&next, h.cfg.Now())
+	points := map[string]backup.Point{}
+	for _, v := range run.Volumes {
+		if v.BackupID != "" {
+			points[v.ID] = pointOf(v)
+		}
+	}
+	return h.install(ctx, next, runs, func(c backup.Config) fsm.Body {
+		return &fsm.BeginRecovery{Config: c, Points: points, Static: staticInUse(snap)}
+	})
+}
+
+// Release answers msg.BackupRelease. The restorer resumes scheduling once the paths are back.
+func (h *Handlers) Release(ctx context.Context, r *msg.BackupReleaseRequest) (*msg.BackupReleaseResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, trialTime)
+	defer cancel()
+	snap, err := h.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c, held := snap.BackupConfig(), snap.SchedulerConfig().RestoreHold
+	out := &msg.BackupReleaseResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Result: backup.ReleaseResult{Held: held}}
+	switch {
+	case held && !c.Recovering():
+		return nil, conflict("this cluster was restored from a snapshot and not from a backup: run steppe operator snapshot release")
+	case !held || c.Recovery.ReleasedAt != 0:
+		return out, nil
+	}
+	out.Result.Warnings = h.releaseWarnings(snap)
+	if !c.Settings.Disabled {
+		if err := h.takeOver(ctx, c, r.Release, &out.Result); err != nil {
+			return nil, err
+		}
+	}
+	if r.Release.DryRun {
+		return out, nil
+	}
+	written, err := h.update(ctx, c, func(next *backup.Config) {
+		next.Recovery = new(*next.Recovery)
+		next.Recovery.ReleasedAt = h.cfg.Now().UnixNano()
+		reschedule(next, h.cfg.Now())
+	})
+	if err != nil {
+		return nil, err
+	}
+	out.Index = written.Index
+	return out, nil
+}
+
+// takeOver makes a restored cluster the owner of its address.
+func (h *Handlers) takeOver(ctx context.Context, c *backup.Config, r backup.Release, result *backup.ReleaseResult) error {
+	const instead = "To release the cluster without taking the address over, run steppe backup disable first"
+	s, err := h.open(ctx, c)
+	var runs []*engine.Run
+	if err == nil {
+		runs, err = readableRuns(ctx, s)
+	}
+	if err != nil {
+		return conflict("%v. %s", err, instead)
+	}
+	if n := len(runs); n > 0 && runs[n-1].Started > c.Recovery.At {
+		result.Newer = runs[n-1].Started
+	}
+	switch {
+	case r.DryRun:
+		return nil
+	case result.Newer != 0 && !r.Force:
+		return conflict("%s has a backup of %s, which is newer than the restored one, so the original cluster may still run. "+
+			"Nothing was changed: steppe backup release asks whether to go on", s.at, day(result.Newer))
+	}
+	if err := h.claim(ctx, s); err != nil {
+		return conflict("%s: %v. %s", s.at, err, instead)
+	}
+	return nil
+}
+
+// releaseWarnings names the jobs that will not get their data.
+func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
+	restored := map[string][]*model.HostVolume{} // the paths, by lost node
+	for row := range snap.BackupVolumes() {
+		v := snap.Volume(row.ID)
+		if v == nil || row.Restore == nil {
+			continue
+		}
+		if row.Restore.Phase == backup.Missing {
+			out = append(out, fmt.Sprintf("Volume %s is not in the backup, so its jobs wait. Put its data in place or do without, then run: %s", v.Name, skipCommand(snap, v)))
+		} else if v.PluginID == "" {
+			restored[row.Restore.LostNodeID] = append(restored[row.Restore.LostNodeID], v)
+		}
+	}
+	for _, u := range uncovered(snap) {
+		if u.Kind == kindPath {
+			out = append(out, fmt.Sprintf("The path %s:%s is not in the backup, so its job starts without that data.", u.NodeName, u.Name))
+		}
+	}
+	several := len(h.presentNodes(snap)) > 1
+	for a, g := range running(snap) {
+		for _, v := range restored[a.NodeID] {
+			mounts := slices.ContainsFunc(dataPaths(g), func(p string) bool { return subpath.Within(p, v.HostPath) })
+			if several && mounts && len(a.Volumes) == 0 && !a.Job.OnEveryNode() {
+				out = append(out, fmt.Sprintf("Job %s mounts %s, and no volume ties it to the node that has it. Make sure that a constraint does.", a.JobID, v.HostPath))
+			}
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// delaysScheduling reports whether a volume's data is still to come, and jobs can reach its path without a claim, so
+// that closing the volume does not keep them away.
+func delaysScheduling(snap *state.Snapshot, row *backup.Volume) bool {
+	v := snap.Volume(row.ID)
+	return v != nil && v.PluginID == "" && row.Restore.Pending() && row.Restore.Phase != backup.Missing
+}
+
+// resume ends the hold of a released cluster once the paths are back.
+func (r *restorer) resume(ctx context.Context) error {
+	snap := r.cfg.Store.Snapshot()
+	if seq.Any(snap.BackupVolumes(), func(row *backup.Volume) bool { return delaysScheduling(snap, row) }) {
+		return nil
+	}
+	members := seq.Map(r.cfg.Members(), func(m gossip.Member) string { return m.ID })
+	end := &fsm.EndRecovery{}
+	for n := range snap.Nodes(state.Range{}) {
+		if snap.Joined(n.ID) == nil && !slices.Contains(members, n.ID) {
+			end.NodeIDs = append(end.NodeIDs, n.ID)
+		}
+	}
+	jobs := map[model.NamespacedID]*model.Job{}
+	for j := range snap.Jobs(state.Range{}) {
+		if !j.Stop && !j.IsTemplate() && j.Status != model.JobStatusDead {
+			jobs[model.NamespacedID{Namespace: j.Namespace, ID: j.ID}] = j
+		}
+	}
+	for a := range running(snap) {
+		jobs[model.NamespacedID{Namespace: a.Namespace, ID: a.JobID}] = cmp.Or(snap.Job(a.Namespace, a.JobID), a.Job)
+	}
+	for id, job := range jobs {
+		end.Evals = append(end.Evals, r.eval(id.Namespace, id.ID, job))
+	}
+	_, err := r.writer.Propose(ctx, "", end)
+	return err
+}

@@ -1,0 +1,245 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+var (
+	mayReplaceData = rpc.Can(acl.Namespace, acl.HostVolumeDelete)
+	mayMount       = rpc.Can(acl.HostVolume, acl.MountReadOnly, acl.MountReadWrite)
+)
+
+// restoreRequest is a request with what it has been found to be about.
+type restoreRequest struct {
+	backup.RestoreRequest
+	who       *acl.Principal
+	snap      *state.Snapshot
+	namespace string
+	// live is the volume that exists, or nil. sources have the backups to choose from, those of live first.
+	live    *model.HostVolume
+	sources []*backup.Volume
+}
+
+// requestRestore records a restore, which the leader's restorer then carries out.
+func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreRequest) (*msg.BackupRestoreResponse, error) {
+	snap, _, err := h.configured(ctx)
+	if err != nil {
+		return nil, err
+	}
+	q := &restoreRequest{RestoreRequest: r.Restore, who: rpc.PrincipalOf(ctx), snap: snap, namespace: r.RequestNamespace()}
+	if err := q.find(); err != nil {
+		return nil, err
+	}
+	plan := h.planRestore
+	if q.Skip {
+		plan = h.planSkip
+	}
+	out := &msg.BackupRestoreResponse{}
+	body, err := plan(q, &out.Plan)
+	if err != nil || q.DryRun {
+		return out, err
+	}
+	written, err := h.writer.Propose(ctx, "", body)
+	out.Index = written.Index
+	return out, err
+}
+
+// find resolves the request's volume. A volume inherits the backups of deleted ones with its name, because a job makes
+// a new, empty volume as soon as its old one is deleted.
+func (q *restoreRequest) find() error {
+	if q.Volume == "" || q.namespace == model.AllNamespaces {
+		return invalid("a restore needs a volume in one namespace")
+	}
+	found := matching(q.who, q.snap, q.namespace, q.Volume)
+	if len(found) == 0 {
+		return model.Errorf(model.CodeNotFound, "no volume %.128q, and no backup of one: see steppe backup list -volumes", q.Volume)
+	}
+	exists := func(v *backup.Volume) bool { return q.snap.Volume(v.ID) != nil }
+	named := matching(q.who, q.snap, q.namespace, found[0].Name)
+	live, deleted := seq.Select(found, exists), slices.DeleteFunc(slices.Clone(named), exists)
+	if len(live) == 0 { // by its ID, the request may mean one of several deleted volumes
+		live, deleted = seq.Select(named, exists), found
+	} else {
+		q.sources = live[:1]
+	}
+	if len(live) > 1 {
+		choices := seq.Map(live, func(v *backup.Volume) string {
+			return v.ID[:min(len(v.ID), shortID)] + " on " + q.snap.Volume(v.ID).NodeName
+		})
+		return conflict("%d volumes are called %q: give the ID of one (%s)", len(live), found[0].Name, strings.Join(choices, ", "))
+	}
+	if len(live) == 1 {
+		q.live = q.snap.Volume(live[0].ID)
+	}
+	q.sources = append(slices.Clip(q.sources), deleted...)
+	return nil
+}
+
+// choose returns the backup that the request asks for.
+func (q *restoreRequest) choose() (source *backup.Volume, point backup.Point, err error) {
+	var oldest int64
+	for _, v := range q.sources {
+		if source != nil && q.snap.Volume(source.ID) != nil {
+			break
+		}
+		for _, p := range v.Points {
+			oldest = min(cmp.Or(oldest, p.At), p.At)
+			if cmp.Or(q.PointID, p.ID) == p.ID && (q.At == 0 || p.At <= q.At) && (source == nil || p.At > point.At) {
+				source, point = v, p
+			}
+		}
+	}
+	switch name := q.sources[0].Name; {
+	case source != nil:
+		return source, point, nil
+	case oldest == 0 && q.live != nil && q.live.Closed == model.VolumeRestoring:
+		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: put its data in place or do without, then run %s", name, skipCommand(q.snap, q.live))
+	case oldest == 0:
+		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup: see steppe backup status", name)
+	case q.PointID != "":
+		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup %.64q: see steppe backup list %[1]s", name, q.PointID)
+	default:
+		return nil, point, model.Errorf(model.CodeNotFound, "volume %q has no backup from %s or before: its oldest is of %s", name, day(q.At), day(oldest))
+	}
+}
+
+func skipCommand(snap *state.Snapshot, v *model.HostVolume) string {
+	return command("volume restore", v.Namespace, "-skip", nameOf(snap, v))
+}
+
+func (h *Handlers) planRestore(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
+	source, point, err := q.choose()
+	if err != nil {
+		return nil, err
+	}
+	var v model.HostVolume
+	var n *model.Node
+	if q.live != nil && q.As == "" {
+		v = *q.live
+		n, err = h.nodeOfExisting(q, plan)
+	} else if v, err = q.newVolume(source); err == nil {
+		n, err = h.nodeForNew(q, &v)
+	}
+	if err != nil {
+		return nil, err
+	}
+	plan.Volume = new(v.MovedTo(n))
+	plan.Restore = backup.Restore{ID: proposal.RandomID(), Phase: backup.Waiting, Source: source.ID, Point: point}
+	return &fsm.BeginRestore{Volume: v, NodeID: n.ID, Restore: plan.Restore}, nil
+}
+
+// newVolume returns the record of a volume that gets a backup under a new name, or comes back after its deletion.
+func (q *restoreRequest) newVolume(source *backup.Volume) (v model.HostVolume, err error) {
+	v = *cmp.Or(q.snap.Volume(source.ID), source.Record, &model.HostVolume{ID: source.ID, Namespace: source.Namespace, Name: source.Name, PluginID: model.VolumePlugin})
+	v.State, v.KeptBy, v.CreateIndex, v.ModifyIndex = model.VolumeReady, nil, 0, 0
+	v.Epoch++
+	switch {
+	case q.As == "" && v.PluginID == "":
+		return v, mayRegister.Check(q.who, q.namespace)
+	case q.As == "":
+		return v, nil
+	case !model.IsVolumeName(q.As):
+		return v, invalid("a volume's name has %s", model.VolumeNameRule)
+	case len(q.snap.VolumesNamed(q.namespace, q.As)) > 0 || len(q.snap.NodesOffering(q.As)) > 0:
+		return v, conflict("there is a volume %q already: choose another name", q.As)
+	}
+	if !v.Managed() {
+		v.Parameters = nil
+	}
+	v.ID, v.Name, v.PluginID, v.Static, v.Policy, v.Epoch = proposal.RandomID(), q.As, model.VolumePlugin, false, nil, 0
+	// Policies grant volumes by name, and a new name must not open data that the old one keeps from the caller.
+	return v, mayMount.Check(q.who, source.Name)
+}
+
+// nodeOfExisting returns the node on which a volume that exists gets its data.
+func (h *Handlers) nodeOfExisting(q *restoreRequest, plan *backup.RestorePlan) (*model.Node, error) {
+	v, own := q.live, q.snap.Node(q.live.NodeID)
+	leaves := q.NodeID != "" && q.NodeID != v.NodeID
+	err := mayReplaceData.Check(q.who, q.namespace)
+	if v.PluginID == "" || leaves {
+		err = cmp.Or(err, mayRegister.Check(q.who, q.namespace))
+	}
+	plan.Replaces = v.Closed != model.VolumeRestoring
+	there := h.presence(q.snap)(own)
+	switch {
+	case err != nil:
+		return nil, err
+	case v.State != model.VolumeReady:
+		return nil, conflict("volume %q is being deleted: finish that with steppe volume delete, then restore it", v.Name)
+	case !leaves && !there:
+		return nil, conflict("volume %q is on node %s, which does not answer. If that is lost, name another one with -node", v.Name, v.NodeName)
+	case !leaves:
+		return own, nil
+	case there && plan.Replaces:
+		return nil, conflict("volume %q is on node %s, which runs: restore it there and use steppe volume move, or make a new volume with -as", v.Name, v.NodeName)
+	}
+	if plan.Replaces {
+		plan.LostNodeName = v.NodeName
+	}
+	return h.namedNode(q, v)
+}
+
+func (h *Handlers) namedNode(q *restoreRequest, v *model.HostVolume) (*model.Node, error) {
+	n := q.snap.Node(q.NodeID)
+	if n == nil {
+		return nil, model.Errorf(model.CodeNotFound, "node not found")
+	}
+	if !h.presence(q.snap)(n) {
+		return nil, conflict("node %s does not answer", n.Name)
+	}
+	if why := obstacle(q.snap, v, n); why != "" {
+		return nil, conflict("node %s cannot take volume %q: %s", n.Name, v.Name, why)
+	}
+	return n, nil
+}
+
+// nodeForNew prefers the node that the backup is from. Only a volume whose path Steppe chooses goes elsewhere unasked.
+func (h *Handlers) nodeForNew(q *restoreRequest, v *model.HostVolume) (*model.Node, error) {
+	if q.NodeID != "" {
+		return h.namedNode(q, v)
+	}
+	ns := q.snap.Namespace(v.Namespace)
+	if ns == nil {
+		return nil, invalid("namespace %q no longer exists: make it with steppe namespace apply", v.Namespace)
+	}
+	nodes := seq.Select(h.presentNodes(q.snap), func(n *model.Node) bool { return n.Ready() && obstacle(q.snap, v, n) == "" })
+	if i := slices.IndexFunc(nodes, func(n *model.Node) bool { return n.ID == v.NodeID }); i >= 0 {
+		return nodes[i], nil
+	}
+	nodes = seq.Select(nodes, func(n *model.Node) bool { return v.Managed() && n.NodePool == cmp.Or(v.NodePool, ns.Pool()) })
+	if len(nodes) == 0 {
+		return nil, conflict("no node is known to suit volume %q: name one with -node", v.Name)
+	}
+	return emptiest(q.snap, nodes), nil
+}
+
+// planSkip opens a volume that waits for its data.
+func (h *Handlers) planSkip(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
+	if q.As != "" || q.At != 0 || q.PointID != "" {
+		return nil, invalid("-skip restores nothing, so it takes neither a time nor a new name")
+	}
+	v := q.live
+	if v == nil || v.Closed != model.VolumeRestoring || q.snap.BackupVolume(v.ID) == nil || !q.snap.BackupVolume(v.ID).Restore.Pending() {
+		return nil, conflict("volume %.128q does not wait for its data", q.Volume)
+	}
+	n, err := h.nodeOfExisting(q, plan)
+	if err != nil {
+		return nil, err
+	}
+	plan.Volume, plan.Restore = new(v.MovedTo(n)), *q.snap.BackupVolume(v.ID).Restore
+	plan.Restore.Phase = backup.Skipped
+	return &fsm.AdvanceRestore{Volume: fsm.EpochOf(v), RestoreID: plan.Restore.ID, Phase: backup.Skipped, NodeID: n.ID, Evals: h.systemEvals(q.snap, v)}, nil
+}

@@ -1,0 +1,96 @@
+package backups
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/cron"
+)
+
+const (
+	// firstRetry is the pause after a failure. It doubles with each further one, up to lastRetry.
+	firstRetry = 30 * time.Second
+	lastRetry  = time.Hour
+	// Backups are overdue when the slot after a missed one has come, within these bounds after the missed one.
+	leastGrace = 15 * time.Minute
+	mostGrace  = 6 * time.Hour
+	// never is the time of a slot that a schedule does not have, in unix nanoseconds.
+	never = 1 << 62
+)
+
+func scheduleOf(s backup.Settings) (*cron.Schedule, error) {
+	return cron.Of(&model.PeriodicConfig{Spec: s.Schedule, SpecType: "cron", TimeZone: s.TimeZone})
+}
+
+func checkSettings(s backup.Settings, now time.Time) error {
+	_, badSpec := cron.Parse(s.Schedule)
+	schedule, err := scheduleOf(s)
+	if err = cmp.Or(badSpec, err); err != nil {
+		return invalid("the schedule %.100q: %v", s.Schedule, err)
+	}
+	if schedule.Next(now).IsZero() {
+		return invalid("the schedule %.100q has no time in the future", s.Schedule)
+	}
+	if s.VerifyEvery != 0 && (s.VerifyEvery < backup.MinVerifyEvery || s.VerifyEvery > backup.MaxHours*time.Hour) {
+		return invalid("the time between two verifications is from a minute to a year, or 0 for none")
+	}
+	return s.Keep.Check()
+}
+
+// slotAfter returns the first time of the schedule after an instant, in unix nanoseconds.
+func slotAfter(s backup.Settings, at int64) int64 {
+	if schedule, err := scheduleOf(s); err == nil && at < never {
+		if next := schedule.Next(time.Unix(0, at)); !next.IsZero() {
+			return next.UnixNano()
+		}
+	}
+	return never
+}
+
+// overdueAfter returns when backups are overdue if no run saves everything after now.
+func overdueAfter(s backup.Settings, now time.Time) int64 {
+	next := slotAfter(s, now.UnixNano())
+	return next + min(max(slotAfter(s, next)-next, int64(leastGrace)), int64(mostGrace))
+}
+
+func reschedule(c *backup.Config, now time.Time) {
+	scheduleRuns(c, now)
+	scheduleVerification(c, now)
+}
+
+func scheduleRuns(c *backup.Config, now time.Time) {
+	c.Saving.Next = slotAfter(c.Settings, now.UnixNano())
+	c.OverdueAt = overdueAfter(c.Settings, now)
+}
+
+func scheduleVerification(c *backup.Config, now time.Time) {
+	c.Verifying.Next = 0
+	if c.Settings.VerifyEvery > 0 {
+		c.Verifying.Next = now.Add(c.Settings.VerifyEvery).UnixNano()
+	}
+}
+
+// backoff returns the pause after so many failures in a row.
+func backoff(attempts int, first, last time.Duration) time.Duration {
+	if attempts == 0 {
+		return 0
+	}
+	return min(first<<min(attempts-1, 20), last)
+}
+
+// retryAt returns when work that has failed is tried again, in unix nanoseconds.
+func retryAt(a backup.Activity) int64 {
+	return a.Ended + int64(backoff(a.Attempts, firstRetry, lastRetry))
+}
+
+// conclude records the end of a turn that began with the activity as in before.
+func conclude(a *backup.Activity, before backup.Activity, started, ended time.Time, failed int, err error) {
+	a.Served, a.Started, a.Ended = before.Requested, started.UnixNano(), ended.UnixNano()
+	a.Problem, a.Failed = problem(err), failed
+	a.Attempts++
+	if a.OK() {
+		a.Succeeded, a.Attempts = a.Ended, 0
+	}
+}

@@ -1,0 +1,235 @@
+package backups
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// silenceLimit ends an operation whose node has sent nothing for so long, so that it cannot hold up all later runs.
+const silenceLimit = time.Hour
+
+// credentials are the content of backup.Config.Sealed.
+type credentials struct {
+	Key    string
+	Access backup.Access
+}
+
+func (h *Handlers) seal(ctx context.Context, c credentials) (string, error) {
+	plain, err := json.Marshal(c)
+	if err != nil {
+		return "", err
+	}
+	return h.cfg.Secrets.SealBackup(ctx, string(plain))
+}
+
+func (h *Handlers) unseal(ctx context.Context, c *backup.Config) (out credentials, err error) {
+	plain, err := h.cfg.Secrets.OpenBackup(ctx, c.Sealed)
+	if err != nil {
+		return out, err
+	}
+	return out, json.Unmarshal([]byte(plain), &out)
+}
+
+// site is an open address. Its connection, if it has one, ends with the context that it was opened with.
+type site struct {
+	*engine.Site
+	at backup.Destination
+}
+
+// open opens the configured address until ctx ends.
+func (h *Handlers) open(ctx context.Context, c *backup.Config) (*site, error) {
+	secret, err := h.unseal(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return h.openWith(ctx, c.Destination, secret, engine.OpenSite)
+}
+
+func (h *Handlers) openWith(ctx context.Context, at backup.Destination, secret credentials,
+	how func(context.Context, engine.Store, engine.Key) (*engine.Site, error),
+) (*site, error) {
+	key, err := engine.ParseKey(secret.Key)
+	if err != nil {
+		return nil, err
+	}
+	store, err := h.store(ctx, at, secret.Access)
+	if err != nil {
+		return nil, err
+	}
+	opened, err := how(ctx, store, key)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", at, err)
+	}
+	return &site{Site: opened, at: at}, nil
+}
+
+func (h *Handlers) store(ctx context.Context, at backup.Destination, a backup.Access) (engine.Store, error) {
+	if !at.IsDirectory() {
+		return engine.Open(at.Address, engine.S3Options{
+			Endpoint: a.Endpoint, Region: a.Region, CACert: a.CACert,
+			AccessKeyID: a.AccessKeyID, SecretAccessKey: a.SecretAccessKey, SessionToken: a.SessionToken,
+		})
+	}
+	m, err := h.machine(at.MachineID)
+	if err != nil {
+		m, err = h.machine(at.MachineName) // a repaired machine has a new ID, and the key shows whether it has the backups
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", at, err)
+	}
+	method := msg.ClientBackupDir
+	if m.Meta.Server {
+		method = msg.ServerBackupDir
+	}
+	stream, err := method.Open(ctx, h.cfg.Reach(m))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", at, err)
+	}
+	conn := msg.NewCopyConn(stream)
+	_ = conn.Send(&msg.CopyMessage{Start: &msg.CopyStart{NodeID: m.ID, Volume: model.HostVolume{HostPath: at.Address}}}) // a failure shows in Read
+	return engine.Remote(closer{conn}), nil
+}
+
+// closer lets engine.Remote end a stream that does not answer.
+type closer struct{ *msg.CopyConn }
+
+// Close implements io.Closer.
+func (c closer) Close() error {
+	c.CopyConn.Close()
+	return nil
+}
+
+// machine finds a live agent by its name or the beginning of its ID.
+func (h *Handlers) machine(text string) (gossip.Member, error) {
+	alive := seq.Select(h.cfg.Members(), func(m gossip.Member) bool { return m.Status == gossip.StatusAlive })
+	found := seq.Select(alive, func(m gossip.Member) bool { return m.Meta.Name == text })
+	if len(found) == 0 && text != "" {
+		found = seq.Select(alive, func(m gossip.Member) bool { return strings.HasPrefix(m.ID, text) })
+	}
+	switch len(found) {
+	case 0:
+		return gossip.Member{}, fmt.Errorf("no running agent is called %.128q", text)
+	case 1:
+		return found[0], nil
+	}
+	return gossip.Member{}, fmt.Errorf("%d agents match %.128q: give the ID of one", len(found), text)
+}
+
+// ServeDirectory answers msg.ServerBackupDir and msg.ClientBackupDir.
+func ServeDirectory(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, msg.CopyMessage]) error {
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	if first.Start == nil || !strings.HasPrefix(first.Start.Volume.HostPath, "/") {
+		return invalid("the request names no directory")
+	}
+	return engine.Serve(ctx, engine.Dir(first.Start.Volume.HostPath), msg.NewCopyConn(stream))
+}
+
+// operate has a volume's node back it up to a repository, or restore it from one.
+func (h *Handlers) operate(ctx context.Context, s *site, repository string, start *msg.CopyStart, doing string) (*msg.CopyResult, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(silenceLimit, func() { cancel(fmt.Errorf("its node has sent nothing for %s", silenceLimit)) })
+	defer silence.Stop()
+	h.progress.Store(start.Volume.ID, &backup.Progress{Doing: doing})
+	defer h.progress.Delete(start.Volume.ID)
+
+	start.NodeID, start.Key = start.Volume.NodeID, s.KeyOf(repository).Bytes()
+	conn, err := msg.OpenCopy(ctx, h.cfg.Node(start.NodeID), start)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	conn.OnProgress = func(p msg.CopyProgress) {
+		silence.Reset(silenceLimit)
+		h.progress.Store(start.Volume.ID, &backup.Progress{Doing: doing, Done: p.Done, Size: p.Size})
+	}
+	// Writing fails with io.EOF once the node has ended the stream, and its result then says why.
+	if err = engine.Serve(ctx, s.StoreOf(repository), conn); err == nil || errors.Is(err, io.EOF) {
+		var result *msg.CopyResult
+		if result, err = conn.Result(); err == nil {
+			return result, nil
+		}
+	}
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	return nil, err
+}
+
+// displacedError says that another cluster writes to the address.
+type displacedError struct {
+	at    backup.Destination
+	owner engine.Owner
+}
+
+// Error implements error.
+func (e *displacedError) Error() string {
+	return fmt.Sprintf("another cluster (%s) took %s over on %s, so this one makes no backups. If that one has replaced this one, shut this one down. "+
+		"Otherwise run steppe backup init -replace with a new address, or take it back with steppe backup set -take-over", e.owner.Name, e.at, day(e.owner.Since))
+}
+
+func day(at int64) string { return time.Unix(0, at).UTC().Format("2006-01-02 15:04:05 UTC") }
+
+// clusterID returns "" in a cluster that was founded a moment ago.
+func (h *Handlers) clusterID() string {
+	if m := h.cfg.Store.Snapshot().ClusterMetadata(); m != nil {
+		return m.ClusterID
+	}
+	return ""
+}
+
+// claim makes this cluster the owner of an address.
+func (h *Handlers) claim(ctx context.Context, s *site) error {
+	var servers []string
+	for _, m := range h.cfg.Members() {
+		if m.Meta.Server && m.Status == gossip.StatusAlive {
+			servers = append(servers, m.Meta.Name)
+		}
+	}
+	slices.Sort(servers)
+	id := h.clusterID()
+	name := fmt.Sprintf("%.8s, with the servers %s", id, strings.Join(servers, ", "))
+	return s.Claim(ctx, engine.Owner{ClusterID: id, Name: name, Since: h.cfg.Now().UnixNano()})
+}
+
+// mayWrite returns an error unless this cluster may write to the address of c now.
+func (h *Handlers) mayWrite(ctx context.Context, s *site, c *backup.Config) error {
+	snap, now, err := h.configured(ctx)
+	switch {
+	case err != nil:
+		return err
+	case now.CreateIndex != c.CreateIndex:
+		return errReplaced
+	case snap.SchedulerConfig().RestoreHold:
+		return errOnHold
+	case now.Settings.Disabled:
+		return errDisabled
+	}
+	owner, err := s.Owner(ctx)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%s: %w", s.at, err)
+	case owner.ClusterID == "":
+		return fmt.Errorf("%s no longer names the cluster that writes to it: run steppe backup set -take-over", s.at)
+	case owner.ClusterID != h.clusterID():
+		return &displacedError{at: s.at, owner: owner}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+func meta(snap *state.Snapshot) msg.QueryMeta {
+	return msg.QueryMeta{Index: max(snap.Index(), 1), KnownLeader: true}
+}
+
+// mayRead reports whether a caller may know of a volume's backups. Those of a deleted volume are hidden from a later
+// namespace of the same name, which may belong to somebody else. So are those that another cluster has made.
+func mayRead(who *acl.Principal, snap *state.Snapshot, v *backup.Volume) bool {
+	if who.Management {
+		return true
+	}
+	ns := snap.Namespace(v.Namespace)
+	own := snap.Volume(v.ID) != nil || ns != nil && v.Record != nil && ns.CreateIndex <= v.Record.CreateIndex
+	return own && who.May(acl.Namespace, v.Namespace, acl.HostVolumeRead)
+}
+
+// view returns a record as answers have it.
+func (h *Handlers) view(snap *state.Snapshot, v backup.Volume) *backup.Volume {
+	now := snap.Volume(v.ID)
+	v.Record, v.Deleted = nil, now == nil
+	if now != nil {
+		v.NodeName = now.NodeName
+	}
+	if p, ok := h.progress.Load(v.ID); ok {
+		v.Progress = p.(*backup.Progress)
+	}
+	return &v
+}
+
+// recordOf returns the record of a volume, which is empty before its first backup.
+func recordOf(snap *state.Snapshot, v *model.HostVolume) *backup.Volume {
+	return cmp.Or(snap.BackupVolume(v.ID), &backup.Volume{ID: v.ID, Namespace: v.Namespace, Name: v.Name})
+}
+
+func byName(a, b *backup.Volume) int {
+	return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Name, b.Name), cmp.Compare(a.NodeName, b.NodeName))
+}
+
+func (h *Handlers) status(ctx context.Context, _ *msg.StatusRequest) (*msg.BackupStatusResponse, error) {
+	saving, verifying := h.saving.Load(), h.verifying.Load() // first, so that work which has ended shows in the state
+	snap, err := h.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	who := rpc.PrincipalOf(ctx)
+	out := &backup.Status{Config: public(snap.BackupConfig()), OnHold: snap.SchedulerConfig().RestoreHold, Saving: saving, Verifying: verifying}
+	records := slices.Collect(seq.Filter(snap.BackupVolumes(), func(v *backup.Volume) bool {
+		now := snap.Volume(v.ID)
+		return (now == nil || !now.BackedUp()) && (v.Restore.Pending() || v.Damage != "")
+	}))
+	for _, v := range included(snap) {
+		records = append(records, recordOf(snap, v))
+	}
+	for _, v := range records {
+		if !mayRead(who, snap, v) {
+			out.Hidden++
+			continue
+		}
+		shown := h.view(snap, *v)
+		shown.Points = shown.Points[:min(len(shown.Points), 1)]
+		out.Volumes = append(out.Volumes, shown)
+	}
+	slices.SortFunc(out.Volumes, byName)
+	all := uncovered(snap)
+	out.Uncovered = seq.Select(all, func(u backup.Uncovered) bool { return who.May(acl.Namespace, u.Namespace, acl.HostVolumeRead) })
+	out.Hidden += len(all) - len(out.Uncovered)
+	return &msg.BackupStatusResponse{QueryMeta: meta(snap), Status: out}, nil
+}
+
+func (h *Handlers) listRuns(ctx context.Context, _ *msg.StatusRequest) (*msg.BackupRunsResponse, error) {
+	snap, err := h.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	runs := slices.Collect(snap.BackupRuns())
+	slices.Reverse(runs)
+	return &msg.BackupRunsResponse{QueryMeta: meta(snap), Runs: runs}, nil
+}
+
+func (h *Handlers) listVolumes(ctx context.Context, r *msg.BackupVolumeQuery) (*msg.BackupVolumesResponse, error) {
+	snap, err := h.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := &msg.BackupVolumesResponse{QueryMeta: meta(snap)}
+	for _, v := range matching(rpc.PrincipalOf(ctx), snap, r.RequestNamespace(), r.Volume) {
+		out.Volumes = append(out.Volumes, h.view(snap, *v))
+	}
+	slices.SortFunc(out.Volumes, byName)
+	return out, nil
+}
+
+// matching returns the records that a caller may read in a namespace, of the volumes with a name, or else of those
+// whose ID begins with the text.
+func matching(who *acl.Principal, snap *state.Snapshot, namespace, text string) []*backup.Volume {
+	all := slices.Collect(snap.BackupVolumes())
+	for v := range snap.Volumes(state.Range{}) {
+		if snap.BackupVolume(v.ID) == nil {
+			all = append(all, recordOf(snap, v))
+		}
+	}
+	all = seq.Select(all, func(v *backup.Volume) bool {
+		return (namespace == model.AllNamespaces || v.Namespace == namespace) && mayRead(who, snap, v)
+	})
+	named := seq.Select(all, func(v *backup.Volume) bool { return v.Name == text })
+	if len(named) > 0 || text != "" && len(text) < shortID {
+		return named
+	}
+	return seq.Select(all, func(v *backup.Volume) bool { return strings.HasPrefix(v.ID, text) })
+}
+
+// shortID is the least length of an ID's beginning, so that a mistyped name selects no other volume.
+const shortID = 8
