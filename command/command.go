@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/command/access"
 	"github.com/steppe-project/steppe/command/alerts"
 	"github.com/steppe-project/steppe/command/alloc"
+	"github.com/steppe-project/steppe/command/backup"
 	"github.com/steppe-project/steppe/command/backup/extract"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/cluster"
@@ -75,6 +76,7 @@ func Tree() []*base.Command {
 	list = append(list, machineCommands()...)
 	list = append(list, route.Commands()...)
 	list = append(list, alerts.Commands()...)
+	list = append(list, backup.Commands()...)
 	list = append(list, variable.Commands()...)
 	list = append(list, access.Commands()...)
 	slices.SortFunc(list, func(a, b *base.Command) int { return strings.Compare(a.Name, b.Name) })

@@ -50,7 +50,7 @@ var firstScreen = []helpSection{
 		{"node, server", "List, drain and remove machines"},
 		{"acl, login", "Tokens, policies and single sign-on"},
 		{"namespace, quota", "Share a cluster between teams"},
-		{"operator", "Backups, keys, Raft and scheduler settings"},
+		{"backup, operator", "Back up and restore; keys, Raft and scheduler settings"},
 	}},
 }
 

@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"flag"
+	"fmt"
 	"net"
 	"os"
 	"slices"
@@ -32,20 +33,23 @@ var Init = &base.Command{
 	Name: "init", Synopsis: "Start a new, secure cluster on this machine", Args: "[FILE]", MaxArgs: 1, Offline: true, StopsSlowly: true,
 	Long: `Writes the configuration, creates the cluster's keys and certificate authority, and starts an agent that is both server and client, with access control on. It prints a management token, which is shown only this once, and the commands that join further machines. Afterwards, your steppe commands on this machine work without further setup.
 The command refuses to change a machine that already has an agent; see steppe reset. The exception is the agent that the package starts: if you have not changed its configuration, that is replaced, and its jobs are kept. If the command fails, run it again.
+With -restore, the new cluster gets the jobs, variables, tokens and volumes of a backup, whose key the command asks for. It is on hold until you run steppe backup release.
 If you give a FILE or -short, or run it without root and without options, it acts as steppe job init and writes an example job.`,
-	Example: "sudo steppe init\nsudo steppe init -email ops@example.com\nsudo steppe init -advertise 10.0.0.1 -client=false",
+	Example: "sudo steppe init\nsudo steppe init -email ops@example.com\nsudo steppe init -advertise 10.0.0.1 -client=false\nsudo -E steppe init -restore s3://backups/production",
 	New:     func() base.Runner { return &initCmd{example: job.Init.New()} },
 }
 
 type initCmd struct {
 	machine
-	example base.Runner
+	example  base.Runner
+	recovery recovery
 }
 
 func (c *initCmd) Flags(fs *flag.FlagSet) {
 	c.machine.Flags(fs)
 	fs.StringVar(&c.region, "region", "global", "The region's `name`.")
 	fs.StringVar(&c.email, "email", "", "Have Let's Encrypt issue certificates for routes, with this contact `address`. You thereby agree to its terms.")
+	c.recovery.Flags(fs)
 	c.example.Flags(fs)
 	fs.Lookup("short").Usage = base.Unlisted
 }
@@ -78,14 +82,25 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		return refuse("-email needs a running agent: leave it out, and once the agent runs use steppe ingress set -email")
 	}
 	c.server = true
+	if base.Given(c.flags, "restore") {
+		return c.restoreCluster(ctx, o)
+	}
+	if i := slices.IndexFunc(restoreFlags, func(name string) bool { return base.Given(c.flags, name) }); i >= 0 {
+		return refuse("-%s only goes with -restore ADDRESS", restoreFlags[i])
+	}
 	if err := c.inspect("init", false); err != nil {
 		return err
 	}
 	o.Say("Starting a new cluster. (For an example job file: steppe job init)")
+	return c.found(ctx, o, nil)
+}
+
+// found creates a cluster with a new gossip key.
+func (c *initCmd) found(ctx context.Context, o *base.IO, keys map[string][]byte) error {
 	c.mentionPrivate(o)
 	c.key = make([]byte, authority.KeyBytes)
 	_, _ = rand.Read(c.key) // never fails
-	return c.createCluster(ctx, o, nil)
+	return c.createCluster(ctx, o, keys)
 }
 
 // createCluster sets up the first server of a region. keys may contain the certificate authority of another
@@ -121,9 +136,28 @@ func (m *machine) createCluster(ctx context.Context, o *base.IO, keys map[string
 		return err
 	}
 	m.remember(o, w.address)
+	if err := m.afterFounding(ctx); err != nil {
+		return err
+	}
 	defer report(o, problems)
 	defer w.print(o) // after finish: a closed pipe ends the process
 	return m.finish()
+}
+
+// afterFounding calls m.founded. If that fails, it stops the agent, so that the command can be repeated.
+func (m *machine) afterFounding(ctx context.Context) error {
+	if m.founded == nil {
+		return nil
+	}
+	c, err := m.ownClient()
+	if err == nil {
+		err = m.founded(ctx, c)
+	}
+	if err != nil {
+		m.started.stop()
+		return fmt.Errorf("%w. The agent is stopped: remove the cause and run this command again", err)
+	}
+	return nil
 }
 
 func (m *machine) enableACME(ctx context.Context, c *api.Client) error {

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"encoding/base64"
 	"errors"
 	"flag"
@@ -21,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus/datadir"
 	"github.com/steppe-project/steppe/agent/trust"
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
@@ -51,6 +53,9 @@ type machine struct {
 	cfg             *config.Config
 	before          *config.Config // the configuration from an earlier init or join, or nil
 	flags           *flag.FlagSet
+	started         *process
+	// founded, if set, is called once the first server of a new cluster works. It has no time limit.
+	founded func(context.Context, *api.Client) error
 }
 
 func (m *machine) Flags(fs *flag.FlagSet) {

@@ -143,11 +143,16 @@ func (m *machine) startDetached(binary string) (*process, error) {
 	}, nil
 }
 
-// start starts the agent and waits until works returns nil. If that does not happen, it stops the agent again.
-func (m *machine) start(ctx context.Context, o *base.IO, works func(context.Context, *api.Client) error) error {
+// ownClient returns a client of this machine's agent, with the operator's token.
+func (m *machine) ownClient() (*api.Client, error) {
 	// TLS also on loopback: another program may hold the port.
 	addr, _ := m.localHost()
-	c, err := api.New(api.Config{Address: "https://" + addr, Token: m.token, Dial: direct, TLS: api.TLSConfig{CACert: m.dir().Path(trust.CAFile), ServerName: "localhost"}})
+	return api.New(api.Config{Address: "https://" + addr, Token: m.token, Dial: direct, TLS: api.TLSConfig{CACert: m.dir().Path(trust.CAFile), ServerName: "localhost"}})
+}
+
+// start starts the agent and waits until works returns nil. If that does not happen, it stops the agent again.
+func (m *machine) start(ctx context.Context, o *base.IO, works func(context.Context, *api.Client) error) error {
+	c, err := m.ownClient()
 	binary, binaryErr := os.Executable()
 	if err := cmp.Or(err, binaryErr); err != nil {
 		return err
@@ -160,6 +165,7 @@ func (m *machine) start(ctx context.Context, o *base.IO, works func(context.Cont
 	if err != nil {
 		return err
 	}
+	m.started = p
 	ctx, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()
 	for ctx.Err() == nil {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/backup"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 )
@@ -85,12 +86,15 @@ func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) er
 // SnapshotRelease is "operator snapshot release".
 var SnapshotRelease = &base.Command{
 	Name: "operator snapshot release", Synopsis: "Start scheduling after another cluster's snapshot was restored",
-	Long:    "Assigns each volume to the node that its data was copied to, and resumes scheduling. Nodes in the snapshot that have not connected are marked down, their work is placed elsewhere, and periodic jobs start launching. Before you run this, stop any jobs that must not run in this cluster.",
+	Long:    "Assigns each volume to the node that its data was copied to, and resumes scheduling. Nodes in the snapshot that have not connected are marked down, their work is placed elsewhere, and periodic jobs start launching. Before you run this, stop any jobs that must not run in this cluster. After steppe init -restore, the command does what steppe backup release does.",
 	Example: "steppe operator snapshot release",
 	New:     base.Plain(releaseSnapshot),
 }
 
 func releaseSnapshot(ctx context.Context, o *base.IO, _ []string) error {
+	if s, err := o.Client.Backups().Status(ctx); err == nil && s.OnHold && s.Config.Recovering() {
+		return new(backup.Release).Run(ctx, o, nil)
+	}
 	if config, _, err := o.Client.Cluster().SchedulerConfig(ctx); err == nil && config != nil && config.RestoreHold {
 		if err := settle(ctx, o); err != nil {
 			o.Say("Warning: the search for the volumes' data did not finish (%v): run steppe volume adopt", err)

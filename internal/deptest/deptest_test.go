@@ -76,7 +76,7 @@ var rules = []rule{
 	{pkgs: "agent/ingress", only: []string{"model", "agent/ingress/proxy", "drivers/shim/cgroup", "internal"}, why: "the proxy's process knows only the table that it is given"},
 	{pkgs: "agent/ingress/proxy", only: []string{"model", "internal"}, ban: []string{"os/exec"}, why: "it faces the internet, and knows nothing of agents or processes"},
 	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "agent/jobcheck", "api", "website", "internal"}, why: "siblings on floor 4 never import one another"},
-	{pkgs: "command/cluster", only: []string{"model", "api", "command", "internal", "packaging", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port"},
+	{pkgs: "command/cluster", only: []string{"model", "api", "command", "internal", "packaging", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
 		why: "init, join and reset work on an agent's files"},
 	{pkgs: "command/backup/...", only: []string{"model", "api", "command", "internal", "drivers/storage/backup"}, why: "backups are also read where there is no cluster"},
 	{pkgs: "command/...", but: "command/cluster command/backup command/backup/source command/backup/extract", only: []string{"model", "api", "command", "internal", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/jobcheck"}, why: "the CLI talks to the HTTP API only"},

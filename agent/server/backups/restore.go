@@ -90,6 +90,11 @@ func (q *restoreRequest) find() error {
 
 // choose returns the backup that the request asks for.
 func (q *restoreRequest) choose() (source *backup.Volume, point backup.Point, err error) {
+	for run := range q.snap.BackupRuns() {
+		if run.ID == q.PointID {
+			q.PointID, q.At = "", run.Ended
+		}
+	}
 	var oldest int64
 	for _, v := range q.sources {
 		if source != nil && q.snap.Volume(source.ID) != nil {

@@ -189,7 +189,7 @@ func (r *restorer) restore(ctx context.Context, c *backup.Config, row *backup.Vo
 		}
 		target.HostPath = made.Volume.HostPath
 	}
-	s, err := r.open(ctx, c)
+	s, err := r.openToRead(ctx, c)
 	if err != nil {
 		return nil, err
 	}

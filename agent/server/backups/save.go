@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/copies"
 )
 
 const (
@@ -47,6 +48,8 @@ func unavailable(snap *state.Snapshot, v *model.HostVolume) error {
 		return fmt.Errorf("its node %s is gone", v.NodeName)
 	case n.Status != model.NodeStatusReady:
 		return fmt.Errorf("its node %s is %s", n.Name, n.Status)
+	case copies.TooOld(n):
+		return fmt.Errorf("its node %s needs a newer agent", n.Name)
 	}
 	return nil
 }
@@ -116,7 +119,6 @@ type run struct {
 type outcome struct {
 	volume *model.HostVolume
 	tried  bool
-	id     string
 	result *msg.CopyResult
 	err    error
 }
@@ -180,7 +182,7 @@ func (r *run) saveState(ctx context.Context) (id string, err error) {
 	if err = cmp.Or(err, f.Close(), os.WriteFile(filepath.Join(dir, backup.RegionFile), []byte(r.cfg.Region+"\n"), 0o600), copyKeys(r.cfg.KeyDir, dir)); err != nil {
 		return "", err
 	}
-	info, err := r.site.Repository(engine.StateRepository).SaveDir(ctx, engine.NewID(r.started), dir)
+	info, err := r.site.Repository(engine.StateRepository).SaveDir(ctx, dir)
 	if err != nil {
 		return "", err
 	}
@@ -225,15 +227,26 @@ func (r *run) saveVolume(ctx context.Context, o *outcome) {
 	if o.err = unavailable(snap, v); o.err != nil {
 		return
 	}
-	o.volume, o.id = v, engine.NewID(r.cfg.Now())
-	start := &msg.CopyStart{Op: msg.CopyBackup, Volume: withPresentPath(snap, *v), BackupID: o.id}
+	o.volume = v
+	start := &msg.CopyStart{Op: msg.CopyBackup, Volume: withPresentPath(snap, *v)}
 	result, err := r.operate(ctx, r.site, engine.VolumeRepository(v.ID), start, "saving")
 	if now := r.cfg.Store.Snapshot().Volume(v.ID); err == nil && now != nil && fsm.EpochOf(now) != fsm.EpochOf(v) {
 		err = fmt.Errorf("it has left node %s meanwhile", v.NodeName)
 	}
+	if err == nil {
+		err = r.checkStored(ctx, v, result.BackupID)
+	}
 	if o.err = err; err == nil {
 		o.result = result
 	}
+}
+
+// checkStored makes sure that a run names no backup that does not exist, because the ones before it would be pruned.
+func (r *run) checkStored(ctx context.Context, v *model.HostVolume, id string) error {
+	if _, ok := engine.TimeOf(id); !ok {
+		return fmt.Errorf("node %s has not named its backup", v.NodeName)
+	}
+	return r.site.Repository(engine.VolumeRepository(v.ID)).Verify(ctx, id, false)
 }
 
 // withPresentPath returns a volume with the path that its node uses, which for a static volume is up to the node.
@@ -259,7 +272,7 @@ func (r *run) describe(outcomes []*outcome, earlier []*engine.Run) []engine.RunV
 		v, entry := o.volume, lastGood[o.volume.ID]
 		entry.Stored = 0
 		if o.result != nil {
-			entry = engine.RunVolume{BackupID: o.id, At: o.result.At, Files: o.result.Files, Size: o.result.Size, Stored: o.result.Transferred}
+			entry = engine.RunVolume{BackupID: o.result.BackupID, At: o.result.At, Files: o.result.Files, Size: o.result.Size, Stored: o.result.Transferred}
 		}
 		entry.ID, entry.Namespace, entry.Name = v.ID, v.Namespace, v.Name
 		entry.NodeID, entry.NodeName, entry.HostPath = v.NodeID, v.NodeName, v.HostPath

@@ -59,6 +59,30 @@ func (h *Handlers) open(ctx context.Context, c *backup.Config) (*site, error) {
 	return h.openWith(ctx, c.Destination, secret, engine.OpenSite)
 }
 
+// openToRead is like open. Reading marks the damage that it finds, and those marks are dropped unless this cluster may
+// write.
+func (h *Handlers) openToRead(ctx context.Context, c *backup.Config) (*site, error) {
+	s, err := h.open(ctx, c)
+	if err != nil || h.mayWrite(ctx, s, c) == nil {
+		return s, err
+	}
+	secret, err := h.unseal(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return h.openWith(ctx, c.Destination, secret, func(ctx context.Context, store engine.Store, key engine.Key) (*engine.Site, error) {
+		return engine.OpenSite(ctx, withoutWrites{store}, key)
+	})
+}
+
+type withoutWrites struct{ engine.Store }
+
+// Put implements engine.Store.
+func (withoutWrites) Put(context.Context, string, []byte) error { return nil }
+
+// Delete implements engine.Store.
+func (withoutWrites) Delete(context.Context, string) error { return nil }
+
 func (h *Handlers) openWith(ctx context.Context, at backup.Destination, secret credentials,
 	how func(context.Context, engine.Store, engine.Key) (*engine.Site, error),
 ) (*site, error) {

@@ -54,7 +54,7 @@ func (h *Handlers) verify(ctx context.Context, c *backup.Config) (map[string]str
 	defer h.reading.RUnlock()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := h.open(ctx, c)
+	s, err := h.openToRead(ctx, c)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,101 @@
+// Package backup has the commands for the cluster's backups, and steppe volume restore.
+package backup
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// pollEvery is the time between two looks at work that a command follows.
+const pollEvery = 200 * time.Millisecond
+
+// Commands returns the commands of this package.
+func Commands() []*base.Command {
+	return []*base.Command{
+		initCommand, setCommand, enableCommand, disableCommand, includeCommand, excludeCommand,
+		statusCommand, listCommand, runCommand, verifyCommand, restoreCommand, releaseCommand,
+	}
+}
+
+func stamp(at int64) string { return base.Time(time.Unix(0, at)) }
+
+func when(at int64) string {
+	if at == 0 {
+		return "never"
+	}
+	return stamp(at) + " (" + base.Ago(at) + ")"
+}
+
+// confirm asks whether to go on.
+func confirm(ctx context.Context, o *base.IO) error {
+	fmt.Fprint(o.Err, "Go on? [y/N] ")
+	line, err := o.ReadLine(ctx)
+	answer := strings.ToLower(strings.TrimSpace(line))
+	if err == nil && answer != "y" && answer != "yes" {
+		return &base.Exit{Code: base.ExitError, Text: "Nothing was changed. In a script, give -yes."}
+	}
+	return err
+}
+
+// progress describes an operation, such as "saving 10 MiB of 2 GiB".
+func progress(p *backup.Progress) string {
+	switch {
+	case p.Size > 0:
+		return fmt.Sprintf("%s %s of %s", p.Doing, base.Bytes(p.Done), base.Bytes(p.Size))
+	case p.Done > 0:
+		return p.Doing + " " + base.Bytes(p.Done)
+	}
+	return p.Doing
+}
+
+// follow calls look until that reports the end, and shows the progress of the volumes that it returns: in place on
+// a terminal, and otherwise as one line for each.
+func follow(ctx context.Context, o *base.IO, look func(context.Context) (volumes []*backup.Volume, ended bool, err error)) error {
+	screen, said := o.Screen(), map[string]bool{}
+	if o.Live {
+		defer screen.Draw(nil)
+	}
+	for {
+		var volumes []*backup.Volume
+		ended, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (ended bool, err error) {
+			volumes, ended, err = look(ctx)
+			return ended, err
+		})
+		if ended || err != nil {
+			return err
+		}
+		var lines []base.Line
+		for _, v := range volumes {
+			name, news := base.Clean(o.Name(v.Namespace, v.Name)), ""
+			switch {
+			case v.Progress != nil && o.Live:
+				news = progress(v.Progress)
+			case v.Progress != nil:
+				news = v.Progress.Doing
+			case v.Restore.Pending() && v.Restore.Problem != "":
+				news = base.Clean(v.Restore.Problem)
+			default:
+				continue
+			}
+			lines = append(lines, base.Line{Text: name + ": " + news})
+			if !o.Live && !said[v.ID+news] {
+				said[v.ID+news] = true
+				o.Say("%s: %s", name, news)
+			}
+
+		}
+		if o.Live {
+			screen.Draw(lines)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pollEvery):
+		}
+	}
+}

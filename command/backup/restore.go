@@ -1,0 +1,196 @@
+package backup
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/backup/source"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+var restoreCommand = &base.Command{
+	Name: "volume restore", Synopsis: "Bring a volume back from a backup", Args: "NAME", MinArgs: 1, MaxArgs: 1,
+	Long: `The node fetches the backup while the job runs. It then stops the tasks that use the volume, swaps the data, and starts them again. The data that was replaced is set aside, and the command says where. It asks before it replaces data.
+With -as the backup becomes a new volume, and the original is not touched. With -node a volume whose node is lost comes back on another one, where its jobs follow it. A volume that was deleted comes back under its name.`,
+	Example: "steppe volume restore pgdata\nsteppe volume restore -at '2026-12-24 18:00' -as pgdata-old pgdata\nsteppe volume restore -node m2 pgdata",
+	New:     func() base.Runner { return &restore{} },
+}
+
+type restore struct {
+	backup.RestoreRequest
+	at          source.Moment
+	node        string
+	yes, detach bool
+}
+
+func (r *restore) Flags(fs *flag.FlagSet) {
+	r.at.Flag(fs)
+	fs.StringVar(&r.As, "as", "", "Make a new volume with this `name`.")
+	fs.StringVar(&r.node, "node", "", "The `node` that gets the volume. Default: the one that has it.")
+	fs.BoolVar(&r.Skip, "skip", false, "Restore nothing: open a volume that waits for its data, with whatever its node has there.")
+	fs.BoolVar(&r.yes, "yes", false, "Do not ask.")
+	fs.BoolVar(&r.detach, "detach", false, "Return at once. steppe backup list NAME shows the progress.")
+}
+
+func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
+	r.Volume, r.PointID = args[0], r.at.RunID
+	if !r.at.Until.IsZero() {
+		r.At = max(r.at.Until.Unix(), 1)*1e9 + int64(r.at.Until.Nanosecond())
+	}
+	if r.node != "" {
+		n, err := o.Node(ctx, r.node)
+		if err != nil {
+			return err
+		}
+		r.NodeID = n.ID
+	}
+	r.DryRun = true
+	plan, err := o.Client.Backups().Restore(ctx, &r.RestoreRequest, nil)
+	if err != nil {
+		return err
+	}
+	r.explain(o, plan)
+	if (plan.Replaces || r.Skip) && !r.yes {
+		if err := confirm(ctx, o); err != nil {
+			return err
+		}
+	}
+	r.DryRun = false
+	if !r.Skip {
+		r.PointID = plan.Restore.Point.ID // a newer backup may have been made while the user was asked
+	}
+	if plan, err = o.Client.Backups().Restore(ctx, &r.RestoreRequest, nil); err != nil || r.detach {
+		return err
+	}
+	return awaitRestore(ctx, o, plan)
+}
+
+func (r *restore) explain(o *base.IO, plan *backup.RestorePlan) {
+	name, node := plan.Volume.Name, base.Clean(plan.Volume.NodeName)
+	if r.Skip {
+		o.Say("Volume %s opens with what node %s has at %s. If that is nothing, its jobs start without data.", name, node, base.Clean(plan.Volume.HostPath))
+		return
+	}
+	o.Say("Volume %s on node %s gets the backup of %s, which has %s.", name, node, when(plan.Restore.Point.At), base.Bytes(plan.Restore.Point.Size))
+	switch {
+	case plan.LostNodeName != "":
+		o.Say("What was written on node %s since then is given up. If that node returns, its data is set aside.", base.Clean(plan.LostNodeName))
+	case plan.Replaces:
+		o.Say("The tasks that use it are restarted, and its present data is set aside.")
+	}
+}
+
+// awaitRestore follows a restore to its end. That of a closed volume has none but success, because the leader repeats it.
+func awaitRestore(ctx context.Context, o *base.IO, plan *backup.RestorePlan) error {
+	var r *backup.Restore
+	err := follow(ctx, o, func(ctx context.Context) ([]*backup.Volume, bool, error) {
+		volumes, err := o.Client.Backups().Volumes(ctx, plan.Volume.ID, &api.Query{Namespace: plan.Volume.Namespace})
+		if err != nil {
+			return nil, false, err
+		}
+		if len(volumes) != 1 || volumes[0].Restore == nil || volumes[0].Restore.ID != plan.Restore.ID {
+			return nil, false, model.Errorf(model.CodeConflict, "the volume was deleted, or another restore has taken this one's place")
+		}
+		r = volumes[0].Restore
+		return volumes, !r.Pending() || r.Problem != "", nil
+	})
+	switch {
+	case err != nil:
+		return err
+	case r.Pending():
+		return fmt.Errorf("volume %s is not restored yet: %s. It stays closed, and the leader keeps trying: see steppe backup list %[1]s", plan.Volume.Name, base.Clean(r.Problem))
+	case r.Phase == backup.Failed:
+		return fmt.Errorf("volume %s was not restored: %s", plan.Volume.Name, base.Clean(r.Problem))
+	case r.Phase == backup.Skipped:
+		o.Say("Volume %s is open.", plan.Volume.Name)
+	case r.SetAside != "":
+		o.Say("Restored volume %s. Its earlier data is in %s on node %s.", plan.Volume.Name, base.Clean(r.SetAside), base.Clean(plan.Volume.NodeName))
+	default:
+		o.Say("Restored volume %s.", plan.Volume.Name)
+	}
+	return nil
+}
+
+var releaseCommand = &base.Command{
+	Name: "backup release", Synopsis: "Start a cluster that was restored from a backup",
+	Long: `A cluster made by steppe init -restore runs nothing and writes no backups until this command. Join its other machines first.
+The cluster takes the address of the backups over, so that the original makes no more backups if it still runs. Volumes whose node has no namesake go to other nodes, the old nodes are forgotten, and each job starts as soon as its volumes are back. The command asks first if the address has a newer backup than the restored one, or if some data is not in the backup.`,
+	Example: "steppe backup release",
+	New:     func() base.Runner { return &Release{} },
+}
+
+// Release is "backup release".
+type Release struct{ yes, detach bool }
+
+// Flags implements base.Runner.
+func (r *Release) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&r.yes, "yes", false, "Do not ask.")
+	fs.BoolVar(&r.detach, "detach", false, "Do not wait for the volumes. steppe backup status shows the progress.")
+}
+
+// Run implements base.Runner.
+func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
+	plan, err := o.Client.Backups().Release(ctx, backup.Release{DryRun: true})
+	if err != nil {
+		return err
+	}
+	if !plan.Held {
+		o.Say("The cluster was not on hold; nothing was changed.")
+		return nil
+	}
+	for _, w := range plan.Warnings {
+		o.Say("%s", base.Clean(w))
+	}
+	if plan.Newer != 0 {
+		o.Say("The original cluster has made a newer backup than the restored one, at %s. If it still runs, both clusters will run the same jobs, and it will make no more backups.", when(plan.Newer))
+	}
+	if (plan.Newer != 0 || len(plan.Warnings) > 0) && !r.yes {
+		if err := confirm(ctx, o); err != nil {
+			return err
+		}
+	}
+	if _, err := o.Client.Backups().Release(ctx, backup.Release{Force: plan.Newer != 0}); err != nil {
+		return err
+	}
+	o.Say("Released. Each job starts as soon as its volumes are back.")
+	if r.detach {
+		return nil
+	}
+	return awaitRecovery(ctx, o)
+}
+
+// awaitRecovery waits until the volumes are back, or for as long as the leader can do something for them.
+func awaitRecovery(ctx context.Context, o *base.IO) error {
+	var pending []*backup.Volume
+	// What a volume waited for before the release is only a problem if it outlasts the leader's next looks.
+	const patience = 15
+	stuckFor := 0
+	err := follow(ctx, o, func(ctx context.Context) ([]*backup.Volume, bool, error) {
+		s, err := o.Client.Backups().Status(ctx)
+		if err != nil {
+			return nil, false, err
+		}
+		pending = seq.Select(s.Volumes, func(v *backup.Volume) bool { return v.Restore.Pending() })
+		stuckFor++
+		if slices.ContainsFunc(pending, func(v *backup.Volume) bool { return v.Restore.Phase != backup.Missing && v.Restore.Problem == "" }) {
+			stuckFor = 0
+		}
+		working := seq.Select(pending, func(v *backup.Volume) bool { return v.Progress != nil })
+		return working, len(pending) == 0 && !s.OnHold || len(pending) > 0 && stuckFor > patience, nil
+	})
+	if err != nil {
+		return err
+	}
+	if len(pending) > 0 {
+		showVolumes(o, pending)
+		return &base.Exit{Code: base.ExitUnplaced, Text: "These volumes stay closed, and their jobs wait: see steppe backup status"}
+	}
+	o.Say("All volumes are back.")
+	return nil
+}

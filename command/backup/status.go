@@ -1,0 +1,294 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+const notSetUp = "Backups are not set up. To begin: steppe backup init ADDRESS"
+
+var statusCommand = &base.Command{
+	Name: "backup status", Synopsis: "Show the state of backups and restores, and the data that is not covered",
+	Long:    "Each piece of data that backups do not cover is listed with the command that includes it. In a restored cluster, the command shows which volumes are back.",
+	Example: "steppe backup status",
+	New: base.WithData(func(ctx context.Context, o *base.IO, _ []string, data base.DataOptions) error {
+		s, err := o.Client.Backups().Status(ctx)
+		if err != nil {
+			return err
+		}
+		if done, err := o.Data(data, s); done {
+			return err
+		}
+		if s.Config == nil {
+			o.Print(notSetUp)
+			return nil
+		}
+		o.Fields(slices.Concat(settingFields(s.Config), outcomeFields(s))...)
+		showVolumes(o, s.Volumes)
+		showUncovered(o, s)
+		return nil
+	}),
+}
+
+// outcome describes the last turn of an activity.
+func outcome(a backup.Activity, running bool, failure string) string {
+	text := when(a.Started)
+	switch {
+	case a.Problem != "":
+		text += ", failed: " + a.Problem
+	case a.Failed > 0:
+		text += fmt.Sprintf(", "+failure, count(a.Failed))
+	}
+	if running {
+		text += "; another is under way"
+	}
+	return text
+}
+
+func count(volumes int) string {
+	if volumes == 1 {
+		return "1 volume"
+	}
+	return strconv.Itoa(volumes) + " volumes"
+}
+
+func outcomeFields(s *backup.Status) []string {
+	c := s.Config
+	fields := []string{"Last backup", outcome(c.Saving, s.Saving, "without %s")}
+	if overdue := !c.Settings.Disabled && !s.OnHold && time.Now().UnixNano() > c.OverdueAt; overdue {
+		fields = append(fields, "Last complete", when(c.Saving.Succeeded)+", overdue")
+	} else if !c.Saving.OK() {
+		fields = append(fields, "Last complete", when(c.Saving.Succeeded))
+	}
+	if c.Unpruned != "" {
+		fields = append(fields, "Old backups", "not removed: "+c.Unpruned)
+	}
+	fields = append(fields, "Last verified", outcome(c.Verifying, s.Verifying, "found damage in %s"))
+	if c.Recovery != nil {
+		fields = append(fields, "Restored from", "the backup of "+stamp(c.Recovery.At))
+	}
+	switch {
+	case s.OnHold && c.Recovering() && c.Recovery.ReleasedAt != 0:
+		fields = append(fields, "On hold", "released; jobs start once the registered and static volumes are back")
+	case s.OnHold && c.Recovering():
+		fields = append(fields, "On hold", "no job runs and no backup is made until you run: steppe backup release")
+	case s.OnHold:
+		fields = append(fields, "On hold", model.RestoreHoldText)
+	}
+	return fields
+}
+
+// standing says in a few words what there is to know about a volume.
+func standing(v *backup.Volume) string {
+	r := cmp.Or(v.Restore, &backup.Restore{})
+	// A restore that has ended is news until the next backup.
+	recent := r.Ended != 0 && (v.Last() == nil || r.Ended > v.Last().At)
+	switch {
+	case v.Progress != nil:
+		return progress(v.Progress)
+	case r.Phase == backup.Missing:
+		return "closed, because it is in no backup: see steppe volume restore -skip"
+	case r.Pending():
+		return "not restored yet: " + cmp.Or(r.Problem, "waits for its turn")
+	case v.Damage != "":
+		return "damaged: " + v.Damage
+	case recent && r.Phase == backup.Failed:
+		return "restore failed: " + r.Problem
+	case recent && r.Phase == backup.Skipped:
+		return "not restored: it has what its node had"
+	case recent && r.SetAside != "":
+		return "restored; the earlier data is in " + r.SetAside
+	case recent:
+		return "restored"
+	case v.Problem != "":
+		return "not saved: " + v.Problem
+	case v.Deleted:
+		return "deleted"
+	case v.Last() == nil:
+		return "not saved yet"
+	case len(v.Warnings) > 0:
+		return "ok, but " + v.Warnings[0]
+	}
+	return "ok"
+}
+
+func showVolumes(o *base.IO, volumes []*backup.Volume) {
+	o.Section("Volumes", []string{"Name", "Node", "Last Backup", "Size", "Status"}, base.Rows(volumes, func(v *backup.Volume) []string {
+		last := cmp.Or(v.Last(), &backup.Point{})
+		return []string{o.Name(v.Namespace, v.Name), v.NodeName, base.Ago(last.At), base.Bytes(last.Size), standing(v)}
+	}))
+}
+
+func showUncovered(o *base.IO, s *backup.Status) {
+	o.Section("Not covered", []string{"Data", "Kind", "Node", "To Include It"}, base.Rows(s.Uncovered, func(u backup.Uncovered) []string {
+		return []string{o.Name(u.Namespace, u.Name), u.Kind, base.Dash(u.NodeName), u.Remedy}
+	}))
+	if s.Hidden > 0 {
+		o.Say("%d more are in namespaces whose volumes your token may not read.", s.Hidden)
+	}
+}
+
+var listCommand = &base.Command{
+	Name: "backup list", Synopsis: "List the backups of the cluster, or of one volume", Args: "[VOLUME]", MaxArgs: 1,
+	Long:    "A time or an ID from the list is what -at takes in steppe volume restore and steppe init -restore. The volume may have been deleted.",
+	Example: "steppe backup list\nsteppe backup list pgdata\nsteppe backup list -volumes",
+	New:     func() base.Runner { return &list{} },
+}
+
+type list struct {
+	base.DataOptions
+	volumes bool
+}
+
+func (l *list) Flags(fs *flag.FlagSet) {
+	l.DataOptions.Flags(fs)
+	fs.BoolVar(&l.volumes, "volumes", false, "List the volumes, also deleted ones, with the number of their backups.")
+}
+
+func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
+	if len(args) == 0 && !l.volumes {
+		return l.runs(ctx, o)
+	}
+	name := cmp.Or(args...)
+	volumes, err := o.Client.Backups().Volumes(ctx, name, nil)
+	if err != nil {
+		return err
+	}
+	if name != "" && len(volumes) == 0 {
+		return model.Errorf(model.CodeNotFound, "no volume %q, and no backup of one: see steppe backup list -volumes", name)
+	}
+	if done, err := o.Data(l.DataOptions, volumes); done {
+		return err
+	}
+	if l.volumes {
+		o.TableOr("No volumes.", []string{"ID", "Name", "Node", "Backups", "Last Backup", "Status"}, base.Rows(volumes, func(v *backup.Volume) []string {
+			last := cmp.Or(v.Last(), &backup.Point{})
+			return []string{base.ShortID(v.ID, false), o.Name(v.Namespace, v.Name), v.NodeName, strconv.Itoa(len(v.Points)), base.Ago(last.At), standing(v)}
+		}))
+		return nil
+	}
+	for _, v := range volumes {
+		o.Say("Volume %s (%s) on node %s: %s", base.Clean(v.Name), base.ShortID(v.ID, false), base.Clean(v.NodeName), base.Clean(standing(v)))
+		o.TableOr("No backups.", []string{"ID", "Time", "Age", "Files", "Size", "Stored"}, base.Rows(v.Points, func(p backup.Point) []string {
+			return []string{p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored)}
+		}))
+	}
+	return nil
+}
+
+func (l *list) runs(ctx context.Context, o *base.IO) error {
+	runs, err := o.Client.Backups().Runs(ctx)
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(l.DataOptions, runs); done {
+		return err
+	}
+	o.TableOr("No backups. See steppe backup status", []string{"ID", "Time", "Took", "Volumes", "Size", "Stored"}, base.Rows(runs, func(r *backup.Run) []string {
+		volumes := strconv.Itoa(r.Volumes)
+		if r.Failed > 0 {
+			volumes += fmt.Sprintf(" (%d not saved)", r.Failed)
+		}
+		return []string{r.ID, stamp(r.Started), base.Age(time.Duration(r.Ended - r.Started)), volumes, base.Bytes(r.Size), base.Bytes(r.Stored)}
+	}))
+	return nil
+}
+
+var runCommand = &base.Command{
+	Name: "backup run", Synopsis: "Make a backup now",
+	Long: "The command follows the backup, and then lists the volumes and all data that is not covered. It exits with 0 only if the state and every included volume were saved. " +
+		"If you interrupt it, the backup goes on.",
+	Example: "steppe backup run",
+	New:     func() base.Runner { return &work{} },
+}
+
+var verifyCommand = &base.Command{
+	Name: "backup verify", Synopsis: "Check now that the backups can be restored",
+	Long: "The leader reads and authenticates all data of the newest backup of the state and of each volume, and checks that older backups have all of their objects. " +
+		"The command exits with 1 if something is damaged. The next backup stores damaged data again.",
+	Example: "steppe backup verify",
+	New:     func() base.Runner { return &work{verify: true} },
+}
+
+// work asks for a run or a verification, and follows it.
+type work struct{ verify, detach bool }
+
+func (w *work) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&w.detach, "detach", false, "Return at once. steppe backup status shows the progress.")
+}
+
+func (w *work) activity(c *backup.Config) backup.Activity {
+	if w.verify {
+		return c.Verifying
+	}
+	return c.Saving
+}
+
+func (w *work) Run(ctx context.Context, o *base.IO, _ []string) error {
+	start := o.Client.Backups().Run
+	if w.verify {
+		start = o.Client.Backups().Verify
+	}
+	asked, err := start(ctx)
+	if err != nil || w.detach {
+		return err
+	}
+	var s *backup.Status
+	err = follow(ctx, o, func(ctx context.Context) (_ []*backup.Volume, ended bool, err error) {
+		switch s, err = o.Client.Backups().Status(ctx); {
+		case err != nil:
+			return nil, false, err
+		case s.Config == nil || s.Config.CreateIndex != asked.CreateIndex || !w.verify && (s.Config.Settings.Disabled || s.OnHold):
+			return nil, false, model.Errorf(model.CodeConflict, "backups were turned off or set up anew meanwhile: see steppe backup status")
+		}
+		return s.Volumes, w.activity(s.Config).Served >= w.activity(asked).Requested, nil
+	})
+	if err != nil {
+		return err
+	}
+	if w.verify {
+		return reportVerification(o, s)
+	}
+	return reportRun(o, s)
+}
+
+func reportRun(o *base.IO, s *backup.Status) error {
+	a := s.Config.Saving
+	if a.Problem != "" {
+		return fmt.Errorf("the backup has failed: %s", base.Clean(a.Problem))
+	}
+	o.Say("Saved the cluster's state and %s to %s in %s.", count(len(seq.Select(s.Volumes, func(v *backup.Volume) bool { return v.Problem == "" && v.Last() != nil }))),
+		base.Clean(s.Config.Destination.String()), base.Age(time.Duration(a.Ended-a.Started)))
+	showVolumes(o, s.Volumes)
+	showUncovered(o, s)
+	if s.Config.Unpruned != "" {
+		o.Say("Warning: old backups were not removed: %s", base.Clean(s.Config.Unpruned))
+	}
+	if a.Failed > 0 {
+		return fmt.Errorf("%s could not be saved. The leader tries again, and keeps the last good backup of each", count(a.Failed))
+	}
+	return nil
+}
+
+func reportVerification(o *base.IO, s *backup.Status) error {
+	a := s.Config.Verifying
+	showVolumes(o, seq.Select(s.Volumes, func(v *backup.Volume) bool { return v.Damage != "" }))
+	switch {
+	case a.Problem != "":
+		return fmt.Errorf("the verification has failed: %s", base.Clean(a.Problem))
+	case a.Failed > 0:
+		return fmt.Errorf("backups of %s are damaged: run steppe backup run, which stores the damaged data again", count(a.Failed))
+	}
+	o.Say("The backups at %s are whole.", base.Clean(s.Config.Destination.String()))
+	return nil
+}

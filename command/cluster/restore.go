@@ -1,0 +1,131 @@
+//go:build linux
+
+package cluster
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	backups "github.com/steppe-project/steppe/command/backup"
+	"github.com/steppe-project/steppe/command/backup/source"
+	"github.com/steppe-project/steppe/command/base"
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// restoreFlags are the options of init that only go with -restore.
+var restoreFlags = []string{"at", "key-file", "endpoint", "s3-endpoint", "s3-region", "s3-ca-cert", "ca-cert"}
+
+// recovery is the backup from which init makes a cluster.
+type recovery struct {
+	source.Options
+	address string
+	at      source.Moment
+
+	opened *source.Opened
+	run    *engine.Run
+	// snapshot is a file without a name, so that no copy of it stays behind.
+	snapshot *os.File
+	region   string
+	keys     map[string][]byte
+}
+
+func (r *recovery) Flags(fs *flag.FlagSet) {
+	fs.StringVar(&r.address, "restore", "", "Restore the cluster whose backups are at this `address`: s3://BUCKET/PREFIX, or a directory of this machine.")
+	r.at.Flag(fs)
+	r.Options.Flags(fs)
+}
+
+// fetch reads the state and the keys of a backup. The caller closes r.snapshot if there is no error.
+func (r *recovery) fetch(ctx context.Context, o *base.IO) (err error) {
+	if r.opened, err = r.Open(ctx, o, r.address); err != nil {
+		return err
+	}
+	runs, err := r.opened.Runs(ctx)
+	if errors.Is(err, engine.ErrDamaged) {
+		o.Say("Warning: %v", err)
+	} else if err != nil {
+		return err
+	}
+	if r.run, err = r.at.Run(runs); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "steppe-restore-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	dir = filepath.Join(dir, "state") // the restore sets the mode of its directory
+	if err := r.opened.Repository(engine.StateRepository).Restore(ctx, r.run.State, dir, nil); err != nil {
+		return fmt.Errorf("the state in the backup of %s: %w. -at chooses an earlier backup", r.time(), err)
+	}
+	region, err := os.ReadFile(filepath.Join(dir, backup.RegionFile))
+	if err != nil {
+		return err
+	}
+	r.region, r.keys = strings.TrimSpace(string(region)), map[string][]byte{}
+	files, err := os.ReadDir(filepath.Join(dir, backup.KeysDir))
+	for _, f := range files {
+		if err == nil && backup.IsSavedKey(f.Name()) {
+			r.keys[f.Name()], err = os.ReadFile(filepath.Join(dir, backup.KeysDir, f.Name()))
+		}
+	}
+	if err == nil {
+		r.snapshot, err = os.Open(filepath.Join(dir, backup.SnapshotFile))
+	}
+	return err
+}
+
+func (r *recovery) time() string { return base.Time(time.Unix(0, r.run.Started)) }
+
+// restoreCluster founds a cluster with an authority and a gossip key of its own, so that it cannot talk to the
+// original, and gives it the original's state.
+func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
+	r := &c.recovery
+	switch {
+	case c.noStart:
+		return refuse("-restore needs a running agent: leave out -no-start")
+	case c.email != "":
+		return refuse("the backup has the settings for certificates: leave out -email")
+	}
+	if err := r.fetch(ctx, o); err != nil {
+		return refuse("%w. Nothing was changed", err)
+	}
+	defer r.snapshot.Close()
+	if base.Given(c.flags, "region") && c.region != r.region {
+		return refuse("the backup is of the cluster's region %q: leave out -region. For the bucket's region, give -s3-region", r.region)
+	}
+	c.region = r.region
+	if err := c.inspect("init", false); err != nil {
+		return err
+	}
+	o.Say("Restoring the backup of %s (%s).", r.time(), base.Ago(r.run.Started))
+	c.founded = r.load
+	if err := c.found(ctx, o, r.keys); err != nil {
+		return err
+	}
+	o.Say("\nThe cluster is on hold: it runs nothing and writes no backups. Its old tokens work too. Next:")
+	o.Say("  - Join the other machines. One that has the name of an old node gets that node's volumes at once.")
+	o.Say("  - See which volumes are back: steppe backup status")
+	o.Say("  - Start the jobs, unless this is a drill: steppe backup release")
+	return nil
+}
+
+// load gives a new cluster the state, and has it fetch the volumes.
+func (r *recovery) load(ctx context.Context, c *api.Client) error {
+	setup := &backup.Setup{Address: r.opened.Address, Access: backups.AccessOf(r.opened.S3), Key: r.opened.Key.String(), RunID: r.run.ID}
+	if err := c.Cluster().RestoreSnapshot(ctx, r.snapshot); err != nil {
+		return fmt.Errorf("the state was not restored: %w", err)
+	}
+	if _, err := c.Backups().Setup(ctx, setup); err != nil {
+		return fmt.Errorf("the agent cannot fetch the volumes: %w", err)
+	}
+	return nil
+}
