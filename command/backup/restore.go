@@ -189,7 +189,7 @@ func awaitRecovery(ctx context.Context, o *base.IO) error {
 	}
 	if len(pending) > 0 {
 		showVolumes(o, pending)
-		return &base.Exit{Code: base.ExitUnplaced, Text: "These volumes stay closed, and their jobs wait: see steppe backup status"}
+		return &base.Exit{Code: base.ExitPlacement, Text: "These volumes stay closed, and their jobs wait: see steppe backup status"}
 	}
 	o.Say("All volumes are back.")
 	return nil

@@ -151,7 +151,7 @@ type list struct {
 }
 
 func (l *list) Flags(fs *flag.FlagSet) {
-	l.DataOptions.Flags(fs)
+	l.DataFlags(fs)
 	fs.BoolVar(&l.volumes, "volumes", false, "List the volumes, also deleted ones, with the number of their backups.")
 }
 
