@@ -487,6 +487,7 @@ func rowsOf(s *state.Snapshot) map[row]any {
 		rows[row{state.TableVariableKey, "key"}] = k
 	}
 	addAlertRows(s, rows)
+	addBackupRows(s, rows)
 	for c := range s.Certificates() {
 		rows[row{state.TableCertificates, c.Host}] = c
 	}

@@ -14,6 +14,7 @@ package memlog
 import (
 	"context"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
@@ -75,6 +76,15 @@ func (l *Log) Must(body fsm.Body) fsm.Outcome {
 		panic(fmt.Sprintf("memlog: command %d: %v", body.Kind(), err))
 	}
 	return outcomes[0]
+}
+
+// Restore replaces the state by a snapshot.
+func (l *Log) Restore(r io.Reader) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.machine.Restore(r)
+	l.index = max(l.index, l.Store.Snapshot().Index())
+	return err
 }
 
 // Fail makes Propose and ReadIndex return err. Passing nil makes them succeed again.

@@ -33,6 +33,8 @@ import (
 type secured struct {
 	*Site
 	server *Agent
+	// environment is added to that of the commands on each machine.
+	environment []string
 }
 
 func must[T any](v T, err error) T {
@@ -52,7 +54,7 @@ func failsWith(t *testing.T, what string, err error, words string) {
 // setUp runs init or join for an agent.
 func (c secured) setUp(a *Agent, args ...string) (string, error) {
 	a.conf = filepath.Join(c.dir, a.Name, "conf")
-	a.Env = []string{"XDG_CONFIG_HOME=" + filepath.Join(c.dir, a.Name, "user")}
+	a.Env = append([]string{"XDG_CONFIG_HOME=" + filepath.Join(c.dir, a.Name, "user")}, c.environment...)
 	out, err := a.CLI(append(args, "-name", a.Name, "-bind", a.Addr, "-config-dir", a.conf, "-data-dir", a.DataDir, "-with", filepath.Join(c.dir, "with.hcl"))...)
 	if err != nil {
 		err = errors.New(out)
@@ -78,7 +80,7 @@ func (c secured) logged(a *Agent, words string) {
 func TestInitAndJoin(t *testing.T) {
 	t.Parallel()
 	s := NewSite(t, Loopback)
-	c := secured{s, s.Agent("server", "")}
+	c := secured{Site: s, server: s.Agent("server", "")}
 	must(0, os.WriteFile(filepath.Join(s.dir, "with.hcl"), []byte(`client { options = { "driver.raw_exec.enable" = "1" } }`), 0o600))
 
 	taken := must(net.Listen("tcp", c.server.Addr+":4647"))
