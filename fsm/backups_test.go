@@ -7,27 +7,14 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 )
 
-// backingUp draws a write of backups or restores. Most name a volume as it is in s, or they would all be refused.
-func (d draw) backingUp(s *state.Snapshot) fsm.Body {
-	config := backup.Config{Destination: backup.Destination{Address: "/b"}, Sealed: d.of("x", "x", "")}
-	if now := s.BackupConfig(); now != nil {
-		config.ModifyIndex, config.CreateIndex = now.ModifyIndex, now.CreateIndex*uint64(min(d.count(5), 1))
-	}
+// backingUp draws a write of backups or restores.
+func (d draw) backingUp() fsm.Body {
+	config := backup.Config{Destination: backup.Destination{Address: "/b"}, Sealed: d.of("x", "x", ""), CreateIndex: uint64(min(d.count(3), 1))}
 	if d.yes() {
 		config.Recovery = &backup.Recovery{RunID: "r", ReleasedAt: int64(d.count(1))}
 	}
-	v := model.HostVolume{ID: d.one("restored", 2), Namespace: "default", Name: d.of("a", "b"), PluginID: model.VolumePlugin, State: model.VolumeReady}
-	for other := range s.Volumes(state.Range{}) {
-		if d.yes() {
-			v = *other
-		}
-	}
-	nodeID := ""
-	for n := range s.Nodes(state.Range{}) {
-		if nodeID == "" || d.yes() {
-			nodeID = n.ID
-		}
-	}
+	nodeID := d.node()
+	v := model.HostVolume{ID: d.of("v1", "v2"), Namespace: "default", Name: d.of("a", "b"), NodeID: d.node(), PluginID: model.VolumePlugin, State: model.VolumeReady}
 	bodies := []fsm.Body{
 		&fsm.PutBackupConfig{Config: config},
 		&fsm.RecordBackups{ConfigIndex: config.CreateIndex, Runs: []backup.Run{{ID: d.of("r", "s")}}, Volumes: []backup.Volume{{ID: v.ID, Problem: d.of("", "down")}}},

@@ -364,6 +364,9 @@ func (d draw) config() fsm.Body {
 	if d.count(3) == 3 {
 		return d.alerting()
 	}
+	if d.count(3) == 3 {
+		return d.backingUp()
+	}
 	switch d.count(12) {
 	case 9:
 		return &fsm.UpsertQuota{Quota: &tenancy.Quota{Name: d.of("q", "r"), Limits: []*tenancy.Limit{{
