@@ -165,7 +165,9 @@ func (r *restorer) resume(ctx context.Context) error {
 	members := seq.Map(r.cfg.Members(), func(m gossip.Member) string { return m.ID })
 	end := &fsm.EndRecovery{}
 	for n := range snap.Nodes(state.Range{}) {
-		if snap.Joined(n.ID) == nil && !slices.Contains(members, n.ID) {
+		// The restored state also records who had joined the other cluster. The first server has joined nothing.
+		joined := snap.Joined(n.ID)
+		if (joined == nil || joined.JoinTime < snap.ClusterMetadata().CreateTime) && !slices.Contains(members, n.ID) {
 			end.NodeIDs = append(end.NodeIDs, n.ID)
 		}
 	}
