@@ -37,12 +37,13 @@ const (
 	BackupFailed     = "backup_failed"
 	BackupOverdue    = "backup_overdue"
 	BackupUnverified = "backup_verification_failed"
+	StandbyBehind    = "standby_behind"
 )
 
 // Kinds lists the kinds of alert.
 var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, CertificateEnds,
-	BackupFailed, BackupOverdue, BackupUnverified,
+	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind,
 }
 
 // A job whose meta has MetaAlerts with the value Off raises no alert.

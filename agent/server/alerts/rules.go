@@ -45,6 +45,7 @@ const (
 	jobKey     = "job/"
 	machineKey = "machine/"
 	hostKey    = "host/"
+	standbyKey = "standby/"
 	backupKey  = "backup/" // followed by a namespace, or by nothing for the cluster
 )
 
@@ -110,7 +111,7 @@ func (r *Rules) Name() string { return "alerts" }
 // Reads implements loop.Component.
 func (r *Rules) Reads() []state.Table {
 	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments, state.TableNodes, state.TableCertificates, state.TableAlerts,
-		state.TableBackupConfig, state.TableBackupVolumes}
+		state.TableBackupConfig, state.TableBackupVolumes, state.TableVolumeCopies}
 }
 
 // Reset implements loop.Component.
@@ -130,6 +131,9 @@ func (r *Rules) Reset(snap *state.Snapshot) {
 	}
 	for v := range snap.BackupVolumes() {
 		r.note(v)
+	}
+	for c := range snap.AllVolumeCopies() {
+		r.note(c)
 	}
 	for a := range snap.Alerts() {
 		r.note(a)
@@ -162,6 +166,8 @@ func (r *Rules) note(row any) {
 		r.touch(machineKey + row.ID)
 	case *routing.Certificate:
 		r.touch(hostKey + row.Host)
+	case *model.VolumeCopies:
+		r.touch(standbyKey + row.VolumeID)
 	case *backup.Config:
 		r.touch(backupKey)
 	case *backup.Volume:
@@ -255,6 +261,8 @@ func (r *Rules) look(p *pass, key string) {
 		rep = p.machine(name, firing)
 	case hostKey:
 		rep = p.certificate(name)
+	case standbyKey:
+		rep = p.standby(name)
 	case backupKey:
 		rep = p.backups(name)
 	}

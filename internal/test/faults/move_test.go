@@ -15,7 +15,7 @@ import (
 
 // slowStore does not close while the site has the file "gate", which holds a move in its last phase.
 var slowStore = store{functions: fileStore.functions + `
-close() { while [ -e "${JOURNAL%/*}/gate" ]; do sleep 0.05; done; }
+close() { while [ -e "$(dirname "$JOURNAL")/gate" ]; do sleep 0.05; done; }
 `}
 
 // moveSite has three servers and three clients, and a writer on the host volumes "data" and "extra".
