@@ -87,7 +87,7 @@ var onlyAllowed = map[string][]string{
 	"agent": {"command/agent", "command/cluster", "sim", ""},
 	"sim":   {""},
 
-	"api/convert/compose": {"command/job"}, // internal/skipinit leaves its library unusable in agents
+	"api/convert/compose": {"command/job"}, "api/convert/kubernetes": {"command/job"}, // internal/skipinit leaves them unusable in agents
 
 	"model/budget": nil, "model/depends": nil, "model/scaling": nil, // aliases for released programs
 }

@@ -14,6 +14,7 @@ package memtrim
 import (
 	"os"
 	"reflect"
+	"runtime"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -30,12 +31,12 @@ func AfterStartup() { time.AfterFunc(startupTime, trim) }
 
 // trim ignores errors: where it fails, the process merely keeps its memory.
 func trim() {
+	smaps, _ := os.ReadFile("/proc/self/smaps")
+	pages := programPages(parseMappings(string(smaps)), reflect.ValueOf(AfterStartup).Pointer())
+	// This comes after the parsing, whose garbage would otherwise stay. Buffers in a sync.Pool survive one collection.
+	runtime.GC()
 	debug.FreeOSMemory()
-	smaps, err := os.ReadFile("/proc/self/smaps")
-	if err != nil {
-		return
-	}
-	for _, m := range programPages(parseMappings(string(smaps)), reflect.ValueOf(AfterStartup).Pointer()) {
+	for _, m := range pages {
 		_, _, _ = unix.Syscall(unix.SYS_MADVISE, m.start, m.end-m.start, unix.MADV_DONTNEED)
 	}
 }

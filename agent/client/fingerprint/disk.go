@@ -2,6 +2,7 @@ package fingerprint
 
 import (
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strconv"
 	"syscall"
@@ -54,6 +55,10 @@ func usage(dir string, until time.Time) (bytes uint64) {
 	var top syscall.Stat_t
 	if syscall.Stat(dir, &top) != nil {
 		return 0
+	}
+	// An empty directory has no mounts, and reading the machine's is much of what an idle node allocates.
+	if entries, err := os.ReadDir(dir); err == nil && len(entries) == 0 {
+		return uint64(top.Blocks) * 512
 	}
 	// Mounts are not even looked at: one may be a volume whose server hangs.
 	mounts, _ := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-version"
 )
@@ -11,12 +12,20 @@ import (
 // noVersion stands in for a version that cannot be parsed. It sorts before all others.
 var noVersion = version.Must(version.NewVersion("0.0.0-0"))
 
+// lastParsed spares every round the parsing, because servers nearly always have the same version.
+var lastParsed atomic.Pointer[version.Version]
+
 // number returns the server's parsed version.
 func (s *Server) number() *version.Version {
-	v, err := version.NewVersion(strings.TrimSpace(s.Version))
+	text := strings.TrimSpace(s.Version)
+	if v := lastParsed.Load(); v != nil && v.Original() == text {
+		return v
+	}
+	v, err := version.NewVersion(text)
 	if err != nil {
 		return noVersion
 	}
+	lastParsed.Store(v)
 	return v
 }
 

@@ -68,7 +68,7 @@ func TestRefusals(t *testing.T) {
 // initializes packages.
 func TestOnlyCommandsInitializeJSONSchema(t *testing.T) {
 	t.Parallel()
-	for command, want := range map[string]bool{"version": true, "agent": false, "__driver": false} {
+	for command, want := range map[string]bool{"version": true, "agent": false, "top": false, "__driver": false} {
 		cmd := exec.Command(Binary, command, "-help")
 		cmd.Env = []string{"GODEBUG=inittrace=1"}
 		trace, _ := cmd.CombinedOutput() // the trace is complete even if the arguments are refused
