@@ -127,15 +127,12 @@ func (s *Server) exec(q *request, allocID string) (any, error) {
 }
 
 func (k *socket) exec(q *request, start *msg.ExecStart, handshake bool) error {
-	if handshake { // browsers cannot send the token in a header
-		var first struct {
-			Version   int    `json:"version"`
-			AuthToken string `json:"auth_token"`
+	if handshake {
+		token, err := k.handshake()
+		if err != nil {
+			return err
 		}
-		if err := k.firstMessage(&first); err != nil || first.Version != 1 {
-			return bad(`the first message is not {"version": 1, "auth_token": "..."}`)
-		}
-		start.AuthToken = cmp.Or(first.AuthToken, start.AuthToken)
+		start.AuthToken = cmp.Or(token, start.AuthToken)
 	}
 	if start.Setup != nil {
 		if err := k.firstMessage(start.Setup); err != nil {

@@ -167,6 +167,19 @@ func (k *socket) firstMessage(into any) error {
 	return err
 }
 
+// handshake reads the token from the first message, because browsers cannot send it in a header. If it is empty, the
+// request's own token counts.
+func (k *socket) handshake() (token string, err error) {
+	var first struct {
+		Version   int    `json:"version"`
+		AuthToken string `json:"auth_token"`
+	}
+	if err := k.firstMessage(&first); err != nil || first.Version != 1 {
+		return "", bad(`the first message is not {"version": 1, "auth_token": "..."}`)
+	}
+	return first.AuthToken, nil
+}
+
 // lookEvery is how often watch checks for a closed connection.
 const lookEvery = time.Second
 

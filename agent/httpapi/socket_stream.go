@@ -16,13 +16,17 @@ import (
 // of its windows, and streams would take them all.
 func (r Route) orSocket() Route {
 	r.socket = true
-	r.Doc += " As a websocket, it sends the answer in binary messages; with `ws_handshake`, a first message gives the `auth_token`."
+	r.Doc += " As a websocket, it sends the answer in binary messages; with `ws_handshake`, a first message gives `version` 1 and the `auth_token`."
 	return r
 }
 
 // streamToSocket runs a stream's handler, and sends what that writes through a websocket.
 func (s *Server) streamToSocket(q *request, handler http.HandlerFunc) {
-	if err := q.wantsSocket(); err != nil {
+	handshake, err := q.flag("ws_handshake")
+	if err == nil {
+		err = q.wantsSocket()
+	}
+	if err != nil {
 		q.writeError(err)
 		return
 	}
@@ -37,15 +41,15 @@ func (s *Server) streamToSocket(q *request, handler http.HandlerFunc) {
 	}
 	inner := q.r.Clone(ctx)
 	inner.Header.Del("Upgrade")
-	if handshake, _ := q.flag("ws_handshake"); handshake {
-		var first struct {
-			AuthToken string `json:"auth_token"`
-		}
-		if err := k.firstMessage(&first); err != nil {
-			k.end(model.Errorf(model.CodeInvalid, "the first message must be a handshake with auth_token: %w", err))
+	if handshake {
+		token, err := k.handshake()
+		if err != nil {
+			k.end(err)
 			return
 		}
-		inner.Header.Set("X-Nomad-Token", first.AuthToken)
+		if token != "" {
+			inner.Header.Set("X-Nomad-Token", token)
+		}
 	}
 	k.listen(func([]byte) error { return nil })
 	w := &socketWriter{conn: k.conn, header: http.Header{}}
