@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/usage"
 )
 
@@ -27,6 +28,18 @@ func (u UsageAPI) Routes(ctx context.Context, job string, w usage.Window, q *Que
 // Nodes lists all nodes, or the one with this id.
 func (u UsageAPI) Nodes(ctx context.Context, id string, w usage.Window, q *Query) ([]*usage.Node, error) {
 	return withoutMeta(get[[]*usage.Node](ctx, u.c, "/v1/usage/nodes", with(within(q, w), "node", id)))
+}
+
+// SumOfNodes adds up the present usage and the capacity of the nodes that report. The sum has no history.
+func (u UsageAPI) SumOfNodes(ctx context.Context, q *Query) (*usage.Node, error) {
+	nodes, _, err := get[[]*usage.Node](ctx, u.c, "/v1/usage/nodes", with(q, "sum", "true"))
+	if err != nil {
+		return nil, err
+	}
+	if len(nodes) != 1 || nodes[0].ID != "" {
+		return nil, model.Errorf(model.CodeInvalid, "the agent or its server is too old to add up the usage of nodes: upgrade it")
+	}
+	return nodes[0], nil
 }
 
 // Tasks asks an allocation's node for the history of its tasks.

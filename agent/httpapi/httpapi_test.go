@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 type fakeAgent struct{}
@@ -285,6 +286,24 @@ func TestEventStreamLines(t *testing.T) {
 	_, body := do(t, "GET", h.URL+"/v1/event/stream?topic=Job:web&topic=Node", "")
 	if body != "{}\n"+`{"Job":["web"],"Node":["*"]}`+"\n" {
 		t.Fatalf("%q", body)
+	}
+}
+
+func TestLongListsAreTheSameJSON(t *testing.T) {
+	for _, n := range []int{longList, longList + 1, longList + listPiece} {
+		rows := make([]standing.NodeRow, n)
+		for i := range rows {
+			rows[i].Name = fmt.Sprint("node]", i)
+		}
+		h := serverOn(t, func(srv *rpc.Server) {
+			rpc.Handle(srv, msg.NodeRows, func(context.Context, *msg.StandingQuery) (*msg.NodeRowsResponse, error) {
+				return &msg.NodeRowsResponse{Rows: rows}, nil
+			})
+		})
+		want, _ := json.Marshal(rows)
+		if _, body := do(t, "GET", h.URL+"/v1/standing/nodes", ""); body != string(want) {
+			t.Errorf("%d rows: %d bytes that differ from the %d of the whole list", n, len(body), len(want))
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -220,10 +221,14 @@ func (q *request) writeError(err error) {
 }
 
 func (q *request) writeJSON(v any) {
+	pretty, _ := q.flag("pretty")
+	if list := reflect.ValueOf(v); !pretty && isLongList(list) {
+		q.writeLongList(list)
+		return
+	}
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
-	pretty, _ := q.flag("pretty")
 	if pretty {
 		enc.SetIndent("", "    ")
 	}
@@ -235,10 +240,48 @@ func (q *request) writeJSON(v any) {
 	if !pretty {
 		out = bytes.TrimSuffix(out, []byte("\n"))
 	}
+	q.jsonHeaders()
+	_, _ = q.w.Write(out) // a reader that is gone needs no answer
+}
+
+func (q *request) jsonHeaders() {
 	q.w.Header().Set("Content-Type", "application/json")
 	// The console paces itself by this. Its own clock would also count the network and a slow browser.
 	q.w.Header().Set("Server-Timing", "total;dur="+strconv.FormatInt(time.Since(q.began).Milliseconds(), 10))
-	_, _ = q.w.Write(out) // a reader that is gone needs no answer
+}
+
+// A list of more than longList entries is encoded and sent listPiece entries at a time.
+const (
+	longList  = 2000
+	listPiece = 250
+)
+
+// isLongList leaves out bytes and named types, whose JSON need not be a list.
+func isLongList(v reflect.Value) bool {
+	return v.Kind() == reflect.Slice && v.Len() > longList && v.Type().Name() == "" && v.Type().Elem().Kind() != reflect.Uint8
+}
+
+// writeLongList lets the client decode while the agent still encodes, and needs no buffer for the whole answer.
+func (q *request) writeLongList(list reflect.Value) {
+	q.jsonHeaders()
+	var b bytes.Buffer
+	enc := json.NewEncoder(&b)
+	enc.SetEscapeHTML(false)
+	for from := 0; from < list.Len(); from += listPiece {
+		b.Reset()
+		if err := enc.Encode(list.Slice(from, min(from+listPiece, list.Len())).Interface()); err != nil {
+			q.s.cfg.Logger.Error("cannot encode an answer", "path", q.loggedPath(), "error", err)
+			panic(http.ErrAbortHandler) // the connection ends in the middle of the answer
+		}
+		piece := bytes.TrimSuffix(b.Bytes(), []byte("]\n"))
+		if from > 0 {
+			piece[0] = ',' // in place of the bracket
+		}
+		if _, err := q.w.Write(piece); err != nil {
+			return // the reader is gone
+		}
+	}
+	_, _ = io.WriteString(q.w, "]")
 }
 
 // meta sets the headers of a read.

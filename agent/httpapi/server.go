@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/gzhttp"
+	"github.com/klauspost/compress/gzip"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
@@ -226,9 +227,10 @@ func readUntil(ctx context.Context, next http.Handler) http.Handler {
 	})
 }
 
-// compressed wraps handlers whose answers are plain bodies (not streams).
+// compressed wraps handlers whose answers are plain bodies (not streams). A higher level would cost a long list more
+// time than its transfer saves.
 var compressed = func() func(http.Handler) http.HandlerFunc {
-	wrap, err := gzhttp.NewWrapper(gzhttp.MinSize(1024))
+	wrap, err := gzhttp.NewWrapper(gzhttp.MinSize(1024), gzhttp.CompressionLevel(gzip.BestSpeed))
 	if err != nil {
 		panic(err) // constant options
 	}

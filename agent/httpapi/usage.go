@@ -11,7 +11,7 @@ func (s *Server) usageRoutes() []Route {
 	return []Route{
 		get("/v1/usage/groups", "List what task groups use, with a history of `since` in at most `points` values; `job` selects, and adds instances and advice.", s.groupUsage),
 		get("/v1/usage/routes", "List the requests, errors and latency of routes and their sums by group, with a history of `since` in at most `points` values; `job` selects.", s.routeUsage),
-		get("/v1/usage/nodes", "List what nodes use, with a history of `since` in at most `points` values; `node` selects.", s.nodeUsage),
+		get("/v1/usage/nodes", "List what nodes use, with a history of `since` in at most `points` values; `node` selects. With `sum`, one entry adds up the nodes that report, without a history.", s.nodeUsage),
 		get("/v1/usage/allocation/{id}", "Read what an allocation's tasks have used, as its node remembers it; takes `since` and `points`.", s.allocUsage),
 	}
 }
@@ -62,7 +62,14 @@ func (s *Server) nodeUsage(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	out, err := msg.UsageNodes.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, ID: q.param("node"), Window: w})
+	sum, err := q.flag("sum")
+	if err != nil {
+		return nil, err
+	}
+	if sum && (q.param("node") != "" || w != usage.Window{}) {
+		return nil, bad("the sum is of all nodes and has no history: leave out node, since and points")
+	}
+	out, err := msg.UsageNodes.Call(q.r.Context(), q.servers(), &msg.UsageQuery{QueryOptions: q.query, ID: q.param("node"), Window: w, Sum: sum})
 	if err != nil {
 		return nil, err
 	}

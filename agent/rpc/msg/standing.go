@@ -8,6 +8,11 @@ import (
 	"github.com/steppe-project/steppe/model/standing"
 )
 
+//go:generate go tool msgp -file standing.go -tests=false -io=false
+
+// Only the long lists need a codec, which also tells how large a buffer they take.
+//msgp:ignore JobStandingResponse StandingQuery PermissionsQuery PermissionsResponse RemedyRequest RemedyResponse
+
 // JobStanding returns a job's status as the command line displays it.
 var JobStanding = rpc.Method[JobQuery, JobStandingResponse]{Name: "Job.Standing", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 

@@ -71,6 +71,8 @@ type UsageQuery struct {
 	QueryOptions
 	ID     string
 	Window usage.Window
+	// Sum asks for all nodes as one, without a history.
+	Sum bool
 }
 
 // AllocUsageRequest asks a node for the history of an allocation's tasks.

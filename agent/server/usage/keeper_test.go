@@ -118,6 +118,28 @@ func TestSumsAreSteady(t *testing.T) {
 	}
 }
 
+func TestSumOfNodes(t *testing.T) {
+	c := newCluster(t)
+	k := c.server()
+	c.write(func(txn *state.Txn) {
+		for _, id := range []string{"a", "b", "silent"} {
+			have := &model.NodeResources{}
+			have.Cpu.CpuShares = 1000
+			txn.Put(&model.Node{ID: id, NodeResources: have})
+		}
+	})
+	for id, mhz := range map[string]float32{"a": 100, "b": 30, "purged": 5} {
+		k.accept(id, usage.Report{Node: usage.Values{usage.CPU: mhz}}, c.now)
+	}
+	out, err := k.nodes(t.Context(), &msg.UsageQuery{Sum: true})
+	if err != nil || len(out.Nodes) != 1 {
+		t.Fatalf("%+v, %v", out, err)
+	}
+	if sum := out.Nodes[0]; len(sum.Now) != 1 || sum.Now["CPU"] != 130 || sum.Capacity["CPU"] != 2000 {
+		t.Errorf("the sum is %+v, want 130 of 2000 MHz", sum)
+	}
+}
+
 func TestWhatCounts(t *testing.T) {
 	c := newCluster(t)
 	k := c.server()

@@ -141,6 +141,9 @@ func (k *Keeper) nodes(_ context.Context, q *msg.UsageQuery) (*msg.UsageResponse
 		return nil, model.Errorf(model.CodeNotFound, "node %q not found: give its whole id", q.ID)
 	}
 	now := k.now()
+	if q.Sum {
+		return &msg.UsageResponse{Nodes: []*usage.Node{sumOfNodes(snap, k.freshReports(now))}}, nil
+	}
 	present := sums(snap, k.freshReports(now))
 	k.mu.RLock()
 	defer k.mu.RUnlock()
@@ -148,18 +151,36 @@ func (k *Keeper) nodes(_ context.Context, q *msg.UsageQuery) (*msg.UsageResponse
 	out := &msg.UsageResponse{}
 	for _, key := range keys {
 		node := snap.Node(key.NodeID)
-		n := &usage.Node{ID: node.ID, Name: node.Name, Now: usage.Figures{}, Capacity: usage.Figures{}}
+		n := &usage.Node{ID: node.ID, Name: node.Name, Now: usage.Figures{}, Capacity: capacityOf(node).Figures()}
 		n.History = k.history(key, now, q.Window, len(keys))
 		if sum := present[key]; sum != nil {
 			n.Now = sum.values.Figures()
-		}
-		if have := node.NodeResources; have != nil {
-			n.Capacity = usage.Values{usage.CPU: float32(have.Cpu.CpuShares), usage.Memory: float32(have.Memory.MemoryMB << 20)}.Figures()
 		}
 		out.Nodes = append(out.Nodes, n)
 	}
 	slices.SortStableFunc(out.Nodes, func(a, b *usage.Node) int { return strings.Compare(a.Name, b.Name) })
 	return out, nil
+}
+
+// sumOfNodes leaves out Instances, because counting those takes longer than all the rest.
+func sumOfNodes(snap *state.Snapshot, reports map[string]*report) *usage.Node {
+	used, capacity := usage.NewSample(), usage.NewSample()
+	for id, r := range reports {
+		if node := snap.Node(id); node != nil {
+			used.Add(r.Node)
+			capacity.Add(capacityOf(node))
+		}
+	}
+	used[usage.Instances] = usage.Gap()
+	return &usage.Node{Now: used.Figures(), Capacity: capacity.Figures()}
+}
+
+func capacityOf(node *model.Node) usage.Values {
+	have := node.NodeResources
+	if have == nil {
+		return nil
+	}
+	return usage.Values{usage.CPU: float32(have.Cpu.CpuShares), usage.Memory: float32(have.Memory.MemoryMB << 20)}
 }
 
 // keys returns, in order, the wanted groups and nodes that have a history or a present sum.
