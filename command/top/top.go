@@ -13,6 +13,7 @@ package top
 import (
 	"context"
 	"errors"
+	"runtime/debug"
 	"sync"
 
 	tea "charm.land/bubbletea/v2"
@@ -38,6 +39,8 @@ func run(ctx context.Context, o *base.IO, args []string) error {
 	if base.Terminal(o.In) == nil || base.Terminal(o.Out) == nil || !o.Live {
 		return model.Errorf(model.CodeInvalid, "top needs a terminal that it can draw on. In a script or a pipe, use steppe job status, steppe ps, steppe node status or steppe stats")
 	}
+	// A long list is many small objects at once. Collecting while they are made would delay the first screen by a sixth.
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
