@@ -1,5 +1,5 @@
 // Narrowing a list by the search and the filters in the address.
-import { matches } from './format';
+import { matcher } from './format';
 import { router } from './router.svelte';
 
 export interface ListFilter<T> {
@@ -7,7 +7,8 @@ export interface ListFilter<T> {
   label: string;
   /** all is the text of the choice that does not filter. */
   all: string;
-  of: (row: T) => string;
+  /** of returns the choice, or all choices, that a row belongs to. */
+  of: (row: T) => string | string[];
 }
 
 export const byNamespace: ListFilter<{ Namespace: string }> = {
@@ -26,9 +27,9 @@ export const byStatus: ListFilter<{ Standing: { Word: string } }> = {
 };
 
 export function narrowed<T>(rows: T[], filters: ListFilter<NoInfer<T>>[], texts: (row: T) => (string | undefined)[]): T[] {
-  const search = router.param('q');
+  const matches = matcher(router.param('q'));
   const chosen = filters
     .map(({ of, param }) => ({ of, value: router.param(param) }))
     .filter(({ value }) => value && value !== '*');
-  return rows.filter((row) => chosen.every(({ of, value }) => of(row) === value) && matches(search, ...texts(row)));
+  return rows.filter((row) => chosen.every(({ of, value }) => [of(row)].flat().includes(value)) && matches(texts(row)));
 }

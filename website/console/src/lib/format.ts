@@ -84,14 +84,16 @@ export function sentence(text: string): string {
   return text.replace(/^[a-z](?=[a-z]*([ ,]|$))/, (letter) => letter.toUpperCase());
 }
 
-/** matches reports whether every word of a search is in one of the texts. */
-export function matches(search: string, ...texts: (string | undefined)[]): boolean {
-  if (!search) {
-    return true;
-  }
-  const all = texts.join('\n').toLowerCase();
-  return search
-    .toLowerCase()
-    .split(/\s+/)
-    .every((word) => all.includes(word));
+type Texts = (string | undefined)[];
+
+/** matcher returns a test of whether every word of a search is in one of the texts. It copies no text, as it sees 10,000 rows. */
+export function matcher(search: string): (texts: Texts) => boolean {
+  const words = search.match(/\S+/g) ?? [];
+  const patterns = words.map((word) => new RegExp(word.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'i'));
+  return (texts) => patterns.every((pattern) => texts.some((text) => pattern.test(text ?? '')));
+}
+
+/** matches is matcher for one row. */
+export function matches(search: string, ...texts: Texts): boolean {
+  return matcher(search)(texts);
 }

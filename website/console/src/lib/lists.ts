@@ -1,4 +1,5 @@
 // The queries that several views make. Each takes a function for its parameters, which returns false to read nothing.
+import { createContext } from 'svelte';
 import { url, type Params } from '../api/client';
 import type { Alert, InstanceRow, JobRow, NodeRow, RouteList } from '../api/cluster';
 import { query, type Query, type QueryOptions } from './query.svelte';
@@ -30,10 +31,13 @@ export function nodeRows(scope: Scope = () => ({})): Query<NodeRow[]> {
   return list('/v1/standing/nodes', scope, mayReadNodes, { topics: ['Node', 'Allocation'] });
 }
 
-export function routeList(scope = everywhere): Query<RouteList> {
-  return list('/v1/routes', scope, mayReadJobs, { topics: ['Job', 'Service'] });
+export function routeList(scope = everywhere, minor = false): Query<RouteList> {
+  return list('/v1/routes', scope, mayReadJobs, { topics: ['Job', 'Service'], minor });
 }
 
 export function alertList(scope = everywhere): Query<Alert[]> {
   return list('/v1/alerts', scope, () => mayReadJobs() || mayReadNodes());
 }
+
+/** allAlerts returns the one query that the frame makes for the navigation and the views. */
+export const [allAlerts, shareAlerts] = createContext<Query<Alert[]>>();

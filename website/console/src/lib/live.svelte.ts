@@ -14,7 +14,9 @@ export interface ClusterEvent {
 export interface Listener {
   /** changed is called with the events of one batch. */
   changed(events: ClusterEvent[]): void;
-  /** refresh is called when events may have been missed, and after the viewer's own writes. */
+  /** opened is called when the page's first stream opens, which lacks the events since the page's first reads. */
+  opened(): void;
+  /** refresh is called after a time without a stream, and after the viewer's own writes. */
   refresh(): void;
   /** paused is called when the tab is hidden, and stops listening. */
   paused(): void;
@@ -34,6 +36,8 @@ export function refreshAll(): void {
 
 class Live {
   #stream = $state<'connecting' | 'live' | 'lost'>('connecting');
+  /** interrupted is set once the page has been without a stream. */
+  #interrupted = false;
   /** leaderless is set while the agent answers but knows no leader, so that nothing it says can change. */
   leaderless = $state(false);
   problem = $state('');
@@ -47,11 +51,13 @@ class Live {
   /** follow keeps the stream open until the function that it returns is called. */
   follow(): () => void {
     let current = new AbortController();
+    this.#interrupted = false;
     // A tab that nobody looks at should cost the servers nothing.
     const adjust = () => {
       current.abort();
       this.#stream = 'connecting';
       if (document.hidden) {
+        this.#interrupted = true;
         listeners.forEach((listener) => listener.paused());
         return;
       }
@@ -94,6 +100,7 @@ class Live {
       }
       this.problem = problem;
       this.#stream = 'lost';
+      this.#interrupted = true;
       void session.check();
       pause = Date.now() - began > longestRetry ? 0 : Math.min(2 * pause + 250, longestRetry);
       await new Promise((resolve) => setTimeout(resolve, pause));
@@ -110,7 +117,7 @@ class Live {
       const response = await stream('/v1/event/stream', { namespace: '*', payload: false }, signal);
       opened = true;
       this.#stream = 'live';
-      refreshAll();
+      listeners.forEach((listener) => (this.#interrupted ? listener.refresh() : listener.opened()));
       for await (const batch of lines(response)) {
         clearTimeout(timer);
         timer = setTimeout(() => silence.abort(), silenceLimit);

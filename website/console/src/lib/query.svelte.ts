@@ -9,6 +9,8 @@ export interface QueryOptions<T> {
   topics?: Topic[];
   /** about narrows the events to those of one job or object. Events of nodes are not narrowed. */
   about?: () => string;
+  /** minor is for details of a view. Their first read waits until the rest has been drawn. */
+  minor?: boolean;
   /** load replaces the plain GET of the address, which then only serves as a key. */
   load?: (address: string, signal: AbortSignal) => Promise<T>;
 }
@@ -17,6 +19,8 @@ export interface QueryOptions<T> {
 const pollInterval = 10_000;
 const timeout = 15_000;
 const shortestPause = 250;
+// Reading again sooner after the first read would compete with drawing the page.
+const firstPause = 1000;
 // A query may take this share of a server's core, so that the few on a page stay under 5 % together. It can save up
 // or owe only so many milliseconds, which keeps the first changes after a quiet time quick.
 const share = 0.005;
@@ -51,15 +55,19 @@ class Reader<T> implements Listener {
     const matters = (event: ClusterEvent) =>
       this.options.topics?.includes(event.Topic as Topic) &&
       (!about || event.Topic === 'Node' || event.Key === about || event.FilterKeys?.includes(about));
-    if (this.#wanted === 'later' && events.some(matters)) {
-      this.#wanted = 'soon';
-      this.#schedule();
+    if (events.some(matters)) {
+      this.#readSoon();
+    }
+  }
+
+  opened(): void {
+    if (this.options.topics) {
+      this.#readSoon();
     }
   }
 
   refresh(): void {
-    // The event stream opens during the first read. Reading again at once would compete with drawing the page.
-    this.#wanted = this.#reading && this.#finished === 0 ? 'soon' : 'now';
+    this.#wanted = 'now';
     this.#schedule();
   }
 
@@ -72,19 +80,31 @@ class Reader<T> implements Listener {
     clearTimeout(this.#timer);
   }
 
+  #readSoon(): void {
+    if (this.#wanted === 'later') {
+      this.#wanted = 'soon';
+      this.#schedule();
+    }
+  }
+
   #schedule(): void {
     clearTimeout(this.#timer);
     if (this.#reading || this.#stop.signal.aborted || document.hidden) {
       return;
     }
-    const pause = Math.max(shortestPause, -this.#credit / share);
+    const pause = Math.max(this.#durations.length === 1 ? firstPause : shortestPause, -this.#credit / share);
     const poll = this.query.error ? pollInterval / 4 : Math.max(pause, pollInterval);
     const wait = { now: 0, soon: pause, later: poll }[this.#wanted];
     const left = wait > 0 ? this.#finished + wait - performance.now() : 0;
-    if (this.#finished === 0) {
-      void this.#read(); // the agent works while the browser draws the empty page
-    } else {
+    if (this.#finished > 0) {
       this.#timer = setTimeout(() => void this.#read(), left);
+    } else if (this.options.minor) {
+      requestAnimationFrame(() => {
+        clearTimeout(this.#timer);
+        this.#timer = setTimeout(() => this.#reading || void this.#read());
+      });
+    } else {
+      void this.#read(); // the agent works while the browser draws the empty page
     }
   }
 
@@ -133,7 +153,7 @@ class Reader<T> implements Listener {
 export function query<T>(address: () => string | false | undefined, options: QueryOptions<T> = {}): Query<T> {
   const result = new Query<T>();
   const current = $derived(address());
-  $effect(() => {
+  $effect.pre(() => {
     result.data = undefined;
     result.error = undefined;
     result.stale = false;

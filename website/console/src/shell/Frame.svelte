@@ -1,8 +1,10 @@
 <!-- @component What surrounds every view: the navigation, the state of the connection, and the keys. -->
 <script lang="ts">
   import { Menu, Search } from 'lucide';
+  import { onMount } from 'svelte';
   import { messageOf } from '../api/client';
   import { links } from '../lib/links';
+  import { alertList, shareAlerts } from '../lib/lists';
   import { live } from '../lib/live.svelte';
   import { router } from '../lib/router.svelte';
   import Overview from '../pages/overview/Overview.svelte';
@@ -13,16 +15,22 @@
   import Sidebar from './Sidebar.svelte';
   import type { View, viewOf } from './views';
 
+  shareAlerts(alertList());
+
   let menuOpen = $state(false);
   let finding = $state(false);
   let main = $state<HTMLElement>();
   let otherViews = $state.raw<typeof viewOf>();
   let loadFailed = $state(false);
+  let viewStarted = $state(false);
   const overview: View = { section: '', key: 'overview', component: Overview as View['component'], props: {} };
   const isOverview = $derived(router.segments.length === 0);
   const view = $derived(isOverview ? overview : otherViews?.(router.segments, router.param('namespace')));
   const path = $derived(router.path);
   const key = $derived(view?.key);
+
+  // The navigation is built while the agent answers the view's first requests.
+  onMount(() => (viewStarted = true));
 
   // The other views are most of the code. They load once the overview is drawn, and not only when they are wanted,
   // because the agent may be away by then.
@@ -71,7 +79,9 @@
   <Button label="Go to" icon={Search} kind="quiet" iconOnly onclick={() => (finding = true)} />
 </header>
 
-<Sidebar open={menuOpen} section={view?.section ?? router.segments[0] ?? ''} onfind={() => (finding = true)} />
+{#if viewStarted}
+  <Sidebar open={menuOpen} section={view?.section ?? router.segments[0] ?? ''} onfind={() => (finding = true)} />
+{/if}
 
 <main tabindex="-1" bind:this={main}>
   {#if live.state === 'lost'}

@@ -2,7 +2,7 @@
   import { BookOpen, LogIn, LogOut, Moon, Search, Sun } from 'lucide';
   import { token } from '../api/client';
   import { links } from '../lib/links';
-  import { alertList } from '../lib/lists';
+  import { allAlerts } from '../lib/lists';
   import { live } from '../lib/live.svelte';
   import { session } from '../lib/session.svelte';
   import { theme } from '../lib/theme.svelte';
@@ -15,7 +15,7 @@
 
   let { open, section, onfind }: { open: boolean; section: string; onfind: () => void } = $props();
   const entries = $derived(sections());
-  const alerts = alertList();
+  const alerts = allAlerts();
   const firing = $derived(alerts.stale ? [] : (alerts.data ?? []).filter((alert) => !alert.SilencedUntil));
   const who = $derived(session.permissions);
   const states = {

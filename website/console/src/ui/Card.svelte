@@ -32,7 +32,7 @@
   }
 
   /* Clipping to round corners would have the browser draw a long table again for every frame of scrolling. */
-  section:has(:global(tr[aria-hidden])) {
+  section:has(:global(table.long)) {
     overflow: visible;
   }
 

@@ -21,7 +21,7 @@
 <div class="row">
   <SearchBox label={search} />
   {#each filters as filter (filter.param)}
-    <Filter param={filter.param} label={filter.label} all={filter.all} options={all.map(filter.of)} />
+    <Filter param={filter.param} label={filter.label} all={filter.all} options={all.flatMap(filter.of)} />
   {/each}
   {@render children?.()}
   {#if all.length > 0}<span class="small muted">{summary}</span>{/if}

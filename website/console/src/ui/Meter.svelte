@@ -61,17 +61,15 @@
   }
 
   .bar {
-    position: relative;
+    display: grid;
     width: 100%;
     height: 8px;
     border-radius: 4px;
     background: var(--line);
-    overflow: hidden;
   }
 
   i {
-    position: absolute;
-    height: 100%;
+    grid-area: 1 / 1;
     border-radius: 4px;
   }
 

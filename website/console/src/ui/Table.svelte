@@ -24,7 +24,9 @@ A table that sorts by its columns. Every row is one line high, so of a long tabl
   }
 
   const rowHeight = 44;
-  const spareRows = 8;
+  const spareRows = 4;
+  // Rows come and go so many at a time. The frames between need no layout and no painting.
+  const batch = 3;
   // A shorter table is drawn whole, so that the browser's search finds every row.
   const drawnWhole = 200;
 
@@ -71,12 +73,14 @@ A table that sorts by its columns. Every row is one line high, so of a long tabl
     const keyed = rows.map((row) => ({ row, value: value(row) }));
     return keyed.sort((a, b) => sign * compare(a.value, b.value)).map(({ row }) => row);
   });
-  const visible = $derived(rows.length <= drawnWhole ? rows.length : Math.ceil(height / rowHeight) + 2 * spareRows);
+  const long = $derived(rows.length > drawnWhole);
+  const tracks = $derived(shown.map((column) => (column.width ? `${column.width}px` : 'minmax(0, 1fr)')).join(' '));
+  const visible = $derived(long ? Math.ceil(height / rowHeight) + 2 * spareRows + batch : rows.length);
   const first = $derived(Math.max(0, Math.min(above - spareRows, rows.length - visible)));
   const drawn = $derived(sorted.slice(first, first + visible));
 
   function measure(): void {
-    above = Math.floor(-(body?.getBoundingClientRect().top ?? 0) / rowHeight);
+    above = batch * Math.floor(-(body?.getBoundingClientRect().top ?? 0) / rowHeight / batch);
   }
 
   function sort(column: Column<T>): void {
@@ -91,16 +95,10 @@ A table that sorts by its columns. Every row is one line high, so of a long tabl
 
 <svelte:window bind:innerHeight={height} onscroll={measure} />
 
-{#snippet space(count: number)}
-  {#if count > 0}
-    <tr aria-hidden="true" style:height="{count * rowHeight}px"></tr>
-  {/if}
-{/snippet}
-
 {#if rows.length === 0 && empty}
   {@render empty()}
 {:else}
-  <table aria-label={label} aria-rowcount={rows.length + 1} style:--row="{rowHeight}px">
+  <table class={{ long }} aria-label={label} aria-rowcount={rows.length + 1} style:--row="{rowHeight}px" style:--tracks={tracks}>
     <thead>
       <tr aria-rowindex="1">
         {#each shown as column (column.title)}
@@ -122,10 +120,10 @@ A table that sorts by its columns. Every row is one line high, so of a long tabl
         {/each}
       </tr>
     </thead>
-    <tbody bind:this={body}>
-      {@render space(first)}
+    <tbody bind:this={body} style:height={long ? `${rows.length * rowHeight}px` : undefined}>
       {#each drawn as row, i (key(row))}
-        <tr aria-rowindex={first + i + 2}>
+        {const index = $derived(first + i)}
+        <tr aria-rowindex={index + 2} style:top={long ? `${index * rowHeight}px` : undefined}>
           {#each shown as column (column.title)}
             {#if column.cell}
               <td class={{ right: column.right, muted: column.muted }}>{@render column.cell(row)}</td>
@@ -136,7 +134,6 @@ A table that sorts by its columns. Every row is one line high, so of a long tabl
           {/each}
         </tr>
       {/each}
-      {@render space(rows.length - first - drawn.length)}
     </tbody>
   </table>
 {/if}
@@ -167,12 +164,15 @@ A table that sorts by its columns. Every row is one line high, so of a long tabl
     padding-right: var(--s4);
   }
 
-  th {
+  thead {
     position: sticky;
     top: var(--top, 0);
     z-index: 1;
-    height: 36px;
     background: var(--surface);
+  }
+
+  th {
+    height: 36px;
     color: var(--muted);
     font-size: var(--small);
     font-weight: 500;
@@ -209,5 +209,32 @@ A table that sorts by its columns. Every row is one line high, so of a long tabl
 
   .right {
     text-align: end;
+  }
+
+  /* A real table is laid out and painted whole when one row comes or goes. These rows are independent of each other. */
+  .long,
+  .long :is(thead, tbody) {
+    display: block;
+  }
+
+  .long tbody {
+    position: relative;
+    contain: strict;
+  }
+
+  .long tr {
+    display: grid;
+    grid-template-columns: var(--tracks);
+  }
+
+  .long tbody tr {
+    position: absolute;
+    width: 100%;
+    height: var(--row);
+    contain: strict;
+  }
+
+  .long :is(th, td) {
+    align-content: center;
   }
 </style>

@@ -25,8 +25,10 @@
   }
 
   let { rows, brief, launches, sortBy, empty }: Props = $props();
-  const routes = routeList(() => !launches && { namespace: '*' });
-  const usage = query<GroupUsage[]>(() => !launches && url('/v1/usage/groups', { namespace: '*', since: '1m', points: 1 }));
+  const routes = routeList(() => !launches && { namespace: '*' }, true);
+  const usage = query<GroupUsage[]>(() => !launches && url('/v1/usage/groups', { namespace: '*', since: '1m', points: 1 }), {
+    minor: true,
+  });
   const routesOf = $derived(byJob(routes.data?.Routes?.filter((route) => route.URL)));
   const usageOf = $derived(byJob(usage.stale ? [] : usage.data));
   const key = (job: JobRow) => keyOf(job.Namespace, job.ID);

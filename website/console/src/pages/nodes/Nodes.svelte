@@ -4,7 +4,7 @@
   import type { NodeRow } from '../../api/cluster';
   import type { NodeUsage } from '../../api/usage';
   import { byStatus, narrowed, type ListFilter } from '../../lib/filters';
-  import { count, megabyte, megabytes, megahertz } from '../../lib/format';
+  import { compareNames, count, megabyte, megabytes, megahertz } from '../../lib/format';
   import { links } from '../../lib/links';
   import { nodeRows } from '../../lib/lists';
   import { query } from '../../lib/query.svelte';
@@ -24,7 +24,7 @@
 
   const allowed = $derived(session.mayOn('Node', 'read'));
   const nodes = nodeRows();
-  const usage = query<NodeUsage[]>(() => allowed && url('/v1/usage/nodes', { since: '1m', points: 1 }));
+  const usage = query<NodeUsage[]>(() => allowed && url('/v1/usage/nodes', { since: '1m', points: 1 }), { minor: true });
   const used = $derived(new Map(usage.stale ? [] : usage.data?.map((node) => [node.ID, node.Now])));
   const usedOn = (node: NodeRow) => (node.Status === 'ready' ? used.get(node.ID) : undefined);
   const filters: ListFilter<NodeRow>[] = [
@@ -34,7 +34,8 @@
     { param: 'class', label: 'Class', all: 'Any class', of: (node) => node.NodeClass },
     { param: 'version', label: 'Version', all: 'Any version', of: (node) => node.Version },
   ];
-  const all = $derived(nodes.data ?? []);
+  // Rows that are in order already cost the table little to sort after each key of a search.
+  const all = $derived((nodes.data ?? []).toSorted((a, b) => compareNames(a.Name, b.Name)));
   const rows = $derived(narrowed(all, filters, (node) => [node.Name, node.ID, node.Address]));
   const placeOf = (node: NodeRow) => (node.NodePool === 'default' ? node.Datacenter : `${node.Datacenter}, ${node.NodePool}`);
 </script>

@@ -16,7 +16,7 @@
 
   let { nodes }: { nodes: Query<NodeRow[]> } = $props();
   const mostShown = 6;
-  const usage = query<NodeUsage[]>(() => url('/v1/usage/nodes', { since: '10s', points: 1 }));
+  const usage = query<NodeUsage[]>(() => url('/v1/usage/nodes', { sum: true }), { minor: true });
   const ready = $derived((nodes.data ?? []).filter((node) => node.Status === 'ready'));
   const now = $derived(usage.stale ? [] : (usage.data ?? []).map((node) => node.Now));
   const usedMemory = $derived(total(now, 'Memory'));

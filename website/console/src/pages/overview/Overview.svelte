@@ -3,7 +3,7 @@
   import type { NodeRow } from '../../api/cluster';
   import { total, type RouteUsage } from '../../api/usage';
   import { count, none, perSecond } from '../../lib/format';
-  import { alertList, jobRows, nodeRows } from '../../lib/lists';
+  import { allAlerts, jobRows, nodeRows } from '../../lib/lists';
   import { query } from '../../lib/query.svelte';
   import { session } from '../../lib/session.svelte';
   import Card from '../../ui/Card.svelte';
@@ -21,7 +21,7 @@
   const mostJobs = 6;
   const jobs = jobRows();
   const nodes = nodeRows();
-  const alerts = alertList();
+  const alerts = allAlerts();
   const seesJobs = $derived(session.namespaces('read-job').length > 0);
   const seesNodes = $derived(session.mayOn('Node', 'read'));
   const traffic = query<RouteUsage[]>(() => seesJobs && url('/v1/usage/routes', { namespace: '*', since: '1m', points: 1 }));
