@@ -189,7 +189,8 @@ func TestMoveThereAndBack(t *testing.T) {
 		want := treetest.Describe(t, v.HostPath)
 		for range 2 {
 			got, err := b.call(msg.CopyActivate, v, 1)
-			if must(t, err); got.At != sent.At || got.At == 0 {
+			must(t, err)
+			if got.At != sent.At || got.At == 0 {
 				t.Errorf("activated the instant %d, and sent %d", got.At, sent.At)
 			}
 			treetest.Equal(t, got.HostPath, want)
@@ -202,7 +203,8 @@ func TestMoveThereAndBack(t *testing.T) {
 		wantError(t, err, "still uses")
 		user.ended.Store(true)
 		back, err := a.call(msg.CopyActivate, v, 2)
-		if must(t, err); !exists(back.SetAside) {
+		must(t, err)
+		if !exists(back.SetAside) {
 			t.Error("the older data was not set aside")
 		}
 		_, err = a.call(msg.CopyRetire, v, 1) // comes late, and finds newer data
@@ -210,7 +212,8 @@ func TestMoveThereAndBack(t *testing.T) {
 		treetest.Equal(t, v.HostPath, want)
 
 		retired, err := b.call(msg.CopyRetire, v, 2)
-		if must(t, err); exists(v.PathIn(b.Dir)) {
+		must(t, err)
+		if exists(v.PathIn(b.Dir)) {
 			t.Fatal("retired data is still in place")
 		}
 		for _, days := range []time.Duration{0, 2, 31} {
@@ -233,7 +236,8 @@ func TestPromotionDoesNotWaitForADeadSender(t *testing.T) {
 	_, err := hanging.Read(make([]byte, 64))
 	must(t, err)
 	got, err := b.call(msg.CopyActivate, v, 1)
-	if must(t, err); got.At != sent.At {
+	must(t, err)
+	if got.At != sent.At {
 		t.Errorf("activated the instant %d, and sent %d", got.At, sent.At)
 	}
 	_, err = hanging.Result()
@@ -255,27 +259,32 @@ func TestReplace(t *testing.T) {
 	check := func(t *testing.T, n *testNode, v model.HostVolume) {
 		user := n.use(v)
 		first, err := n.Replace(t.Context(), &v, fillWith("first"))
-		if must(t, err); first.SetAside != "" || first.HostPath != v.HostPath {
+		must(t, err)
+		if first.SetAside != "" || first.HostPath != v.HostPath {
 			t.Fatalf("%+v", first)
 		}
 		stops := user.stops.Load()
 		_, err = n.Replace(t.Context(), &v, func(dir string) error { return errors.Join(fillWith("half")(dir), io.ErrUnexpectedEOF) })
 		wantError(t, err, "unexpected EOF")
-		if wantFile(t, v.HostPath, "first"); user.stops.Load() != stops {
+		wantFile(t, v.HostPath, "first")
+		if user.stops.Load() != stops {
 			t.Error("a failed restore stopped the task")
 		}
 		second, err := n.Replace(t.Context(), &v, fillWith("second"))
 		must(t, err)
-		if wantFile(t, v.HostPath, "second"); user.stops.Load() == stops || user.Suspended() {
+		wantFile(t, v.HostPath, "second")
+		if user.stops.Load() == stops || user.Suspended() {
 			t.Error("the task was not restarted")
 		}
 		if v.SizeMB == 0 {
 			wantFile(t, second.SetAside, "first")
 		}
-		if must(t, n.sweep(t.Context(), time.Now().Add(29*24*time.Hour))); !exists(second.SetAside) {
+		must(t, n.sweep(t.Context(), time.Now().Add(29*24*time.Hour)))
+		if !exists(second.SetAside) {
 			t.Error("the old data is gone early")
 		}
-		if must(t, n.sweep(t.Context(), time.Now().Add(31*24*time.Hour))); exists(filepath.Dir(second.SetAside)) {
+		must(t, n.sweep(t.Context(), time.Now().Add(31*24*time.Hour)))
+		if exists(filepath.Dir(second.SetAside)) {
 			t.Error("the old data stays")
 		}
 		wantFile(t, v.HostPath, "second")

@@ -66,7 +66,8 @@ func awaitWrite(t *testing.T, dir string) {
 func contents(t *testing.T, s tree.Source) map[string]string {
 	out := map[string]string{}
 	for e, err := range s.Entries(t.Context()) {
-		if must(t, err); e.HasData() {
+		must(t, err)
+		if e.HasData() {
 			f, err := s.Open(e)
 			must(t, err)
 			data, err := io.ReadAll(f)

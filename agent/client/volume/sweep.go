@@ -84,7 +84,8 @@ func (c *Copier) sweepHome(home string, now time.Time) error {
 	aside := filepath.Join(home, asideName)
 	entries, _ := os.ReadDir(aside) // most volumes have none
 	for _, e := range entries {
-		if path := filepath.Join(aside, e.Name()); expired(e.Name(), now) {
+		if expired(e.Name(), now) {
+			path := filepath.Join(aside, e.Name())
 			c.Logger.Info("removing data of a volume that was set aside", "path", path)
 			err = errors.Join(err, os.RemoveAll(path))
 		}

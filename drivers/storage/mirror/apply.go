@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 
 	"golang.org/x/sys/unix"
 
@@ -44,6 +45,8 @@ func (a *applier) apply(r record) error {
 		return tree.Zero(a.file, r.offset, r.length)
 	case kindEnd:
 		return a.leaveFor(".")
+	case kindRename:
+		return a.rename(r.entry.LinkTo, r.entry.Path)
 	}
 	if err := a.leaveFor(r.entry.Path); err != nil {
 		return err
@@ -64,6 +67,23 @@ func (a *applier) apply(r record) error {
 		a.open = append(a.open, r.entry)
 	}
 	return nil
+}
+
+func (a *applier) rename(from, to string) error {
+	a.changed(parent(to))
+	a.changed(to) // an earlier round may have written to it under its old name
+	if a.root.Type(from) == 0 && a.root.Type(to) == tree.TypeRegular { // the round is being repeated
+		return nil
+	}
+	return a.root.Rename(from, path.Base(to))
+}
+
+// changed notes a path for sync.
+func (a *applier) changed(path string) {
+	a.syncAll = a.syncAll || len(a.unsynced) == maxSyncs
+	if !a.syncAll {
+		a.unsynced[path] = true
+	}
 }
 
 func (a *applier) update(e *tree.Entry) (err error) {
@@ -97,10 +117,7 @@ func (a *applier) leaveFor(path string) error {
 		if err := a.root.SetMetadata(e); err != nil {
 			return err
 		}
-		a.syncAll = a.syncAll || len(a.unsynced) == maxSyncs
-		if !a.syncAll {
-			a.unsynced[e.Path] = true
-		}
+		a.changed(e.Path)
 	}
 	return nil
 }

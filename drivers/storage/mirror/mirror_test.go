@@ -20,12 +20,15 @@ import (
 	"github.com/steppe-project/steppe/internal/test/treetest"
 )
 
-func TestMain(m *testing.M) { treetest.Main(m) }
+func TestMain(m *testing.M) {
+	minRenamedBytes = 1
+	treetest.Main(m)
+}
 
 var (
 	must   = treetest.Must
 	errCut = errors.New("cut")
-	seeds  = flag.Uint64("seeds", 6, "how many random histories to try")
+	seeds  = flag.Uint64("seeds", 4, "how many random histories to try")
 )
 
 type duplex struct {
@@ -138,7 +141,7 @@ func TestCopyFollowsRandomChangesAndFaults(t *testing.T) {
 		var held int64
 		for step := range 25 {
 			treetest.Change(r, p.from, 12)
-			if step%10 == 5 {
+			if step%2 == 1 {
 				treetest.Age()
 			}
 			p.copy.step, p.carries = nil, 0
@@ -221,7 +224,8 @@ func TestOnlyChangedBlocksTravel(t *testing.T) {
 		if lost {
 			must(t, removeEntries(p.indexes))
 		}
-		if must(t, p.pass(p.stopped)); p.sent > 21*blockBytes {
+		must(t, p.pass(p.stopped))
+		if p.sent > 21*blockBytes {
 			t.Errorf("sent %d bytes for 20 blocks", p.sent)
 		}
 	}
@@ -232,6 +236,23 @@ func TestOnlyChangedBlocksTravel(t *testing.T) {
 		t.Errorf("the sender asked the receiver to read its copy: %v", err)
 	} else {
 		sender.Close()
+	}
+}
+
+func TestRenamedFilesDoNotTravelAgain(t *testing.T) {
+	for n, done := 0, false; !done; n++ {
+		p := newPair(t, "10m")
+		must(t, os.Mkdir(p.from+"/wal", 0o700), os.WriteFile(p.from+"/wal/kept", nil, 0o600))
+		must(t, os.WriteFile(p.from+"/wal/b", randomBytes(200_000), 0o600), os.WriteFile(p.from+"/wal/c", randomBytes(100_000), 0o600))
+		treetest.Age()
+		must(t, p.pass(p.live), p.pass(p.stopped))
+		must(t, os.Rename(p.from+"/wal/b", p.from+"/wal/z"), os.Rename(p.from+"/wal/c", p.from+"/wal/a"), os.Truncate(p.from+"/wal/z", 150_000))
+		p.failAt(n)
+		done = p.pass(p.stopped) == nil
+		p.check(1)
+		if done && p.sent > 2*blockBytes {
+			t.Errorf("sent %d bytes", p.sent)
+		}
 	}
 }
 

@@ -52,6 +52,7 @@ const (
 	kindRemove = 'R' // an entry, which goes with all that is below it
 	kindCreate = 'C' // an entry, which takes the place of whatever has its path
 	kindUpdate = 'U' // an entry, which is a directory or a file with data both before and after
+	kindRename = 'M' // an entry with the new path of the file at its LinkTo; these have a round of their own
 	kindData   = 'D' // an offset in the last entry, a length, and that many bytes
 	kindZero   = 'Z' // an offset and a length of a hole in the last entry
 	kindEnd    = 'E' // the end of a round; its length is the room that the round adds to the tree
@@ -98,7 +99,7 @@ func (rr *recordReader) next() (r record, err error) {
 	if r.kind, err = rr.r.ReadByte(); err != nil {
 		return r, err
 	}
-	if r.kind == kindRemove || r.kind == kindCreate || r.kind == kindUpdate {
+	if r.kind == kindRemove || r.kind == kindCreate || r.kind == kindUpdate || r.kind == kindRename {
 		if r.entry, err = tree.ReadEntry(rr.r); err != nil {
 			return r, err
 		}
@@ -131,6 +132,12 @@ func (rr *recordReader) checkEntry(r record) error {
 	e := r.entry
 	if err := tree.CheckPath(e.Path); err != nil {
 		return err
+	}
+	if r.kind == kindRename {
+		if rr.last != nil || e.Path == "." || e.LinkTo == "." || tree.CheckPath(e.LinkTo) != nil || parent(e.LinkTo) != parent(e.Path) {
+			return fmt.Errorf("%w: %q is out of place", errProtocol, e.Path)
+		}
+		return nil
 	}
 	for len(rr.dirs) > 0 && !tree.Below(e.Path, rr.dirs[len(rr.dirs)-1]) {
 		rr.dirs = rr.dirs[:len(rr.dirs)-1]

@@ -169,6 +169,9 @@ func (s *Sender) round(ctx context.Context, from *tree.Directory, how reading, o
 }
 
 func (s *Sender) send(ctx context.Context, from *tree.Directory, how reading) error {
+	if err := s.sendRenames(ctx, from); err != nil {
+		return err
+	}
 	next, err := s.round(ctx, from, how, s.conn, s.Progress)
 	if err == nil {
 		_ = s.index.Close() // it has only been read since it was flushed

@@ -66,6 +66,13 @@ func (d *Directory) Open(e *Entry) (*os.File, error) {
 	return (&Found{Entry: e, tree: d, dir: dir, name: name}).Open()
 }
 
+// Has reports whether the tree has a path at this moment.
+func (d *Directory) Has(path string) bool {
+	root := NewRoot(d.path)
+	defer root.Close()
+	return root.Type(path) != 0
+}
+
 // failure describes an error. A name that has become something else counts as removed.
 func (d *Directory) failure(op, path string, err error) error {
 	if vanished(err) {
@@ -81,9 +88,11 @@ func vanished(err error) bool {
 // Found is an entry during a Walk. It lacks its Xattrs until ReadXattrs is called.
 type Found struct {
 	*Entry
-	tree *Directory
-	dir  int
-	name string
+	// Inode is also set if the entry has no Version.
+	Inode uint64
+	tree  *Directory
+	dir   int
+	name  string
 }
 
 // ReadXattrs completes the entry. It saves the system calls if the inode is as it was in earlier, which may be nil.
@@ -216,7 +225,7 @@ func (w *walker) walk(dir int, name, path string) error {
 	if e.Type() == unix.S_IFSOCK || mounted && !e.IsDir() {
 		return nil
 	}
-	if err := w.visit(&Found{Entry: e, tree: w.Directory, dir: dir, name: name}); err != nil || !e.IsDir() || mounted {
+	if err := w.visit(e); err != nil || !e.IsDir() || mounted {
 		return err
 	}
 	return w.descend(dir, name, path)
@@ -253,7 +262,7 @@ func (w *walker) descend(parent int, name, path string) error {
 	return nil
 }
 
-func (w *walker) describe(dir int, name, path string) (e *Entry, mounted bool, err error) {
+func (w *walker) describe(dir int, name, path string) (f *Found, mounted bool, err error) {
 	now := w.begun
 	if now.IsZero() {
 		now = time.Now()
@@ -262,7 +271,7 @@ func (w *walker) describe(dir int, name, path string) (e *Entry, mounted bool, e
 	if err := unix.Statx(dir, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT, unix.STATX_BASIC_STATS, &st); err != nil {
 		return nil, false, err
 	}
-	e = &Entry{Path: path, Mode: uint32(st.Mode), UID: st.Uid, GID: st.Gid, ModTime: nanoseconds(st.Mtime)}
+	e := &Entry{Path: path, Mode: uint32(st.Mode), UID: st.Uid, GID: st.Gid, ModTime: nanoseconds(st.Mtime)}
 	device := unix.Mkdev(st.Dev_major, st.Dev_minor)
 	mounted = st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
 	if st.Attributes_mask&unix.STATX_ATTR_MOUNT_ROOT == 0 { // before Linux 5.8
@@ -288,7 +297,7 @@ func (w *walker) describe(dir int, name, path string) (e *Entry, mounted bool, e
 	if st.Nlink > 1 && !e.IsDir() && !mounted {
 		e.LinkTo = w.earlierName(inode{device, st.Ino, e.Type()}, path, st.Nlink)
 	}
-	return e, mounted && path != ".", nil
+	return &Found{Entry: e, Inode: st.Ino, tree: w.Directory, dir: dir, name: name}, mounted && path != ".", nil
 }
 
 func nanoseconds(t unix.StatxTimestamp) int64 { return t.Sec*1e9 + int64(t.Nsec) }

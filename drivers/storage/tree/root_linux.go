@@ -175,6 +175,16 @@ func (r *Root) Remove(path string) error {
 	return r.at("remove", path, func(dir int, name string) error { return os.RemoveAll(pathAt(dir, name)) })
 }
 
+// Rename gives a file another name in its directory.
+func (r *Root) Rename(path, newName string) error {
+	return r.at("rename", path, func(dir int, name string) error {
+		if path == "." || CheckPath(newName) != nil || strings.Contains(newName, "/") {
+			return unix.EINVAL
+		}
+		return unix.Renameat(dir, name, dir, newName)
+	})
+}
+
 // SetMetadata gives a file the owner, attributes, mode and time of e. It comes after the content, whose change would
 // undo some of them. What this user or this file system cannot set becomes a warning.
 func (r *Root) SetMetadata(e *Entry) error {

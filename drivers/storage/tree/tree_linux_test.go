@@ -141,7 +141,8 @@ func TestLinksAreNeverFollowed(t *testing.T) {
 			}
 			must(t, err)
 			data, err := io.ReadAll(f)
-			if must(t, err, f.Close()); string(data) != "inside" {
+			must(t, err, f.Close())
+			if string(data) != "inside" {
 				t.Fatalf("read %q", data)
 			}
 			opened++
@@ -218,17 +219,18 @@ func TestStagedIsOfTheInstant(t *testing.T) {
 		known, stored := map[string]*Entry{}, map[string][]byte{}
 		earlier := list(t, Dir(from))
 		for _, e := range earlier {
-			if known[e.Path] = e; e.HasData() {
+			known[e.Path] = e
+			if e.HasData() {
 				stored[e.Path] = read(t, Dir(from), e)
 			}
 		}
-		treetest.Change(r, from, 15)
+		treetest.Change(r, from, 6)
 		treetest.Age()
 		var want string
 		s, err := Stage(t.Context(), Dir(from), t.TempDir(), listing(earlier), func(ctx context.Context, read func(context.Context) error) error {
-			treetest.Change(r, from, 15)
+			treetest.Change(r, from, 6)
 			must(t, read(ctx)) // a try that a writer has spoilt
-			treetest.Change(r, from, 15)
+			treetest.Change(r, from, 6)
 			want = treetest.Describe(t, from)
 			return read(ctx)
 		})

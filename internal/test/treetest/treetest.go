@@ -164,6 +164,8 @@ func changeNames(r *rand.Rand, fresh, present string) {
 		_ = unix.Rename(present, fresh)
 	case 6:
 		_ = os.RemoveAll(present)
+	case 8:
+		_ = unix.Rename(present, filepath.Join(filepath.Dir(present), pick(r, names)))
 	case 7:
 		_ = unix.Mknod(fresh, []uint32{unix.S_IFIFO, unix.S_IFCHR}[r.IntN(2)]|0o640, int(unix.Mkdev(1, 3)))
 	default:
