@@ -44,6 +44,7 @@ func (s *moveSite) job(data model.VolumeRequest) *model.Job {
 	data.Name, data.Source, data.Create, data.AccessMode = "v", "data", true, model.AccessSingleWriter
 	g.Volumes = map[string]*model.VolumeRequest{"v": &data, "extra": {Name: "extra", Source: "extra", Create: true}}
 	g.Tasks[0].KillTimeout = 20 * time.Second
+	g.Tasks[0].KillSignal = "SIGTERM"
 	return job
 }
 
