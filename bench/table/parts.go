@@ -116,6 +116,28 @@ var parts = []part{
 		{name: "the same for containers", unit: " s", most: 2, find: cell(`docker, var put`, "ms"), scale: 1e-3},
 		{name: "1,000 watched variables, server included, share of a core", unit: " %", most: 1, find: metric("Watch/idle-1000", "%core")},
 	}},
+	{name: "backup", root: true, commands: []string{
+		"internal/setup/setup.sh restic",
+		"go build -o bin/backupbench ./bench/backupbench",
+		"bin/backupbench -rounds {3,1} -large {3000,400} -files {100000,10000}",
+	}, rows: []row{
+		{name: "300 MB backed up", unit: " s", find: cell("usual, first backup, Steppe", "ms"), scale: 1e-3},
+		{name: "the same against restic", unit: "×", most: 1, find: cell("usual, first backup, Steppe", "ms"), per: cell("usual, first backup, restic", "ms")},
+		{name: "bytes stored, against restic", unit: "×", find: cell("usual, stored, Steppe", "MB"), per: cell("usual, stored, restic", "MB")},
+		{name: "unchanged again", unit: " ms", most: 1000, find: cell("usual, unchanged, Steppe", "ms")},
+		{name: "stored for that", unit: " kB", most: 1000, find: cell("usual, added, Steppe", "kB")},
+		{name: "restored with owners, modes, times, links, holes and attributes", unit: " s", most: 4, find: cell("usual, restore, Steppe", "ms"), scale: 1e-3},
+		{name: "100,000 files backed up, against restic", unit: "×", find: cell("many, first backup, Steppe", "ms"), per: cell("many, first backup, restic", "ms")},
+		{name: "unchanged again, 100,000 files", unit: " s", find: cell("many, unchanged, Steppe", "ms"), scale: 1e-3},
+		{name: "stored for that, 100,000 files", unit: " kB", most: 1000, find: cell("many, added, Steppe", "kB")},
+		{name: "peak memory of a backup, 300 MB", unit: " MB", find: cell("usual, backup memory, Steppe", "MB")},
+		{name: "the same at 3 GB", unit: " MB", find: cell("large, backup memory, Steppe", "MB")},
+		{name: "the same at 100,000 files", unit: " MB", find: cell("many, backup memory, Steppe", "MB")},
+		{name: "the larger of those two against 300 MB", unit: "×", most: 1.25,
+			find: cell("(?:large|many), backup memory, Steppe", "MB"), per: cell("usual, backup memory, Steppe", "MB")},
+		{name: "peak memory of a restore, the worst of the three", unit: " MB", find: cell(`\w+, restore memory, Steppe`, "MB")},
+		{name: "restic's peak memory of a backup, the worst of the three", unit: " MB", find: cell(`\w+, backup memory, restic`, "MB")},
+	}},
 	{name: "access", commands: []string{
 		goBench("agent", "Access$", "{20s,3s}"),
 	}, rows: []row{

@@ -1,0 +1,146 @@
+//go:build linux
+
+// Command backupbench times the backup of a volume beside restic, and prints a table. See bench/README.md.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"io/fs"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+var (
+	rounds  = flag.Int("rounds", 3, "how often each time is taken")
+	smallMB = flag.Int("small", 300, "MB of the usual volume")
+	largeMB = flag.Int("large", 3000, "MB of the large volume")
+	files   = flag.Int("files", 100_000, "files of the volume with many")
+)
+
+func main() {
+	flag.Parse()
+	log.SetFlags(0)
+	if flag.NArg() > 0 {
+		check(runEngine(flag.Arg(0), flag.Arg(1), flag.Arg(2)))
+		return
+	}
+	work = must(os.MkdirTemp("", "backupbench-"))
+	defer os.RemoveAll(work)
+	fmt.Println("| figure | measured |\n|---|---|")
+	compare("usual", *rounds, func(dir string) { writePrograms(dir, *smallMB, 10); writeOddities(dir) })
+	compare("large", 1, func(dir string) { writePrograms(dir, *largeMB, *largeMB/2) })
+	compare("many", 1, func(dir string) { writeMany(dir, *files) })
+}
+
+// work holds the volumes and the repositories.
+var work string
+
+func check(err error) {
+	if err != nil {
+		_ = os.RemoveAll(work)
+		log.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+// tool is a program that makes backups.
+type tool struct {
+	name string
+	// command returns the arguments for "init", "backup" or "restore".
+	command func(verb, repository, dir string) []string
+}
+
+var tools = []tool{
+	{"Steppe", func(verb, repository, dir string) []string {
+		return []string{must(os.Executable()), verb, repository, dir}
+	}},
+	{"restic", func(verb, repository, dir string) []string {
+		args := map[string][]string{"backup": {dir}, "restore": {"latest", "--target", dir}}[verb]
+		return append([]string{"restic", "--quiet", "--repo", repository, "--cache-dir", repository + ".cache", verb}, args...)
+	}},
+}
+
+// run returns the time in milliseconds and the peak memory in MB.
+func (t tool) run(verb, repository, dir string) (ms, mb float64) {
+	args := t.command(verb, repository, dir)
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), "RESTIC_PASSWORD=bench")
+	cmd.Stderr = os.Stderr
+	unix.Sync() // or it would pay for the writes before it
+	start := time.Now()
+	out := must(cmd.Output())
+	ms = time.Since(start).Seconds() * 1000
+	// The kernel's figure for a child is at least its parent's, so the engine prints its own.
+	kb, err := strconv.ParseInt(strings.TrimSpace(string(out)), 10, 64)
+	if err != nil {
+		kb = cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss
+	}
+	return ms, float64(kb) / 1000
+}
+
+func storedKB(repository string) (kb float64) {
+	check(filepath.WalkDir(repository, func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			kb += float64(must(entry.Info()).Size()) / 1000
+		}
+		return err
+	}))
+	return kb
+}
+
+// compare has each tool back up a volume, back it up again, and restore it. It prints the medians.
+func compare(name string, rounds int, fill func(dir string)) {
+	volume, scratch := filepath.Join(work, "volume"), filepath.Join(work, "scratch")
+	repository, restored := filepath.Join(scratch, "repository"), filepath.Join(scratch, "restored")
+	check(os.Mkdir(volume, 0o755))
+	fill(volume)
+	want := fingerprint(volume)
+	figures := map[[2]string][]float64{}
+	var order [][2]string
+	for range rounds {
+		for _, t := range tools {
+			note := func(what, unit string, value float64) {
+				key := [2]string{name + ", " + what + ", " + t.name, unit}
+				if figures[key] == nil {
+					order = append(order, key)
+				}
+				figures[key] = append(figures[key], value)
+			}
+			t.run("init", repository, volume)
+			ms, firstMB := t.run("backup", repository, volume)
+			stored := storedKB(repository)
+			note("first backup", "ms", ms)
+			note("stored", "MB", stored/1000)
+			ms, againMB := t.run("backup", repository, volume)
+			note("unchanged", "ms", ms)
+			note("added", "kB", storedKB(repository)-stored)
+			note("backup memory", "MB", max(firstMB, againMB))
+			ms, restoreMB := t.run("restore", repository, restored)
+			note("restore", "ms", ms)
+			note("restore memory", "MB", restoreMB)
+			if t.name == "Steppe" && fingerprint(restored) != want {
+				check(fmt.Errorf("the %s volume has not come back as it was", name))
+			}
+			check(os.RemoveAll(scratch))
+		}
+	}
+	for _, key := range order {
+		slices.Sort(figures[key])
+		fmt.Printf("| %s | %.1f %s |\n", key[0], figures[key][rounds/2], key[1])
+	}
+	check(os.RemoveAll(volume))
+}
