@@ -134,7 +134,11 @@ func (im *importer) confirm(ctx context.Context, o *base.IO, v *model.HostVolume
 	if err != nil {
 		return err
 	}
-	if answer = strings.ToLower(strings.TrimSpace(answer)); answer != "y" && answer != "yes" {
+	if !strings.HasSuffix(answer, "\n") {
+		fmt.Fprintln(o.Err)
+	}
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	if answer != "y" && answer != "yes" {
 		return model.Errorf(model.CodeConflict, "nothing was imported; -yes does it without asking")
 	}
 	return nil
