@@ -31,6 +31,7 @@ const (
 // InvalidError is a fault of the archive rather than of this machine.
 type InvalidError string
 
+// Error implements error.
 func (e InvalidError) Error() string { return string(e) }
 
 func invalid(format string, args ...any) error { return InvalidError(fmt.Sprintf(format, args...)) }

@@ -30,8 +30,10 @@ type Damage struct {
 	Gaps []string
 }
 
+// Unwrap returns ErrDamaged.
 func (d *Damage) Unwrap() error { return ErrDamaged }
 
+// Error names the first objects and files.
 func (d *Damage) Error() string {
 	var objects, files []string
 	for _, name := range slices.Sorted(maps.Keys(d.Objects)) {
