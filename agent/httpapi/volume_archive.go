@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/klauspost/compress/gzhttp"
+
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
@@ -47,6 +49,7 @@ func (s *Server) exportVolume(q *request) (any, error) {
 	header.Set("Content-Disposition", "attachment")
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Cache-Control", "no-store")
+	header.Set(gzhttp.HeaderNoCompression, "1") // it would take a server's core, and be the slowest step by far
 	header.Set("Trailer", api.VolumeArchiveTrailer)
 	q.w.WriteHeader(http.StatusOK)
 	for answer.Result == nil {

@@ -81,7 +81,7 @@ func fingerprint(dir string) string {
 			f := must(source.Open(e))
 			must(io.Copy(sum, f))
 			if e.Path == "odd/sparse" {
-				data, _ := tree.NextExtent(f, 1<<20, e.Size)
+				data, _ := tree.NextData(f, 1<<20, e.Size)
 				fmt.Fprint(sum, data)
 			}
 			check(f.Close())

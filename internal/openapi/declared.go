@@ -84,6 +84,12 @@ func declarations() map[string]declaration {
 		"PUT /v1/operator/snapshot":                {rawBody: archive},
 		"PUT /v1/operator/snapshot/verify":         {rawBody: archive},
 	}
+	declareResources(all)
+	return all
+}
+
+// declareResources adds the operations of the nouns that share generic handlers.
+func declareResources(all map[string]declaration) {
 	for _, n := range [][3]string{
 		{"/v1/node/pool", "/v1/node/pools", "model.NodePool"}, {"/v1/namespace", "/v1/namespace", "tenancy.Namespace"}, {"/v1/quota", "/v1/quota", "tenancy.Quota"},
 	} {
@@ -100,7 +106,6 @@ func declarations() map[string]declaration {
 		all["PUT /v1/acl/"+n[0]+"/{id}"] = declaration{body: n[2], answer: n[2]}
 		all["PUT /v1/acl/"+n[0]] = declaration{body: n[2], answer: n[2]}
 	}
-	return all
 }
 
 // paged are the lists that take a prefix and a filter, and come in pages.

@@ -205,7 +205,7 @@ func (p *pass) read(ctx context.Context, e *tree.Entry, oldBlocks *blockCursor) 
 		}
 		p.report(p.done + offset)
 		if tree.AllZero(w.data) { // a hole may be far too large to read
-			data, _ := tree.NextExtent(f, offset+blockBytes, e.Size)
+			data, _ := tree.NextData(f, offset+blockBytes, e.Size)
 			offset = max(offset, (data/blockBytes-1)*blockBytes)
 			continue
 		}

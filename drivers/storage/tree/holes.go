@@ -30,9 +30,9 @@ func AllZero(data []byte) bool {
 	return true
 }
 
-// NextExtent returns the first range at or after offset that is no hole, in a file of the given size. The range is
+// NextData returns the first range at or after offset that is no hole, in a file of the given size. The range is
 // empty and at the end if there is none. It moves the file's position.
-func NextExtent(f *os.File, offset, size int64) (start, end int64) {
+func NextData(f *os.File, offset, size int64) (start, end int64) {
 	start, err := f.Seek(offset, seekData)
 	if errors.Is(err, syscall.ENXIO) {
 		return size, size

@@ -61,22 +61,6 @@ func (r *Room) Take(size int64) error {
 	return nil
 }
 
-// NextData returns the first range at or after offset that is no hole. It is empty and at size if there is none
-// before size. It moves the file's offset.
-func NextData(f *os.File, offset, size int64) (start, end int64) {
-	start, err := unix.Seek(int(f.Fd()), offset, unix.SEEK_DATA)
-	if err == unix.ENXIO {
-		return size, size
-	}
-	if err != nil { // the file system does not tell
-		return offset, size
-	}
-	if end, err = unix.Seek(int(f.Fd()), start, unix.SEEK_HOLE); err != nil || end <= start {
-		end = size
-	}
-	return min(start, size), min(end, size)
-}
-
 // Zero makes a range of a file a hole, or fills it with zeros where there are no holes.
 func Zero(f *os.File, offset, length int64) error {
 	if length <= 0 {
