@@ -68,7 +68,8 @@ func TestLastGoodBackupOutlivesTheRetention(t *testing.T) {
 
 func TestMissedSlotsAreMadeUpOnce(t *testing.T) {
 	w, _, _ := newCluster(t)
-	if w.after(time.Hour); w.runs() != 0 {
+	w.after(time.Hour)
+	if w.runs() != 0 {
 		t.Fatal("a run before its time")
 	}
 	w.after(10 * aDay)

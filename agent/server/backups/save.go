@@ -236,7 +236,8 @@ func (r *run) saveVolume(ctx context.Context, o *outcome) {
 	if err == nil {
 		err = r.checkStored(ctx, v, result.BackupID)
 	}
-	if o.err = err; err == nil {
+	o.err = err
+	if err == nil {
 		o.result = result
 	}
 }
