@@ -110,6 +110,7 @@ var parents = map[string]string{
 	"task":           `group "example"`,
 	"network":        `group "example"`,
 	"ephemeral_disk": `group "example"`,
+	"volume":         `group "example"`,
 	"service":        `task "example"`,
 	"config":         `task "example"`,
 	"resources":      `task "example"`,

@@ -53,7 +53,8 @@ func uses(s State, v *model.HostVolume) map[string][]*use {
 	add := func(job *model.Job, g *model.TaskGroup, requests []*model.VolumeRequest, index int) {
 		u := &use{User: User{job, g}}
 		for _, r := range requests {
-			if name := r.SourceFor(index); !r.IsCSI() {
+			if !r.IsCSI() {
+				name := r.SourceFor(index)
 				u.names = append(u.names, name)
 				out[name] = append(out[name], u)
 			}

@@ -44,7 +44,8 @@ func TestSuspension(t *testing.T) {
 			if status, _ := core.ClientStatus(); ended(status) {
 				t.Fatalf("at %d the allocation is %s", second, status)
 			}
-			if was := core.taskSummaries(); second == newAgentAt {
+			if second == newAgentAt {
+				was := core.taskSummaries()
 				core, _ = NewCore(as, 0)
 				for i, m := range was {
 					core.Resume(i, m.status)
