@@ -212,7 +212,9 @@ func TestRecoveryOnFewerMachines(t *testing.T) {
 	old.node("c", "m3", "gpu")
 	old.volume("models", "c")
 	old.volume("cache", "b", func(v *model.HostVolume) { v.Policy = &model.VolumePolicy{Backup: new(false)} })
-	old.volume("path", "a", func(v *model.HostVolume) { v.PluginID, v.HostPath, v.Policy = "", "/srv", &model.VolumePolicy{Backup: new(true)} })
+	old.volume("path", "a", func(v *model.HostVolume) {
+		v.PluginID, v.HostPath, v.Policy = "", "/srv", &model.VolumePolicy{Backup: new(true)}
+	})
 	old.after(aDay)
 	w := recovered(old, address, key)
 	old.after(aDay)

@@ -71,7 +71,7 @@ func (a *applier) apply(r record) error {
 
 func (a *applier) rename(from, to string) error {
 	a.changed(parent(to))
-	a.changed(to) // an earlier round may have written to it under its old name
+	a.changed(to)                                                      // an earlier round may have written to it under its old name
 	if a.root.Type(from) == 0 && a.root.Type(to) == tree.TypeRegular { // the round is being repeated
 		return nil
 	}
