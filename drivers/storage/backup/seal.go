@@ -35,6 +35,7 @@ func newSealer(k Key) *sealer {
 func (s *sealer) seal(dst, name, data []byte) []byte {
 	if s.encoder == nil {
 		s.encoder, _ = zstd.NewWriter(nil, // the options are valid
+			zstd.WithEncoderLevel(zstd.SpeedFastest), // it shares its node with the tasks, and the default saves only a few percent
 			zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(blockBytes), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true))
 	}
 	s.packed = s.encoder.EncodeAll(data, s.packed[:0])
