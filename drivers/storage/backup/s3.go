@@ -19,6 +19,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cenkalti/backoff/v5"
@@ -147,17 +148,30 @@ func newTransport(caCert string, stall time.Duration) (*http.Transport, error) {
 // watchedConn fails once no byte has moved in either direction for a while. A slow line is no failure.
 type watchedConn struct {
 	net.Conn
-	stall time.Duration
+	stall   time.Duration
+	stalled atomic.Bool
 }
 
 func (c *watchedConn) Read(p []byte) (int, error) {
 	_ = c.SetDeadline(time.Now().Add(c.stall)) // it fails only if Read does
-	return c.Conn.Read(p)
+	return c.outcome(c.Conn.Read(p))
 }
 
 func (c *watchedConn) Write(p []byte) (int, error) {
 	_ = c.SetDeadline(time.Now().Add(c.stall)) // it fails only if Write does
-	return c.Conn.Write(p)
+	return c.outcome(c.Conn.Write(p))
+}
+
+// outcome keeps a stall as the cause. net/http closes the connection when one direction fails, and may then report the
+// error of the other.
+func (c *watchedConn) outcome(n int, err error) (int, error) {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		c.stalled.Store(true)
+	}
+	if err != nil && c.stalled.Load() {
+		return n, os.ErrDeadlineExceeded
+	}
+	return n, err
 }
 
 // call tries a request several times, and explains its failure.

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"os"
 
 	"github.com/minio/minio-go/v7"
 )
@@ -42,12 +43,18 @@ func (s *s3Store) explain(err error) error {
 		return fmt.Errorf("its certificate is not trusted; if it has a private CA, give that with -s3-ca-cert: %w", untrusted)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return errors.New("the endpoint does not use TLS; if that is intended, write it with http://")
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return s.stallError()
 	case errors.Is(err, context.DeadlineExceeded) && !errors.As(err, new(*net.OpError)):
 		return fmt.Errorf("it is too slow: the transfer did not end within %s", s3CallTimeout)
 	case errors.As(err, &network) && network.Timeout():
-		return fmt.Errorf("it stalls: nothing moved for %s, also when tried again; check the service and the network", s.stall)
+		return s.stallError()
 	}
 	return fmt.Errorf("it cannot be reached; check the endpoint and the network: %w", err)
+}
+
+func (s *s3Store) stallError() error {
+	return fmt.Errorf("it stalls: nothing moved for %s, also when tried again; check the service and the network", s.stall)
 }
 
 func likelyCause(answer minio.ErrorResponse) string {
