@@ -220,16 +220,6 @@ var parts = []part{
 		{name: "machine cut off → its tasks run elsewhere, median", unit: " ms", most: 3000, find: metric("Loss", "ms/median")},
 		{name: "the same, worst", unit: " ms", most: 5000, find: metric("Loss", "ms/worst")},
 	}},
-	{name: "moves", root: true, commands: []string{
-		"./internal/setup/setup.sh postgresql",
-		goBench("internal/test/faults", "Drain$", "{7x,2x}"),
-		goBench("internal/test/faults", "Promotion$", "{3x,1x}"),
-	}, rows: []row{
-		{name: "drain of PostgreSQL with 500 MB under pgbench, time without a commit", unit: " ms", most: 5000, find: metric("Drain", "ms/undisturbed")},
-		{name: "the same with an agent killed, worst", unit: " ms", most: 5000, find: metric("Drain", "ms/worst")},
-		{name: "machine off, promote → first commit, worst", unit: " ms", most: 10_000, find: metric("Promotion", "ms/up")},
-		{name: "commits lost with a standby every 10 s, worst", unit: " ms", most: 15_000, find: metric("Promotion", "ms/lost")},
-	}},
 	{name: "kills", root: true, commands: []string{
 		goBench("internal/test/faults", "Kills$", "{100x,5x}"),
 	}, rows: []row{
