@@ -77,6 +77,7 @@ func BenchmarkPromotion(b *testing.B) {
 		next := s.awaitRows(on)
 		slowest = max(slowest, time.Since(began))
 		on.Start()
+		s.awaitStandby() // the old data is set aside after the first pass of the new standby
 		s.awaitSetAside(on)
 		on = next
 	}

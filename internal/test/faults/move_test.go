@@ -97,9 +97,7 @@ func (s *moveSite) awaitSetAside(a *Agent) {
 	s.t.Helper()
 	home := filepath.Join(a.DataDir, "host_volumes", s.volume("data").ID)
 	s.Await(a.Name+" has set its data aside", Patience, func() error {
-		aside, _ := filepath.Glob(home + "/*/rows")
-		nested, _ := filepath.Glob(home + "/*/*/rows")
-		aside = slices.DeleteFunc(append(aside, nested...), func(path string) bool { return !strings.Contains(path, "aside") })
+		aside, _ := filepath.Glob(home + "/set-aside/*/*")
 		if _, err := os.Stat(home + "/data"); err == nil || len(aside) == 0 {
 			return fmt.Errorf("data: %v, set aside: %v", err, aside)
 		}
