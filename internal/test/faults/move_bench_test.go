@@ -23,6 +23,8 @@ func loadedDatabase(b *testing.B, settings model.VolumeRequest) (*moveSite, *Age
 	job := s.job(settings)
 	job.TaskGroups[0].Tasks[0].Resources.MemoryMB = 1024
 	s.server.Register(job)
+	// The site finds its processes by their environment, which PostgreSQL overwrites.
+	b.Cleanup(func() { s.server.AwaitGone("writer") })
 	return s, s.awaitRows()
 }
 
