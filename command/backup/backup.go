@@ -4,7 +4,6 @@ package backup
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
@@ -29,17 +28,6 @@ func when(at int64) string {
 		return "never"
 	}
 	return stamp(at) + " (" + base.Ago(at) + ")"
-}
-
-// confirm asks whether to go on.
-func confirm(ctx context.Context, o *base.IO) error {
-	fmt.Fprint(o.Err, "Go on? [y/N] ")
-	line, err := o.ReadLine(ctx)
-	answer := strings.ToLower(strings.TrimSpace(line))
-	if err == nil && answer != "y" && answer != "yes" {
-		return &base.Exit{Code: base.ExitError, Text: "Nothing was changed. In a script, give -yes."}
-	}
-	return err
 }
 
 // progress describes an operation, such as "saving 10 MiB of 2 GiB".

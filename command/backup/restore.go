@@ -57,7 +57,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	r.explain(o, plan)
 	if (plan.Replaces || r.Skip) && !r.yes {
-		if err := confirm(ctx, o); err != nil {
+		if err := o.Confirm(ctx); err != nil {
 			return err
 		}
 	}
@@ -151,7 +151,7 @@ func (r *Release) Run(ctx context.Context, o *base.IO, _ []string) error {
 		o.Say("The original cluster has made a newer backup than the restored one, at %s. If it still runs, both clusters will run the same jobs, and it will make no more backups.", when(plan.Newer))
 	}
 	if (plan.Newer != 0 || len(plan.Warnings) > 0) && !r.yes {
-		if err := confirm(ctx, o); err != nil {
+		if err := o.Confirm(ctx); err != nil {
 			return err
 		}
 	}
