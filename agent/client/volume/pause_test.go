@@ -142,7 +142,8 @@ func TestWriterThatStartsDuringThePause(t *testing.T) {
 	p := &pause{copier: n.Copier, volume: &v, path: v.HostPath}
 	tries := 0
 	must(t, p.run(t.Context(), func(context.Context) error {
-		if tries++; tries == 1 {
+		tries++
+		if tries == 1 {
 			runTask(t, cgroup.Detect(), n.use(v), v.HostPath, counting)
 		}
 		return nil

@@ -125,7 +125,8 @@ func (p *pair) newest() int64 { return int64(len(p.instants)) }
 // failAt makes the receiver fail at its nth step.
 func (p *pair) failAt(n int) {
 	p.copy.step = func() error {
-		if n--; n < 0 {
+		n--
+		if n < 0 {
 			return errCut
 		}
 		return nil
