@@ -1,11 +1,15 @@
 package container
 
 import (
+	"context"
+	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/drivers/shim"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -45,5 +49,34 @@ func TestTimeoutEndsChildren(t *testing.T) {
 	r, err := d.ExecTask(t.Context(), c.ID, []string{"sh", "-c", "set -- /proc/[0-9]*; echo $#"}, patience)
 	if err != nil || string(r.Stdout) != "2\n" {
 		t.Errorf("processes: %+v, %v", r, err)
+	}
+}
+
+// TestStopWhileCommandsStart stops containers while commands are being started in them, as happens to every task
+// with a script check. A container cannot end before all of its processes are reaped.
+func TestStopWhileCommandsStart(t *testing.T) {
+	d := newDriver(t, nil)
+	for round := range 40 {
+		c := task(t, d, sh("exec sleep 1000"))
+		start(t, d, c)
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		var commands sync.WaitGroup
+		commands.Go(func() {
+			for ctx.Err() == nil {
+				_, _ = d.ExecTask(ctx, c.ID, []string{"id"}, patience) // fails once the task ends
+			}
+		})
+		time.Sleep(time.Duration(round) * 500 * time.Microsecond)
+		err := d.StopTask(ctx, c.ID, 0, "SIGKILL")
+		cancel()
+		commands.Wait()
+		if err != nil {
+			t.Fatalf("round %d: %v", round, err)
+		}
+	}
+	for _, p := range shim.AllProcesses() {
+		if p.PPID == os.Getpid() && strings.HasPrefix(p.Name, "runc:") {
+			t.Errorf("left behind: %+v", p)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	osexec "os/exec"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -14,6 +15,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/entry"
 	"github.com/steppe-project/steppe/drivers/entry/image"
+	"github.com/steppe-project/steppe/drivers/shim"
 	"github.com/steppe-project/steppe/drivers/shim/session"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
 	"github.com/steppe-project/steppe/plugins"
@@ -74,6 +76,9 @@ type execCommand struct {
 // close-on-exec during each.
 var starts sync.Mutex
 
+// started holds the process IDs of the commands that have started and whose Wait has not returned.
+var started sync.Map
+
 func (v *execCommand) run(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -81,9 +86,31 @@ func (v *execCommand) run(ctx context.Context) error {
 	starts.Lock()
 	defer starts.Unlock()
 	if err := v.container.Run(v.process); err != nil {
+		reapFailedStart()
 		return v.spec.ExplainError(err)
 	}
+	started.Store(v.Pid(), true)
 	return nil
+}
+
+// reapFailedStart kills and reaps the processes that libcontainer leaves as children of this one when a start fails
+// halfway, as it does if the container is killed meanwhile. One of them is inside the container, whose process 1
+// cannot exit while it is a zombie. The caller holds starts.
+func reapFailedStart() {
+	for again := true; again; { // one may have forked since the list was read
+		again = false
+		for _, p := range shim.AllProcesses() {
+			if p.PPID != os.Getpid() || !strings.HasPrefix(p.Name, "runc:[") {
+				continue
+			}
+			if _, isCommand := started.Load(p.PID); isCommand { // it keeps that name until it executes its program
+				continue
+			}
+			_ = unix.Kill(p.PID, unix.SIGKILL) // it may have ended
+			_, err := unix.Wait4(p.PID, nil, 0, nil)
+			again = again || err == nil || errors.Is(err, unix.EINTR)
+		}
+	}
 }
 
 func (v *execCommand) StartPipes(ctx context.Context, stdin, stdout, stderr *os.File) error {
@@ -109,7 +136,7 @@ func (v *execCommand) StartTerminal(ctx context.Context) (*os.File, error) {
 	master, err := receiveFile(ends[0])
 	if err != nil {
 		_ = v.Kill()
-		_, _ = v.process.Wait()
+		_, _ = v.Wait()
 		return nil, fmt.Errorf("the command's terminal: %w", err)
 	}
 	return master, nil
@@ -138,6 +165,7 @@ func receiveFile(socket int) (*os.File, error) {
 }
 
 func (v *execCommand) Wait() (plugins.ExitResult, error) {
+	defer started.Delete(v.Pid())
 	state, err := v.process.Wait()
 	if exit := (*osexec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
 		return plugins.ExitResult{}, err

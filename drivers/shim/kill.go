@@ -2,8 +2,6 @@ package shim
 
 import (
 	"errors"
-	"os"
-	"strconv"
 	"syscall"
 	"time"
 
@@ -68,19 +66,10 @@ func killOrphans(pid int, start uint64, cgroupDir string) {
 // killSession kills the processes of a session and returns their number. It spares processes older than the
 // leader, which belong to an earlier session with the same ID.
 func killSession(leader int, start uint64) int {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return 0
-	}
 	n := 0
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		p, ok := ReadProcess(pid)
-		if ok && p.Session == leader && p.Start >= start && !p.Zombie() {
-			_ = signalProcess(pid, p.Start, unix.SIGKILL)
+	for _, p := range AllProcesses() {
+		if p.Session == leader && p.Start >= start && !p.Zombie() {
+			_ = signalProcess(p.PID, p.Start, unix.SIGKILL)
 			n++
 		}
 	}

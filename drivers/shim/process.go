@@ -50,6 +50,22 @@ func ReadProcess(pid int) (p Process, ok bool) {
 	}, true
 }
 
+// AllProcesses reads the processes of the machine, zombies included.
+func AllProcesses() []Process {
+	entries, _ := os.ReadDir("/proc") // without it none is known
+	var all []Process
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil {
+			continue
+		}
+		if p, ok := ReadProcess(pid); ok {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
 // initName is the process name of a container's init process.
 const initName = "steppe-init"
 
@@ -59,17 +75,9 @@ func (t *Task) IsInit(p Process) bool { return p.PPID == t.shimPID && p.Name == 
 // Processes are the living descendants of the task's shim, found by the process
 // tree: the task, its children, and orphans that the shim adopted.
 func (t *Task) Processes() []Process {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
 	children := map[int][]Process{}
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		if p, ok := ReadProcess(pid); ok && !p.Zombie() && !t.IsInit(p) {
+	for _, p := range AllProcesses() {
+		if !p.Zombie() && !t.IsInit(p) {
 			children[p.PPID] = append(children[p.PPID], p)
 		}
 	}
