@@ -56,6 +56,11 @@ func fakeS3(t *testing.T) (endpoint string) {
 	return server.URL
 }
 
+// printedKey finds the key in the output of backup init.
+func printedKey(output string) string {
+	return regexp.MustCompile(`(?m)^\S{40,}$`).FindString(output)
+}
+
 func TestClusterIsRestored(t *testing.T) {
 	t.Parallel()
 	endpoint, old, next := fakeS3(t), newMachines(t), newMachines(t)
@@ -74,7 +79,7 @@ func TestClusterIsRestored(t *testing.T) {
 	for _, a := range old.all {
 		old.has(a.Name, "row\n")
 	}
-	key := regexp.MustCompile(`(?m)^\S{40,}$`).FindString(must(old.server.CLI("backup", "init", bucket)))
+	key := printedKey(must(old.server.CLI("backup", "init", bucket)))
 	keyFile := filepath.Join(old.dir, "backup.key")
 	must(0, os.WriteFile(keyFile, []byte("\ufeff"+key+"\r\n"), 0o600))
 	old.says(old.server, true, "state and 3 volumes", "backup", "run")

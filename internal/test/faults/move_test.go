@@ -247,19 +247,17 @@ func (s *writerSite) takeovers() (out []takeover) {
 	written := map[int]int64{} // by row: when
 	last, resumed := 0, true
 	for _, line := range s.lines("journal") {
-		var what, node, alloc string
-		var n int
-		var at int64
-		_, _ = fmt.Sscan(line, &what, &node, &alloc, &n, &at) // checkJournal checks the form
-		switch {
-		case what == "found" && last > 0 && resumed:
-			out = append(out, takeover{found: n, lost: time.Duration(written[last] - written[min(n+1, last)])})
+		switch e := parseEntry(line); {
+		case e.what == "found" && last > 0 && resumed:
+			out = append(out, takeover{found: e.n, lost: time.Duration(written[last] - written[min(e.n+1, last)])})
 			resumed = false
-		case what == "wrote":
+		case e.what == "wrote":
 			if !resumed {
-				out[len(out)-1].down = time.Duration(at - written[last])
+				out[len(out)-1].down = time.Duration(e.at - written[last])
 			}
-			written[n], last, resumed = at, n, true
+			written[e.n] = e.at
+			last = e.n
+			resumed = true
 		}
 	}
 	return out

@@ -55,11 +55,15 @@ insert() { sql "insert into rows values ($1)"; }
 `
 
 func postgres(t testing.TB) store {
+	return store{user: "postgres", functions: fmt.Sprintf(postgresStore, postgresPrograms(t))}
+}
+
+func postgresPrograms(t testing.TB) (dir string) {
 	dirs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	if len(dirs) == 0 {
 		t.Fatal("install the package postgresql")
 	}
-	return store{user: "postgres", functions: fmt.Sprintf(postgresStore, dirs[len(dirs)-1])}
+	return dirs[len(dirs)-1]
 }
 
 // writerSite is a cluster in which a writer runs.
@@ -176,25 +180,34 @@ func (s *writerSite) awaitEvent(job, words string) {
 	})
 }
 
+// entry is a line of the journal.
+type entry struct {
+	what, node, alloc string
+	n                 int
+	at                int64
+}
+
+// parseEntry leaves the fields that a line lacks empty.
+func parseEntry(line string) (e entry) {
+	_, _ = fmt.Sscan(line, &e.what, &e.node, &e.alloc, &e.n, &e.at)
+	return e
+}
+
 // checkJournal checks that each writer found all acknowledged rows, and that none wrote after the next had begun.
 func (s *writerSite) checkJournal() {
 	s.t.Helper()
 	var current string
 	var rows, starts int
 	for _, line := range s.lines("journal") {
-		var what, node, alloc string
-		var n int
-		if _, err := fmt.Sscan(line, &what, &node, &alloc, &n); err != nil {
-			s.t.Fatalf("the journal has %q: %v", line, err)
-		}
+		e := parseEntry(line)
 		switch {
-		case what == "found" && (n >= rows || s.mayLose) && n <= rows+1: // the last writer may have ended before it noted its row
-			current = alloc
+		case e.what == "found" && (e.n >= rows || s.mayLose) && e.n <= rows+1: // the last writer may have ended before it noted its row
+			current = e.alloc
 			starts++
-		case what != "wrote" || alloc != current || n != rows+1:
+		case e.what != "wrote" || e.alloc != current || e.n != rows+1:
 			s.t.Fatalf("after %d rows of allocation %s, the journal has: %s", rows, current, line)
 		}
-		rows = n
+		rows = e.n
 	}
 	s.t.Logf("%d rows were acknowledged, and each of %d writers found all rows before its own", rows, starts)
 }

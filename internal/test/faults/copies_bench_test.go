@@ -1,8 +1,13 @@
 package faults
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -32,6 +37,71 @@ func reportWorst(b *testing.B, unit string, of func(takeover) time.Duration, all
 	worst := slices.MaxFunc(all, func(x, y takeover) int { return int(of(x) - of(y)) })
 	b.Logf("takeovers: %+v", all)
 	b.ReportMetric(float64(of(worst).Milliseconds()), unit)
+}
+
+// BenchmarkBackups backs up the database while it is written to. Each backup must then restore to a consistent
+// database, with the rows that were acknowledged before it began.
+func BenchmarkBackups(b *testing.B) {
+	s, _ := loadedDatabase(b, model.VolumeRequest{})
+	address := s.path("backups")
+	keyFile := s.write("backup.key", printedKey(must(s.server.CLI("backup", "init", address))))
+	type saved struct {
+		rows  int
+		ended time.Time
+	}
+	var backups []saved
+	for b.Loop() {
+		rows := len(s.acknowledged())
+		s.server.succeeds("backup", "run")
+		backups = append(backups, saved{rows, time.Now()})
+	}
+	s.awaitRows()
+	times := s.acknowledged()
+	longest := time.Duration(0)
+	for i := backups[0].rows; i < len(times); i++ {
+		longest = max(longest, times[i].Sub(times[i-1]))
+	}
+	s.server.AwaitGone("writer")
+	for _, backup := range backups {
+		dir := s.path("restored")
+		s.server.succeeds("backup", "extract", "-key-file", keyFile, "-at", backup.ended.Format(time.RFC3339Nano), address, "data", dir)
+		checkDatabase(b, filepath.Join(dir, "pg"), backup.rows)
+		s.remove("restored")
+	}
+	b.ReportMetric(float64(len(backups)), "consistent")
+	b.ReportMetric(float64(longest.Milliseconds()), "ms/pause")
+}
+
+// acknowledged returns when each row was acknowledged.
+func (s *writerSite) acknowledged() (times []time.Time) {
+	for _, line := range s.lines("journal") {
+		if e := parseEntry(line); e.what == "wrote" {
+			times = append(times, time.Unix(0, e.at))
+		}
+	}
+	return times
+}
+
+// consistency fails unless the tables and indexes are whole, pgbench's books balance, and the writer's rows have no
+// gap and reach a given number. Each statement needs a line of its own.
+const consistency = `create extension amcheck
+do $$ begin assert not exists (select from pg_class c, verify_heapam(c.oid) where relkind = 'r' and relnamespace = 'public'::regnamespace), 'damaged table'; end $$
+select bt_index_check(oid, true) from pg_class where relkind = 'i' and relnamespace = 'public'::regnamespace
+create view sums as select sum(abalance) from pgbench_accounts union select sum(tbalance) from pgbench_tellers union select sum(delta) from pgbench_history
+do $$ begin assert (select count(*) from sums) = 1, 'unbalanced'; end $$
+do $$ begin assert (select count(*) = max(n) and max(n) >= %d from rows), 'rows are missing'; end $$
+`
+
+// checkDatabase has PostgreSQL recover a data directory, and checks its consistency.
+func checkDatabase(t testing.TB, dir string, rows int) {
+	must(0, os.Remove(filepath.Join(dir, "postmaster.pid")))
+	cmd := exec.Command("runuser", "-u", "postgres", "--", filepath.Join(postgresPrograms(t), "postgres"),
+		"--single", "-D", dir, "-c", "exit_on_error=on", "-c", "fsync=off", "postgres")
+	cmd.Dir = "/"
+	cmd.Stdin = strings.NewReader(fmt.Sprintf(consistency, rows))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("the backup after row %d: %v\n%s", rows, err, out)
+	}
 }
 
 // BenchmarkDrain drains the database's node again and again. After the first round, one agent that takes part is
