@@ -2,11 +2,11 @@ package fsm
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"fmt"
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 )
 
 // Command kinds for the moves and standbys of volumes.
@@ -245,9 +245,9 @@ func (x *tx) evaluateMoved(a *model.Allocation) {
 	if job == nil {
 		return
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "volume moved/%d/%s/%s", x.index, a.Namespace, a.JobID))
+	id := claims.DerivedID(fmt.Sprintf("volume moved/%d/%s", x.index, a.Namespace), a.JobID)
 	x.putEval(&model.Evaluation{
-		ID: fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16]), Namespace: a.Namespace, JobID: a.JobID,
+		ID: id, Namespace: a.Namespace, JobID: a.JobID,
 		Type: job.Type, Priority: job.Priority, JobModifyIndex: job.JobModifyIndex, TriggeredBy: TriggerVolumeMove, Status: model.EvalPending,
 	})
 }

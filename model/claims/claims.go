@@ -326,8 +326,8 @@ type Booking struct {
 	CSIVolumes []*model.CSIVolume
 }
 
-// derivedID returns an id in the form of a UUID for a new volume.
-func derivedID(seed, name string) string {
+// DerivedID returns an id in the form of a UUID that is the same on every server.
+func DerivedID(seed, name string) string {
 	sum := sha256.Sum256([]byte(seed + "/" + name))
 	return fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:16])
 }
@@ -355,7 +355,7 @@ func (l *Ledger) Book(in *Instance, n *model.Node, seed string) Booking {
 			v.KeptBy = append(slices.Clip(v.KeptBy), in.name())
 		}
 		if configured := in.configure(&v, r); configured || ties || r.Create && v.ID == "" {
-			v.ID = cmp.Or(v.ID, derivedID(seed, name))
+			v.ID = cmp.Or(v.ID, DerivedID(seed, name))
 			if v.HostPath == "" {
 				v.PluginID = model.VolumePlugin
 				v.OnFirstUse = true

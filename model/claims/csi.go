@@ -225,7 +225,7 @@ func (l *Ledger) bookCSI(b *Booking, in *Instance, r *model.VolumeRequest, holde
 	if size > v.RequestedCapacityMin || !slices.Contains(v.Jobs, in.Job.ID) {
 		v = new(*v)
 		// Other namespaces and clusters may use the same storage system, which knows a volume by this name.
-		v.Name = cmp.Or(v.Name, "steppe-"+derivedID(seed, v.ID))
+		v.Name = cmp.Or(v.Name, "steppe-"+DerivedID(seed, v.ID))
 		v.RequestedCapacityMin = max(v.RequestedCapacityMin, size)
 		if !slices.Contains(v.Jobs, in.Job.ID) {
 			v.Jobs = append(slices.Clip(v.Jobs), in.Job.ID)
