@@ -150,7 +150,8 @@ func (im *importer) entryOf(h *tar.Header) (e *tree.Entry, err error) {
 	if h.Uid < 0 || h.Gid < 0 || int64(max(h.Uid, h.Gid)) >= math.MaxUint32 {
 		return nil, invalid("%q in the archive has the owner %d:%d, which Linux does not allow", im.last, h.Uid, h.Gid)
 	}
-	e = &tree.Entry{Mode: uint32(h.Mode & 0o7777), UID: uint32(h.Uid), GID: uint32(h.Gid), ModTime: h.ModTime.UnixNano()}
+	e = &tree.Entry{Mode: uint32(h.Mode & 0o7777), UID: uint32(h.Uid), GID: uint32(h.Gid)}
+	e.ModTime = tree.Nanoseconds(h.ModTime.Unix(), int64(h.ModTime.Nanosecond()))
 	e.Path, err = im.pathOf(h.Name)
 	if err != nil {
 		return nil, err

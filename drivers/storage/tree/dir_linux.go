@@ -55,6 +55,14 @@ func (d *Directory) Entries(ctx context.Context) Listing {
 	}
 }
 
+// Top returns the entry of the tree's root.
+func (d *Directory) Top() (top *Entry, err error) {
+	for top, err = range d.Entries(context.Background()) {
+		break
+	}
+	return top, err
+}
+
 // Open implements Source.
 func (d *Directory) Open(e *Entry) (*os.File, error) {
 	root := NewRoot(d.path)
@@ -300,7 +308,7 @@ func (w *walker) describe(dir int, name, path string) (f *Found, mounted bool, e
 	return &Found{Entry: e, Inode: st.Ino, tree: w.Directory, dir: dir, name: name}, mounted && path != ".", nil
 }
 
-func nanoseconds(t unix.StatxTimestamp) int64 { return t.Sec*1e9 + int64(t.Nsec) }
+func nanoseconds(t unix.StatxTimestamp) int64 { return Nanoseconds(t.Sec, int64(t.Nsec)) }
 
 func readLink(dir int, name string) (string, error) {
 	var buf [unix.PathMax]byte

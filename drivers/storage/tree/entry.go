@@ -15,6 +15,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -52,6 +53,12 @@ type Entry struct {
 	Rdev    uint64
 	Xattrs  []Xattr // sorted by name
 	Version Version
+}
+
+// Nanoseconds returns a time for an Entry. One before 1677 or after 2262 becomes the nearest that fits.
+func Nanoseconds(seconds, nanoseconds int64) int64 {
+	const limit = math.MaxInt64/1_000_000_000 - 1
+	return min(max(seconds, -limit), limit)*1e9 + nanoseconds
 }
 
 // Xattr is an extended attribute. ACLs and file capabilities are stored as such.

@@ -299,3 +299,15 @@ func BenchmarkPause(b *testing.B) {
 	}
 	must(b, s.Close(), known.Close())
 }
+
+func TestATimeThatDoesNotFitBecomesTheNearest(t *testing.T) {
+	dir := treetest.Disk(t, "1m")
+	for seconds, want := range map[int64]int{10_000_000_000: 2262, -10_000_000_000: 1677, -1: 1969} {
+		must(t, unix.UtimesNano(dir, []unix.Timespec{{}, {Sec: seconds, Nsec: 999_999_999}}))
+		top, err := Dir(dir).Top()
+		must(t, err)
+		if got := time.Unix(0, top.ModTime).UTC(); got.Year() != want {
+			t.Errorf("%d became %s", seconds, got)
+		}
+	}
+}
