@@ -10,13 +10,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 
-	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/storage/image"
@@ -145,22 +143,5 @@ func (p *Provider) DeleteVolume(_ context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	real, err := filepath.EvalSymlinks(home)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if err := image.UnmountAll(real); err != nil {
-		return err
-	}
-	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(real))
-	if err != nil {
-		return err
-	}
-	if len(mounts) > 0 {
-		return fmt.Errorf("%s is a mount point: unmount it first", mounts[0].Mountpoint)
-	}
-	return os.RemoveAll(home)
+	return image.Image(home).Remove()
 }

@@ -226,16 +226,21 @@ func (i Image) Unmounted(do func() error) error {
 	return do()
 }
 
-// UnmountAll unmounts the images in dir and below it.
-func UnmountAll(dir string) error {
+// mountsIn returns the mounts at dir and below it.
+func mountsIn(dir string) ([]*mountinfo.Info, error) {
 	dir, err := filepath.EvalSymlinks(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return nil, nil
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
+	return mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
+}
+
+// UnmountAll unmounts the images in dir and below it.
+func UnmountAll(dir string) error {
+	mounts, err := mountsIn(dir)
 	for _, m := range mounts {
 		if i := Image(filepath.Dir(m.Mountpoint)); m.FSType == "btrfs" && m.Mountpoint == i.mountPoint() && i.Exists() {
 			err = errors.Join(err, i.Unmount())
@@ -244,10 +249,18 @@ func UnmountAll(dir string) error {
 	return err
 }
 
-// Remove removes the directory with all that is in it. It need not hold an image.
+// Remove removes the directory with all that is in it. It need not hold an image. It refuses if anything other than
+// images is mounted there.
 func (i Image) Remove() error {
 	if err := UnmountAll(string(i)); err != nil {
 		return err
+	}
+	mounts, err := mountsIn(string(i))
+	if err != nil {
+		return err
+	}
+	if len(mounts) > 0 {
+		return fmt.Errorf("%s is a mount point: unmount it first", mounts[0].Mountpoint)
 	}
 	return os.RemoveAll(string(i))
 }
