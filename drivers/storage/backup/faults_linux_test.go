@@ -66,6 +66,10 @@ func TestDamageIsNamedAndHealed(t *testing.T) {
 			if !bytes.Equal(must(os.ReadFile(filepath.Join(into, "d"))), noise(3, 50_000)) || len(store.objects) != before {
 				t.Error("a restore saves the rest, and writes nothing")
 			}
+			readOnly := store.clone()
+			readOnly.crashAt(0)
+			_, err := NewRepository(readOnly, r.key).Extract(ctx, id, t.TempDir(), RestoreOptions{MarkDamage: true})
+			wantDamage(err)
 			if c.readData {
 				wantDamage(r.Verify(ctx, id, true))
 			}
