@@ -207,6 +207,9 @@ func (r *reset) announce(o *base.IO, m agent.Machine) {
 	case count > 0:
 		o.Say("It keeps the volumes in %s (%d).", m.VolumesDir(), count)
 	}
+	if r.volumes {
+		o.Say("It keeps static volumes and other paths outside %s, also those that were restored from a backup.", m.VolumesDir())
+	}
 }
 
 // leave ends the agent, and takes it out of Raft and gossip.
