@@ -72,7 +72,7 @@ func (c *Client) deleteVolume(ctx context.Context, v *model.HostVolume) error {
 // assembleCopier creates the copier of volumes, once the allocations are known.
 func (c *Client) assembleCopier() {
 	c.copier = &volume.Copier{
-		Dir: c.cfg.VolumesDir, Static: c.cfg.HostVolumes, Exec: c.runInTask, Logger: c.log,
+		Dir: c.cfg.VolumesDir, Static: c.cfg.HostVolumes, Attacher: c.volumes, Exec: c.runInTask, Logger: c.log,
 		Allocations: func() (all []volume.Allocation) {
 			for _, r := range c.allocs.All() {
 				all = append(all, r)

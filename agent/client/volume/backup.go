@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"syscall"
 	"time"
 
@@ -37,7 +38,16 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 	if err != nil {
 		return nil, err
 	}
-	if err := c.BeforeBackup(ctx, v); err != nil {
+	path, err := c.find(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	from, err := c.checkSource(v, path)
+	if err != nil {
+		return nil, err
+	}
+	skipped, err := c.BeforeBackup(ctx, v)
+	if err != nil {
 		return nil, err
 	}
 	live, err := c.Live(ctx, v)
@@ -65,7 +75,7 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 	}
 	return &msg.CopyResult{
 		BackupID: info.ID, Files: info.Files, Size: info.Size, Transferred: info.Stored,
-		At: info.At, Paused: int64(instant.Paused), Warnings: instant.Warnings(),
+		At: info.At, Paused: int64(instant.Paused), Warnings: slices.Concat(c.noteSource(v, from, info.Files), skipped, instant.Warnings()),
 	}, nil
 }
 
@@ -86,8 +96,8 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 	if err != nil {
 		return nil, err
 	}
-	var restored *backup.Restored
-	result, err := c.Replace(ctx, &start.Volume, func(dir string) (err error) {
+	restored := &backup.Restored{Info: backup.Info{ID: start.BackupID}}
+	result, err := c.Replace(ctx, &start.Volume, start.BackupID, func(dir string) (err error) {
 		restored, err = repository.Extract(ctx, start.BackupID, dir, backup.RestoreOptions{Progress: reporter(conn), MarkDamage: true})
 		return explainFull(err)
 	})
@@ -98,7 +108,9 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 		return nil, err
 	}
 	result.BackupID, result.At = restored.ID, restored.At
-	result.Files, result.Size, result.Warnings = restored.Files, restored.Size, restored.Warnings
+	result.Files, result.Size = restored.Files, restored.Size
+	unnoted := c.noteSource(&start.Volume, source{Mount: mountOf(withoutLinks(result.HostPath))}, restored.Files)
+	result.Warnings = append(restored.Warnings, unnoted...)
 	return result, nil
 }
 
@@ -134,7 +146,7 @@ func (c *Copier) importArchive(ctx context.Context, start *msg.CopyStart, conn *
 		return nil, err
 	}
 	var sum archive.Summary
-	result, err := c.Replace(ctx, &start.Volume, func(dir string) (err error) {
+	result, err := c.Replace(ctx, &start.Volume, "", func(dir string) (err error) {
 		sum, err = archive.Import(ctx, conn, dir, archive.Options{Strip: start.Strip, Top: top})
 		return explainFull(err)
 	})

@@ -32,6 +32,8 @@ type Copier struct {
 	Dir string
 	// Static are the volumes of the agent's configuration.
 	Static map[string]*model.HostVolumeInfo
+	// Attacher makes the volumes that are created on first use, if a copy comes before any task.
+	Attacher *Attacher
 	// Allocations lists those of the node.
 	Allocations func() []Allocation
 	// Exec runs a command in a task, and passes on its output.
@@ -192,6 +194,7 @@ func (c *Copier) Recover() {
 		}
 	}
 	c.abandonScratch()
+	c.finishFilling()
 }
 
 // Run removes leftovers and expired data until ctx ends.

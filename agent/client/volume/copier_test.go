@@ -25,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/storage/image"
 	"github.com/steppe-project/steppe/internal/test/treetest"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 func TestMain(m *testing.M) {
@@ -73,6 +74,7 @@ func newNode(t *testing.T) *testNode {
 	treetest.NeedRoot(t)
 	log := slog.New(slog.DiscardHandler)
 	n := &testNode{t: t, Copier: &Copier{Dir: t.TempDir(), Logger: log}}
+	n.Attacher = &Attacher{Seen: t.TempDir(), Provider: func(_ context.Context, use func(plugins.Storage) error) error { return use(host.New(n.Dir)) }}
 	n.Allocations = func() []Allocation {
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -258,19 +260,19 @@ func wantFile(t *testing.T, dir, text string) {
 func TestReplace(t *testing.T) {
 	check := func(t *testing.T, n *testNode, v model.HostVolume) {
 		user := n.use(v)
-		first, err := n.Replace(t.Context(), &v, fillWith("first"))
+		first, err := n.Replace(t.Context(), &v, "", fillWith("first"))
 		must(t, err)
 		if first.SetAside != "" || first.HostPath != v.HostPath {
 			t.Fatalf("%+v", first)
 		}
 		stops := user.stops.Load()
-		_, err = n.Replace(t.Context(), &v, func(dir string) error { return errors.Join(fillWith("half")(dir), io.ErrUnexpectedEOF) })
+		_, err = n.Replace(t.Context(), &v, "", func(dir string) error { return errors.Join(fillWith("half")(dir), io.ErrUnexpectedEOF) })
 		wantError(t, err, "unexpected EOF")
 		wantFile(t, v.HostPath, "first")
 		if user.stops.Load() != stops {
 			t.Error("a failed restore stopped the task")
 		}
-		second, err := n.Replace(t.Context(), &v, fillWith("second"))
+		second, err := n.Replace(t.Context(), &v, "", fillWith("second"))
 		must(t, err)
 		wantFile(t, v.HostPath, "second")
 		if user.stops.Load() == stops || user.Suspended() {
@@ -297,10 +299,6 @@ func TestReplace(t *testing.T) {
 	})
 	t.Run("registered", func(t *testing.T) {
 		check(t, newNode(t), model.HostVolume{ID: uuid.NewString(), HostPath: t.TempDir() + "/srv/db"})
-	})
-	t.Run("mount point", func(t *testing.T) {
-		_, err := newNode(t).Replace(t.Context(), &model.HostVolume{ID: "id", HostPath: treetest.Disk(t, "1m")}, fillWith(""))
-		wantError(t, err, "is a mount point")
 	})
 }
 
@@ -361,13 +359,32 @@ func TestBeforeBackup(t *testing.T) {
 		return 3, nil
 	}
 	n.use(v).assigned.Alloc.JobID = "other"
-	must(t, n.BeforeBackup(t.Context(), &v))
+	warnings, err := n.BeforeBackup(t.Context(), &v)
+	must(t, err)
+	if !strings.Contains(strings.Join(warnings, ""), `did not run, because no running task of job "job"`) {
+		t.Errorf("without a task it warns %q", warnings)
+	}
 	n.use(v)
-	err := n.BeforeBackup(t.Context(), &v)
+	_, err = n.BeforeBackup(t.Context(), &v)
 	wantError(t, err, `exit code 3 in task "t" of allocation job.g[0]`)
 	if text := err.Error(); !strings.HasSuffix(text, "no space") || len(text) > 2000 {
 		t.Error(text)
 	}
+}
+
+func TestAVolumeIsEmptyBeforeItsFirstUse(t *testing.T) {
+	eachKind(t, func(t *testing.T, sizeMB int) {
+		a, b := newNode(t), newNode(t)
+		v := a.create(sizeMB)
+		v.OnFirstUse = true
+		must(t, a.home(&v).remove())
+		if sent := a.sendTo(b, v, msg.SendInstant); sent.Files != 0 || sent.At == 0 {
+			t.Errorf("%+v", sent)
+		}
+		must(t, a.home(&v).remove())
+		_, err := a.Quiet(t.Context(), &v, nil)
+		wantError(t, err, "does not exist")
+	})
 }
 
 func TestLeftoversAreRemovedAtStart(t *testing.T) {

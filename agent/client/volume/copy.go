@@ -57,6 +57,8 @@ func Survey(ctx context.Context, id, hostPath string) (*msg.VolumeCopy, error) {
 			return nil
 		case err != nil:
 			return err
+		case entry.IsDir() && path == filepath.Join(root, partialName):
+			return fs.SkipDir
 		case entry.Type() == fs.ModeSymlink:
 			out.Files++
 			fmt.Fprintf(digest, "%q link\n", strings.TrimPrefix(path, root))

@@ -27,6 +27,9 @@ const (
 	// data can only be swapped within a file system.
 	elsewhereName = "elsewhere"
 	homeSuffix    = ".steppe"
+	fillingName   = "filling" // has the path of a mount point while that gets new data
+	filledName    = "filled"  // says which restore has filled it
+	sourceName    = "source"  // see the type source
 )
 
 func isID(id string) bool { return id != "" && !strings.ContainsAny(id, "/.") }
@@ -82,7 +85,7 @@ func (h holder) make(ctx context.Context) error {
 	return h.open(ctx)
 }
 
-// remove removes the holder with all that is in it.
+// remove removes the holder with all that is in it, unless something other than its image is mounted there.
 func (h holder) remove() error { return h.image().Remove() }
 
 // home returns the home of a volume that Steppe has made.
@@ -118,13 +121,20 @@ func (c *Copier) pathOf(v *model.HostVolume) (string, error) {
 	return filepath.Clean(v.HostPath), nil
 }
 
-// find returns the path of a volume's data without links. It mounts an image that is not mounted.
+// find returns the path of a volume's data without links. It mounts an image that is not mounted, and makes a volume
+// whose first use is yet to come.
 func (c *Copier) find(ctx context.Context, v *model.HostVolume) (string, error) {
 	path, err := c.pathOf(v)
 	if err != nil {
 		return "", err
 	}
+	if err := settle(c.home(v).dir); err != nil {
+		return "", err
+	}
 	if v.Managed() {
+		if err := c.Attacher.makeIfNew(ctx, &model.VolumeClaim{ID: v.ID, HostPath: path, SizeMB: v.SizeMB, Make: v.OnFirstUse}); err != nil {
+			return "", err
+		}
 		if err := c.home(v).open(ctx); err != nil {
 			return "", err
 		}

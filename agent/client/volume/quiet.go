@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -160,19 +161,27 @@ func (c *Copier) quietImage(ctx context.Context, v *model.HostVolume) (*Instant,
 }
 
 // BeforeBackup runs the volume's command, if it has one, in a running task that mounts the volume. Without such a
-// task nothing changes the volume, so there is nothing to prepare.
-func (c *Copier) BeforeBackup(ctx context.Context, v *model.HostVolume) error {
+// task it warns: the files are worth saving, but a dump among them is old.
+func (c *Copier) BeforeBackup(ctx context.Context, v *model.HostVolume) (warnings []string, err error) {
 	if v.Policy == nil || len(v.Policy.BeforeBackup) == 0 {
-		return nil
+		return nil, nil
 	}
 	path, err := c.find(ctx, v)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	u, ok := commandTask(c.uses(v, path), v)
 	if !ok {
-		return nil
+		of := ""
+		if v.Policy.SetBy != "" {
+			of = fmt.Sprintf(" of job %q", v.Policy.SetBy)
+		}
+		return []string{"before_backup did not run, because no running task" + of + " mounts the volume"}, nil
 	}
+	return nil, c.runCommand(ctx, v, u)
+}
+
+func (c *Copier) runCommand(ctx context.Context, v *model.HostVolume, u use) error {
 	limited, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	var tail []byte

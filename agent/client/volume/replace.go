@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -19,21 +18,43 @@ import (
 )
 
 // Replace gives a volume new data, and makes it if the node lacks it. fill writes the data into an empty directory
-// and syncs it, while the volume's tasks go on. They are only stopped for the swap. The old data is set aside.
-func (c *Copier) Replace(ctx context.Context, v *model.HostVolume, fill func(dir string) error) (*msg.CopyResult, error) {
+// and syncs it. If that is a backup, backupID names it, and fill is not called if it is known to be in place.
+func (c *Copier) Replace(ctx context.Context, v *model.HostVolume, backupID string, fill func(dir string) error) (*msg.CopyResult, error) {
 	path, err := c.pathOf(v)
 	if err != nil {
 		return nil, err
 	}
+	real := withoutLinks(path)
+	if err := checkNoMountsBelow(real); err != nil {
+		return nil, err
+	}
 	result := &msg.CopyResult{HostPath: path}
-	home, err := c.makeHome(v)
-	target := home.content()
-	if err == nil && !v.Managed() {
-		target = withoutLinks(path)
-		home, err = homeNextTo(target, home)
+	if v.SizeMB == 0 && isMountPoint(real) {
+		err = c.fillMountPoint(ctx, v, real, backupID, fill)
+	} else {
+		result.SetAside, err = c.swapIn(ctx, v, real, fill)
 	}
 	if err != nil {
 		return nil, err
+	}
+	if v.Managed() {
+		MarkOwner(v.ID, path, v.NodeID, v.NodeName)
+	}
+	c.Logger.Info("replaced the data of a volume", "volume", v.Name, "path", path, "set_aside", result.SetAside)
+	return result, nil
+}
+
+// swapIn fills a draft while the volume's tasks go on, and only stops them for the swap. It returns where it has set
+// the old data aside.
+func (c *Copier) swapIn(ctx context.Context, v *model.HostVolume, path string, fill func(dir string) error) (aside string, err error) {
+	home, err := c.makeHome(v)
+	target := home.content()
+	if err == nil && !v.Managed() {
+		target = path
+		home, err = homeNextTo(target, home)
+	}
+	if err != nil {
+		return "", err
 	}
 	draft := home.below(draftName)
 	defer func() {
@@ -43,46 +64,43 @@ func (c *Copier) Replace(ctx context.Context, v *model.HostVolume, fill func(dir
 		_ = unix.Rmdir(home.dir) // fails, as intended, unless it is empty
 	}()
 	if err := fillDraft(ctx, draft, fill); err != nil {
-		return nil, err
+		return "", err
 	}
 	resume, err := c.suspend(ctx, v, withoutLinks(path))
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	defer resume()
+	if err := checkNoMountsBelow(withoutLinks(path)); err != nil { // the draft may have taken hours
+		return "", err
+	}
 	if v.Managed() {
 		if err := writeEpoch(home, epoch{number: v.Epoch}); err != nil {
-			return nil, err
+			return "", err
 		}
 	}
 	err = home.image().Unmounted(func() (err error) {
-		result.SetAside, err = swap(home, draft, target)
+		aside, err = swap(home, draft, target)
 		return err
 	})
-	if err := errors.Join(err, serve(context.WithoutCancel(ctx), home)); err != nil {
-		return nil, err
+	if err := errors.Join(err, serve(context.WithoutCancel(ctx), home)); err != nil || aside == "" {
+		return "", err
 	}
-	if v.Managed() {
-		MarkOwner(v.ID, path, v.NodeID, v.NodeName)
+	return aside, c.restartUsers(ctx, v, withoutLinks(aside))
+}
+
+// restartUsers is for a task that has started since the others were stopped, and may not have got the new data.
+func (c *Copier) restartUsers(ctx context.Context, v *model.HostVolume, path string) error {
+	resume, err := c.suspend(ctx, v, path)
+	if err == nil {
+		resume()
 	}
-	c.Logger.Info("replaced the data of a volume", "volume", v.Name, "path", path, "set_aside", result.SetAside)
-	if result.SetAside != "" {
-		// A task that has started since the others were stopped may have got the old data, so it is restarted.
-		late, err := c.suspend(ctx, v, withoutLinks(result.SetAside))
-		if err != nil {
-			return nil, err
-		}
-		late()
-	}
-	return result, nil
+	return err
 }
 
 // homeNextTo makes the home of a volume at a path that the operator chose, and links to it from the usual one.
 func homeNextTo(path string, usual holder) (holder, error) {
 	home := holder{dir: path + homeSuffix}
-	if mounted, _ := mountinfo.Mounted(path); mounted { // it fails for a path that is missing
-		return home, model.Errorf(model.CodeInvalid, "%s is a mount point, so its data cannot be swapped: restore the volume under a new name, and copy the files", path)
-	}
 	if err := durable.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return home, err
 	}

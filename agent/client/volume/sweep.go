@@ -33,6 +33,19 @@ func (c *Copier) abandonScratch() {
 	}
 }
 
+// finishFilling completes the mount points whose new data is partly in place, before tasks can start on them. Removing
+// a draft may take long, and is left to the sweep.
+func (c *Copier) finishFilling() {
+	entries, _ := os.ReadDir(c.Dir) // it is made with the first volume
+	for _, e := range entries {
+		if path := beingFilled(filepath.Join(c.Dir, e.Name())); path != "" {
+			if err := moveUp(path); err != nil {
+				c.Logger.Error("cannot put the new data of a volume in place", "path", path, "error", err)
+			}
+		}
+	}
+}
+
 // sweep removes what interrupted operations have left, and data that has been set aside for long enough.
 func (c *Copier) sweep(ctx context.Context, now time.Time) (err error) {
 	entries, _ := os.ReadDir(c.Dir) // it is made with the first volume
@@ -48,7 +61,7 @@ func (c *Copier) sweep(ctx context.Context, now time.Time) (err error) {
 }
 
 func hasLeftovers(home string) bool {
-	for _, name := range []string{draftName, asideName, elsewhereName, image.FileName} {
+	for _, name := range []string{draftName, asideName, elsewhereName, fillingName, image.FileName} {
 		if exists(filepath.Join(home, name)) {
 			return true
 		}
@@ -76,7 +89,7 @@ func (c *Copier) sweepVolume(ctx context.Context, id string, now time.Time) erro
 			_ = os.Remove(link)
 		}
 	}
-	return errors.Join(image.Image(home).DropSnapshot(), c.sweepHome(home, now))
+	return errors.Join(settle(home), image.Image(home).DropSnapshot(), c.sweepHome(home, now))
 }
 
 func (c *Copier) sweepHome(home string, now time.Time) error {
@@ -87,7 +100,7 @@ func (c *Copier) sweepHome(home string, now time.Time) error {
 		if expired(e.Name(), now) {
 			path := filepath.Join(aside, e.Name())
 			c.Logger.Info("removing data of a volume that was set aside", "path", path)
-			err = errors.Join(err, os.RemoveAll(path))
+			err = errors.Join(err, holder{dir: path}.remove())
 		}
 	}
 	if unix.Rmdir(aside) == nil || !exists(aside) { // both calls fail, as intended, unless the directory is empty

@@ -7,7 +7,9 @@
 //     reach a volume's data. This package only mounts images, in their volume's home.
 //   - Only Delete removes a volume's data, and only if a storage plugin made it. Data that a Copier replaces is set
 //     aside, and removed when its time is over.
-//   - A copy or set-aside data is never where a volume's data is looked for.
+//   - A copy or set-aside data is never where a volume's data is looked for. Only the draft for an empty mount point
+//     is, and no claim on that is served meanwhile.
+//   - Nothing is removed across a mount.
 //   - The provider's process runs only during a call.
 //
 // Example:
@@ -106,24 +108,40 @@ func (h *Attacher) find(ctx context.Context, c *model.VolumeClaim) error {
 		}
 		c.HostPath, c.ReadOnly = static.Path, c.ReadOnly || static.ReadOnly
 	}
-	mark := filepath.Join(h.Seen, c.ID)
-	_, err := os.Stat(mark)
-	first := c.Make && errors.Is(err, fs.ErrNotExist)
-	if err := openImage(ctx, c.ID, c.HostPath, c.SizeMB, first, nil); err != nil {
+	if err := h.makeIfNew(ctx, c); err != nil {
 		return err
 	}
-	if _, err = os.Stat(c.HostPath); first && errors.Is(err, fs.ErrNotExist) {
-		if _, err = h.Create(ctx, c.ID, nil); err == nil {
-			_, err = os.Stat(c.HostPath)
-		}
+	if err := openImage(ctx, c.ID, c.HostPath, c.SizeMB, false, nil); err != nil {
+		return err
 	}
+	_, err := os.Stat(c.HostPath)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s does not exist: mount its disk, or restore the directory", c.HostPath)
 	}
-	if first && err == nil {
-		return errors.Join(os.MkdirAll(h.Seen, 0o700), os.WriteFile(mark, nil, 0o600))
+	return errors.Join(err, checkFilled(c.HostPath))
+}
+
+// makeIfNew makes a volume that is created on first use, unless this node has had it before.
+func (h *Attacher) makeIfNew(ctx context.Context, c *model.VolumeClaim) error {
+	if !c.Make {
+		return nil
 	}
-	return err
+	mark := filepath.Join(h.Seen, c.ID)
+	if _, err := os.Stat(mark); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err := openImage(ctx, c.ID, c.HostPath, c.SizeMB, true, nil); err != nil {
+		return err
+	}
+	if !exists(c.HostPath) {
+		if _, err := h.Create(ctx, c.ID, nil); err != nil {
+			return err
+		}
+	}
+	if !exists(c.HostPath) { // host_volumes_dir has changed, and the caller reports the missing path
+		return nil
+	}
+	return errors.Join(os.MkdirAll(h.Seen, 0o700), os.WriteFile(mark, nil, 0o600))
 }
 
 // allowTraversal makes the parent directory of a plugin-created volume traversable, for a non-root task that uses

@@ -223,7 +223,11 @@ func (r *run) saveVolume(ctx context.Context, o *outcome) {
 		return
 	}
 	snap := r.cfg.Store.Snapshot()
-	v := cmp.Or(snap.Volume(o.volume.ID), o.volume) // it may have moved while it waited for its turn
+	v := snap.Volume(o.volume.ID) // it may have moved while it waited for its turn
+	if v == nil || v.State != model.VolumeReady {
+		o.err = errors.New("it is being deleted") // its node would take it for one whose first use is yet to come
+		return
+	}
 	if o.err = unavailable(snap, v); o.err != nil {
 		return
 	}

@@ -1,0 +1,220 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/model"
+)
+
+// A mount point cannot be swapped, so its new data is written to partialName inside it. The rename to wholeName
+// commits that, and the entries are then moved up. After a crash the first is removed, and the second is finished.
+const (
+	partialName = ".steppe-partial"
+	wholeName   = ".steppe-whole"
+	lostFound   = "lost+found"
+)
+
+func isMountPoint(path string) bool {
+	mounted, _ := mountinfo.Mounted(path) // it fails for a path that is missing
+	return mounted
+}
+
+// checkNoMountsBelow refuses to replace data that has a mount in it, which is in no backup and would go with it.
+func checkNoMountsBelow(path string) error {
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(path))
+	for _, m := range mounts {
+		if m.Mountpoint != path {
+			return model.Errorf(model.CodeConflict, "%s is a mount point inside the volume, and would be set aside with the old data, so nothing was replaced: "+
+				"unmount it, try again, and then mount it again", m.Mountpoint)
+		}
+	}
+	return err
+}
+
+// checkVacant refuses a mount point that has data. That could only be set aside within it, where tasks would find it.
+func checkVacant(v *model.HostVolume, path string) error {
+	entries, err := os.ReadDir(path)
+	if errors.Is(err, unix.ENOTDIR) {
+		return model.Errorf(model.CodeConflict, "the file %s is a mount point, so it cannot be replaced: unmount it, and try again", path)
+	}
+	found, _ := os.ReadDir(filepath.Join(path, lostFound)) // most file systems have none
+	isData := func(e fs.DirEntry) bool {
+		return e.Name() != partialName && (e.Name() != lostFound || !e.IsDir() || len(found) > 0)
+	}
+	i := slices.IndexFunc(entries, isData)
+	if i < 0 {
+		return err
+	}
+	next := "Stop the jobs that use it, move its files elsewhere, and try again"
+	if v.Closed == model.VolumeRestoring {
+		next = "Move its files elsewhere, and the restore goes on. To keep them instead, run steppe volume restore -skip "
+		if v.Namespace != model.DefaultNamespace {
+			next += "-namespace " + v.Namespace + " "
+		}
+		next += v.Name
+	}
+	return model.Errorf(model.CodeConflict, "%s is a mount point, which can only be filled while it is empty, and it has %.64q. %s", path, entries[i].Name(), next)
+}
+
+func hasDraft(dir string) bool {
+	return exists(filepath.Join(dir, partialName)) || exists(filepath.Join(dir, wholeName))
+}
+
+// checkFilled refuses a path whose new data is not all in place.
+func checkFilled(path string) error {
+	if hasDraft(path) && isMountPoint(path) {
+		return fmt.Errorf("a restore or an import has not finished filling %s: wait for it, or repeat it", path)
+	}
+	return nil
+}
+
+// fillMountPoint is Replace for an empty mount point. Its tasks are stopped throughout, because they would see the
+// draft, and have no data to serve.
+func (c *Copier) fillMountPoint(ctx context.Context, v *model.HostVolume, path, backupID string, fill func(dir string) error) (err error) {
+	home, err := c.makeHome(v)
+	if err != nil {
+		return err
+	}
+	if err := settleAt(home.dir, path); err != nil {
+		return err
+	}
+	receipt := fmt.Sprintln(v.NodeID, v.CreateIndex, v.Epoch, backupID)
+	if err := checkVacant(v, path); err != nil {
+		// The leader repeats the restore of a closed volume if it has missed the outcome.
+		last, _ := os.ReadFile(filepath.Join(home.dir, filledName))
+		if v.Closed == model.VolumeRestoring && backupID != "" && string(last) == receipt {
+			return nil
+		}
+		return err
+	}
+	resume, err := c.suspend(ctx, v, path)
+	if err != nil {
+		return err
+	}
+	defer resume()
+	if err := durable.WriteFile(filepath.Join(home.dir, fillingName), []byte(path), 0o600); err != nil {
+		return err
+	}
+	err = c.commitDraft(ctx, v, path, receipt, fill)
+	if err := errors.Join(err, settle(home.dir)); err != nil {
+		return err
+	}
+	return c.restartUsers(ctx, v, path)
+}
+
+// commitDraft writes a mount point's new data, up to the rename after which it counts.
+func (c *Copier) commitDraft(ctx context.Context, v *model.HostVolume, path, receipt string, fill func(dir string) error) error {
+	home, draft := c.home(v), filepath.Join(path, partialName)
+	if err := errors.Join(tree.CheckRoom(path, 0), os.Mkdir(draft, 0o700)); err != nil {
+		return err
+	}
+	if err := fill(draft); err != nil {
+		return err
+	}
+	if info, err := os.Lstat(draft); err == nil && !info.IsDir() {
+		return model.Errorf(model.CodeConflict, "the backup is of a single file, and %s is the mount point of a directory: unmount it, and try again", path)
+	}
+	if hasDraft(draft) {
+		return model.Errorf(model.CodeConflict, "the new data has %s or %s at its top, and Steppe needs these names in a mount point: put it into another volume", partialName, wholeName)
+	}
+	// Stopping tasks may have written, and so may those that mount the path without a claim and have started since.
+	if err := checkVacant(v, path); err != nil {
+		return err
+	}
+	if v.Managed() {
+		if err := writeEpoch(home, epoch{number: v.Epoch}); err != nil {
+			return err
+		}
+	}
+	if err := durable.WriteFile(filepath.Join(home.dir, filledName), []byte(receipt), 0o600); err != nil {
+		return err
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return rename(draft, filepath.Join(path, wholeName))
+}
+
+// settle finishes or undoes the filling that a home has a note of. While the disk is not mounted, the note stays.
+func settle(home string) error {
+	path := beingFilled(home)
+	if path == "" {
+		return nil
+	}
+	if err := settleAt(home, path); err != nil {
+		return err
+	}
+	return os.Remove(filepath.Join(home, fillingName))
+}
+
+// beingFilled returns the mount point that a home has a note of, or "".
+func beingFilled(home string) string {
+	if path, err := os.ReadFile(filepath.Join(home, fillingName)); err == nil && isMountPoint(string(path)) {
+		return string(path)
+	}
+	return ""
+}
+
+func settleAt(home, path string) error {
+	if draft := filepath.Join(path, partialName); exists(draft) {
+		if err := errors.Join(checkNoMountsBelow(draft), os.RemoveAll(filepath.Join(home, filledName))); err != nil {
+			return err
+		}
+		if err := errors.Join(durable.SyncDir(home), os.RemoveAll(draft)); err != nil {
+			return err
+		}
+	}
+	return moveUp(path)
+}
+
+// moveUp gives a mount point the entries and the metadata of its committed draft, if it has one. It may be repeated.
+func moveUp(path string) error {
+	whole := filepath.Join(path, wholeName)
+	if !exists(whole) {
+		return nil
+	}
+	top, err := tree.Dir(whole).Top()
+	if err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(path) // a task may have put links there
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	entries, err := os.ReadDir(whole)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if e.Name() == lostFound {
+			_ = root.Remove(lostFound) // it is missing or empty, or is reported below
+		}
+		if _, err := root.Lstat(e.Name()); err == nil {
+			return fmt.Errorf("%q was written to %s while its new data was put in place: move it away, and try again", e.Name(), path)
+		}
+		if err := root.Rename(filepath.Join(wholeName, e.Name()), e.Name()); err != nil {
+			return err
+		}
+	}
+	target := tree.NewRoot(path)
+	defer target.Close()
+	if err := errors.Join(target.SetMetadata(top), durable.SyncDir(path)); err != nil {
+		return err
+	}
+	if err := root.Remove(wholeName); err != nil {
+		return err
+	}
+	return errors.Join(target.SetMetadata(top), durable.SyncDir(path)) // the removal has changed the time
+}
