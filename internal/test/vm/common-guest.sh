@@ -1,4 +1,4 @@
-# What server-guest.sh and nfs-guest.sh share. They source it.
+# What the scripts that run on a Debian server share. They source it.
 set -Eeuo pipefail
 trap 'echo "vm: failed at line $LINENO: $BASH_COMMAND"; steppe node status -self; steppe ps; journalctl -u steppe -n 40 --no-pager; sleep 1' ERR
 exec </dev/null > >(cat) 2>&1 # on a terminal the commands would draw their progress
@@ -11,4 +11,15 @@ eventually() {
     [ $SECONDS -lt $deadline ] || return 1
     sleep 1
   done
+}
+
+# load_busybox loads the image "busybox", which has only the program of the package busybox-static.
+load_busybox() {
+  install -D "$(command -v busybox)" layer/bin/busybox
+  tar -C layer -cf layer.tar bin
+  printf '{"architecture": "amd64", "os": "linux", "config": {"Env": ["PATH=/bin"]}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%s"]}}' \
+    "$(sha256sum layer.tar | cut -d' ' -f1)" >config.json
+  echo '[{"Config": "config.json", "RepoTags": ["busybox:latest"], "Layers": ["layer.tar"]}]' >manifest.json
+  tar -cf image.tar config.json manifest.json layer.tar
+  eventually steppe image load image.tar
 }

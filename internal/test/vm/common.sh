@@ -1,4 +1,4 @@
-# What server.sh, nfs.sh and arm64.sh share. They source it.
+# What the scripts that boot a machine share. They source it.
 cd "$(dirname "$0")/../../.." || exit 1
 if [ "$(id -u)" -ne 0 ]; then
   echo "vm: building the machines' disks needs root" >&2

@@ -60,13 +60,7 @@ printf '[nfsd]\ngrace-time=10\n' >/etc/nfs.conf.d/grace.conf
 systemctl restart nfs-server
 dpkg -i steppe_*.deb
 steppe init >init.out
-install -D "$(command -v busybox)" layer/bin/busybox
-tar -C layer -cf layer.tar bin
-printf '{"architecture": "amd64", "os": "linux", "config": {"Env": ["PATH=/bin"]}, "rootfs": {"type": "layers", "diff_ids": ["sha256:%s"]}}' \
-  "$(sha256sum layer.tar | cut -d' ' -f1)" >config.json
-echo '[{"Config": "config.json", "RepoTags": ["busybox:latest"], "Layers": ["layer.tar"]}]' >manifest.json
-tar -cf image.tar config.json manifest.json layer.tar
-eventually steppe image load image.tar
+load_busybox
 if grep '^nfs ' /proc/modules; then false; fi # the agent has not loaded the client just to look
 
 step "two tasks share an export"
