@@ -56,8 +56,8 @@ func (v Anonymous) fill(root int, path string, finish func(draft string) error) 
 			return v.fillFile(f)
 		}
 	}
-	if v.NoCopy {
-		return os.MkdirAll(v.Dir, 0o755)
+	if err := os.MkdirAll(v.Dir, 0o755); err != nil || v.NoCopy {
+		return err
 	}
 	return fillVolume(root, path, v.Dir, finish)
 }

@@ -14,12 +14,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fillVolume creates dir and seeds it with the image's files at path, with owners, modes, times and extended
+// fillVolume seeds dir with the image's files at path, with owners, modes, times and extended
 // attributes. A non-empty dir is left alone. The copy is made next to dir and moved in when complete, so a later
 // start can finish an interrupted one.
 func fillVolume(root int, path, dir string, finish func(draft string) error) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
+	// A new directory in the place of a lost one would pass for the volume, and overwrite its standby.
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s does not exist: mount its disk, or restore the directory", dir)
 	}
 	lock, err := os.Open(filepath.Dir(dir)) // tasks that share the volume may start at the same time
 	if err != nil {

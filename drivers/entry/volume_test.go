@@ -3,6 +3,7 @@ package entry
 import (
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/fstest"
 )
@@ -35,6 +36,7 @@ func TestAnInterruptedFillIsCompleted(t *testing.T) {
 		for path, text := range c.left {
 			files[path] = &fstest.MapFile{Data: []byte(text)}
 		}
+		files["v/data"] = &fstest.MapFile{Mode: os.ModeDir}
 		if err := os.CopyFS(dir, files); err != nil {
 			t.Fatal(err)
 		}
@@ -72,10 +74,21 @@ func TestAVolumeThatTheImageLacksIsShared(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer root.Close()
+	if err := os.MkdirAll(dir+"/v/data", 0o755); err != nil {
+		t.Fatal(err)
+	}
 	err = fillVolume(int(root.Fd()), "/absent", dir+"/v/data", func(at string) error {
 		return share(at, os.Getuid()+1, []string{strconv.Itoa(os.Getgid())})
 	})
 	if info, _ := os.Stat(dir + "/v/data"); err != nil || info.Mode().Perm()&0o070 != 0o070 {
 		t.Errorf("the volume has the mode %v: %v", info.Mode(), err)
+	}
+}
+
+func TestALostVolumeIsNotMadeAnew(t *testing.T) {
+	dir := t.TempDir() + "/data"
+	err := fillVolume(-1, "/x", dir, nil)
+	if _, absent := os.Stat(dir); absent == nil || err == nil || !strings.Contains(err.Error(), "mount its disk") {
+		t.Errorf("got %v, and stat says %v", err, absent)
 	}
 }
