@@ -274,6 +274,19 @@ func TestFullDiskKeepsTheInstant(t *testing.T) {
 	p.check(p.newest())
 }
 
+func TestATreeLeavesAFullDisk(t *testing.T) {
+	p := newPair(t, "24m")
+	if err := os.WriteFile(p.indexes+"/fill", make([]byte, 51<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+		t.Fatalf("filling the disk: %v", err)
+	}
+	must(t, os.WriteFile(p.from+"/a", randomBytes(2<<20), 0o600), p.pass(p.live))
+	must(t, os.WriteFile(p.from+"/b", randomBytes(100), 0o600), p.pass(p.stopped))
+	p.check(p.newest())
+	if p.sent > 1<<20 {
+		t.Errorf("the last pass has sent %d bytes", p.sent)
+	}
+}
+
 func TestBadRecordsChangeNothing(t *testing.T) {
 	p := newPair(t, "10m")
 	outside := t.TempDir()

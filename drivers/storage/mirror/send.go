@@ -15,12 +15,21 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/internal/durable"
 )
 
 // keptIndexes is enough for a standby and a move, each with a pass whose end is in doubt.
 const keptIndexes = 4
+
+// A disk counts as full with less than a fullShare of its size and than fullBytes free, or with less than fullInodes.
+const (
+	fullShare  = 50
+	fullBytes  = 64 << 20
+	fullInodes = 16
+)
 
 // Sender is the sending end of one pass. After an error it can only be closed.
 type Sender struct {
@@ -30,6 +39,7 @@ type Sender struct {
 	Files, Size int64
 
 	dir     string
+	cramped bool // the disk has no room for an index, which is then kept in memory for this pass
 	conn    *counter
 	answers *bufio.Reader
 	key     sumKey
@@ -74,6 +84,10 @@ func Begin(conn io.ReadWriter, dir string) (*Sender, error) {
 	}
 	s.base = passID(hello[1:])
 	err := os.MkdirAll(dir, 0o700)
+	if durable.OutOfSpace(err) || isFull(dir) {
+		s.cramped = true
+		err = nil
+	}
 	if err == nil && s.openIndex() {
 		_, err = s.conn.Write([]byte{haveIndex})
 	} else if err == nil {
@@ -84,6 +98,16 @@ func Begin(conn io.ReadWriter, dir string) (*Sender, error) {
 		return nil, err
 	}
 	return s, nil
+}
+
+// isFull reports whether a disk may lack the room for an index. That is a main reason to move a volume.
+func isFull(dir string) bool {
+	var st unix.Statfs_t
+	if unix.Statfs(dir, &st) != nil || st.Blocks == 0 {
+		return false
+	}
+	size, free := st.Blocks*uint64(st.Bsize), st.Bfree*uint64(st.Bsize)
+	return free < min(size/fullShare, fullBytes) || st.Files > 0 && st.Ffree < fullInodes
 }
 
 func (s *Sender) indexPath(id passID) string { return filepath.Join(s.dir, hex.EncodeToString(id[:])) }
@@ -133,15 +157,26 @@ func (s *Sender) fetchIndex() error {
 
 // draftIndex begins the next index. It takes the name of the last draft, which stays readable while it is open.
 func (s *Sender) draftIndex() (*os.File, *indexWriter, error) {
-	name := filepath.Join(s.dir, "draft")
-	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, err
-	}
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := s.newDraft()
 	if err != nil {
 		return nil, nil, err
 	}
 	return f, newIndexWriter(f, s.key), nil
+}
+
+func (s *Sender) newDraft() (*os.File, error) {
+	if s.cramped {
+		fd, err := unix.MemfdCreate("index", unix.MFD_CLOEXEC)
+		if err != nil {
+			return nil, os.NewSyscallError("memfd_create", err)
+		}
+		return os.NewFile(uintptr(fd), "index in memory"), nil
+	}
+	name := filepath.Join(s.dir, "draft")
+	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	return os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 }
 
 // round writes what has changed to out, and returns the new index.
@@ -198,6 +233,9 @@ func (s *Sender) Stopped(ctx context.Context, from *tree.Directory) error {
 // Paused sends a tree as it is during a pause. The changed blocks go to the local disk first, so that the network
 // has no part in the length of the pause.
 func (s *Sender) Paused(ctx context.Context, from *tree.Directory, pause tree.Pause) error {
+	if s.cramped {
+		return fmt.Errorf("the disk of %s has no room for the changes of a pause: free space there, or move the volume: %w", s.dir, unix.ENOSPC)
+	}
 	var spool, next *os.File
 	defer func() { _, _ = spool.Close(), next.Close() }() // both accept nil
 	err := pause(ctx, func(ctx context.Context) (err error) {
@@ -230,7 +268,7 @@ func (s *Sender) Finish(at time.Time) error {
 		return err
 	}
 	// An index that is not stored only makes the next pass slower.
-	if s.index.Sync() == nil && os.Rename(s.index.Name(), s.indexPath(id)) == nil {
+	if !s.cramped && s.index.Sync() == nil && os.Rename(s.index.Name(), s.indexPath(id)) == nil {
 		_ = durable.SyncDir(s.dir)
 		s.prune()
 	}
