@@ -30,11 +30,13 @@ func (v Volumes) CancelMove(ctx context.Context, namespace, id string) error {
 type PromoteOptions struct {
 	// DryRun only says what would happen.
 	DryRun bool
-	// AcceptLoss allows the promotion although the volume's node does not answer.
+	// AcceptLoss allows a promotion that loses the writes since the standby's last renewal.
 	AcceptLoss bool
+	// Force takes the standby as it is although the volume's node answers, as after the loss of its disk.
+	Force bool
 }
 
-// Promote makes a volume's standby the volume. If the result is Lossless, this has begun a move.
+// Promote makes a volume's standby the volume. If the result is Lossless or Forced, this has begun a move.
 func (v Volumes) Promote(ctx context.Context, namespace, id string, o PromoteOptions) (*copies.Promotion, error) {
 	var out struct{ Promotion copies.Promotion }
 	_, err := v.c.Put(ctx, "/v1/volume/host/"+esc(id)+"/promote", &Query{Namespace: namespace}, o, &out)

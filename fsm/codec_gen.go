@@ -1008,9 +1008,9 @@ func (z *AutopilotConfig) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *BeginMove) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 5
+	// map header, size 6
 	// string "ID"
-	o = append(o, 0x85, 0xa2, 0x49, 0x44)
+	o = append(o, 0x86, 0xa2, 0x49, 0x44)
 	o = msgp.AppendString(o, z.ID)
 	// string "VolumeIDs"
 	o = append(o, 0xa9, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x49, 0x44, 0x73)
@@ -1027,6 +1027,9 @@ func (z *BeginMove) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "Problem"
 	o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 	o = msgp.AppendString(o, z.Problem)
+	// string "AsOf"
+	o = append(o, 0xa4, 0x41, 0x73, 0x4f, 0x66)
+	o = msgp.AppendInt64(o, z.AsOf)
 	return
 }
 
@@ -1091,6 +1094,12 @@ func (z *BeginMove) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Problem")
 				return
 			}
+		case "AsOf":
+			z.AsOf, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AsOf")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1109,7 +1118,7 @@ func (z *BeginMove) Msgsize() (s int) {
 	for za0001 := range z.VolumeIDs {
 		s += msgp.StringPrefixSize + len(z.VolumeIDs[za0001])
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.NodeID) + 6 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem)
+	s += 7 + msgp.StringPrefixSize + len(z.NodeID) + 6 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem) + 5 + msgp.Int64Size
 	return
 }
 
@@ -7752,9 +7761,9 @@ func (z *Skipped) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *SwitchVolumes) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
+	// map header, size 6
 	// string "Volumes"
-	o = append(o, 0x84, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+	o = append(o, 0x86, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
 	o = msgp.AppendArrayHeader(o, uint32(len(z.Volumes)))
 	for za0001 := range z.Volumes {
 		// map header, size 3
@@ -7777,6 +7786,12 @@ func (z *SwitchVolumes) MarshalMsg(b []byte) (o []byte, err error) {
 	// string "StoppedAt"
 	o = append(o, 0xa9, 0x53, 0x74, 0x6f, 0x70, 0x70, 0x65, 0x64, 0x41, 0x74)
 	o = msgp.AppendInt64(o, z.StoppedAt)
+	// string "AsOf"
+	o = append(o, 0xa4, 0x41, 0x73, 0x4f, 0x66)
+	o = msgp.AppendInt64(o, z.AsOf)
+	// string "Automatic"
+	o = append(o, 0xa9, 0x41, 0x75, 0x74, 0x6f, 0x6d, 0x61, 0x74, 0x69, 0x63)
+	o = msgp.AppendBool(o, z.Automatic)
 	return
 }
 
@@ -7870,6 +7885,18 @@ func (z *SwitchVolumes) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "StoppedAt")
 				return
 			}
+		case "AsOf":
+			z.AsOf, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AsOf")
+				return
+			}
+		case "Automatic":
+			z.Automatic, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Automatic")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -7888,7 +7915,7 @@ func (z *SwitchVolumes) Msgsize() (s int) {
 	for za0001 := range z.Volumes {
 		s += 1 + 3 + msgp.StringPrefixSize + len(z.Volumes[za0001].ID) + 7 + msgp.StringPrefixSize + len(z.Volumes[za0001].NodeID) + 6 + msgp.Uint64Size
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.NodeID) + 7 + msgp.StringPrefixSize + len(z.MoveID) + 10 + msgp.Int64Size
+	s += 7 + msgp.StringPrefixSize + len(z.NodeID) + 7 + msgp.StringPrefixSize + len(z.MoveID) + 10 + msgp.Int64Size + 5 + msgp.Int64Size + 10 + msgp.BoolSize
 	return
 }
 

@@ -30,6 +30,8 @@ type BeginMove struct {
 	NodeID    string
 	Drain     bool
 	Problem   string
+	// AsOf is the instant of the standbys on that node, if they are to be taken as they are.
+	AsOf int64
 }
 
 // Kind is KindBeginMove.
@@ -56,6 +58,7 @@ func (c *BeginMove) apply(x *tx) (result, error) {
 		if target != nil {
 			row.Move.Phase, row.Move.EndedAt = model.MoveCopying, 0
 			row.Move.NodeID, row.Move.NodeName = target.ID, target.Name
+			row.Move.AsOf = c.AsOf
 		}
 		x.putCopies(row)
 	}
@@ -141,13 +144,15 @@ func (x *tx) advanceMove(row model.VolumeCopies, c *AdvanceMove) {
 }
 
 // SwitchVolumes gives volumes to the node that has activated its copies of them. With a MoveID it ends that move,
-// provided that the tasks have been suspended ever since StoppedAt. Without one it is a promotion. It fails with
-// conflict if a volume is no longer of the given epoch. No value.
+// provided that the tasks have been suspended ever since StoppedAt. Without one it is the promotion of standbys of
+// the instant AsOf. It fails with conflict if a volume is no longer of the given epoch. No value.
 type SwitchVolumes struct {
 	Volumes   []VolumeEpoch
 	NodeID    string
 	MoveID    string
 	StoppedAt int64
+	AsOf      int64
+	Automatic bool
 }
 
 // VolumeEpoch names a volume on the node that has it.
@@ -191,12 +196,16 @@ func (c *SwitchVolumes) apply(x *tx) (result, error) {
 		if err := x.relocate(*v, target); err != nil {
 			return nil, err
 		}
+		done := model.VolumeMove{NodeID: target.ID, NodeName: target.Name, FromNodeName: v.NodeName, AsOf: c.AsOf, Automatic: c.Automatic, StartedAt: x.time}
 		if stopped {
-			row, done := x.VolumeCopies(v.ID), *move
-			done.Phase, done.Problem, done.EndedAt = model.MoveDone, "", x.time
-			row.Move = &done
-			x.putCopies(row)
+			done = *move
 		}
+		done.Phase = model.MoveDone
+		done.Problem = ""
+		done.EndedAt = x.time
+		row := x.VolumeCopies(v.ID)
+		row.Move = &done
+		x.putCopies(row)
 	}
 	return nil, nil
 }

@@ -79,7 +79,10 @@ func TestStandbyMarksClaimsAndBecomesALeftover(t *testing.T) {
 	if row := m.snap().VolumeCopies(v.ID); !slices.Equal(row.Leftovers, []string{other}) || m.snap().Alloc("first").Volumes[0].Standby {
 		t.Errorf("without a standby: %+v", row)
 	}
-	m.must(&fsm.SwitchVolumes{Volumes: []fsm.VolumeEpoch{fsm.EpochOf(v)}, NodeID: other})
+	m.must(&fsm.SwitchVolumes{Volumes: []fsm.VolumeEpoch{fsm.EpochOf(v)}, NodeID: other, AsOf: 1, Automatic: true})
+	if move := m.snap().VolumeCopies(v.ID).Move; move.Phase != model.MoveDone || move.AsOf != 1 || !move.Automatic || move.FromNodeName != v.NodeName {
+		t.Errorf("the promotion is recorded as %+v", move)
+	}
 	m.fails(model.CodeConflict, &fsm.RecordStandby{Volume: fsm.EpochOf(v), Standby: &model.VolumeStandby{NodeID: other, At: 2}})
 }
 

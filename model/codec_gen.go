@@ -32704,28 +32704,36 @@ func (z *VolumeMount) Msgsize() (s int) {
 func (z *VolumeMove) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Drain == false {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
+	if z.AsOf == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.Automatic == false {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
 	if z.Problem == "" {
 		zb0001Len--
-		zb0001Mask |= 0x100
+		zb0001Mask |= 0x400
 	}
 	if z.Attempts == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x200
+		zb0001Mask |= 0x800
 	}
 	if z.StoppedAt == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x800
+		zb0001Mask |= 0x2000
 	}
 	if z.EndedAt == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x1000
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -32752,18 +32760,28 @@ func (z *VolumeMove) MarshalMsg(b []byte) (o []byte, err error) {
 			o = append(o, 0xa5, 0x44, 0x72, 0x61, 0x69, 0x6e)
 			o = msgp.AppendBool(o, z.Drain)
 		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "AsOf"
+			o = append(o, 0xa4, 0x41, 0x73, 0x4f, 0x66)
+			o = msgp.AppendInt64(o, z.AsOf)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Automatic"
+			o = append(o, 0xa9, 0x41, 0x75, 0x74, 0x6f, 0x6d, 0x61, 0x74, 0x69, 0x63)
+			o = msgp.AppendBool(o, z.Automatic)
+		}
 		// string "Copied"
 		o = append(o, 0xa6, 0x43, 0x6f, 0x70, 0x69, 0x65, 0x64)
 		o = msgp.AppendInt64(o, z.Copied)
 		// string "Size"
 		o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
 		o = msgp.AppendInt64(o, z.Size)
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Attempts"
 			o = append(o, 0xa8, 0x41, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74, 0x73)
 			o = msgp.AppendInt(o, z.Attempts)
@@ -32771,12 +32789,12 @@ func (z *VolumeMove) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "StartedAt"
 		o = append(o, 0xa9, 0x53, 0x74, 0x61, 0x72, 0x74, 0x65, 0x64, 0x41, 0x74)
 		o = msgp.AppendInt64(o, z.StartedAt)
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "StoppedAt"
 			o = append(o, 0xa9, 0x53, 0x74, 0x6f, 0x70, 0x70, 0x65, 0x64, 0x41, 0x74)
 			o = msgp.AppendInt64(o, z.StoppedAt)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "EndedAt"
 			o = append(o, 0xa7, 0x45, 0x6e, 0x64, 0x65, 0x64, 0x41, 0x74)
 			o = msgp.AppendInt64(o, z.EndedAt)
@@ -32839,6 +32857,18 @@ func (z *VolumeMove) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Drain")
 				return
 			}
+		case "AsOf":
+			z.AsOf, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "AsOf")
+				return
+			}
+		case "Automatic":
+			z.Automatic, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Automatic")
+				return
+			}
 		case "Copied":
 			z.Copied, bts, err = msgp.ReadInt64Bytes(bts)
 			if err != nil {
@@ -32895,7 +32925,7 @@ func (z *VolumeMove) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *VolumeMove) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 13 + msgp.StringPrefixSize + len(z.FromNodeName) + 6 + msgp.BoolSize + 7 + msgp.Int64Size + 5 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.IntSize + 10 + msgp.Int64Size + 10 + msgp.Int64Size + 8 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 13 + msgp.StringPrefixSize + len(z.FromNodeName) + 6 + msgp.BoolSize + 5 + msgp.Int64Size + 10 + msgp.BoolSize + 7 + msgp.Int64Size + 5 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.IntSize + 10 + msgp.Int64Size + 10 + msgp.Int64Size + 8 + msgp.Int64Size
 	return
 }
 

@@ -131,8 +131,8 @@ const (
 	MoveFailed   = "failed"
 )
 
-// VolumeMove is a move of a volume, under way or ended. Volumes that move together have the same ID. Times are unix
-// nanoseconds.
+// VolumeMove is a move or promotion of a volume, under way or ended. Volumes that move together have the same ID.
+// Times are unix nanoseconds.
 type VolumeMove struct {
 	ID               string
 	Phase            string
@@ -140,6 +140,10 @@ type VolumeMove struct {
 	FromNodeName     string
 	// Drain is set if a drain began the move, which then ends with that drain.
 	Drain bool `msg:",omitempty" json:",omitempty"`
+	// AsOf is set for a promotion: the volume goes on from its standby of that instant, and later writes are lost.
+	// Automatic is set if no operator asked for it.
+	AsOf      int64 `msg:",omitempty" json:",omitempty"`
+	Automatic bool  `msg:",omitempty" json:",omitempty"`
 	// Copied and Size are the progress of the current pass in bytes, for all volumes of the move.
 	Copied, Size int64 `msg:",omitempty" json:",omitempty"`
 	// Problem says what the move waits for, or why it failed.

@@ -123,12 +123,12 @@ func callVolumeMove(q *request, r *msg.VolumeMoveRequest) (any, error) {
 }
 
 func (s *Server) promoteVolume(q *request) (any, error) {
-	var body struct{ DryRun, AcceptLoss bool }
+	var body struct{ DryRun, AcceptLoss, Force bool }
 	if err := q.body(&body, true); err != nil {
 		return nil, err
 	}
 	out, err := msg.VolumePromote.Call(q.r.Context(), q.servers(), &msg.VolumePromoteRequest{
-		WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), DryRun: body.DryRun, AcceptLoss: body.AcceptLoss,
+		WriteOptions: q.writeOptions(), ID: q.r.PathValue("id"), DryRun: body.DryRun, AcceptLoss: body.AcceptLoss, Force: body.Force,
 	})
 	if err != nil {
 		return nil, err

@@ -227,6 +227,9 @@ func (w *drainWatch) conclude(n *model.Node) error {
 			what = "every task on it has ended but those of system jobs"
 		}
 		w.o.Say("%s", w.o.Paint(base.Green, "Drain of node "+w.name+" is complete: "+what))
+		if names := w.volumes.unprotected; len(names) > 0 {
+			w.o.Say("These volumes have no whole standby on another node yet: %s\nTo keep them protected, leave the machine on until steppe volume list shows one.", some(names))
+		}
 		if left := w.volumes.left; len(left) > 0 {
 			return &base.Exit{Code: base.ExitError, Text: "These volumes are still on the node: " + some(left)}
 		}
@@ -268,7 +271,7 @@ const (
 	waits   = "waits until others of its group are healthy elsewhere"
 	looks   = "leaves when it has a place elsewhere"
 	bound   = "cannot leave its volume, and is stopped at the deadline: -move-volumes would take the volume along"
-	follows = "leaves with its volume"
+	follows = "leaves when its volume has moved"
 	spare   = ", and its disruption_budget can spare it"
 	stops   = "is being stopped"
 )

@@ -16,6 +16,8 @@ type drainVolumes struct {
 	nodeID string
 	said   map[string]string // by ID: the last line about each volume that has been on the node
 	left   []string          // the names of those that are still there
+	// unprotected names the volumes of any node whose standby is on this one, or is not whole yet.
+	unprotected []string
 }
 
 // tell prints what has changed. A token that may not read volumes sees none.
@@ -25,12 +27,16 @@ func (d *drainVolumes) tell(ctx context.Context, n *model.Node) {
 		return
 	}
 	d.left = nil
+	d.unprotected = nil
 	for _, v := range all {
 		here := v.NodeID == d.nodeID && v.Managed()
 		ofThisDrain := v.Move != nil && v.Move.FromNodeName == n.Name && (v.Move.Active() || v.Move.EndedAt >= n.LastDrain.StartedAt.UnixNano())
 		name := base.Clean(d.o.Name(v.Namespace, v.Name))
 		if here {
 			d.left = append(d.left, name)
+		}
+		if s := v.Standby; s != nil && (s.NodeID == d.nodeID || s.At == 0) {
+			d.unprotected = append(d.unprotected, name)
 		}
 		if !ofThisDrain {
 			continue

@@ -100,6 +100,9 @@ func copyFields(v *model.HostVolume) []string {
 	if v.Move != nil {
 		out = append(out, "Move", MoveText(v.Move))
 	}
+	if m := v.Move; m != nil && m.Phase == model.MoveDone && m.AsOf != 0 {
+		out = append(out, "Earlier Data", fmt.Sprintf("%s keeps what it had for 30 days, in %s/set-aside of its host_volumes_dir", m.FromNodeName, v.ID))
+	}
 	return out
 }
 
@@ -123,6 +126,10 @@ func renewalText(p *model.VolumePolicy) string {
 // MoveText says how far a move has come.
 func MoveText(m *model.VolumeMove) string {
 	switch {
+	case m.Phase == model.MoveDone && m.AsOf != 0:
+		return promotionText(m)
+	case m.Active() && m.AsOf != 0 && m.Problem == "":
+		return "stopping its tasks, to go on from the standby on " + m.NodeName
 	case m.Phase == model.MoveDone:
 		return fmt.Sprintf("moved from %s to %s; its tasks were stopped %s before the switch", m.FromNodeName, m.NodeName, base.Age(time.Duration(m.EndedAt-m.StoppedAt)))
 	case m.Phase == model.MoveFailed && m.NodeID == "":
@@ -137,4 +144,12 @@ func MoveText(m *model.VolumeMove) string {
 		return fmt.Sprintf("copying to %s: %s of %s", m.NodeName, base.Bytes(m.Copied), base.Bytes(m.Size))
 	}
 	return cmp.Or(m.Problem, "copying to "+m.NodeName+" while its tasks run")
+}
+
+func promotionText(m *model.VolumeMove) string {
+	how := "promoted"
+	if m.Automatic {
+		how = "promoted automatically"
+	}
+	return fmt.Sprintf("the standby on %s was %s at %s; what %s wrote after %s is lost", m.NodeName, how, base.Time(time.Unix(0, m.EndedAt)), m.FromNodeName, base.Time(time.Unix(0, m.AsOf)))
 }

@@ -36,10 +36,10 @@ func listVolumes(ctx context.Context, o *base.IO, kind string, q *api.Query) (al
 	if kind == model.VolumeTypeHost || err != nil && model.CodeOf(err) != model.CodeDenied {
 		return all, err
 	}
-	hasHost := kind == "" && err == nil
+	hostErr := err
 	all.csi, _, err = o.Client.CSI().Volumes(ctx, q)
-	if hasHost && model.CodeOf(err) == model.CodeDenied {
-		return all, nil
+	if kind == "" && model.CodeOf(err) == model.CodeDenied {
+		return all, hostErr
 	}
 	return all, err
 }

@@ -17,6 +17,8 @@ const (
 	followPause = 100 * time.Millisecond
 	// startPatience is how long a command waits for the instances to run on a volume's new node.
 	startPatience = time.Minute
+	// startQuiet is how long it waits before it says so, and between two looks at whether the jobs are still wanted.
+	startQuiet = 5 * time.Second
 )
 
 // Move is "volume move".
@@ -76,7 +78,7 @@ func (m *move) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Say("The move has begun. See: %s", commandFor("status", v))
 		return nil
 	}
-	return followMove(ctx, o, v, users)
+	return followMove(ctx, o, v, all[0].Move.NodeID, users)
 }
 
 // read returns a volume as it is now, with its allocations.
@@ -87,21 +89,21 @@ func read(ctx context.Context, o *base.IO, v *model.HostVolume) (*model.HostVolu
 	})
 }
 
-// runningUsers returns the service instances that use a volume and are meant to run.
-func runningUsers(ctx context.Context, o *base.IO, v *model.HostVolume) (users []*model.AllocListStub, err error) {
+// runningUsers returns the service jobs with an instance that uses a volume and is meant to run.
+func runningUsers(ctx context.Context, o *base.IO, v *model.HostVolume) (jobs []string, err error) {
 	if v, err = read(ctx, o, v); err != nil {
 		return nil, err
 	}
 	for _, a := range v.Allocations {
 		if a.DesiredStatus == model.DesiredRun && a.JobType == model.JobTypeService {
-			users = append(users, a)
+			jobs = append(jobs, a.JobID)
 		}
 	}
-	return users, nil
+	return jobs, nil
 }
 
-// followMove prints the progress of a volume's move until it has ended, and its users run again.
-func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, users []*model.AllocListStub) error {
+// followMove prints the progress of a volume's move to a node until it has ended, and the given jobs run again.
+func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, nodeID string, jobs []string) error {
 	said := ""
 	for {
 		now, err := read(ctx, o, v)
@@ -109,8 +111,8 @@ func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, users []*m
 			o.Say("No longer following; the move continues. See: %s", commandFor("status", v))
 			return err
 		}
-		if now.Move == nil {
-			return model.Errorf(model.CodeConflict, "the move has ended, because volume %s was promoted or restored on node %s", base.Clean(v.Name), base.Clean(now.NodeName))
+		if now.Move == nil || now.Move.NodeID != nodeID || now.Move.Automatic {
+			return model.Errorf(model.CodeConflict, "another move, a promotion or a restore has taken over: volume %s is on node %s", base.Clean(v.Name), base.Clean(now.NodeName))
 		}
 		text := "Volume " + base.Clean(v.Name+": "+MoveText(now.Move))
 		switch {
@@ -121,7 +123,7 @@ func followMove(ctx context.Context, o *base.IO, v *model.HostVolume, users []*m
 			o.Say("%s", text)
 		}
 		if now.Move.Phase == model.MoveDone {
-			return awaitUsers(ctx, o, now, seq.Map(users, func(a *model.AllocListStub) string { return a.JobID }))
+			return awaitUsers(ctx, o, now, jobs)
 		}
 		wake.Sleep(ctx, followPause)
 	}
@@ -133,7 +135,9 @@ func awaitUsers(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []str
 	for _, id := range jobs {
 		waiting[id] = true
 	}
-	for end := time.Now().Add(startPatience); len(waiting) > 0; wake.Sleep(ctx, followPause) {
+	began := time.Now()
+	looked := began
+	for ; len(waiting) > 0; wake.Sleep(ctx, followPause) {
 		now, err := read(ctx, o, v)
 		if err != nil {
 			return err
@@ -144,10 +148,27 @@ func awaitUsers(ctx context.Context, o *base.IO, v *model.HostVolume, jobs []str
 				o.Say("%s", o.Paint(base.Green, "Job "+base.Clean(a.JobID)+" runs on node "+base.Clean(now.NodeName)))
 			}
 		}
-		if len(waiting) > 0 && time.Now().After(end) {
+		if time.Since(looked) > startQuiet {
+			reviewWaiting(ctx, o, v, waiting, looked.Equal(began))
+			looked = time.Now()
+		}
+		if len(waiting) > 0 && time.Since(began) > startPatience {
 			job := base.Clean(base.Keys(waiting)[0])
 			return &base.Exit{Code: base.ExitError, Text: "The volume is on node " + base.Clean(now.NodeName) + ", but job " + job + " does not run there yet. See: steppe explain " + job}
 		}
 	}
 	return nil
+}
+
+// reviewWaiting removes the jobs that have been stopped or purged meanwhile. If tell is set, it names the others.
+func reviewWaiting(ctx context.Context, o *base.IO, v *model.HostVolume, waiting map[string]bool, tell bool) {
+	for _, id := range base.Keys(waiting) {
+		job, _, err := o.Client.Jobs().Get(ctx, id, inNamespace(v.Namespace))
+		if err == nil && job.Stop || model.CodeOf(err) == model.CodeNotFound {
+			delete(waiting, id)
+			o.Say("Job %s has been stopped", base.Clean(id))
+		} else if tell {
+			o.Say("Waiting for job %s to start. To see why it waits: steppe explain %[1]s", base.Clean(id))
+		}
+	}
 }

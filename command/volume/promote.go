@@ -23,16 +23,17 @@ const (
 var Promote = &base.Command{
 	Name: "volume promote", Synopsis: "Start a volume's job on its standby", Args: "VOLUME", MinArgs: 1, MaxArgs: 1,
 	Long: `If the volume's node is down, the command says how much time is lost, asks, and then makes the standby the volume. When the old node returns, it stops its tasks and sets its data aside. If that node is only cut off, its tasks go on writing until then, unless their group has stop_on_client_after. So turn the machine off first.
-If the volume's node answers, nothing is lost: the volume moves to the node of its standby.`,
+If the volume's node answers, nothing is lost: the volume moves to the node of its standby. If that node has lost the data, -force stops the tasks there and takes the standby as it is.`,
 	Example: "steppe volume promote pgdata\nsteppe volume promote -dry-run pgdata",
 	New:     func() base.Runner { return &promote{} },
 }
 
-type promote struct{ yes, dryRun bool }
+type promote struct{ yes, dryRun, force bool }
 
 func (p *promote) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&p.yes, "yes", false, "Do not ask.")
 	fs.BoolVar(&p.dryRun, "dry-run", false, "Only say what would happen.")
+	fs.BoolVar(&p.force, "force", false, "Take the standby as it is although the volume's node answers, as after the loss of its disk.")
 }
 
 func (p *promote) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -53,18 +54,16 @@ func (p *promote) Run(ctx context.Context, o *base.IO, args []string) error {
 			return err
 		}
 	}
-	users, err := runningUsers(ctx, o, v)
+	done, err := o.Client.Volumes().Promote(ctx, v.Namespace, v.ID, api.PromoteOptions{AcceptLoss: !plan.Lossless, Force: p.force})
 	if err != nil {
 		return err
 	}
-	done, err := o.Client.Volumes().Promote(ctx, v.Namespace, v.ID, api.PromoteOptions{AcceptLoss: !plan.Lossless})
-	if err != nil {
-		return err
+	if done.Lossless || done.Forced {
+		return followMove(ctx, o, v, done.NodeID, servicesOf(ctx, o, v, done.Jobs))
 	}
-	if done.Lossless {
-		return followMove(ctx, o, v, users)
+	for _, name := range done.Volumes {
+		o.Say("Volume %s is on node %s", base.Clean(name), base.Clean(done.NodeName))
 	}
-	o.Say("Volume %s is on node %s", base.Clean(strings.Join(done.Volumes, ", ")), base.Clean(done.NodeName))
 	return awaitUsers(ctx, o, v, servicesOf(ctx, o, v, done.Jobs))
 }
 
@@ -73,7 +72,7 @@ func (p *promote) plan(ctx context.Context, o *base.IO, v *model.HostVolume) (*c
 	said := false
 	for end := time.Now().Add(promotePatience); ; wake.Sleep(ctx, promotePause) {
 		plan, err := base.Patiently(ctx, o, o.Say, func(ctx context.Context) (*copies.Promotion, error) {
-			return o.Client.Volumes().Promote(ctx, v.Namespace, v.ID, api.PromoteOptions{DryRun: true})
+			return o.Client.Volumes().Promote(ctx, v.Namespace, v.ID, api.PromoteOptions{DryRun: true, Force: p.force})
 		})
 		switch {
 		case err != nil || plan.Wait == "":
@@ -97,8 +96,14 @@ func describePromotion(o *base.IO, p *copies.Promotion) {
 		return
 	}
 	o.Say("The standby of %s on node %s is of %s (%s).", volumes, to, base.Time(time.Unix(0, p.At)), ago(p.At))
-	o.Say("%s", o.Paint(base.Yellow, "What was written after that is lost: at most "+base.Age(time.Duration(p.Until-p.At).Round(time.Second))+", until node "+from+" was given up."))
-	if !p.Fenced {
+	loss := "What was written after that is lost: at most " + base.Age(time.Duration(p.Until-p.At).Round(time.Second))
+	if p.Forced {
+		loss += ". Node " + from + " stops the tasks, and sets its data aside."
+	} else {
+		loss += ", until node " + from + " was given up."
+	}
+	o.Say("%s", o.Paint(base.Yellow, loss))
+	if !p.Fenced && !p.Forced {
 		o.Say("Make sure that %s is off. If it is only cut off, its tasks still run, and what they write is lost too.", from)
 	}
 	if p.Warning != "" {

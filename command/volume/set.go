@@ -91,5 +91,8 @@ func (s *set) Run(ctx context.Context, o *base.IO, args []string) error {
 	if out.Volume.Policy.StandbyEvery() > 0 && (v.Standby == nil || v.Standby.At == 0) {
 		o.Say("Its standby protects it once the first copy is whole. See: %s", commandFor("status", v))
 	}
+	if change.Standby != nil && !s.standby && v.Standby != nil {
+		o.Say("Its standby is removed, unless a volume that its job also uses has one: such volumes have their standbys together.")
+	}
 	return nil
 }

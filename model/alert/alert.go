@@ -38,12 +38,13 @@ const (
 	BackupOverdue    = "backup_overdue"
 	BackupUnverified = "backup_verification_failed"
 	StandbyBehind    = "standby_behind"
+	StandbyPromoted  = "standby_promoted"
 )
 
 // Kinds lists the kinds of alert.
 var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, CertificateEnds,
-	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind,
+	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 }
 
 // A job whose meta has MetaAlerts with the value Off raises no alert.

@@ -417,12 +417,13 @@ func (l *Ledger) Remedies(in *Instance, nodes iter.Seq[*model.Node]) (out []stri
 			out = append(out, fmt.Sprintf("make the volume (steppe volume create '%s'), or write create = true in its block", name))
 			continue
 		}
+		const elsewhere = "put the volume on another node: steppe volume promote %.8s if it has a standby, steppe volume restore from a backup, or steppe volume adopt with a copy of your own"
 		what := "it can run only where the volume is"
 		switch n := l.state.Node(v.NodeID); {
 		case n == nil && v.ID != "":
-			what = fmt.Sprintf("run steppe join on that machine, or copy the volume's data to another node and run steppe volume adopt %.8s", v.ID)
+			what = fmt.Sprintf("run steppe join on that machine, or "+elsewhere, v.ID)
 		case n != nil && n.Status == model.NodeStatusDown && v.ID != "":
-			what = fmt.Sprintf("bring the node back, or put the volume on another node: steppe volume promote %.8s if it has a standby, steppe volume restore from a backup, or steppe volume adopt with a copy of your own", v.ID)
+			what = fmt.Sprintf("bring the node back, or "+elsewhere, v.ID)
 		case n != nil && n.Status == model.NodeStatusReady && !n.Ready() && v.Managed():
 			what = fmt.Sprintf("open the node again, or move the volume: steppe volume move %.8s NODE, or steppe node drain -enable -move-volumes %s", v.ID, n.Name)
 		case n != nil && n.Status == model.NodeStatusReady && !n.Ready() && v.ID != "":

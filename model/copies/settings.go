@@ -120,6 +120,8 @@ type Promotion struct {
 	FromNodeName, NodeID, NodeName string
 	// Lossless is set if the old node answers. The promotion is then a move, and loses nothing.
 	Lossless bool
+	// Forced is set if the old node answers, but its data is given up. The promotion is then a move that copies nothing.
+	Forced bool `json:",omitempty"`
 	// At is the instant of the oldest standby, and Until the time at which the old node was given up.
 	At, Until int64
 	// Fenced is set if the old node stops the jobs by itself when it is cut off.

@@ -41,10 +41,11 @@ type VolumeMoveResponse struct {
 
 // VolumePromoteRequest makes the standbys of a volume, and of those that must stay with it, the volumes. With
 // DryRun it only says what would happen. Unless AcceptLoss is set, it is refused if writes would be lost.
+// Force takes the standbys as they are although the volumes' node answers.
 type VolumePromoteRequest struct {
 	WriteOptions
-	ID                 string
-	DryRun, AcceptLoss bool
+	ID                        string
+	DryRun, AcceptLoss, Force bool
 }
 
 // VolumePromoteResponse describes a promotion.

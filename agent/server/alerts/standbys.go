@@ -15,12 +15,31 @@ const (
 	behindAfter     = 5 * time.Minute
 )
 
-// standby applies the rule for the standby of a volume.
+// promotedFor is for how long an automatic promotion is an alert.
+const promotedFor = time.Hour
+
+// standby applies the rules for the standby of a volume.
 func (p *pass) standby(volumeID string) report {
-	v, s := p.snap.Volume(volumeID), p.snap.VolumeCopies(volumeID).Standby
-	if v == nil || s == nil {
+	v, row := p.snap.Volume(volumeID), p.snap.VolumeCopies(volumeID)
+	if v == nil || row.Standby == nil {
 		return report{gone: "the volume has no standby any more"}
 	}
+	rep := p.standbyAge(v, row.Standby)
+	m := row.Move
+	if m == nil || !m.Automatic {
+		return rep
+	}
+	if left := promotedFor - p.now.Sub(time.Unix(0, m.EndedAt)); left > 0 {
+		cause := fmt.Sprintf("node %s was lost, and its standby on node %s has taken over; what was written after %s is lost",
+			m.FromNodeName, m.NodeName, time.Unix(0, m.AsOf).UTC().Format("2006-01-02 15:04:05 UTC"))
+		rep.findings = append(rep.findings, finding{kind: alert.StandbyPromoted, severity: alert.Warning, cause: cause, next: command("volume status", v.Namespace, v.Name)})
+		rep.again = min(cmp.Or(rep.again, left), left)
+	}
+	return rep
+}
+
+// standbyAge reports a standby that has fallen behind.
+func (p *pass) standbyAge(v *model.HostVolume, s *model.VolumeStandby) report {
 	rep := report{about: alert.Alert{Subject: "volume " + v.Name, Namespace: v.Namespace}}
 	limit := max(behindIntervals*cmp.Or(v.Policy.StandbyEvery(), model.DefaultStandbyInterval), behindAfter)
 	age := p.now.Sub(time.Unix(0, cmp.Or(s.At, s.Since)))

@@ -23,3 +23,18 @@ func TestStandbyThatFallsBehind(t *testing.T) {
 		w.after(2 * time.Minute)
 	})
 }
+
+func TestAutomaticPromotionIsToldForAnHour(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		now := time.Now().UnixNano()
+		w.put(&model.HostVolume{ID: "v", Name: "data", Namespace: model.DefaultNamespace, Policy: &model.VolumePolicy{Standby: true}})
+		w.put(&model.VolumeCopies{
+			VolumeID: "v", Standby: &model.VolumeStandby{Since: now},
+			Move: &model.VolumeMove{Phase: model.MoveDone, FromNodeName: "n1", NodeName: "n2", AsOf: now, Automatic: true, EndedAt: now},
+		})
+		w.after(59*time.Minute, "warning standby_promoted volume data")
+		w.episodes(1, "node n1 was lost")
+		w.after(3 * time.Minute)
+	})
+}

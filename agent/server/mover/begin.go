@@ -35,7 +35,7 @@ func (m *Mover) handleMove(ctx context.Context, r *msg.VolumeMoveRequest) (*msg.
 		return moveResponse(snap.Index(), snap, movingVolumes(snap, move.ID)), nil
 	}
 	set := copies.Together(snap, v)
-	index, err := m.begin(ctx, set, r.NodeID)
+	index, err := m.begin(ctx, set, r.NodeID, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -58,15 +58,16 @@ func (m *Mover) cancelMove(ctx context.Context, snap *state.Snapshot, v *model.H
 	case move.Drain:
 		return nil, model.Errorf(model.CodeConflict, "a drain is moving volume %q: cancel it with steppe node drain -disable %s", v.Name, v.NodeName)
 	}
-	index, err := m.propose(ctx, &fsm.AdvanceMove{ID: move.ID, Phase: model.MoveFailed, Problem: "it was cancelled"})
+	index, err := m.propose(ctx, &fsm.AdvanceMove{ID: move.ID, Phase: model.MoveFailed, Problem: "an operator cancelled it"})
 	if err != nil {
 		return nil, err
 	}
 	return moveResponse(index, m.cfg.Store.Snapshot(), movingVolumes(snap, move.ID)), nil
 }
 
-// begin begins an operator's move to a node, or to the best one if nodeID is "".
-func (m *Mover) begin(ctx context.Context, set *copies.Set, nodeID string) (index uint64, err error) {
+// begin begins an operator's move to a node, or to the best one if nodeID is "". With asOf, the move takes the
+// standbys of that instant instead of copying.
+func (m *Mover) begin(ctx context.Context, set *copies.Set, nodeID string, asOf int64) (index uint64, err error) {
 	to, why, err := m.target(ctx, set, nodeID, "")
 	if err != nil {
 		return 0, err
@@ -74,7 +75,7 @@ func (m *Mover) begin(ctx context.Context, set *copies.Set, nodeID string) (inde
 	if why != "" {
 		return 0, model.Errorf(model.CodeConflict, "volume %q cannot move: %s", set.Volumes[0].Name, why)
 	}
-	return m.propose(ctx, &fsm.BeginMove{ID: proposal.RandomID(), VolumeIDs: volumeIDs(set), NodeID: to.ID})
+	return m.propose(ctx, &fsm.BeginMove{ID: proposal.RandomID(), VolumeIDs: volumeIDs(set), NodeID: to.ID, AsOf: asOf})
 }
 
 // target returns the node to which a set of volumes can move, or why there is none.

@@ -95,7 +95,8 @@ func (a *attempt) run(ctx context.Context) (err error) {
 	}
 	ctx, stop := watched(ctx, a.check)
 	defer stop()
-	if a.move.Phase == model.MoveCopying { // otherwise an earlier leader has stopped the job, and every second counts
+	// In a later phase an earlier leader has stopped the job, and every second counts.
+	if a.move.Phase == model.MoveCopying && a.move.AsOf == 0 {
 		err = a.prepare(ctx)
 	}
 	if err == nil {
@@ -249,15 +250,7 @@ func (a *attempt) finish(ctx context.Context) error {
 	if err != nil {
 		return cause(ctx, err)
 	}
-	passes, passCtx := errgroup.WithContext(ctx)
-	passes.SetLimit(wholeAtOnce)
-	for _, v := range a.volumes {
-		passes.Go(func() error {
-			_, err := a.pass(passCtx, v, a.to, msg.SendStopped, nil)
-			return err
-		})
-	}
-	if err := passes.Wait(); err != nil {
+	if err := a.lastPass(ctx); err != nil {
 		return cause(ctx, err)
 	}
 	switched, err := a.activate(ctx, a.volumes, a.to)
@@ -269,6 +262,22 @@ func (a *attempt) finish(ctx context.Context) error {
 	defer cancel()
 	_, err = a.propose(ctx, &fsm.SwitchVolumes{Volumes: switched, NodeID: a.to.ID, MoveID: a.move.ID, StoppedAt: stoppedAt})
 	return err
+}
+
+// lastPass copies what has changed while the job is stopped. A promotion copies nothing.
+func (a *attempt) lastPass(ctx context.Context) error {
+	if a.move.AsOf != 0 {
+		return nil
+	}
+	passes, ctx := errgroup.WithContext(ctx)
+	passes.SetLimit(wholeAtOnce)
+	for _, v := range a.volumes {
+		passes.Go(func() error {
+			_, err := a.pass(ctx, v, a.to, msg.SendStopped, nil)
+			return err
+		})
+	}
+	return passes.Wait()
 }
 
 // suspend closes the volumes, and returns once their node has confirmed that nothing writes to them.

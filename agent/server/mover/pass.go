@@ -137,7 +137,7 @@ func (m *Mover) retire(ctx context.Context, volumeID, nodeID string) error {
 	if n != nil && n.ID != v.NodeID && v.Managed() && !copies.TooOld(n) {
 		start := msg.CopyStart{Op: msg.CopyRetire, Volume: v.MovedTo(n)}
 		start.KeepCopy = row.Standby != nil && row.Standby.NodeID == n.ID
-		start.Lossless = row.Move != nil && row.Move.Phase == model.MoveDone && row.Move.FromNodeName == n.Name
+		start.Lossless = row.Move != nil && row.Move.Phase == model.MoveDone && row.Move.AsOf == 0 && row.Move.FromNodeName == n.Name
 		result, err := m.call(ctx, n, start)
 		if err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
 )
@@ -21,26 +22,38 @@ const (
 	staleAfter     = 10 * time.Minute
 )
 
+// justPromoted is for how long another promotion counts as a repeated command, which must not move the volume on.
+const justPromoted = 10 * time.Minute
+
 func (m *Mover) handlePromote(ctx context.Context, r *msg.VolumePromoteRequest) (*msg.VolumePromoteResponse, error) {
 	snap, v, err := m.requested(ctx, r.RequestNamespace(), r.ID)
 	if err != nil {
 		return nil, err
 	}
 	set := copies.Together(snap, v)
+	if err := m.doubt(snap, set); err != nil && !r.Force && m.answers(ctx, snap.Node(v.NodeID)) {
+		return nil, err
+	}
 	p, err := m.describe(ctx, set)
 	if err != nil {
 		return nil, err
+	}
+	if p.Lossless && r.Force {
+		p.Lossless = false
+		p.Forced = true
 	}
 	resp := &msg.VolumePromoteResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Promotion: *p}
 	switch {
 	case r.DryRun:
 	case p.Lossless:
-		resp.Index, err = m.begin(ctx, set, p.NodeID)
+		resp.Index, err = m.begin(ctx, set, p.NodeID, 0)
 	case p.Wait != "":
 		err = model.Errorf(model.CodeConflict, "the standby of volume %q cannot be promoted yet: %s", v.Name, p.Wait)
 	case !r.AcceptLoss:
-		err = model.Errorf(model.CodeConflict, "node %s does not answer, so the promotion loses what was written to volume %q after %s: ask again, and accept that loss",
-			p.FromNodeName, v.Name, time.Unix(0, p.At).UTC().Format(time.RFC3339))
+		err = model.Errorf(model.CodeConflict, "the promotion loses what was written to volume %q on node %s after %s: ask again, and accept that loss",
+			v.Name, p.FromNodeName, instant(p.At))
+	case p.Forced:
+		resp.Index, err = m.begin(ctx, set, p.NodeID, p.At)
 	default:
 		resp.Index, err = m.seizeAndPromote(ctx, set, p)
 	}
@@ -48,6 +61,23 @@ func (m *Mover) handlePromote(ctx context.Context, r *msg.VolumePromoteRequest) 
 		return nil, err
 	}
 	return resp, nil
+}
+
+func instant(unixNano int64) string { return time.Unix(0, unixNano).UTC().Format(time.RFC3339) }
+
+// doubt says why an operator who promotes the standbys of a node that answers may not mean a move; nil if there is no reason.
+func (m *Mover) doubt(snap *state.Snapshot, set *copies.Set) error {
+	for _, v := range set.Volumes {
+		row := snap.VolumeCopies(v.ID)
+		if s := row.Standby; s != nil && s.At != 0 && s.Problem != "" { // it may be the only good copy, which a move would overwrite
+			return model.Errorf(model.CodeConflict, "node %s answers, but the standby of volume %q has not been renewed since %s: %s. "+
+				"To go on from the standby, use steppe volume promote -force. To keep the data of node %[1]s, use steppe volume move", v.NodeName, v.Name, instant(s.At), s.Problem)
+		}
+		if last := row.Move; last != nil && last.Phase == model.MoveDone && last.AsOf != 0 && m.cfg.Now().Sub(time.Unix(0, last.EndedAt)) < justPromoted {
+			return model.Errorf(model.CodeConflict, "volume %q has just been promoted, and is on node %s. To move it on, use steppe volume move", v.Name, v.NodeName)
+		}
+	}
+	return nil
 }
 
 // describe says what promoting the standbys of a set would do, or fails if they cannot be promoted.
@@ -121,11 +151,11 @@ func (m *Mover) seizeAndPromote(ctx context.Context, set *copies.Set, p *copies.
 		return 0, err
 	}
 	defer release()
-	return m.promote(ctx, set, p)
+	return m.promote(ctx, set, p, false)
 }
 
 // promote makes the standbys the volumes. The caller has claimed them.
-func (m *Mover) promote(ctx context.Context, set *copies.Set, p *copies.Promotion) (index uint64, err error) {
+func (m *Mover) promote(ctx context.Context, set *copies.Set, p *copies.Promotion, automatic bool) (index uint64, err error) {
 	to := m.cfg.Store.Snapshot().Node(p.NodeID)
 	if to == nil {
 		return 0, model.Errorf(model.CodeConflict, "node %s is gone", p.NodeName)
@@ -134,10 +164,10 @@ func (m *Mover) promote(ctx context.Context, set *copies.Set, p *copies.Promotio
 	if err != nil {
 		return 0, err
 	}
-	index, err = m.propose(ctx, &fsm.SwitchVolumes{Volumes: switched, NodeID: to.ID})
+	index, err = m.propose(ctx, &fsm.SwitchVolumes{Volumes: switched, NodeID: to.ID, AsOf: p.At, Automatic: automatic})
 	if err == nil {
 		m.cfg.Logger.Warn("a standby has been promoted; later writes on the old node are lost", "volumes", p.Volumes, "from", p.FromNodeName, "to", to.Name,
-			"as_of", time.Unix(0, p.At).UTC().Format(time.RFC3339))
+			"as_of", instant(p.At))
 	}
 	return index, err
 }
@@ -153,7 +183,7 @@ func (m *Mover) promoteIfFenced(ctx context.Context, set *copies.Set) {
 	if err != nil || !promotesItself(set, p) {
 		return // the alerts about the node and the standby tell the operator
 	}
-	if _, err := m.promote(ctx, set, p); err != nil && ctx.Err() == nil {
+	if _, err := m.promote(ctx, set, p, true); err != nil && ctx.Err() == nil {
 		m.cfg.Logger.Warn("a standby cannot be promoted; retrying", "volumes", p.Volumes, "error", err)
 	}
 }

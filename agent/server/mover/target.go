@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -100,12 +101,25 @@ func groupRefusal(board *place.Board, set *copies.Set, u copies.User, live []*mo
 	return ""
 }
 
+// replicaLoad makes a node that has another replica count as fuller than any other.
+const replicaLoad = 1 << 16
+
+// isReplica reports whether two volumes belong to different instances of one per_alloc block.
+func isReplica(a, b *model.HostVolume) bool {
+	source, _, indexed := strings.Cut(a.Name, "[")
+	return indexed && a.Namespace == b.Namespace && a.Name != b.Name && strings.HasPrefix(b.Name, source+"[")
+}
+
 // choose returns the best node for a set of volumes, or why there is none. The node with the ID preferred comes
-// first and those in avoid last. Otherwise it takes the one with the fewest volumes and copies.
+// first and those in avoid last. Otherwise it takes the one with the fewest volumes and copies, and keeps the replicas
+// of a group apart.
 func (m *Mover) choose(basis *fleet.Basis, set *copies.Set, preferred, avoid string) (*model.Node, string) {
 	load := map[string]int{}
 	for v := range basis.Volumes(state.Range{}) {
 		load[v.NodeID]++
+		if isReplica(v, set.Volumes[0]) {
+			load[v.NodeID] += replicaLoad
+		}
 	}
 	for row := range basis.AllVolumeCopies() {
 		if row.Standby != nil {

@@ -188,8 +188,8 @@ func (s *moveSite) awaitStandby() *Agent {
 	return s.client(s.awaitVolume("has a standby", func(v *model.HostVolume) bool { return fresh(v) && fresh(s.volume("extra")) }).Standby.NodeName)
 }
 
-// TestStandby promotes a standby by command after a power failure, and by itself after a cut cable. There are never
-// two writers, and what the old machine has is set aside.
+// TestStandby promotes a standby by command after a power failure, by itself after a cut cable, and by force after the
+// loss of a disk. There are never two writers, and what the old machine has is set aside.
 func TestStandby(t *testing.T) {
 	t.Parallel()
 	s := newMoveSite(t, fileStore)
@@ -231,9 +231,31 @@ func TestStandby(t *testing.T) {
 	if on := s.awaitRows(from); on != to {
 		t.Fatalf("the writer is on %s, and its standby was on %s", on.Name, to.Name)
 	}
+	s.says("promoted automatically at", "volume", "status", "data")
 	s.Heal(from)
 	s.awaitSetAside(from)
+	s.says("has just been promoted", "volume", "promote", "-yes", "data")
+	s.loseDisk(to)
 	s.checkJournal()
+}
+
+// loseDisk removes the volume's data from a machine that keeps running. Only a forced promotion brings the rows back.
+func (s *moveSite) loseDisk(a *Agent) {
+	lines := s.lines("journal")
+	rows := parseEntry(lines[len(lines)-1]).n
+	to := s.awaitStandby()
+	data := filepath.Join(a.DataDir, "host_volumes", s.volume("data").ID, "data")
+	must(0, os.Rename(data, data+".lost"))
+	s.awaitVolume("has a failing standby", func(v *model.HostVolume) bool { return v.Standby.Problem != "" })
+	s.says("use steppe volume promote -force", "volume", "promote", "-yes", "data")
+	s.says("sets its data aside", "volume", "promote", "-yes", "-force", "data")
+	if on := s.awaitRows(a); on != to {
+		s.t.Fatalf("the writer is on %s, and its standby was on %s", on.Name, to.Name)
+	}
+	all := s.takeovers()
+	if found := all[len(all)-1].found; found < rows {
+		s.t.Errorf("the standby has %d rows, and %d were written before its pass", found, rows)
+	}
 }
 
 // takeover is the start of a writer after another one.
