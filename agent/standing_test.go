@@ -28,7 +28,8 @@ func TestViewersSeeOnlyTheirNamespaces(t *testing.T) {
 	reader := g.token("reader", `namespace "default" {
 		policy = "read"
 		variables { path "app/*" { capabilities = ["read"] } }
-	}`).SecretID
+	}
+	host_volume "pg*" { policy = "read" }`).SecretID
 
 	if jobs := answer[[]standing.JobRow](g, reader, "GET /v1/standing/jobs?namespace=*", ""); len(jobs) != 1 || jobs[0].ID != "web" || jobs[0].Wanted != 1 {
 		t.Errorf("jobs: %+v", jobs)
@@ -49,6 +50,11 @@ func TestViewersSeeOnlyTheirNamespaces(t *testing.T) {
 		!slices.Contains(p.Namespaces["default"], acl.ReadJob) || slices.Contains(p.Namespaces["default"], acl.SubmitJob) ||
 		!slices.Equal(p.Variables["default"], []acl.Capability{acl.List, acl.Read}) {
 		t.Errorf("reader: %+v", p)
+	}
+	for name, want := range map[string][]acl.Capability{"pgdata": {acl.MountReadOnly}, "media": nil} {
+		if got := answer[acl.Permissions](g, reader, "GET /v1/acl/permissions?volume="+name, "").HostVolume; !slices.Equal(got, want) {
+			t.Errorf("reader, with volume %s: %v", name, got)
+		}
 	}
 	p = answer[acl.Permissions](g, rootSecret, "GET /v1/acl/permissions?variable=db", "")
 	if !p.Enabled || !p.Management || len(p.Variable) != 4 || len(p.Node) != 2 || !slices.Contains(p.Namespaces["team"], acl.AllocExec) {

@@ -16,7 +16,7 @@ func (s *Server) aclRoutes() []Route {
 	all := []Route{
 		put("/v1/acl/bootstrap", "Make the first management token; `enable=true` also turns access control on.", bootstrapACL),
 		get("/v1/acl/token/self", "Read the caller's token.", ownToken),
-		get("/v1/acl/permissions", "List what the caller may do, also with the `variable` at a path.", ownPermissions),
+		get("/v1/acl/permissions", "List what the caller may do, also with the `variable` at a path or the host `volume` of a name.", ownPermissions),
 		get("/v1/acl/policy/self", "List the caller's policies.", func(q *request) (any, error) {
 			return q.listACL(msg.ACLQuery{Noun: acl.Policies, Self: true})
 		}),
@@ -100,13 +100,14 @@ func ownToken(q *request) (any, error) {
 }
 
 func ownPermissions(q *request) (any, error) {
-	out, err := msg.ACLPermissions.Call(q.r.Context(), q.servers(), &msg.PermissionsQuery{QueryOptions: q.query, Path: q.param("variable")})
+	in := &msg.PermissionsQuery{QueryOptions: q.query, Path: q.param("variable"), Volume: q.param("volume")}
+	out, err := msg.ACLPermissions.Call(q.r.Context(), q.servers(), in)
 	if err != nil {
 		return nil, err
 	}
 	q.meta(out.QueryMeta)
 	p := out.Permissions
-	for _, list := range []*[]acl.Capability{&p.Variable, &p.Node, &p.Agent, &p.Operator, &p.Quota, &p.Plugin} {
+	for _, list := range []*[]acl.Capability{&p.Variable, &p.HostVolume, &p.Node, &p.Agent, &p.Operator, &p.Quota, &p.Plugin} {
 		*list = orEmpty(*list)
 	}
 	return p, nil

@@ -18,8 +18,8 @@ type Permissions struct {
 	Namespaces map[string][]Capability
 	// Variables has, by namespace, the capabilities that the caller has for some path.
 	Variables map[string][]Capability
-	// Variable has the capabilities for the path that was asked about.
-	Variable                             []Capability
+	// Variable and HostVolume have the capabilities for the path and the name that were asked about.
+	Variable, HostVolume                 []Capability
 	Node, Agent, Operator, Quota, Plugin []Capability
 }
 
@@ -59,6 +59,11 @@ func (p *Principal) VariableCapabilities(namespace string, paths ...string) []Ca
 	return slices.DeleteFunc(grantable(Variables), func(c Capability) bool {
 		return !slices.ContainsFunc(paths, func(path string) bool { return p.MayVariable(namespace, path, c) })
 	})
+}
+
+// HostVolumeCapabilities lists the ways in which the principal may mount the host volumes of a name.
+func (p *Principal) HostVolumeCapabilities(name string) []Capability {
+	return p.capabilities(HostVolume, name)
 }
 
 func (p *Principal) capabilities(resource Resource, name string) []Capability {

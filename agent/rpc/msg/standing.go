@@ -58,10 +58,10 @@ type NodeRowsResponse struct {
 	Rows []standing.NodeRow
 }
 
-// PermissionsQuery asks what the caller may do, also with the variable at Path if that is set.
+// PermissionsQuery asks what the caller may do, also with the variable at Path and the host volume called Volume.
 type PermissionsQuery struct {
 	QueryOptions
-	Path string
+	Path, Volume string
 }
 
 // PermissionsResponse says what the caller may do.

@@ -55,6 +55,9 @@ func (q *Queries) permissions(ctx context.Context, r *msg.PermissionsQuery) (*ms
 	if r.Path != "" {
 		resp.Permissions.Variable = who.VariableCapabilities(r.RequestNamespace(), r.Path)
 	}
+	if r.Volume != "" {
+		resp.Permissions.HostVolume = who.HostVolumeCapabilities(r.Volume)
+	}
 	q.fill(&resp.QueryMeta, snap.Index(), "")
 	return resp, nil
 }
