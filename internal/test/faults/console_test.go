@@ -47,7 +47,7 @@ func TestConsole(t *testing.T) {
 
 	node := exec.CommandContext(t.Context(), "nsenter", "--net=/run/netns/"+s.space(first.Name), "node", "test/all.js")
 	node.Dir = consoleDir
-	node.Env = append(os.Environ(), "STEPPE="+Binary, "STEPPE_ADDR="+first.URL(), "STEPPE_TOKEN="+token, "SCREENSHOTS="+*consoleShots)
+	node.Env = append(os.Environ(), "STEPPE="+Binary, "STEPPE_ADDR="+first.URL(), "STEPPE_TOKEN="+token, "SCREENSHOTS="+*consoleShots, "BACKUPS="+t.TempDir())
 	obey(t, node, first)
 }
 

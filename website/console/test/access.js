@@ -4,7 +4,7 @@ import { generateKeyPairSync, sign } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { it } from 'node:test';
-import { agent, api, newPage, open, press, runJob, see, settled, steppeUI, until } from './harness.js';
+import { agent, api, follow, newPage, open, press, runJob, see, settled, steppeUI, until } from './harness.js';
 import { allViews, visit } from './views.js';
 
 const readOnly = `
@@ -40,6 +40,9 @@ async function offersNoWrite() {
     assert.equal(await page.locator('.xterm, .cm-editor').count(), 0, path);
   }
   await see(page, 'Drop constraint');
+  await visit(page, '/backups');
+  await follow(page, 'shop_orders');
+  await page.getByRole('table', { name: 'Backups of the volume' }).waitFor();
 }
 
 async function listen(handler) {

@@ -2,6 +2,7 @@
 // share that cluster, and each builds on what those before it have left.
 import { after, afterEach, describe } from 'node:test';
 import { access } from './access.js';
+import { backups } from './backups.js';
 import { closeAll, closePages } from './harness.js';
 import { journey } from './journey.js';
 import { recovery } from './recovery.js';
@@ -14,6 +15,7 @@ describe('the console', () => {
   after(closeAll);
   journey();
   work();
+  backups();
   text();
   views();
   access();

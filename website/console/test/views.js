@@ -14,6 +14,8 @@ const looks = {
 
 export async function allViews() {
   const [instance] = await running('hello');
+  const [volume] = await api('/v1/volumes?type=host&namespace=team');
+  const [run] = await api('/v1/backup/runs');
   const tabs = (path, ...names) => [path, ...names.map((name) => `${path}/${name}`)];
   return [
     ...['/', '/alerts', '/jobs', '/run', '/run?edit=hello', '/projects/shop@team', '/jobs/greet@default', '/allocations'],
@@ -21,6 +23,7 @@ export async function allViews() {
     ...tabs(`/allocations/${instance.ID}`, 'files', 'terminal'),
     ...['/routes', '/services', '/services/api@team', '/storage', '/variables', '/variables/var/shop%2Fdb@default'],
     ...['/clients', `/clients/${instance.NodeID}`, '/join', '/servers', '/images', `/whatif?lose=${instance.NodeID}`],
+    ...[`/storage/volumes/dynamic/${volume.ID}@team`, '/backups', `/backups?run=${run.ID}`],
     ...['/namespaces', '/quotas', '/tokens'],
   ];
 }
@@ -56,7 +59,7 @@ async function check(look) {
     if (directory) {
       mkdirSync(directory, { recursive: true });
       await page.screenshot({
-        path: `${directory}/${look}${path.replace(/[0-9a-f-]{36}/, 'id').replace(/\W+/g, '-')}.png`,
+        path: `${directory}/${look}${path.replace(/[0-9a-f-]{36}|(?<=run=).*/, 'id').replace(/\W+/g, '-')}.png`,
         fullPage: true,
       });
     }

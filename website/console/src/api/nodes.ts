@@ -10,6 +10,7 @@ export interface Device {
 
 export interface Drain {
   IgnoreSystemJobs: boolean;
+  MoveVolumes?: boolean;
   ForceDeadline: string;
   StartedAt: string;
 }

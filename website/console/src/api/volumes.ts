@@ -17,6 +17,40 @@ export interface HostVolume extends StoredVolume {
   CapacityBytes: number;
   Static?: boolean;
   KeptBy?: string[];
+  /** SizeMB is the limit of a volume that is a file system image. */
+  SizeMB?: number;
+  Closed?: 'moving' | 'restoring';
+  /** SetBy is the job whose volume block has these settings. */
+  Policy?: { Backup?: boolean; Standby?: boolean; StandbyInterval?: number; AutoPromote?: boolean; SetBy?: string };
+  Move?: Move;
+  Standby?: { NodeID: string; NodeName: string; At?: number; Problem?: string };
+  LastBackup?: number;
+  BackupProblem?: string;
+}
+
+export interface Move {
+  Phase: 'copying' | 'stopping' | 'done' | 'failed';
+  NodeName: string;
+  FromNodeName: string;
+  Copied?: number;
+  Size?: number;
+  Problem?: string;
+  Attempts?: number;
+  EndedAt?: number;
+}
+
+export interface Promotion {
+  Volumes: string[];
+  Jobs: string[] | null;
+  FromNodeName: string;
+  NodeName: string;
+  Lossless: boolean;
+  /** What was written between At and Until is lost. */
+  At: number;
+  Until: number;
+  Fenced: boolean;
+  Wait?: string;
+  Warning?: string;
 }
 
 export interface CSIVolume extends StoredVolume {

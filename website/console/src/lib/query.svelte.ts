@@ -11,12 +11,15 @@ export interface QueryOptions<T> {
   about?: () => string;
   /** minor is for details of a view. Their first read waits until the rest has been drawn. */
   minor?: boolean;
+  /** busy tells whether the data shows work under way that has no events, which is then read more often. */
+  busy?: (data: T) => boolean;
   /** load replaces the plain GET of the address, which then only serves as a key. */
   load?: (address: string, signal: AbortSignal) => Promise<T>;
 }
 
 // Usage, alerts and a few other things have no events, so every query also reads again after this time.
 const pollInterval = 10_000;
+const busyInterval = 1000;
 const timeout = 15_000;
 const shortestPause = 250;
 // Reading again sooner after the first read would compete with drawing the page.
@@ -93,7 +96,8 @@ class Reader<T> implements Listener {
       return;
     }
     const pause = Math.max(this.#durations.length === 1 ? firstPause : shortestPause, -this.#credit / share);
-    const poll = this.query.error ? pollInterval / 4 : Math.max(pause, pollInterval);
+    const isBusy = this.query.data !== undefined && this.options.busy?.(this.query.data);
+    const poll = this.query.error ? pollInterval / 4 : Math.max(pause, isBusy ? busyInterval : pollInterval);
     const wait = { now: 0, soon: pause, later: poll }[this.#wanted];
     const left = wait > 0 ? this.#finished + wait - performance.now() : 0;
     if (this.#finished > 0) {

@@ -13,6 +13,7 @@ export interface Permissions {
   Namespaces: Record<string, Capabilities> | null;
   Variables: Record<string, Capabilities> | null;
   Variable: Capabilities;
+  HostVolume: Capabilities;
   Node: Capabilities;
   Agent: Capabilities;
   Operator: Capabilities;

@@ -13,19 +13,19 @@
   import Finder from './Finder.svelte';
   import Logo from './Logo.svelte';
   import Sidebar from './Sidebar.svelte';
-  import type { View, viewOf } from './views';
+  import type { View } from './views';
 
   shareAlerts(alertList());
 
   let menuOpen = $state(false);
   let finding = $state(false);
   let main = $state<HTMLElement>();
-  let otherViews = $state.raw<typeof viewOf>();
+  let otherViews = $state.raw<typeof import('./views')>();
   let loadFailed = $state(false);
   let viewStarted = $state(false);
   const overview: View = { section: '', key: 'overview', component: Overview as View['component'], props: {} };
   const isOverview = $derived(router.segments.length === 0);
-  const view = $derived(isOverview ? overview : otherViews?.(router.segments, router.param('namespace')));
+  const view = $derived(isOverview ? overview : otherViews?.viewOf(router.segments, router.param('namespace')));
   const path = $derived(router.path);
   const key = $derived(view?.key);
 
@@ -37,7 +37,7 @@
   $effect(() => {
     const load = () =>
       import('./views').then(
-        (module) => (otherViews = module.viewOf),
+        (module) => (otherViews = module),
         () => (loadFailed = true),
       );
     const timer = setTimeout(load, isOverview ? 1000 : 0);
@@ -110,6 +110,7 @@
   <div class={{ outdated: live.state === 'lost' }}>
     {#key key}
       <svelte:boundary onerror={(error) => reportError(error)}>
+        {#if isOverview && otherViews}<otherViews.HoldBanner />{/if}
         {#if view}
           <view.component {...view.props} />
         {:else if loadFailed}

@@ -1,5 +1,6 @@
 // The entries of the navigation.
 import {
+  Archive,
   Bell,
   Box,
   Boxes,
@@ -45,6 +46,7 @@ export function sections(): Section[] {
     ['Machines', 'clients', 'Nodes', HardDrive, nodes],
     ['Machines', 'servers', 'Servers', Server, nodes],
     ['Machines', 'images', 'Images', Container, nodes],
+    ['Machines', 'backups', 'Backups', Archive, session.mayOn('Operator', 'read')],
     ['Machines', 'whatif', 'What if', FlaskConical, nodes],
     ['Access', 'namespaces', 'Namespaces', FolderTree, jobs],
     ['Access', 'quotas', 'Quotas', Gauge, session.mayOn('Quota', 'read')],

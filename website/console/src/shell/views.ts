@@ -2,6 +2,7 @@
 import type { Component } from 'svelte';
 import { parseScoped } from '../lib/links';
 import Alerts from '../pages/alerts/Alerts.svelte';
+import Backups from '../pages/backups/Backups.svelte';
 import Images from '../pages/images/Images.svelte';
 import Instance from '../pages/instances/Instance.svelte';
 import Instances from '../pages/instances/Instances.svelte';
@@ -23,9 +24,12 @@ import Quotas from '../pages/tenants/Quotas.svelte';
 import Tokens from '../pages/tokens/Tokens.svelte';
 import Variable from '../pages/variables/Variable.svelte';
 import Variables from '../pages/variables/Variables.svelte';
+import VolumePage from '../pages/volumes/VolumePage.svelte';
 import Volumes from '../pages/volumes/Volumes.svelte';
 import WhatIf from '../pages/whatif/WhatIf.svelte';
 import NotFound from './NotFound.svelte';
+
+export { default as HoldBanner } from '../pages/backups/HoldBanner.svelte';
 
 export interface View {
   /** section is the entry of the navigation that the view belongs to. */
@@ -54,6 +58,7 @@ const plain: Record<string, [section: string, component: Component]> = {
   join: ['clients', Join],
   servers: ['servers', Servers],
   images: ['images', Images],
+  backups: ['backups', Backups],
   whatif: ['whatif', WhatIf],
   namespaces: ['namespaces', Namespaces],
   quotas: ['quotas', Quotas],
@@ -85,7 +90,11 @@ export function viewOf([first = '', ...rest]: string[], namespace: string): View
     return id === 'var' ? view(first, Variable, { ...parseScoped(path, namespace) }) : view(first, Variables, { prefix: path });
   }
   if (first === 'storage' || first === 'csi') {
-    return view('storage', Volumes, { id: rest.length > 1 ? parseScoped(rest.at(-1) ?? '').name : '' });
+    // The ids of CSI volumes are unique only within a namespace, which follows the id in the address.
+    const volume = parseScoped(rest.at(-1) ?? '', '*');
+    return rest.length > 1
+      ? view('storage', VolumePage, { id: volume.name, namespace: volume.namespace })
+      : view('storage', Volumes, {});
   }
   const found = Object.hasOwn(plain, first) ? plain[first] : undefined;
   return found ? view(...found, {}) : view('none', NotFound, {});

@@ -25,6 +25,9 @@
     if (Kind === 'certificate_expiring') {
       return '/ui/routes';
     }
+    if (Kind.startsWith('backup_')) {
+      return session.mayOn('Operator', 'read') ? '/ui/backups' : links.volumes();
+    }
     if (JobID) {
       return links.job(Namespace ?? 'default', JobID);
     }

@@ -10,6 +10,7 @@
   let { row }: { row: NodeRow } = $props();
   let deadline = $state(hour);
   let keepSystem = $state(false);
+  let moveVolumes = $state(false);
   const spec = $derived({ Deadline: deadline, IgnoreSystemJobs: keepSystem });
   const deadlines: [number, string][] = [
     [-1, 'Now: stop everything at once'],
@@ -20,18 +21,25 @@
   ];
 
   async function drain(): Promise<string> {
-    await put(path`/v1/node/${row.ID}/drain`, { DrainSpec: spec });
+    await put(path`/v1/node/${row.ID}/drain`, { DrainSpec: { ...spec, MoveVolumes: moveVolumes } });
     return `${row.Name} is being drained.`;
   }
 </script>
 
 <Action label="Drain" icon={LogOut} title="Drain {row.Name}?" confirm="Start drain" large run={drain}>
   <p class="muted">The node takes no new work, and its instances move away a few at a time.</p>
-  <DrainForecast id={row.ID} {spec} />
+  <DrainForecast id={row.ID} {spec} {moveVolumes} />
   <Field label="Deadline" hint="What has not left by then is stopped.">
     <select bind:value={deadline}>
       {#each deadlines as [value, label] (value)}<option {value}>{label}</option>{/each}
     </select>
+  </Field>
+  <Field
+    label="Move its volumes too"
+    hint="Each is copied while its application runs, which then stops for a few seconds. For a reboot, let them stay."
+    inline
+  >
+    <input type="checkbox" bind:checked={moveVolumes} />
   </Field>
   <Field label="Keep system jobs running" inline><input type="checkbox" bind:checked={keepSystem} /></Field>
 </Action>

@@ -1,28 +1,66 @@
 <!-- @component What the servers expect a drain to do. -->
 <script lang="ts">
-  import { put, url } from '../../api/client';
+  import { path, put, url } from '../../api/client';
   import type { Fate, Forecast, Outcome } from '../../api/insight';
+  import { isLive } from '../../api/instances';
+  import type { NodeAllocation } from '../../api/nodes';
   import { count, sentence } from '../../lib/format';
   import { query } from '../../lib/query.svelte';
   import Loaded from '../../ui/Loaded.svelte';
   import Notice from '../../ui/Notice.svelte';
   import Status from '../../ui/Status.svelte';
+  import { canMove, hostVolumes } from '../volumes/volume';
 
-  let { id, spec }: { id: string; spec: { Deadline: number; IgnoreSystemJobs: boolean } } = $props();
+  interface Props {
+    id: string;
+    spec: { Deadline: number; IgnoreSystemJobs: boolean };
+    moveVolumes: boolean;
+  }
+
+  let { id, spec, moveVolumes }: Props = $props();
   const forecast = query(() => url('/v1/whatif', { id, ...spec }), {
     load: (_, signal) => put<Forecast>('/v1/whatif', { Drain: [{ Node: id, ...spec }] }, { signal }),
   });
 
+  // The servers' forecast leaves volumes where they are, so it counts the instances that would follow them as waiting.
+  const volumes = hostVolumes();
+  const movable = $derived((volumes.data ?? []).filter((volume) => volume.NodeID === id && canMove(volume)));
+  const allocations = query<NodeAllocation[] | null>(() => moveVolumes && path`/v1/node/${id}/allocations`, {
+    topics: ['Allocation'],
+  });
+  const followers = $derived((allocations.data ?? []).filter(follows));
+
+  function follows(allocation: NodeAllocation): boolean {
+    const claims = allocation.Volumes?.filter((claim) => !claim.PluginID) ?? [];
+    const allMove = claims.length > 0 && claims.every((claim) => movable.some((volume) => volume.ID === claim.ID));
+    return allMove && isLive(allocation) && allocation.Job?.Type === 'service';
+  }
+
+  function strandedOf({ Namespace, JobID, Group, Pending, Waited }: Outcome): number {
+    const own = followers.filter((each) => each.Namespace === Namespace && each.JobID === JobID && each.TaskGroup === Group);
+    return Pending - Waited - own.length;
+  }
+
   const groups = $derived(forecast.data?.Groups ?? []);
-  const stranded = $derived(groups.filter((group) => group.Pending > group.Waited));
-  const waiting = $derived(stranded.reduce((sum, group) => sum + group.Pending - group.Waited, 0));
+  const stranded = $derived(groups.filter((group) => strandedOf(group) > 0));
+  const waiting = $derived(stranded.reduce((sum, group) => sum + strandedOf(group), 0));
   const moving = $derived(groups.reduce((sum, group) => sum + group.Move, 0));
   const fates = $derived(
     (forecast.data?.Allocs ?? [])
       .filter((fate) => fate.NodeID === id)
+      .map((fate): Fate => (followers.some((each) => each.ID === fate.AllocID) ? { ...fate, What: 'moves', ToName: '' } : fate))
       .toSorted((a, b) => Number(b.What === 'pending') - Number(a.What === 'pending')),
   );
-  const outcome = (fate: Fate) => (fate.What === 'pending' ? 'has to wait' : fate.ToName ? `moves to ${fate.ToName}` : fate.What);
+
+  function outcome({ What, ToName }: Fate): string {
+    if (What === 'pending') {
+      return 'has to wait';
+    }
+    if (ToName) {
+      return `moves to ${ToName}`;
+    }
+    return What === 'moves' ? 'follows its volume' : What;
+  }
 
   function advice({ JobID, Remedies }: Outcome): string {
     const remedy = Remedies?.find(({ Steps }) => !Steps?.some((step) => step.Nodes?.includes(id)));
@@ -38,13 +76,22 @@
           <p>{advice(group)}</p>
         {/each}
       </Notice>
+    {:else if followers.length > 0}
+      <Notice title="{count(moving + followers.length, 'instance')} would move">
+        A volume waits until another node has room for its application.
+      </Notice>
     {:else}
       <Notice
         tone="good"
         title={moving > 0 ? `${count(moving, 'instance')} would move, and there is room for all` : 'Nothing would have to move'}
       />
     {/if}
-    {#each [...(Warnings ?? []), ...(Unended ? [Unended] : [])] as warning, i (i)}
+    {#if movable.length > 0}
+      <p class="muted">
+        {moveVolumes ? 'Volumes that move' : 'Volumes that stay'}: {movable.map((volume) => volume.Name).join(', ')}.
+      </p>
+    {/if}
+    {#each [...(Warnings ?? []), ...(Unended && !moveVolumes ? [Unended] : [])] as warning, i (i)}
       <p class="muted small">{sentence(warning)}</p>
     {/each}
     {#if fates.length > 0}
@@ -53,7 +100,11 @@
         {#each fates as fate, i (i)}
           <li class="row">
             <span class="grow">{fate.Name}</span>
-            <Status word={outcome(fate)} tone={fate.What === 'pending' ? 'warn' : fate.ToName ? 'busy' : 'neutral'} plain />
+            <Status
+              word={outcome(fate)}
+              tone={fate.What === 'pending' ? 'warn' : fate.What === 'moves' || fate.ToName ? 'busy' : 'neutral'}
+              plain
+            />
           </li>
         {/each}
       </ul>

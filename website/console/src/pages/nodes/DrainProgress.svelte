@@ -11,7 +11,10 @@
   import Action from '../../ui/Action.svelte';
   import Card from '../../ui/Card.svelte';
   import Loaded from '../../ui/Loaded.svelte';
+  import Progress from '../../ui/Progress.svelte';
   import Time from '../../ui/Time.svelte';
+  import { hostReaders } from '../volumes/volume';
+  import DrainVolumes from './DrainVolumes.svelte';
 
   let { row, drain }: { row: NodeRow; drain: Drain } = $props();
   const mostShown = 12;
@@ -33,7 +36,9 @@
       return 'ends by itself, or at the deadline';
     }
     if (allocation.Volumes?.some((volume) => volume.ID && !volume.PluginID)) {
-      return 'cannot leave its volume, and is stopped at the deadline';
+      return drain.MoveVolumes
+        ? 'leaves with its volume, or is stopped at the deadline'
+        : 'cannot leave its volume, and is stopped at the deadline';
     }
     if (allocation.DesiredTransition.Migrate || (group?.Count === 1 && !budget)) {
       return `leaves when it has a place elsewhere${budget}`;
@@ -54,9 +59,7 @@
   {/snippet}
   <Loaded query={allocations} what="what is left">
     <div class="stack tight">
-      <div class="bar" role="progressbar" aria-label="Drain" aria-valuenow={gone} aria-valuemax={gone + left.length}>
-        <i style:width="{(100 * gone) / (gone + left.length || 1)}%"></i>
-      </div>
+      <Progress label="Drain" done={gone} total={gone + left.length} />
       <p class="muted">
         {gone} moved, {count(left.length, 'instance')} to go. It began <Time at={drain.StartedAt} />, and
         {#if dateOf(drain.ForceDeadline)}its deadline is <Time at={drain.ForceDeadline} />.{:else}has no deadline.{/if}
@@ -66,25 +69,11 @@
     {#if left.length > 0}
       <div class="stack tight">
         {#each left.slice(0, mostShown) as allocation (allocation.ID)}
-          <div><a href={links.instance(allocation.ID)}>{allocation.Name}</a> <span class="muted">{reason(allocation)}</span></div>
+          <p><a href={links.instance(allocation.ID)}>{allocation.Name}</a> <span class="muted">{reason(allocation)}</span></p>
         {/each}
         {#if left.length > mostShown}<span class="muted">and {left.length - mostShown} more</span>{/if}
       </div>
     {/if}
   </Loaded>
 </Card>
-
-<style>
-  .bar,
-  i {
-    display: block;
-    height: 8px;
-    border-radius: 4px;
-    background: var(--line);
-  }
-
-  i {
-    background: var(--busy);
-    transition: width 0.4s;
-  }
-</style>
+{#if drain.MoveVolumes && hostReaders().length > 0}<DrainVolumes {row} {drain} />{/if}

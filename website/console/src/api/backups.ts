@@ -1,0 +1,106 @@
+// The backups of the cluster and its volumes. Times are in nanoseconds, and 0 for never.
+import type { HostVolume } from './volumes';
+
+/** Activity is the record of saving or of verifying. A request is open while Requested is above Served. */
+export interface Activity {
+  Requested: number;
+  Served: number;
+  Next: number;
+  Started: number;
+  Ended: number;
+  Succeeded: number;
+  Problem?: string;
+  Failed?: number;
+}
+
+export interface BackupConfig {
+  Destination: { Address: string; Endpoint?: string; MachineName?: string };
+  Settings: {
+    Schedule: string;
+    TimeZone?: string;
+    Keep: { Hours: number; Daily: number; Weekly: number; Monthly: number };
+    Disabled?: boolean;
+  };
+  Saving: Activity;
+  Verifying: Activity;
+  OverdueAt: number;
+  Displaced?: boolean;
+  Unpruned?: string;
+  /** Recovery is set in a cluster that was restored from a backup. */
+  Recovery?: { At: number; ReleasedAt?: number; ResumedAt?: number };
+}
+
+export interface BackupStatus {
+  Config: BackupConfig | null;
+  OnHold: boolean;
+  Saving: boolean;
+  Verifying: boolean;
+  /** Volumes have only their newest point here. */
+  Volumes: SavedVolume[];
+  Uncovered: Uncovered[];
+  Hidden?: number;
+}
+
+export interface Uncovered {
+  Namespace: string;
+  Name: string;
+  Kind: string;
+  NodeName?: string;
+  /** Remedy is a command, or else advice. */
+  Remedy: string;
+}
+
+export interface Run {
+  ID: string;
+  Started: number;
+  Ended: number;
+  Volumes: number;
+  Failed: number;
+  Size: number;
+  Stored: number;
+}
+
+/** Point is one backup of one volume. */
+export interface Point {
+  ID: string;
+  At: number;
+  Files: number;
+  Size: number;
+  Stored: number;
+}
+
+export interface Restore {
+  Phase: 'waiting' | 'running' | 'missing' | 'restored' | 'skipped' | 'failed';
+  Point: Point;
+  Problem?: string;
+  SetAside?: string;
+  Ended?: number;
+}
+
+/** SavedVolume has the backups of a volume, the newest first, and outlives it. */
+export interface SavedVolume {
+  ID: string;
+  Namespace: string;
+  Name: string;
+  NodeName: string;
+  Points?: Point[];
+  Problem?: string;
+  Warnings?: string[];
+  Damage?: string;
+  Restore?: Restore;
+  Deleted?: boolean;
+  Progress?: { Doing: string; Done: number; Size: number };
+}
+
+export interface RestorePlan {
+  Volume: HostVolume;
+  Restore: Restore;
+  Replaces: boolean;
+  LostNodeName?: string;
+}
+
+export interface Release {
+  /** Newer is the time of a backup at the address that is newer than the restored one. */
+  Newer?: number;
+  Warnings?: string[];
+}

@@ -1,0 +1,85 @@
+<!-- @component Says that a restored cluster runs nothing yet, and releases it. -->
+<script lang="ts">
+  import { Play } from 'lucide';
+  import type { BackupStatus, Release } from '../../api/backups';
+  import { put } from '../../api/client';
+  import { dryRun } from '../../lib/dryrun';
+  import { count } from '../../lib/format';
+  import { links } from '../../lib/links';
+  import { session } from '../../lib/session.svelte';
+  import Action from '../../ui/Action.svelte';
+  import DryRun from '../../ui/DryRun.svelte';
+  import Notice from '../../ui/Notice.svelte';
+  import { isPending, stamp } from './state';
+
+  let { status }: { status: BackupStatus } = $props();
+  let asking = $state(false);
+  // Without a recovery under way, the hold is that of a restored snapshot.
+  const recovery = $derived(status.Config?.Recovery?.ResumedAt ? undefined : status.Config?.Recovery);
+  const missing = $derived(status.Volumes.filter((volume) => isPending(volume.Restore)).length);
+  const plan = dryRun<Release>(() => asking && recovery !== undefined && ['/v1/backup/release', {}]);
+
+  async function release(): Promise<string> {
+    if (recovery) {
+      // Force covers only the newer backup that the dialog has warned of.
+      await put('/v1/backup/release', { Force: Boolean(plan.data?.Newer) });
+    } else {
+      await put('/v1/operator/snapshot/release');
+    }
+    return 'The cluster is released.';
+  }
+</script>
+
+{#snippet button()}
+  <Action
+    label="Release"
+    icon={Play}
+    title="Release this cluster?"
+    ready={!recovery || (plan.data !== undefined && !plan.stale)}
+    onopen={() => (asking = true)}
+    onclose={() => (asking = false)}
+    run={release}
+  >
+    <p>
+      Its applications start with their real secrets, and it sends alerts and orders certificates. Join all its machines first:
+      the old nodes are given up.
+    </p>
+    {#if recovery}
+      {#if !status.Config?.Settings.Disabled}
+        <p>
+          It takes the address of the backups over, so the original cluster can make no more. Do not release <a
+            href="{links.manual('backups')}#a-drill"
+          >
+            a drill
+          </a>.
+        </p>
+      {/if}
+      <DryRun query={plan}>
+        {#snippet children({ Newer, Warnings })}
+          {#if Newer}
+            <Notice tone="bad" title="The original cluster may still run">
+              It made a newer backup on {stamp(Newer)}. If it runs, both clusters will run the same applications.
+            </Notice>
+          {/if}
+          {#each Warnings ?? [] as warning (warning)}<Notice tone="warn">{warning}</Notice>{/each}
+        {/snippet}
+      </DryRun>
+    {/if}
+  </Action>
+{/snippet}
+
+{#if recovery?.ReleasedAt}
+  <Notice tone="busy" title="This cluster is released, and waits for its data">
+    Applications start once the included paths and static volumes are back.
+  </Notice>
+{:else}
+  <Notice tone="warn" title="This cluster is on hold" actions={session.management ? button : undefined}>
+    <p>
+      It was restored from {recovery ? `the backup of ${stamp(recovery.At)}` : "another cluster's snapshot"}, and shows instances
+      as they were then. It starts nothing and makes no backups until {session.management
+        ? 'you release it'
+        : 'somebody with a management token releases it'}.
+      {#if missing > 0}<a href="/ui/backups">{count(missing, 'volume is', 'volumes are')} not back yet.</a>{/if}
+    </p>
+  </Notice>
+{/if}

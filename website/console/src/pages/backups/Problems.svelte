@@ -1,0 +1,40 @@
+<script lang="ts">
+  import type { BackupConfig, BackupStatus } from '../../api/backups';
+  import { now } from '../../lib/clock';
+  import { count, sentence } from '../../lib/format';
+  import Notice from '../../ui/Notice.svelte';
+  import Time from '../../ui/Time.svelte';
+  import { savesNothing } from './state';
+
+  let { status, config }: { status: BackupStatus; config: BackupConfig } = $props();
+  const { Saving, Verifying } = $derived(config);
+</script>
+
+{#if config.Settings.Disabled}
+  <Notice tone="warn" title="Backups are turned off">
+    Those that exist can still be restored. <code>steppe backup enable</code> turns them on again.
+  </Notice>
+{/if}
+{#if Saving.Problem}
+  <Notice tone="bad" title={config.Displaced ? 'Another cluster has taken the address over' : 'The last backup failed'}>
+    {sentence(Saving.Problem)}
+  </Notice>
+{:else if Saving.Failed}
+  <Notice tone="warn" title="{count(Saving.Failed, 'volume')} could not be saved">
+    Steppe tries again, and keeps the last good backup of each.
+  </Notice>
+{/if}
+{#if !savesNothing(status) && now() * 1e6 > config.OverdueAt}
+  <Notice tone="bad" title="Backups are overdue">
+    {#if Saving.Succeeded}The last one that saved everything was <Time at={Saving.Succeeded} />.{:else}None has saved everything
+      yet.{/if}
+  </Notice>
+{/if}
+{#if Verifying.Problem}
+  <Notice tone="bad" title="The last verification failed">{sentence(Verifying.Problem)}</Notice>
+{:else if Verifying.Failed}
+  <Notice tone="bad" title="The last verification found damage in {count(Verifying.Failed, 'volume')}">
+    The next backup stores the damaged data again.
+  </Notice>
+{/if}
+{#if config.Unpruned}<Notice tone="warn" title="Old backups were not removed">{sentence(config.Unpruned)}</Notice>{/if}

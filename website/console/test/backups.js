@@ -1,0 +1,47 @@
+// A backup to a directory, and the restore of the volume that the Compose project has.
+import assert from 'node:assert/strict';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { it } from 'node:test';
+import { api, confirm, follow, open, press, see, until } from './harness.js';
+import { visit } from './views.js';
+
+async function backUpAndRestore() {
+  const [{ ID, HostPath }] = await api('/v1/volumes?type=host&namespace=team');
+  await until('the database has its volume', async () => {
+    const { Allocations } = await api(`/v1/volume/host/${ID}?namespace=team`);
+    return Allocations?.some((user) => user.ClientStatus === 'running');
+  });
+  const orders = `${HostPath}/orders`;
+  writeFileSync(orders, 'three orders');
+
+  const page = await open('/backups');
+  await see(page, 'steppe backup init');
+  const Address = `${process.env.BACKUPS}/<b>markup`;
+  const { Key } = await api('/v1/backup/init', { Address });
+  await page.reload();
+  await see(page, Address);
+  await press(page, 'Back up now');
+  await see(page.getByRole('table', { name: 'Volumes in backups' }), /^saved$/);
+  assert.ok(!(await page.content()).includes(Key));
+
+  writeFileSync(orders, 'a mistake');
+  await visit(page, '/storage');
+  await see(
+    page
+      .getByRole('row', { name: /shop_orders/ })
+      .getByRole('cell')
+      .nth(4),
+    /just now|ago/,
+  );
+  await follow(page, 'shop_orders');
+  await press(page, 'Restore');
+  await see(page.getByRole('dialog'), 'db.db[0] stops for the swap');
+  await see(page.getByRole('dialog'), 'set aside');
+  await confirm(page, 'Replace its data');
+  await see(page, 'The data that it replaced is in');
+  assert.equal(readFileSync(orders, 'utf8'), 'three orders');
+}
+
+export function backups() {
+  it('makes a backup, shows its age, and restores a volume', backUpAndRestore);
+}
