@@ -88,6 +88,19 @@ func outcomeFields(s *backup.Status) []string {
 	return fields
 }
 
+// restoreOutcome describes a restore that has ended.
+func restoreOutcome(r *backup.Restore) string {
+	switch {
+	case r.Phase == backup.Failed:
+		return "restore failed: " + r.Problem
+	case r.Phase == backup.Skipped:
+		return "not restored: it has what its node had"
+	case r.SetAside != "":
+		return "restored; the earlier data is in " + r.SetAside
+	}
+	return "restored"
+}
+
 // standing says in a few words what there is to know about a volume.
 func standing(v *backup.Volume) string {
 	r := cmp.Or(v.Restore, &backup.Restore{})
@@ -102,14 +115,10 @@ func standing(v *backup.Volume) string {
 		return "not restored yet: " + cmp.Or(r.Problem, "waits for its turn")
 	case v.Damage != "":
 		return "damaged: " + v.Damage
-	case recent && r.Phase == backup.Failed:
-		return "restore failed: " + r.Problem
-	case recent && r.Phase == backup.Skipped:
-		return "not restored: it has what its node had"
-	case recent && r.SetAside != "":
-		return "restored; the earlier data is in " + r.SetAside
+	case recent && v.Problem != "":
+		return restoreOutcome(r) + "; its last backup failed: " + v.Problem
 	case recent:
-		return "restored"
+		return restoreOutcome(r)
 	case v.Problem != "":
 		return "not saved: " + v.Problem
 	case v.Deleted:
