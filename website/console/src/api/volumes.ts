@@ -36,6 +36,9 @@ export interface Move {
   Size?: number;
   Problem?: string;
   Attempts?: number;
+  /** AsOf is set for a promotion, and is the instant of its standby. */
+  AsOf?: number;
+  Automatic?: boolean;
   EndedAt?: number;
 }
 

@@ -17,7 +17,9 @@
   <div class="stack tight">
     <Progress label="Move of {name}" done={Phase === 'stopping' ? 1 : Copied} total={Phase === 'stopping' ? 1 : Size} />
     <p class="muted">
-      {#if Phase === 'stopping'}
+      {#if move.AsOf}
+        Stopping its instances, to go on from the standby on {NodeName}.
+      {:else if Phase === 'stopping'}
         Stopping its instances, and copying the last changes to {NodeName}.
       {:else}
         Copying to {NodeName}{Size > 0 ? `: ${bytes(Copied)} of ${bytes(Size)}` : ''}.

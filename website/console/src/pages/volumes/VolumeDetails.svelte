@@ -5,6 +5,7 @@
   import Card from '../../ui/Card.svelte';
   import Facts from '../../ui/Facts.svelte';
   import Time from '../../ui/Time.svelte';
+  import { stamp } from '../backups/state';
   import BackupAge from './BackupAge.svelte';
   import { mayReadWhole, nodePage, type Volume } from './volume';
 
@@ -15,7 +16,15 @@
 
 {#snippet created()}<Time at={volume.CreateTime} />{/snippet}
 {#snippet backup()}<BackupAge {host} />{/snippet}
-{#snippet moved()}From {host?.Move?.FromNodeName}, <Time at={host?.Move?.EndedAt} />{/snippet}
+{#snippet moved()}
+  {const move = $derived(host?.Move)}
+  {#if move?.AsOf}
+    <Time at={move.EndedAt} />{move.Automatic ? ', automatically' : ''}. What {move.FromNodeName} wrote after {stamp(move.AsOf)} is
+    lost.
+  {:else}
+    From {move?.FromNodeName}, <Time at={move?.EndedAt} />
+  {/if}
+{/snippet}
 {#snippet usedBy()}
   {#each volume.Allocations?.filter(isLive) ?? [] as user, i (i)}
     <div><a href={links.instance(user.ID)}>{user.Name}</a> <span class="muted">on {user.NodeName}</span></div>
@@ -30,7 +39,7 @@
       ['Kind', `${sentence(volume.kind)} volume`],
       ['Namespace', namespace],
       ['Node', host?.NodeName, host && nodePage(host.NodeID)],
-      ['Moved', host?.Move?.Phase === 'done' && moved],
+      [host?.Move?.AsOf ? 'Promoted' : 'Moved', host?.Move?.Phase === 'done' && moved],
       ['Path', host?.HostPath],
       ['Plugin', volume.kind === 'CSI' && volume.PluginID],
       [volume.kind === 'NFS' ? 'Export' : 'External ID', csi?.ExternalID],
