@@ -155,6 +155,8 @@ type AdvanceRestore struct {
 	Phase     string
 	NodeID    string `msg:",omitempty"`
 	Problem   string `msg:",omitempty"`
+	// Swapping lets the node replace the data. With BeforeSwap, the command fails with conflict after that.
+	Swapping, BeforeSwap bool `msg:",omitempty"`
 	// HostPath is where the node has put the data, and SetAside where it has put what that replaced.
 	HostPath, SetAside string `msg:",omitempty"`
 	// Evals are for the jobs that have waited for the volume.
@@ -169,8 +171,11 @@ func (c *AdvanceRestore) apply(x *tx) (result, error) {
 	if saved == nil || !saved.Restore.Pending() || saved.Restore.ID != c.RestoreID {
 		return nil, model.Errorf(model.CodeConflict, "the restore has ended, or another one has taken its place")
 	}
+	if c.BeforeSwap && saved.Restore.Swapping {
+		return nil, model.Errorf(model.CodeConflict, "it is too late, because the node is swapping the data")
+	}
 	next := *saved.Restore
-	next.Phase, next.Problem, next.SetAside = c.Phase, c.Problem, c.SetAside
+	next.Phase, next.Problem, next.SetAside, next.Swapping = c.Phase, c.Problem, c.SetAside, c.Swapping
 	if !next.Pending() {
 		next.Ended = x.time
 	}
@@ -238,6 +243,9 @@ func (c *BeginRecovery) apply(x *tx) (result, error) {
 		if _, err := (&PutVolume{Volume: v}).apply(x); err != nil {
 			return nil, err
 		}
+	}
+	for _, a := range slices.Collect(x.Alerts()) {
+		x.Delete(a) // they are about the other cluster, and no rule would end them during the hold
 	}
 	for _, copies := range slices.Collect(x.AllVolumeCopies()) {
 		x.Delete(copies) // they are on the other cluster's nodes

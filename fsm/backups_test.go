@@ -21,6 +21,7 @@ func (d draw) backingUp() fsm.Body {
 		&fsm.RecordBackups{ConfigIndex: config.CreateIndex, RemoveRuns: []string{"r"}, RemoveVolumes: []string{v.ID}},
 		&fsm.BeginRestore{Volume: v, NodeID: nodeID, Restore: backup.Restore{ID: "r"}},
 		&fsm.AdvanceRestore{Volume: fsm.EpochOf(&v), RestoreID: "r", NodeID: d.of("", nodeID), Phase: d.of(backup.Running, backup.Restored, backup.Skipped, backup.Failed)},
+		&fsm.AdvanceRestore{Volume: fsm.EpochOf(&v), RestoreID: "r", Phase: backup.Running, Swapping: true, BeforeSwap: true},
 		&fsm.BeginRecovery{Config: config, Points: map[string]backup.Point{v.ID: {ID: "p"}}},
 		&fsm.EndRecovery{NodeIDs: []string{nodeID}},
 	}

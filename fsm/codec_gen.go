@@ -206,8 +206,8 @@ func (z *AdvanceMove) Msgsize() (s int) {
 func (z *AdvanceRestore) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.NodeID == "" {
 		zb0001Len--
@@ -219,7 +219,7 @@ func (z *AdvanceRestore) MarshalMsg(b []byte) (o []byte, err error) {
 	}
 	if z.Evals == nil {
 		zb0001Len--
-		zb0001Mask |= 0x80
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -254,13 +254,19 @@ func (z *AdvanceRestore) MarshalMsg(b []byte) (o []byte, err error) {
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
+		// string "Swapping"
+		o = append(o, 0xa8, 0x53, 0x77, 0x61, 0x70, 0x70, 0x69, 0x6e, 0x67)
+		o = msgp.AppendBool(o, z.Swapping)
+		// string "BeforeSwap"
+		o = append(o, 0xaa, 0x42, 0x65, 0x66, 0x6f, 0x72, 0x65, 0x53, 0x77, 0x61, 0x70)
+		o = msgp.AppendBool(o, z.BeforeSwap)
 		// string "HostPath"
 		o = append(o, 0xa8, 0x48, 0x6f, 0x73, 0x74, 0x50, 0x61, 0x74, 0x68)
 		o = msgp.AppendString(o, z.HostPath)
 		// string "SetAside"
 		o = append(o, 0xa8, 0x53, 0x65, 0x74, 0x41, 0x73, 0x69, 0x64, 0x65)
 		o = msgp.AppendString(o, z.SetAside)
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Evals"
 			o = append(o, 0xa5, 0x45, 0x76, 0x61, 0x6c, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Evals)))
@@ -363,6 +369,18 @@ func (z *AdvanceRestore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Problem")
 				return
 			}
+		case "Swapping":
+			z.Swapping, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Swapping")
+				return
+			}
+		case "BeforeSwap":
+			z.BeforeSwap, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BeforeSwap")
+				return
+			}
 		case "HostPath":
 			z.HostPath, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -419,7 +437,7 @@ func (z *AdvanceRestore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *AdvanceRestore) Msgsize() (s int) {
-	s = 1 + 7 + 1 + 3 + msgp.StringPrefixSize + len(z.Volume.ID) + 7 + msgp.StringPrefixSize + len(z.Volume.NodeID) + 6 + msgp.Uint64Size + 10 + msgp.StringPrefixSize + len(z.RestoreID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.ArrayHeaderSize
+	s = 1 + 7 + 1 + 3 + msgp.StringPrefixSize + len(z.Volume.ID) + 7 + msgp.StringPrefixSize + len(z.Volume.NodeID) + 6 + msgp.Uint64Size + 10 + msgp.StringPrefixSize + len(z.RestoreID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.NodeID) + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 11 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.ArrayHeaderSize
 	for za0001 := range z.Evals {
 		if z.Evals[za0001] == nil {
 			s += msgp.NilSize

@@ -26,6 +26,8 @@ var (
 )
 
 // AllNodes implements advice.State.
+func (*world) HoldText() string { return model.RestoreHoldText }
+
 func (w *world) AllNodes() []*model.Node {
 	var out []*model.Node
 	for _, id := range slices.Sorted(maps.Keys(w.nodes)) {

@@ -128,7 +128,24 @@ func fromStatus(ctx context.Context, err error, trailer metadata.MD) error {
 	case codes.Unimplemented:
 		return model.Errorf(model.CodeNotFound, unknownThere+"; it may run another version: %s", st.Message())
 	}
-	return model.Errorf(model.CodeUnavailable, "connection failed: %s", strings.TrimPrefix(st.Message(), "connection error: "))
+	return model.Errorf(model.CodeUnavailable, connectionFailed+"%s", strings.TrimPrefix(st.Message(), "connection error: "))
+}
+
+// connectionFailed begins the error of a connection that has broken.
+const connectionFailed = "connection failed: "
+
+// NodeFailure says in an operator's words that a call did not reach the node with a name, or was cut off. It returns
+// nil for any other outcome, such as an error that the node has sent.
+func NodeFailure(name string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrNotSent):
+		return model.Errorf(model.CodeUnavailable, "node %s does not answer: its agent is stopped or cut off", name)
+	case errors.Is(err, io.ErrUnexpectedEOF), strings.HasPrefix(err.Error(), connectionFailed):
+		return model.Errorf(model.CodeUnavailable, "the connection to node %s broke: its agent has stopped, or the network has failed", name)
+	}
+	return nil
 }
 
 // asModel gives errors of in-process handlers the form they would have had over

@@ -65,7 +65,7 @@ func (c *conn) byLane(ctx context.Context, spec Spec, hopped bool, req, resp any
 	case errors.Is(err, lane.ErrNone):
 		return err
 	case errors.Is(err, io.EOF):
-		return model.Errorf(model.CodeUnavailable, "connection failed: the other side closed it")
+		return model.Errorf(model.CodeUnavailable, connectionFailed+"the other side closed it")
 	case err != nil && ctx.Err() != nil:
 		return fromStatus(ctx, err, nil)
 	case err != nil:

@@ -30,8 +30,8 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	s.deps.Logger.Info("leading the cluster", "term", lead.Term)
 	defer s.deps.Logger.Info("no longer leading the cluster", "term", lead.Term)
 	s.turns.BeginTerm(lead.Term)
-	if s.deps.Store.Snapshot().SchedulerConfig().RestoreHold {
-		s.deps.Logger.Warn(model.RestoreHoldText)
+	if snap := s.deps.Store.Snapshot(); snap.SchedulerConfig().RestoreHold {
+		s.deps.Logger.Warn(snap.HoldText())
 	}
 	if snap := s.deps.Store.Snapshot(); control.Renumbers(snap, s.cfg.ServiceRange) {
 		s.deps.Logger.Warn("service_range is not in force, because services would lose their addresses; to move them run: steppe service renumber "+s.cfg.ServiceRange,

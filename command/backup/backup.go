@@ -30,6 +30,10 @@ func when(at int64) string {
 	return stamp(at) + " (" + base.Ago(at) + ")"
 }
 
+func anotherCluster(id string) string {
+	return "another cluster (" + base.Clean(base.ShortID(id, false)) + ")"
+}
+
 // progress describes an operation, such as "saving 10 MiB of 2 GiB".
 func progress(p *backup.Progress) string {
 	switch {
@@ -75,7 +79,6 @@ func follow(ctx context.Context, o *base.IO, look func(context.Context) (volumes
 				said[v.ID+news] = true
 				o.Say("%s: %s", name, news)
 			}
-
 		}
 		if o.Live {
 			screen.Draw(lines)

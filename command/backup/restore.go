@@ -1,10 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/backup/source"
@@ -17,9 +20,10 @@ import (
 var restoreCommand = &base.Command{
 	Name: "volume restore", Synopsis: "Bring a volume back from a backup", Args: "NAME", MinArgs: 1, MaxArgs: 1,
 	Long: `The node fetches the backup while the job runs. It then stops the tasks that use the volume, swaps the data, and starts them again. The data that was replaced is set aside, and the command says where. It asks before it replaces data.
-With -as the backup becomes a new volume, and the original is not touched. With -node a volume whose node is lost comes back on another one, where its jobs follow it. A volume that was deleted comes back under its name.`,
+With -as the backup becomes a new volume, and the original is not touched. With -node a volume whose node is lost comes back on another one, where its jobs follow it. A volume that was deleted comes back under its name. An included path may be given as NODE:/PATH.
+Ctrl-C and -cancel stop a restore in place, unless the swap has begun. Other restores go on, and -skip gives them up.`,
 	Example: "steppe volume restore pgdata\nsteppe volume restore -at '2026-12-24 18:00' -as pgdata-old pgdata\nsteppe volume restore -node m2 pgdata",
-	New:     func() base.Runner { return &restore{} },
+	New:     func() base.Runner { return &restore{} }, StopsSlowly: true,
 }
 
 type restore struct {
@@ -34,6 +38,7 @@ func (r *restore) Flags(fs *flag.FlagSet) {
 	fs.StringVar(&r.As, "as", "", "Make a new volume with this `name`.")
 	fs.StringVar(&r.node, "node", "", "The `node` that gets the volume. Default: the one that has it.")
 	fs.BoolVar(&r.Skip, "skip", false, "Restore nothing: open a volume that waits for its data, with whatever its node has there.")
+	fs.BoolVar(&r.Cancel, "cancel", false, "Stop a restore in place that has not swapped the data yet.")
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask.")
 	fs.BoolVar(&r.detach, "detach", false, "Return at once. steppe backup list NAME shows the progress.")
 }
@@ -50,6 +55,9 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 		}
 		r.NodeID = n.ID
 	}
+	if r.Cancel {
+		return cancelRestore(ctx, o, &r.RestoreRequest)
+	}
 	r.DryRun = true
 	plan, err := o.Client.Backups().Restore(ctx, &r.RestoreRequest, nil)
 	if err != nil {
@@ -65,10 +73,37 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	if !r.Skip {
 		r.PointID = plan.Restore.Point.ID // a newer backup may have been made while the user was asked
 	}
-	if plan, err = o.Client.Backups().Restore(ctx, &r.RestoreRequest, nil); err != nil || r.detach {
+	// Ctrl-C must not abandon the request, or the restore could begin after the attempt to cancel it.
+	asking, stop := outlast(ctx)
+	defer stop()
+	if plan, err = o.Client.Backups().Restore(asking, &r.RestoreRequest, nil); err == nil && !r.detach {
+		err = awaitRestore(ctx, o, plan)
+	}
+	if ctx.Err() == nil || err == nil || r.Skip {
 		return err
 	}
-	return awaitRestore(ctx, o, plan)
+	if err := cancelRestore(asking, o, &backup.RestoreRequest{Volume: cmp.Or(r.As, r.Volume), Cancel: true}); err != nil {
+		o.Say("Interrupted, but not canceled: %s\nTo follow the restore: steppe backup list %s", base.Clean(err.Error()), cmp.Or(r.As, r.Volume))
+	}
+	return ctx.Err()
+}
+
+// outlast returns a context that ends a few seconds after ctx.
+func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
+	const grace = 5 * time.Second
+	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	context.AfterFunc(ctx, func() {
+		time.AfterFunc(grace, func() { cancel(errors.New("the cluster has not answered")) })
+	})
+	return later, func() { cancel(nil) }
+}
+
+func cancelRestore(ctx context.Context, o *base.IO, r *backup.RestoreRequest) error {
+	plan, err := o.Client.Backups().Restore(ctx, r, nil)
+	if err == nil {
+		o.Say("The restore of volume %s is canceled. Nothing was replaced.", plan.Volume.Name)
+	}
+	return err
 }
 
 func (r *restore) explain(o *base.IO, plan *backup.RestorePlan) {
@@ -78,10 +113,16 @@ func (r *restore) explain(o *base.IO, plan *backup.RestorePlan) {
 		return
 	}
 	o.Say("Volume %s on node %s gets the backup of %s, which has %s.", name, node, when(plan.Restore.Point.At), base.Bytes(plan.Restore.Point.Size))
-	switch {
-	case plan.LostNodeName != "":
+	if other := plan.Restore.Point.OtherCluster; other != "" {
+		o.Say("That backup was made by %s.", anotherCluster(other))
+	}
+	if plan.LostNodeName != "" {
 		o.Say("What was written on node %s since then is given up. If that node returns, its data is set aside.", base.Clean(plan.LostNodeName))
-	case plan.Replaces:
+	}
+	switch {
+	case plan.Occupied:
+		o.Say("What node %s has at %s is set aside, and the tasks that use it are restarted.", node, base.Clean(plan.Volume.HostPath))
+	case plan.Replaces && plan.LostNodeName == "":
 		o.Say("The tasks that use it are restarted, and its present data is set aside.")
 	}
 }

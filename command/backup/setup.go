@@ -12,8 +12,10 @@ import (
 	"github.com/steppe-project/steppe/command/backup/source"
 	"github.com/steppe-project/steppe/command/base"
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/cron"
 )
 
 // AccessOf returns the settings for a bucket as the API takes them.
@@ -75,7 +77,7 @@ func (s *setup) Run(ctx context.Context, o *base.IO, args []string) error {
 
 var setCommand = &base.Command{
 	Name: "backup set", Synopsis: "Change the schedule, the retention or the credentials of backups",
-	Long: "Only the settings that you name are changed. New credentials are tried before they are stored. A shorter retention takes effect with the next backup.",
+	Long: "Only the settings that you name are changed. New credentials are tried before they are stored. A shorter retention takes effect with the next backup, and the command asks first if that would delete most backups.",
 	Example: "steppe backup set -schedule '0 */6 * * *' -time-zone Europe/Berlin\nsteppe backup set -keep-daily 14 -keep-monthly 12\n" +
 		"AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=... steppe backup set -credentials",
 	New: func() base.Runner { return &set{} },
@@ -84,7 +86,7 @@ var setCommand = &base.Command{
 type set struct {
 	source.Options
 	backup.Change
-	credentials bool
+	credentials, yes bool
 }
 
 func (s *set) Flags(fs *flag.FlagSet) {
@@ -117,6 +119,7 @@ func (s *set) Flags(fs *flag.FlagSet) {
 	})
 	fs.BoolVar(&s.credentials, "credentials", false, "Store the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and what else the AWS variables say.")
 	fs.BoolVar(&s.TakeOver, "take-over", false, "Take the address back from another cluster, which then stops making backups.")
+	fs.BoolVar(&s.yes, "yes", false, "Do not ask.")
 	s.S3Flags(fs)
 }
 
@@ -137,11 +140,50 @@ func (s *set) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if s.Change == (backup.Change{}) {
 		return model.Errorf(model.CodeInvalid, "name a setting to change: see steppe help backup set")
 	}
+	if cmp.Or(s.KeepHours, s.KeepDaily, s.KeepWeekly, s.KeepMonthly) != nil {
+		if err := s.confirmRetention(ctx, o); err != nil {
+			return err
+		}
+	}
 	c, err := o.Client.Backups().Change(ctx, &s.Change)
 	if err == nil {
 		o.Fields(settingFields(c)...)
 	}
 	return err
+}
+
+// confirmRetention asks before a change that costs most of the backups.
+func (s *set) confirmRetention(ctx context.Context, o *base.IO) error {
+	status, err := o.Client.Backups().Status(ctx)
+	if err != nil || status.Config == nil {
+		return err
+	}
+	before := status.Config.Settings
+	after := s.Apply(before)
+	if err := after.Keep.Check(); err != nil {
+		return err
+	}
+	runs, err := o.Client.Backups().Runs(ctx)
+	if err != nil {
+		return err
+	}
+	now := time.Now()
+	was, left := survivors(before, runs, now), survivors(after, runs, now)
+	if 2*left >= was {
+		return nil
+	}
+	o.Say("With this retention, the next backup deletes %d of the %d backups, with what they have of deleted and excluded volumes.", len(runs)-left, len(runs))
+	if s.yes {
+		return nil
+	}
+	return o.Confirm(ctx)
+}
+
+// survivors counts the runs, given with the newest first, that are kept after another one at now.
+func survivors(s backup.Settings, runs []*backup.Run, now time.Time) int {
+	starts := append([]int64{now.UnixNano()}, seq.Map(runs, func(r *backup.Run) int64 { return r.Started })...)
+	zone, _ := cron.Zone(s.TimeZone) // the servers judge the zone, and may know more of them
+	return len(seq.Select(s.Keep.Select(starts, cmp.Or(zone, time.UTC))[1:], func(kept bool) bool { return kept }))
 }
 
 func settingFields(c *backup.Config) []string {
@@ -234,6 +276,20 @@ func (c *inclusion) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	for _, v := range volumes {
 		o.Say("Backups %s volume %s (%s:%s).", verb, v.Name, base.Clean(v.NodeName), base.Clean(v.HostPath))
+		if !c.exclude && v.PluginID == "" {
+			warnOfUntiedJobs(ctx, o, v)
+		}
 	}
 	return err
+}
+
+func warnOfUntiedJobs(ctx context.Context, o *base.IO, v *model.HostVolume) {
+	records, _ := o.Client.Backups().Volumes(ctx, v.ID, nil) // the token may not read them
+	if len(records) != 1 || len(records[0].UntiedJobs) == 0 {
+		return
+	}
+	for _, job := range records[0].UntiedJobs {
+		o.Say("Warning: job %s mounts this path, and nothing ties it to node %s. On another node it would start without the data.", base.Clean(job), base.Clean(v.NodeName))
+	}
+	o.Say("Add this to the job:\n\n  constraint {\n    attribute = \"${node.unique.name}\"\n    value     = %q\n  }", v.NodeName)
 }

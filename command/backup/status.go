@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/command/base"
@@ -109,26 +110,63 @@ func standing(v *backup.Volume) string {
 	switch {
 	case v.Progress != nil:
 		return progress(v.Progress)
+	case r.Phase == backup.Missing && v.Last() != nil:
+		return "closed, because the restored backup lacks it: steppe volume restore takes its backup of " + stamp(v.Last().At)
 	case r.Phase == backup.Missing:
 		return "closed, because it is in no backup: see steppe volume restore -skip"
 	case r.Pending():
 		return "not restored yet: " + cmp.Or(r.Problem, "waits for its turn")
 	case v.Damage != "":
 		return "damaged: " + v.Damage
+	case r.Phase == backup.Failed && v.Problem != "":
+		return "not saved: " + v.Problem
 	case recent && v.Problem != "":
 		return restoreOutcome(r) + "; its last backup failed: " + v.Problem
 	case recent:
 		return restoreOutcome(r)
 	case v.Problem != "":
 		return "not saved: " + v.Problem
-	case v.Deleted:
+	case v.Deleted && len(v.DamagedPoints) == 0:
 		return "deleted"
+	case v.Deleted:
+		return "deleted, and " + damaged(v)
 	case v.Last() == nil:
 		return "not saved yet"
+	case v.Last().Damaged:
+		return damaged(v)
+	case len(v.DamagedPoints) > 0:
+		return "ok, but " + damaged(v)
 	case len(v.Warnings) > 0:
 		return "ok, but " + v.Warnings[0]
 	}
 	return "ok"
+}
+
+func damaged(v *backup.Volume) string {
+	if len(v.DamagedPoints) > 1 {
+		return fmt.Sprintf("%d of its backups are damaged", len(v.DamagedPoints))
+	}
+	return "its backup of " + stamp(v.DamagedPoints[0].At) + " is damaged"
+}
+
+// showBackups prints a list whose last column has notes, and leaves that out if there are none.
+func showBackups(o *base.IO, empty string, header []string, rows [][]string) {
+	last := len(header) - 1
+	if !slices.ContainsFunc(rows, func(row []string) bool { return row[last] != "" }) {
+		header, rows = header[:last], seq.Map(rows, func(row []string) []string { return row[:last] })
+	}
+	o.TableOr(empty, header, rows)
+}
+
+func note(otherCluster string, damaged bool) string {
+	var notes []string
+	if damaged {
+		notes = append(notes, "damaged")
+	}
+	if otherCluster != "" {
+		notes = append(notes, "made by "+anotherCluster(otherCluster))
+	}
+	return strings.Join(notes, ", ")
 }
 
 func showVolumes(o *base.IO, volumes []*backup.Volume) {
@@ -149,7 +187,7 @@ func showUncovered(o *base.IO, s *backup.Status) {
 
 var listCommand = &base.Command{
 	Name: "backup list", Synopsis: "List the backups of the cluster, or of one volume", Args: "[VOLUME]", MaxArgs: 1,
-	Long:    "A time or an ID from the list is what -at takes in steppe volume restore and steppe init -restore. The volume may have been deleted.",
+	Long:    "A time or an ID from the list is what -at takes in steppe volume restore and steppe init -restore. The volume may have been deleted, and an included path may be given as NODE:/PATH.",
 	Example: "steppe backup list\nsteppe backup list pgdata\nsteppe backup list -volumes",
 	New:     func() base.Runner { return &list{} },
 }
@@ -188,8 +226,8 @@ func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	for _, v := range volumes {
 		o.Say("Volume %s (%s) on node %s: %s", base.Clean(v.Name), base.ShortID(v.ID, false), base.Clean(v.NodeName), base.Clean(standing(v)))
-		o.TableOr("No backups.", []string{"ID", "Time", "Age", "Files", "Size", "Stored"}, base.Rows(v.Points, func(p backup.Point) []string {
-			return []string{p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored)}
+		showBackups(o, "No backups.", []string{"ID", "Time", "Age", "Files", "Size", "Stored", "Note"}, base.Rows(v.Points, func(p backup.Point) []string {
+			return []string{p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored), note(p.OtherCluster, p.Damaged)}
 		}))
 	}
 	return nil
@@ -203,12 +241,12 @@ func (l *list) runs(ctx context.Context, o *base.IO) error {
 	if done, err := o.Data(l.DataOptions, runs); done {
 		return err
 	}
-	o.TableOr("No backups. See steppe backup status", []string{"ID", "Time", "Took", "Volumes", "Size", "Stored"}, base.Rows(runs, func(r *backup.Run) []string {
+	showBackups(o, "No backups. See steppe backup status", []string{"ID", "Time", "Took", "Volumes", "Size", "Stored", "Note"}, base.Rows(runs, func(r *backup.Run) []string {
 		volumes := strconv.Itoa(r.Volumes)
 		if r.Failed > 0 {
 			volumes += fmt.Sprintf(" (%d not saved)", r.Failed)
 		}
-		return []string{r.ID, stamp(r.Started), base.Age(time.Duration(r.Ended - r.Started)), volumes, base.Bytes(r.Size), base.Bytes(r.Stored)}
+		return []string{r.ID, stamp(r.Started), base.Age(time.Duration(r.Ended - r.Started)), volumes, base.Bytes(r.Size), base.Bytes(r.Stored), note(r.OtherCluster, r.Damaged)}
 	}))
 	return nil
 }
@@ -224,7 +262,7 @@ var runCommand = &base.Command{
 var verifyCommand = &base.Command{
 	Name: "backup verify", Synopsis: "Check now that the backups can be restored",
 	Long: "The leader reads and authenticates all data of the newest backup of the state and of each volume, and checks that older backups have all of their objects. " +
-		"The command exits with 1 if something is damaged. The next backup stores damaged data again.",
+		"The command exits with 1 if one of the newest backups is damaged, and the next backup then stores that data again. Older backups that are damaged are listed.",
 	Example: "steppe backup verify",
 	New:     func() base.Runner { return &work{verify: true} },
 }
@@ -266,7 +304,7 @@ func (w *work) Run(ctx context.Context, o *base.IO, _ []string) error {
 		return err
 	}
 	if w.verify {
-		return reportVerification(o, s)
+		return reportVerification(ctx, o, s)
 	}
 	return reportRun(o, s)
 }
@@ -289,15 +327,34 @@ func reportRun(o *base.IO, s *backup.Status) error {
 	return nil
 }
 
-func reportVerification(o *base.IO, s *backup.Status) error {
+func reportVerification(ctx context.Context, o *base.IO, s *backup.Status) error {
 	a := s.Config.Verifying
 	showVolumes(o, seq.Select(s.Volumes, func(v *backup.Volume) bool { return v.Damage != "" }))
 	switch {
 	case a.Problem != "":
 		return fmt.Errorf("the verification has failed: %s", base.Clean(a.Problem))
 	case a.Failed > 0:
-		return fmt.Errorf("backups of %s are damaged: run steppe backup run, which stores the damaged data again", count(a.Failed))
+		return fmt.Errorf("the last backup of %s is damaged: run steppe backup run, which stores the damaged data again, and then verify once more", count(a.Failed))
 	}
-	o.Say("The backups at %s are whole.", base.Clean(s.Config.Destination.String()))
+	runs, err := o.Client.Backups().Runs(ctx)
+	if err != nil {
+		return err
+	}
+	rows := base.Rows(seq.Select(runs, func(r *backup.Run) bool { return r.Damaged }), func(r *backup.Run) []string {
+		return []string{"(state)", r.ID, stamp(r.Started)}
+	})
+	for _, v := range s.Volumes {
+		for _, p := range v.DamagedPoints {
+			rows = append(rows, []string{o.Name(v.Namespace, v.Name), p.ID, stamp(p.At)})
+		}
+	}
+	address := base.Clean(s.Config.Destination.String())
+	if len(rows) == 0 {
+		o.Say("The backups at %s are whole.", address)
+		return nil
+	}
+	o.Say("The newest backups of the state and of the included volumes at %s are whole.", address)
+	o.Section("Older backups that stay damaged", []string{"Data", "ID", "Time"}, rows)
+	o.Say("These cannot be repaired, and go when the retention removes them. steppe backup extract gets their undamaged files.")
 	return nil
 }

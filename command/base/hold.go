@@ -14,7 +14,12 @@ const holdPatience = 2 * time.Second
 func (o *IO) SayHold(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, holdPatience)
 	defer cancel()
-	if c, _, err := o.Client.Cluster().SchedulerConfig(ctx); err == nil && c != nil && c.RestoreHold {
-		o.Say("Note: %s", model.RestoreHoldText)
+	if c, _, err := o.Client.Cluster().SchedulerConfig(ctx); err != nil || c == nil || !c.RestoreHold {
+		return
 	}
+	text := model.RestoreHoldText
+	if s, err := o.Client.Backups().Status(ctx); err == nil {
+		text = s.Config.HoldText()
+	}
+	o.Say("Note: %s", text)
 }

@@ -58,6 +58,7 @@ func (p *ps) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
+	o.SayHold(ctx)
 	rows, err := p.rows(ctx, o, allocs)
 	if err != nil {
 		return err

@@ -39,6 +39,12 @@ func purge(ctx context.Context, o *base.IO, args []string) error {
 	}
 	volumes, _, _ := o.Client.Volumes().List(ctx, onNode)
 	for _, v := range volumes {
+		saved, _ := o.Client.Backups().Volumes(ctx, v.ID, &api.Query{Namespace: v.Namespace})
+		if len(saved) == 1 && saved[0].Last() != nil {
+			o.Say("Warning: volume %s was on it, and its jobs wait. Its last backup was made %s. To get that on another node, run: steppe volume restore -namespace %s -node NODE %.8s",
+				base.Clean(o.Name(v.Namespace, v.Name)), base.Ago(saved[0].Last().At), v.Namespace, v.ID)
+			continue
+		}
 		o.Say("Warning: volume %s was on it, and its jobs wait. Run steppe join on that machine, or copy the data to another node and run: steppe volume adopt %.8s",
 			base.Clean(o.Name(v.Namespace, v.Name)), v.ID)
 	}

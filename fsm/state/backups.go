@@ -24,6 +24,9 @@ var (
 // BackupConfig returns the configuration of backups, or nil if they are not set up.
 func (s *Snapshot) BackupConfig() *backup.Config { return backupConfigSchema.get(s, backupConfigKey) }
 
+// HoldText explains SchedulerConfiguration.RestoreHold.
+func (s *Snapshot) HoldText() string { return s.BackupConfig().HoldText() }
+
 // BackupRuns yields the runs that are kept, the oldest first.
 func (s *Snapshot) BackupRuns() iter.Seq[*backup.Run] { return backupRunSchema.all(s) }
 

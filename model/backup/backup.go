@@ -71,6 +71,24 @@ func (d Destination) String() string {
 // Recovering reports whether the cluster was restored from a backup and has not resumed scheduling. c may be nil.
 func (c *Config) Recovering() bool { return c != nil && c.Recovery != nil && c.Recovery.ResumedAt == 0 }
 
+// HoldText tells operators why scheduling is on hold, and what ends that. c may be nil.
+func (c *Config) HoldText() string {
+	const held = "scheduling is on hold, because the cluster was restored from a backup: "
+	switch {
+	case !c.Recovering():
+		return model.RestoreHoldText
+	case c.Recovery.ReleasedAt == 0:
+		return held + "no job runs, whatever the old nodes have last reported, until you run: steppe backup release"
+	}
+	return held + "it is released, and jobs start once the registered and static volumes are back: see steppe backup status"
+}
+
+// IsListedAs reports whether until is the end of the second that a list shows for the instant at.
+func IsListedAs(at, until int64) bool {
+	const second = int64(time.Second)
+	return until == at-at%second+second-1
+}
+
 // OK reports whether the work last ended without any failure, or has never run.
 func (a Activity) OK() bool { return a.Problem == "" && a.Failed == 0 }
 

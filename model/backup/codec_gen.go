@@ -483,22 +483,58 @@ func (z *Destination) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 5
-	// string "ID"
-	o = append(o, 0x85, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "At"
-	o = append(o, 0xa2, 0x41, 0x74)
-	o = msgp.AppendInt64(o, z.At)
-	// string "Files"
-	o = append(o, 0xa5, 0x46, 0x69, 0x6c, 0x65, 0x73)
-	o = msgp.AppendInt64(o, z.Files)
-	// string "Size"
-	o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
-	o = msgp.AppendInt64(o, z.Size)
-	// string "Stored"
-	o = append(o, 0xa6, 0x53, 0x74, 0x6f, 0x72, 0x65, 0x64)
-	o = msgp.AppendInt64(o, z.Stored)
+	// check for omitted fields
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
+	_ = zb0001Mask
+	if z.RunID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.OtherCluster == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.Damaged == false {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "At"
+		o = append(o, 0xa2, 0x41, 0x74)
+		o = msgp.AppendInt64(o, z.At)
+		// string "Files"
+		o = append(o, 0xa5, 0x46, 0x69, 0x6c, 0x65, 0x73)
+		o = msgp.AppendInt64(o, z.Files)
+		// string "Size"
+		o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
+		o = msgp.AppendInt64(o, z.Size)
+		// string "Stored"
+		o = append(o, 0xa6, 0x53, 0x74, 0x6f, 0x72, 0x65, 0x64)
+		o = msgp.AppendInt64(o, z.Stored)
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "RunID"
+			o = append(o, 0xa5, 0x52, 0x75, 0x6e, 0x49, 0x44)
+			o = msgp.AppendString(o, z.RunID)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "OtherCluster"
+			o = append(o, 0xac, 0x4f, 0x74, 0x68, 0x65, 0x72, 0x43, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72)
+			o = msgp.AppendString(o, z.OtherCluster)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Damaged"
+			o = append(o, 0xa7, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Damaged)
+		}
+	}
 	return
 }
 
@@ -550,6 +586,24 @@ func (z *Point) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Stored")
 				return
 			}
+		case "RunID":
+			z.RunID, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RunID")
+				return
+			}
+		case "OtherCluster":
+			z.OtherCluster, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OtherCluster")
+				return
+			}
+		case "Damaged":
+			z.Damaged, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Damaged")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -564,7 +618,7 @@ func (z *Point) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Point) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 3 + msgp.Int64Size + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 7 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 3 + msgp.Int64Size + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 6 + msgp.StringPrefixSize + len(z.RunID) + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 8 + msgp.BoolSize
 	return
 }
 
@@ -742,8 +796,8 @@ func (z *Recovery) Msgsize() (s int) {
 func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.LostNodeID == "" {
 		zb0001Len--
@@ -757,13 +811,17 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.SetAside == "" {
+	if z.Swapping == false {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
+	if z.SetAside == "" {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
 	if z.Ended == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x200
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -802,6 +860,11 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.Problem)
 		}
 		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Swapping"
+			o = append(o, 0xa8, 0x53, 0x77, 0x61, 0x70, 0x70, 0x69, 0x6e, 0x67)
+			o = msgp.AppendBool(o, z.Swapping)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "SetAside"
 			o = append(o, 0xa8, 0x53, 0x65, 0x74, 0x41, 0x73, 0x69, 0x64, 0x65)
 			o = msgp.AppendString(o, z.SetAside)
@@ -809,7 +872,7 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Began"
 		o = append(o, 0xa5, 0x42, 0x65, 0x67, 0x61, 0x6e)
 		o = msgp.AppendInt64(o, z.Began)
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Ended"
 			o = append(o, 0xa5, 0x45, 0x6e, 0x64, 0x65, 0x64)
 			o = msgp.AppendInt64(o, z.Ended)
@@ -878,6 +941,12 @@ func (z *Restore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Problem")
 				return
 			}
+		case "Swapping":
+			z.Swapping, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Swapping")
+				return
+			}
 		case "SetAside":
 			z.SetAside, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -910,7 +979,7 @@ func (z *Restore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Restore) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.Source) + 6 + z.Point.Msgsize() + 11 + msgp.StringPrefixSize + len(z.LostNodeID) + 9 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.Int64Size + 6 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.Source) + 6 + z.Point.Msgsize() + 11 + msgp.StringPrefixSize + len(z.LostNodeID) + 9 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.Int64Size + 6 + msgp.Int64Size
 	return
 }
 
@@ -996,28 +1065,55 @@ func (z *Retention) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 7
-	// string "ID"
-	o = append(o, 0x87, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "Started"
-	o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x72, 0x74, 0x65, 0x64)
-	o = msgp.AppendInt64(o, z.Started)
-	// string "Ended"
-	o = append(o, 0xa5, 0x45, 0x6e, 0x64, 0x65, 0x64)
-	o = msgp.AppendInt64(o, z.Ended)
-	// string "Volumes"
-	o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
-	o = msgp.AppendInt(o, z.Volumes)
-	// string "Failed"
-	o = append(o, 0xa6, 0x46, 0x61, 0x69, 0x6c, 0x65, 0x64)
-	o = msgp.AppendInt(o, z.Failed)
-	// string "Size"
-	o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
-	o = msgp.AppendInt64(o, z.Size)
-	// string "Stored"
-	o = append(o, 0xa6, 0x53, 0x74, 0x6f, 0x72, 0x65, 0x64)
-	o = msgp.AppendInt64(o, z.Stored)
+	// check for omitted fields
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
+	_ = zb0001Mask
+	if z.OtherCluster == "" {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	if z.Damaged == false {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Started"
+		o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x72, 0x74, 0x65, 0x64)
+		o = msgp.AppendInt64(o, z.Started)
+		// string "Ended"
+		o = append(o, 0xa5, 0x45, 0x6e, 0x64, 0x65, 0x64)
+		o = msgp.AppendInt64(o, z.Ended)
+		// string "Volumes"
+		o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+		o = msgp.AppendInt(o, z.Volumes)
+		// string "Failed"
+		o = append(o, 0xa6, 0x46, 0x61, 0x69, 0x6c, 0x65, 0x64)
+		o = msgp.AppendInt(o, z.Failed)
+		// string "Size"
+		o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
+		o = msgp.AppendInt64(o, z.Size)
+		// string "Stored"
+		o = append(o, 0xa6, 0x53, 0x74, 0x6f, 0x72, 0x65, 0x64)
+		o = msgp.AppendInt64(o, z.Stored)
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "OtherCluster"
+			o = append(o, 0xac, 0x4f, 0x74, 0x68, 0x65, 0x72, 0x43, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72)
+			o = msgp.AppendString(o, z.OtherCluster)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Damaged"
+			o = append(o, 0xa7, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Damaged)
+		}
+	}
 	return
 }
 
@@ -1081,6 +1177,18 @@ func (z *Run) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Stored")
 				return
 			}
+		case "OtherCluster":
+			z.OtherCluster, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OtherCluster")
+				return
+			}
+		case "Damaged":
+			z.Damaged, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Damaged")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1095,7 +1203,7 @@ func (z *Run) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Run) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 8 + msgp.Int64Size + 6 + msgp.Int64Size + 8 + msgp.IntSize + 7 + msgp.IntSize + 5 + msgp.Int64Size + 7 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 8 + msgp.Int64Size + 6 + msgp.Int64Size + 8 + msgp.IntSize + 7 + msgp.IntSize + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 8 + msgp.BoolSize
 	return
 }
 
@@ -1216,8 +1324,8 @@ func (z *Settings) Msgsize() (s int) {
 func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.Points == nil {
 		zb0001Len--
@@ -1250,6 +1358,14 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Progress == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.DamagedPoints == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.UntiedJobs == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1345,6 +1461,26 @@ func (z *Volume) MarshalMsg(b []byte) (o []byte, err error) {
 				// string "Size"
 				o = append(o, 0xa4, 0x53, 0x69, 0x7a, 0x65)
 				o = msgp.AppendInt64(o, z.Progress.Size)
+			}
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "DamagedPoints"
+			o = append(o, 0xad, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65, 0x64, 0x50, 0x6f, 0x69, 0x6e, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.DamagedPoints)))
+			for za0003 := range z.DamagedPoints {
+				o, err = z.DamagedPoints[za0003].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "DamagedPoints", za0003)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "UntiedJobs"
+			o = append(o, 0xaa, 0x55, 0x6e, 0x74, 0x69, 0x65, 0x64, 0x4a, 0x6f, 0x62, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.UntiedJobs)))
+			for za0004 := range z.UntiedJobs {
+				o = msgp.AppendString(o, z.UntiedJobs[za0004])
 			}
 		}
 	}
@@ -1535,6 +1671,44 @@ func (z *Volume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "DamagedPoints":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "DamagedPoints")
+				return
+			}
+			if cap(z.DamagedPoints) >= int(zb0005) {
+				z.DamagedPoints = (z.DamagedPoints)[:zb0005]
+			} else {
+				z.DamagedPoints = make([]Point, zb0005)
+			}
+			for za0003 := range z.DamagedPoints {
+				bts, err = z.DamagedPoints[za0003].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "DamagedPoints", za0003)
+					return
+				}
+			}
+		case "UntiedJobs":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "UntiedJobs")
+				return
+			}
+			if cap(z.UntiedJobs) >= int(zb0006) {
+				z.UntiedJobs = (z.UntiedJobs)[:zb0006]
+			} else {
+				z.UntiedJobs = make([]string, zb0006)
+			}
+			for za0004 := range z.UntiedJobs {
+				z.UntiedJobs[za0004], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "UntiedJobs", za0004)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1574,6 +1748,14 @@ func (z *Volume) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += 1 + 6 + msgp.StringPrefixSize + len(z.Progress.Doing) + 5 + msgp.Int64Size + 5 + msgp.Int64Size
+	}
+	s += 14 + msgp.ArrayHeaderSize
+	for za0003 := range z.DamagedPoints {
+		s += z.DamagedPoints[za0003].Msgsize()
+	}
+	s += 11 + msgp.ArrayHeaderSize
+	for za0004 := range z.UntiedJobs {
+		s += msgp.StringPrefixSize + len(z.UntiedJobs[za0004])
 	}
 	return
 }

@@ -103,7 +103,7 @@ type Inclusion struct {
 
 // RestoreRequest asks to restore a volume of the request's namespace.
 type RestoreRequest struct {
-	// Volume is a name, or the beginning of an ID. The volume may have been deleted.
+	// Volume is a name, the beginning of an ID, or NODE:/PATH. The volume may have been deleted.
 	Volume string
 	// PointID names a backup. Without it, the newest one is used that is not after At, if that is set.
 	PointID string `json:",omitempty"`
@@ -113,6 +113,8 @@ type RestoreRequest struct {
 	NodeID string `json:",omitempty"`
 	// Skip opens a volume that waits for its data, with what its node has.
 	Skip bool `json:",omitempty"`
+	// Cancel ends a restore in place that has not begun to swap the data.
+	Cancel bool `json:",omitempty"`
 	// DryRun only says what would be done.
 	DryRun bool `json:",omitempty"`
 }
@@ -125,6 +127,8 @@ type RestorePlan struct {
 	// Replaces is set if the volume has data now. LostNodeName is set if that is on a node which does not answer.
 	Replaces     bool
 	LostNodeName string `json:",omitempty"`
+	// Occupied is set, with Replaces, if the volume is not on the node yet, and its path there is not known to be free.
+	Occupied bool `json:",omitempty"`
 }
 
 // Release asks to end the hold of a restored cluster.

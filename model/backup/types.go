@@ -93,6 +93,10 @@ type Run struct {
 	Volumes, Failed int
 	// Size is that of the volumes' files, and Stored what the run added to the address.
 	Size, Stored int64
+	// OtherCluster is the ID of the cluster that made the run, unless that is this one.
+	OtherCluster string `msg:",omitempty" json:",omitempty"`
+	// Damaged is set if the last verification found damage in the run's backup of the state.
+	Damaged bool `msg:",omitempty" json:",omitempty"`
 }
 
 // Point is one backup of one volume.
@@ -101,6 +105,11 @@ type Point struct {
 	// At is the instant of the data.
 	At                  int64
 	Files, Size, Stored int64
+	// RunID names the run that made the backup, and OtherCluster is as in that Run.
+	RunID        string `msg:",omitempty" json:",omitempty"`
+	OtherCluster string `msg:",omitempty" json:",omitempty"`
+	// Damaged is set if the last verification found damage in it.
+	Damaged bool `msg:",omitempty" json:",omitempty"`
 }
 
 // Volume lists the backups of a volume. It outlives the volume for as long as these are kept.
@@ -112,16 +121,20 @@ type Volume struct {
 	// Problem is why the last attempt to save the volume failed, and Warnings names what the last backup left out.
 	Problem  string   `msg:",omitempty" json:",omitempty"`
 	Warnings []string `msg:",omitempty" json:",omitempty"`
-	// Damage is what the last verification found.
+	// Damage is what the last verification found in the newest backup, if a new one can take its place.
 	Damage string `msg:",omitempty" json:",omitempty"`
 	// Restore is the newest restore into this volume.
 	Restore *Restore `msg:",omitempty" json:",omitempty"`
 	// Record is the volume as it last was, from which it is made again. It is nil for a volume of another cluster.
 	Record *model.HostVolume `msg:",omitempty" json:"-"`
 
-	// Deleted and Progress are only set in answers.
+	// The other fields are only set in answers.
 	Deleted  bool      `msg:",omitempty" json:",omitempty"`
 	Progress *Progress `msg:",omitempty" json:",omitempty"`
+	// DamagedPoints are all backups with Damaged, also where an answer shortens Points.
+	DamagedPoints []Point `msg:",omitempty" json:",omitempty"`
+	// UntiedJobs mount the volume's path, and nothing is seen to keep them on its node.
+	UntiedJobs []string `msg:",omitempty" json:",omitempty"`
 }
 
 // Restore is the restore of one backup into a volume, under way or ended.
@@ -136,6 +149,8 @@ type Restore struct {
 	Unplaced   bool   `msg:",omitempty" json:",omitempty"`
 	// Problem says what the restore waits for, or why it failed.
 	Problem string `msg:",omitempty" json:",omitempty"`
+	// Swapping is set once the node may replace the data. Until then nothing has changed.
+	Swapping bool `msg:",omitempty" json:",omitempty"`
 	// SetAside is where the node has put the data that was replaced.
 	SetAside string `msg:",omitempty" json:",omitempty"`
 	Began    int64

@@ -51,6 +51,8 @@ type State interface {
 	sched.State
 	// AllNodes are all nodes, by id.
 	AllNodes() []*model.Node
+	// HoldText explains why scheduling is on hold, if it is.
+	HoldText() string
 }
 
 // Explain explains the placement of all groups of a job, or returns nil if there is no such job. env is the
@@ -167,7 +169,7 @@ func (d *decision) notes() []string {
 		}
 	}
 	if c := d.env.Config; c != nil && c.RestoreHold {
-		out = append(out, model.RestoreHoldText)
+		out = append(out, d.state.HoldText())
 	}
 	if c := d.env.Config; c != nil && c.PauseEvalBroker {
 		out = append(out, "the scheduler is paused by its configuration")

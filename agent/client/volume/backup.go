@@ -99,7 +99,10 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 	restored := &backup.Restored{Info: backup.Info{ID: start.BackupID}}
 	result, err := c.Replace(ctx, &start.Volume, start.BackupID, func(dir string) (err error) {
 		restored, err = repository.Extract(ctx, start.BackupID, dir, backup.RestoreOptions{Progress: reporter(conn), MarkDamage: true})
-		return explainFull(err)
+		if err != nil {
+			return explainFull(err)
+		}
+		return conn.AwaitConsent() // the restore may have been canceled
 	})
 	if errors.As(err, new(*backup.Damage)) {
 		return nil, model.Errorf(model.CodeConflict, "%w. Nothing was replaced. Restore an earlier backup, or save the other files with steppe backup extract", err)

@@ -24,7 +24,7 @@ const (
 	// Volume.Epoch, and removes the node's copy unless KeepCopy is set. It is idempotent.
 	CopyRetire = "retire"
 	// CopyBackup and CopyRestore use the volume's repository, whose store the server serves
-	// on the stream.
+	// on the stream. A restore calls CopyConn.AwaitConsent before it replaces anything.
 	CopyBackup  = "backup"
 	CopyRestore = "restore"
 	// CopyExport sends the volume as a tar archive. CopyImport replaces it with one.

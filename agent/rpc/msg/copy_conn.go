@@ -65,6 +65,15 @@ func (c *CopyConn) Write(p []byte) (n int, err error) {
 // CloseWrite makes the peer's Read return io.EOF.
 func (c *CopyConn) CloseWrite() error { return c.Send(&CopyMessage{End: true}) }
 
+// AwaitConsent ends this side's data, and waits until the peer has ended its own.
+func (c *CopyConn) AwaitConsent() error {
+	if err := c.CloseWrite(); err != nil {
+		return err
+	}
+	_, err := io.Copy(io.Discard, c)
+	return err
+}
+
 // Read implements io.Reader. It returns io.EOF only if the peer has said that it is done, never for a broken stream.
 func (c *CopyConn) Read(p []byte) (int, error) {
 	for len(c.unread) == 0 {

@@ -64,7 +64,7 @@ func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (
 	warnings := jobWarnings(job, oversubscribes(snap, job))
 	warnings = append(warnings, confinementWarnings(h.cfg.Store.Snapshot(), job, now)...)
 	if snap.SchedulerConfig().RestoreHold {
-		warnings = append(warnings, model.RestoreHoldText)
+		warnings = append(warnings, snap.HoldText())
 	}
 	routeWarnings, routeNotes := routeRemarks(h.cfg.Store.Snapshot(), job)
 	exposures := exposureWarnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)

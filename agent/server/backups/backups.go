@@ -13,6 +13,7 @@
 //     the last good backup of a volume that keeps failing is never pruned.
 //   - A volume without its data is closed. Its restore is in the state, and is repeated until it has succeeded.
 //     A restore in place is never repeated, because tasks may have written since.
+//   - A node only swaps data once the state says so. A restore that has ended before that has replaced nothing.
 //
 // Example:
 //
@@ -108,10 +109,15 @@ func (h *Handlers) Register(srv *rpc.Server) {
 
 var (
 	errNotSetUp = model.Errorf(model.CodeConflict, "backups are not set up: run steppe backup init ADDRESS")
-	errOnHold   = model.Errorf(model.CodeConflict, "this cluster was restored and is on hold, so it writes no backups: see steppe backup release")
+	errOnHold   = model.Errorf(model.CodeConflict, "this cluster was restored and is on hold, so it writes no backups")
 	errDisabled = model.Errorf(model.CodeConflict, "backups are turned off: run steppe backup enable")
 	errReplaced = model.Errorf(model.CodeConflict, "the address of backups was changed meanwhile")
 )
+
+// onHold is errOnHold with what ends the hold.
+func onHold(snap *state.Snapshot) error {
+	return conflict("no backups are written while %s", snap.HoldText())
+}
 
 func invalid(format string, args ...any) error {
 	return model.Errorf(model.CodeInvalid, format, args...)

@@ -16,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -190,6 +191,13 @@ func TestVerificationFindsDamage(t *testing.T) {
 	if c.Verifying.Failed != 1 || snap.BackupVolume("db").Damage == "" || snap.BackupVolume("files").Damage != "" {
 		t.Errorf("%+v with\n%s", c.Verifying, stored(address))
 	}
+
+	t.Log("the next run makes up for it and is verified at once, and the older backup stays marked")
+	w.after(aDay)
+	c, db := w.do(w.verifyIfDue), w.Store.Snapshot().BackupVolume("db")
+	if !c.Verifying.OK() || db.Damage != "" || len(db.Points) != 2 || db.Points[0].Damaged || !db.Points[1].Damaged {
+		t.Errorf("after the repair: %+v with %+v", c.Verifying, db)
+	}
 }
 
 // recovered returns a new cluster, without nodes, that has the state of the newest backup of w.
@@ -216,7 +224,16 @@ func TestRecoveryOnFewerMachines(t *testing.T) {
 		v.PluginID, v.HostPath, v.Policy = "", "/srv", &model.VolumePolicy{Backup: new(true)}
 	})
 	old.after(aDay)
+	x := old.Store.Begin(old.Store.Snapshot().Index())
+	x.Put(&alert.Alert{ID: "stale", Key: "backup/", Kind: alert.BackupFailed})
+	x.Publish()
 	w := recovered(old, address, key)
+	snap := w.Store.Snapshot()
+	if c := snap.BackupConfig(); c.Saving.Started != c.Recovery.At || snap.Count(state.TableAlerts) != 0 || snap.BackupVolume("db").Last().OtherCluster != "first" {
+		t.Errorf("the restored cluster has %d alerts, %+v and %+v", snap.Count(state.TableAlerts), c.Saving, snap.BackupVolume("db").Last())
+	}
+	_, err := w.requestRun(w.ctx(), nil)
+	failsWith(t, err, "steppe backup release")
 	old.after(aDay)
 	before := stored(address)
 	closed := func(ids ...string) {
@@ -241,10 +258,13 @@ func TestRecoveryOnFewerMachines(t *testing.T) {
 		t.Fatalf("the drill has written to the address, or cannot verify: %+v", c.Verifying)
 	}
 
-	_, err := w.Release(w.ctx(), &msg.BackupReleaseRequest{})
+	_, err = w.Release(w.ctx(), &msg.BackupReleaseRequest{})
 	failsWith(t, err, "newer than the restored one")
 	if out := must(w.Release(w.ctx(), &msg.BackupReleaseRequest{Release: backup.Release{Force: true}})); !strings.Contains(strings.Join(out.Result.Warnings, ""), "-skip cache") {
 		t.Errorf("the release does not name the volume without a backup: %q", out.Result.Warnings)
+	}
+	if _, err = w.requestRun(w.ctx(), nil); err == nil || strings.Contains(err.Error(), "backup release") {
+		t.Errorf("a run between the release and the start: %v", err)
 	}
 	if !old.after(aDay).Displaced {
 		t.Error("the original still writes")
@@ -308,6 +328,14 @@ func TestCoverage(t *testing.T) {
 	must(0, os.MkdirAll(w.file(&record), 0o700))
 	must(0, errors.Join(include(path), include(path), include(backup.Inclusion{Volume: "files"})))
 	remedies()
+	untied := func() []string {
+		return must(w.listVolumes(w.ctx(), &msg.BackupVolumeQuery{Volume: "m1:/srv/my data"})).Volumes[0].UntiedJobs
+	}
+	loose := untied()
+	group.Constraints = []*model.Constraint{{LTarget: "${node.unique.name}", Operand: "=", RTarget: "m1"}}
+	if len(loose) != 1 || len(untied()) != 0 {
+		t.Errorf("untied jobs: %q, and with a constraint %q", loose, untied())
+	}
 	for words, dir := range map[string]string{"overlaps": "/srv", "belongs to the system": "/etc", "absolute": "srv"} {
 		failsWith(t, include(backup.Inclusion{NodeID: "a", Path: dir}), words)
 	}

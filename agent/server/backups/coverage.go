@@ -76,6 +76,35 @@ func dataPaths(g *model.TaskGroup) (out []string) {
 	return out
 }
 
+// mountsLoosely reports whether a group mounts a volume's path, and may be placed on a node that lacks it, as far as
+// its volumes go.
+func mountsLoosely(a *model.Allocation, g *model.TaskGroup, v *model.HostVolume) bool {
+	return len(a.Volumes) == 0 && !a.Job.OnEveryNode() && slices.ContainsFunc(dataPaths(g), func(p string) bool { return overlap(p, v.HostPath) })
+}
+
+// pinned reports whether a constraint allows a group only one node.
+func pinned(job *model.Job, g *model.TaskGroup) bool {
+	all := slices.Concat(job.Constraints, g.Constraints)
+	for _, t := range g.Tasks {
+		all = append(all, t.Constraints...)
+	}
+	return slices.ContainsFunc(all, func(c *model.Constraint) bool {
+		return strings.Contains(c.LTarget, ".unique.") && slices.Contains([]string{"=", "==", "is"}, c.Operand)
+	})
+}
+
+// untiedJobs returns the jobs that the caller may read, and that would start without a volume's path on another node.
+func untiedJobs(who *acl.Principal, snap *state.Snapshot, v *model.HostVolume) (out []string) {
+	for a := range snap.AllocsByNode(v.NodeID) {
+		g := a.Job.Group(a.TaskGroup)
+		if g != nil && !a.Terminal() && mountsLoosely(a, g, v) && !pinned(a.Job, g) && who.May(acl.Namespace, a.Namespace, acl.ReadJob) {
+			out = append(out, a.JobID)
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
 // staticInUse returns a record for each static volume that has none, and that a running allocation writes to.
 func staticInUse(snap *state.Snapshot) (out []model.HostVolume) {
 	for a := range running(snap) {
@@ -277,7 +306,7 @@ func (h *Handlers) pathToInclude(ctx context.Context, snap *state.Snapshot, name
 	if snap.Volume(v.ID) != nil { // a restore has taken it to another node
 		v.ID = proposal.RandomID()
 	}
-	if _, err := msg.ClientVolume.Call(ctx, h.cfg.Node(n.ID), &msg.ClientVolumeRequest{Volume: v}); err != nil {
+	if err := h.checkPath(ctx, v); err != nil {
 		return nil, err
 	}
 	return []model.HostVolume{v}, nil

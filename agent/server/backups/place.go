@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/gossip"
-	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -161,9 +160,7 @@ func (r *restorer) placeVolume(ctx context.Context, v *model.HostVolume, heir *m
 	}
 	if next.NodeID == row.Restore.LostNodeID { // the node has survived, and its data is newer than any backup
 		look := withPresentPath(snap, *v)
-		look.PluginID = "" // without a plugin, the node only checks the path
-		_, err := msg.ClientVolume.Call(ctx, r.cfg.Node(heir.ID), &msg.ClientVolumeRequest{Volume: look})
-		if err == nil {
+		if err := r.checkPath(ctx, look); err == nil {
 			next.Phase, next.HostPath = backup.Skipped, look.HostPath
 		} else if !isMissing(err) {
 			next.NodeID, next.Problem = "", problem(err)

@@ -17,7 +17,7 @@ import (
 
 const (
 	// volumesPerCommand keeps a command below 2 MB, with the most backups that a volume can have.
-	volumesPerCommand = 50
+	volumesPerCommand = 30
 	// maxWarnings bounds what the state keeps of a node's warnings about one volume.
 	maxWarnings = 10
 )
@@ -31,13 +31,15 @@ func (h *Handlers) recordRuns(ctx context.Context, c *backup.Config, runs []*eng
 	if err != nil {
 		return err
 	}
-	last := &fsm.RecordBackups{ConfigIndex: c.CreateIndex, Runs: seq.Map(runs, summarize)}
+	last := &fsm.RecordBackups{ConfigIndex: c.CreateIndex, Runs: seq.Map(runs, h.summarize)}
 	for r := range snap.BackupRuns() {
-		if !slices.ContainsFunc(runs, func(run *engine.Run) bool { return run.ID == r.ID }) {
+		if i := slices.IndexFunc(runs, func(run *engine.Run) bool { return run.ID == r.ID }); i >= 0 {
+			last.Runs[i].Damaged = r.Damaged
+		} else {
 			last.RemoveRuns = append(last.RemoveRuns, r.ID)
 		}
 	}
-	rows := volumeRecords(snap, runs, outcomes)
+	rows := h.volumeRecords(snap, runs, outcomes)
 	var changed []backup.Volume
 	for _, id := range slices.Sorted(maps.Keys(rows)) {
 		row := rows[id]
@@ -64,8 +66,16 @@ func (h *Handlers) putVolumes(ctx context.Context, c *backup.Config, rows []back
 	return nil
 }
 
-func summarize(run *engine.Run) backup.Run {
-	out := backup.Run{ID: run.ID, Started: run.Started, Ended: run.Ended, Volumes: len(run.Volumes)}
+// otherCluster returns the ID of the cluster that made a run; "" for this one.
+func (h *Handlers) otherCluster(run *engine.Run) string {
+	if run.ClusterID == h.clusterID() {
+		return ""
+	}
+	return run.ClusterID
+}
+
+func (h *Handlers) summarize(run *engine.Run) backup.Run {
+	out := backup.Run{ID: run.ID, Started: run.Started, Ended: run.Ended, Volumes: len(run.Volumes), OtherCluster: h.otherCluster(run)}
 	for _, v := range run.Volumes {
 		out.Size += v.Size
 		out.Stored += v.Stored
@@ -76,12 +86,22 @@ func summarize(run *engine.Run) backup.Run {
 	return out
 }
 
-func pointOf(v engine.RunVolume) backup.Point {
-	return backup.Point{ID: v.BackupID, At: v.At, Files: v.Files, Size: v.Size, Stored: v.Stored}
+func (h *Handlers) pointOf(run *engine.Run, v engine.RunVolume) backup.Point {
+	return backup.Point{ID: v.BackupID, At: v.At, Files: v.Files, Size: v.Size, Stored: v.Stored, RunID: run.ID, OtherCluster: h.otherCluster(run)}
+}
+
+// keptPoint prefers what the state knows of a backup, which includes its damage, and a run that has been pruned since.
+func (h *Handlers) keptPoint(snap *state.Snapshot, run *engine.Run, v engine.RunVolume) backup.Point {
+	if row := snap.BackupVolume(v.ID); row != nil {
+		if i := slices.IndexFunc(row.Points, func(p backup.Point) bool { return p.ID == v.BackupID }); i >= 0 {
+			return row.Points[i]
+		}
+	}
+	return h.pointOf(run, v)
 }
 
 // volumeRecords returns, by volume ID, the records that follow from the runs.
-func volumeRecords(snap *state.Snapshot, runs []*engine.Run, outcomes []*outcome) map[string]*backup.Volume {
+func (h *Handlers) volumeRecords(snap *state.Snapshot, runs []*engine.Run, outcomes []*outcome) map[string]*backup.Volume {
 	rows := map[string]*backup.Volume{}
 	for now := range snap.BackupVolumes() {
 		rows[now.ID] = new(*now)
@@ -96,7 +116,7 @@ func volumeRecords(snap *state.Snapshot, runs []*engine.Run, outcomes []*outcome
 			r := row(v.ID)
 			r.Namespace, r.Name, r.NodeName = v.Namespace, v.Name, v.NodeName
 			if v.BackupID != "" && !slices.ContainsFunc(r.Points, func(p backup.Point) bool { return p.ID == v.BackupID }) {
-				r.Points = append(r.Points, pointOf(v))
+				r.Points = append(r.Points, h.keptPoint(snap, run, v))
 			}
 		}
 	}
@@ -119,7 +139,7 @@ func volumeRecords(snap *state.Snapshot, runs []*engine.Run, outcomes []*outcome
 			r.Namespace, r.Name, r.NodeName, r.Record = v.Namespace, v.Name, v.NodeName, v
 		}
 		if v == nil || !v.BackedUp() {
-			r.Problem = ""
+			r.Problem, r.Damage = "", ""
 		}
 	}
 	return rows

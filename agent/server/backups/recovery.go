@@ -41,11 +41,15 @@ func (h *Handlers) beginRecovery(ctx context.Context, next backup.Config, in *ba
 		return nil, err
 	}
 	next.Recovery = &backup.Recovery{RunID: run.ID, At: run.Started}
+	next.Saving.Started, next.Saving.Ended = run.Started, run.Ended
+	if h.summarize(run).Failed == 0 {
+		next.Saving.Succeeded = run.Ended
+	}
 	reschedule(&next, h.cfg.Now())
 	points := map[string]backup.Point{}
 	for _, v := range run.Volumes {
 		if v.BackupID != "" {
-			points[v.ID] = pointOf(v)
+			points[v.ID] = h.pointOf(run, v)
 		}
 	}
 	return h.install(ctx, next, runs, func(c backup.Config) fsm.Body {
@@ -119,28 +123,35 @@ func (h *Handlers) takeOver(ctx context.Context, c *backup.Config, r backup.Rele
 
 // releaseWarnings names the jobs that will not get their data.
 func (h *Handlers) releaseWarnings(snap *state.Snapshot) (out []string) {
-	restored := map[string][]*model.HostVolume{} // the paths, by lost node
+	var paths []*model.HostVolume
 	for row := range snap.BackupVolumes() {
 		v := snap.Volume(row.ID)
-		if v == nil || row.Restore == nil {
-			continue
-		}
-		if row.Restore.Phase == backup.Missing {
+		switch {
+		case v == nil || row.Restore == nil:
+		case row.Restore.Phase == backup.Missing && row.Last() != nil:
+			out = append(out, fmt.Sprintf("Volume %s is not in the restored backup, so its jobs wait. To get its backup of %s, run: %s",
+				v.Name, day(row.Last().At), command("volume restore", v.Namespace, nameOf(snap, v))))
+		case row.Restore.Phase == backup.Missing:
 			out = append(out, fmt.Sprintf("Volume %s is not in the backup, so its jobs wait. Put its data in place or do without, then run: %s", v.Name, skipCommand(snap, v)))
-		} else if v.PluginID == "" {
-			restored[row.Restore.LostNodeID] = append(restored[row.Restore.LostNodeID], v)
+		case v.PluginID == "":
+			paths = append(paths, v)
 		}
 	}
 	for _, u := range uncovered(snap) {
-		if u.Kind == kindPath {
-			out = append(out, fmt.Sprintf("The path %s:%s is not in the backup, so its job starts without that data.", u.NodeName, u.Name))
+		if u.Kind != kindPath {
+			continue
 		}
+		text := fmt.Sprintf("The path %s:%s is not in the backup, so its job starts without that data.", u.NodeName, u.Name)
+		if i := slices.IndexFunc(paths, func(v *model.HostVolume) bool { return subpath.Within(u.Name, v.HostPath) }); i >= 0 {
+			text = fmt.Sprintf("The backup has %s of another node than %s, where its job last ran. Make sure that a constraint ties the job to the node that gets volume %s.",
+				u.Name, u.NodeName, paths[i].Name)
+		}
+		out = append(out, text)
 	}
 	several := len(h.presentNodes(snap)) > 1
 	for a, g := range running(snap) {
-		for _, v := range restored[a.NodeID] {
-			mounts := slices.ContainsFunc(dataPaths(g), func(p string) bool { return subpath.Within(p, v.HostPath) })
-			if several && mounts && len(a.Volumes) == 0 && !a.Job.OnEveryNode() {
+		for _, v := range paths {
+			if several && lostNodeOf(snap, v) == a.NodeID && mountsLoosely(a, g, v) {
 				out = append(out, fmt.Sprintf("Job %s mounts %s, and no volume ties it to the node that has it. Make sure that a constraint does.", a.JobID, v.HostPath))
 			}
 		}

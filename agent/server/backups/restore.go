@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -44,17 +45,43 @@ func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreReque
 		return nil, err
 	}
 	plan := h.planRestore
-	if q.Skip {
+	if q.Cancel {
+		plan = planCancel
+	} else if q.Skip {
 		plan = h.planSkip
 	}
 	out := &msg.BackupRestoreResponse{}
 	body, err := plan(q, &out.Plan)
-	if err != nil || q.DryRun {
-		return out, err
+	if err != nil {
+		return nil, err
+	}
+	if _, begins := body.(*fsm.BeginRestore); begins && h.occupied(ctx, q, out.Plan.Volume) {
+		out.Plan.Replaces, out.Plan.Occupied = true, true
+	}
+	if q.DryRun {
+		return out, nil
 	}
 	written, err := h.writer.Propose(ctx, "", body)
 	out.Index = written.Index
 	return out, err
+}
+
+// lookTime bounds the question to a node whether a path is free.
+const lookTime = 10 * time.Second
+
+// occupied reports whether a volume that is not open on the node v.NodeID may replace data there. A path keeps its
+// files when its volume is deleted, and jobs go on using them.
+func (h *Handlers) occupied(ctx context.Context, q *restoreRequest, v *model.HostVolume) bool {
+	if q.As != "" || q.live != nil && q.live.NodeID == v.NodeID && q.live.Closed != model.VolumeRestoring {
+		return false
+	}
+	if v.External() {
+		return true // only its plugin knows the path
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookTime)
+	defer cancel()
+	err := h.checkPath(ctx, withPresentPath(q.snap, *v))
+	return err == nil || !isMissing(err)
 }
 
 // find resolves the request's volume. A volume inherits the backups of deleted ones with its name, because a job makes
@@ -68,7 +95,10 @@ func (q *restoreRequest) find() error {
 		return model.Errorf(model.CodeNotFound, "no volume %.128q, and no backup of one: see steppe backup list -volumes", q.Volume)
 	}
 	exists := func(v *backup.Volume) bool { return q.snap.Volume(v.ID) != nil }
-	named := matching(q.who, q.snap, q.namespace, found[0].Name)
+	named := found
+	if _, _, isPath := nodeAndPath(q.Volume); !isPath { // the same path of another node has the same name
+		named = matching(q.who, q.snap, q.namespace, found[0].Name)
+	}
 	live, deleted := seq.Select(found, exists), slices.DeleteFunc(slices.Clone(named), exists)
 	if len(live) == 0 { // by its ID, the request may mean one of several deleted volumes
 		live, deleted = seq.Select(named, exists), found
@@ -88,13 +118,27 @@ func (q *restoreRequest) find() error {
 	return nil
 }
 
-// choose returns the backup that the request asks for.
-func (q *restoreRequest) choose() (source *backup.Volume, point backup.Point, err error) {
+// admission returns a function that tells whether the request allows a backup. An ID or a time from the list of runs
+// stands for that run, although its volumes were saved a little later.
+func (q *restoreRequest) admission() func(backup.Point) bool {
+	ofVolume := slices.ContainsFunc(q.sources, func(v *backup.Volume) bool {
+		return slices.ContainsFunc(v.Points, func(p backup.Point) bool { return backup.IsListedAs(p.At, q.At) })
+	})
+	runID := ""
 	for run := range q.snap.BackupRuns() {
-		if run.ID == q.PointID {
-			q.PointID, q.At = "", run.Ended
+		if run.ID == q.PointID || q.PointID == "" && !ofVolume && backup.IsListedAs(run.Started, q.At) {
+			runID = run.ID
 		}
 	}
+	if runID != "" {
+		return func(p backup.Point) bool { return p.RunID <= runID }
+	}
+	return func(p backup.Point) bool { return cmp.Or(q.PointID, p.ID) == p.ID && (q.At == 0 || p.At <= q.At) }
+}
+
+// choose returns the backup that the request asks for.
+func (q *restoreRequest) choose() (source *backup.Volume, point backup.Point, err error) {
+	admits := q.admission()
 	var oldest int64
 	for _, v := range q.sources {
 		if source != nil && q.snap.Volume(source.ID) != nil {
@@ -102,7 +146,7 @@ func (q *restoreRequest) choose() (source *backup.Volume, point backup.Point, er
 		}
 		for _, p := range v.Points {
 			oldest = min(cmp.Or(oldest, p.At), p.At)
-			if cmp.Or(q.PointID, p.ID) == p.ID && (q.At == 0 || p.At <= q.At) && (source == nil || p.At > point.At) {
+			if admits(p) && (source == nil || p.At > point.At) {
 				source, point = v, p
 			}
 		}
@@ -231,20 +275,44 @@ func (h *Handlers) nodeForNew(q *restoreRequest, v *model.HostVolume) (*model.No
 	return emptiest(q.snap, nodes), nil
 }
 
+// pending returns the restore that the request's volume is in, or nil.
+func (q *restoreRequest) pending() *backup.Restore {
+	if q.live == nil || !recordOf(q.snap, q.live).Restore.Pending() {
+		return nil
+	}
+	return recordOf(q.snap, q.live).Restore
+}
+
+// planCancel ends a restore in place. The node then gets no consent to swap the data.
+func planCancel(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
+	switch {
+	case q.Skip || q.As != "" || q.At != 0 || q.PointID != "" || q.NodeID != "":
+		return nil, invalid("-cancel takes only the volume")
+	case q.pending() == nil:
+		return nil, conflict("volume %.128q is not being restored", q.Volume)
+	case q.live.Closed == model.VolumeRestoring:
+		return nil, conflict("volume %q is closed until it has its data, so the restore goes on. To give it up and keep what the node has, run %s", q.live.Name, skipCommand(q.snap, q.live))
+	}
+	plan.Volume, plan.Restore = q.live, *q.pending()
+	plan.Restore.Phase, plan.Restore.Problem = backup.Failed, "it was canceled. Nothing was replaced"
+	end := &fsm.AdvanceRestore{Volume: fsm.EpochOf(q.live), RestoreID: plan.Restore.ID, Phase: backup.Failed, Problem: plan.Restore.Problem, BeforeSwap: true}
+	return end, mayReplaceData.Check(q.who, q.namespace)
+}
+
 // planSkip opens a volume that waits for its data.
 func (h *Handlers) planSkip(q *restoreRequest, plan *backup.RestorePlan) (fsm.Body, error) {
 	if q.As != "" || q.At != 0 || q.PointID != "" {
 		return nil, invalid("-skip restores nothing, so it takes neither a time nor a new name")
 	}
 	v := q.live
-	if v == nil || v.Closed != model.VolumeRestoring || q.snap.BackupVolume(v.ID) == nil || !q.snap.BackupVolume(v.ID).Restore.Pending() {
-		return nil, conflict("volume %.128q does not wait for its data", q.Volume)
+	if q.pending() == nil || v.Closed != model.VolumeRestoring {
+		return nil, conflict("volume %.128q does not wait for its data. To stop a restore in place, use -cancel", q.Volume)
 	}
 	n, err := h.nodeOfExisting(q, plan)
 	if err != nil {
 		return nil, err
 	}
-	plan.Volume, plan.Restore = new(v.MovedTo(n)), *q.snap.BackupVolume(v.ID).Restore
+	plan.Volume, plan.Restore = new(v.MovedTo(n)), *q.pending()
 	plan.Restore.Phase = backup.Skipped
 	return &fsm.AdvanceRestore{Volume: fsm.EpochOf(v), RestoreID: plan.Restore.ID, Phase: backup.Skipped, NodeID: n.ID, Evals: h.systemEvals(q.snap, v)}, nil
 }

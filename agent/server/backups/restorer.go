@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -86,7 +85,7 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 			failed = cmp.Or(failed, r.advance(ctx, row, &model.HostVolume{ID: row.ID}, fsm.AdvanceRestore{Phase: backup.Failed, Problem: "the volume was deleted"}))
 		case row.Restore.Unplaced || row.Restore.Phase == backup.Missing:
 		case row.Restore.Phase == backup.Running && v.Closed != model.VolumeRestoring:
-			const why = "the leader changed during the restore, so the volume has either its old data or the backup: check it, or restore it again"
+			why := whatIsLeft("the leader changed during the restore", row.Restore)
 			failed = cmp.Or(failed, r.advance(ctx, row, v, fsm.AdvanceRestore{Phase: backup.Failed, Problem: why}))
 		case last != nil && last.config == c.ModifyIndex && time.Since(last.ended) < backoff(last.count, firstRestoreRetry, lastRestoreRetry):
 		case busy < parallelVolumes:
@@ -101,6 +100,14 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 		return restoreLook, failed
 	}
 	return 0, failed
+}
+
+// whatIsLeft adds to the cause of an interrupted restore in place which data the volume has now.
+func whatIsLeft(cause string, r *backup.Restore) string {
+	if r.Swapping {
+		return cause + ". The volume has either its old data or the backup: check it, or restore it again"
+	}
+	return cause + ". Nothing was replaced"
 }
 
 func urgency(snap *state.Snapshot, row *backup.Volume) int {
@@ -156,6 +163,8 @@ func (r *restorer) start(ctx context.Context, c *backup.Config, row *backup.Volu
 			end = fsm.AdvanceRestore{Phase: backup.Restored, HostPath: result.HostPath, SetAside: result.SetAside, Evals: r.systemEvals(r.cfg.Store.Snapshot(), v)}
 		} else if v.Closed == model.VolumeRestoring {
 			end.Phase = backup.Waiting
+		} else if now := r.cfg.Store.Snapshot().BackupVolume(v.ID); model.CodeOf(err) == model.CodeUnavailable && now != nil && now.Restore != nil {
+			end.Problem = whatIsLeft(end.Problem, now.Restore)
 		}
 		if err := r.advance(ctx, row, v, end); err != nil && ctx.Err() == nil {
 			r.cfg.Logger.Warn("cannot record the outcome of a restore", "volume", v.Name, "error", err)
@@ -170,7 +179,7 @@ func (r *restorer) restore(ctx context.Context, c *backup.Config, row *backup.Vo
 	defer r.reading.RUnlock()
 	snap := r.cfg.Store.Snapshot()
 	if !r.presence(snap)(snap.Node(v.NodeID)) {
-		return nil, fmt.Errorf("its node %s does not answer", v.NodeName)
+		return nil, model.Errorf(model.CodeUnavailable, "its node %s does not answer", v.NodeName)
 	}
 	target := withPresentPath(snap, *v)
 	if drill := c.Recovering() && c.Recovery.ReleasedAt == 0; drill && row.Restore.ID == c.Recovery.RunID && !v.Managed() {
@@ -179,11 +188,15 @@ func (r *restorer) restore(ctx context.Context, c *backup.Config, row *backup.Vo
 		}
 	}
 	// Unlike advance, this fails if the restore has ended since the caller's look at the state.
-	if _, err := r.writer.Propose(ctx, "", &fsm.AdvanceRestore{Volume: fsm.EpochOf(v), RestoreID: row.Restore.ID, Phase: backup.Running}); err != nil {
+	proceed := func(swapping bool) error {
+		_, err := r.writer.Propose(ctx, "", &fsm.AdvanceRestore{Volume: fsm.EpochOf(v), RestoreID: row.Restore.ID, Phase: backup.Running, Swapping: swapping})
+		return err
+	}
+	if err := proceed(false); err != nil {
 		return nil, err
 	}
 	if v.External() && v.Closed == model.VolumeRestoring {
-		made, err := msg.ClientVolume.Call(ctx, r.cfg.Node(v.NodeID), &msg.ClientVolumeRequest{Volume: target})
+		made, err := r.callNode(ctx, &msg.ClientVolumeRequest{Volume: target})
 		if err != nil {
 			return nil, err
 		}
@@ -194,7 +207,7 @@ func (r *restorer) restore(ctx context.Context, c *backup.Config, row *backup.Vo
 		return nil, err
 	}
 	start := &msg.CopyStart{Op: msg.CopyRestore, Volume: target, BackupID: row.Restore.Point.ID}
-	return r.operate(ctx, s, engine.VolumeRepository(row.Restore.Source), start, "restoring")
+	return r.operate(ctx, s, engine.VolumeRepository(row.Restore.Source), start, "restoring", func() error { return proceed(true) })
 }
 
 var errAwaitsRelease = errors.New("its path may be in use, so it is only replaced after steppe backup release")
@@ -205,7 +218,7 @@ func (r *restorer) checkUnused(ctx context.Context, v model.HostVolume) error {
 	if v.External() {
 		return errAwaitsRelease
 	}
-	out, err := msg.ClientVolume.Call(ctx, r.cfg.Node(v.NodeID), &msg.ClientVolumeRequest{Volume: v, Survey: true})
+	out, err := r.callNode(ctx, &msg.ClientVolumeRequest{Volume: v, Survey: true})
 	switch {
 	case model.CodeOf(err) == model.CodeInvalid && isMissing(err):
 		return nil

@@ -98,6 +98,9 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 		if next.Saving.OK() {
 			next.OverdueAt = overdueAfter(next.Settings, ended)
 		}
+		if next.Saving.OK() && !next.Verifying.OK() && next.Verifying.Next != 0 {
+			next.Verifying.Next = ended.UnixNano() // the run has stored damaged data again, which ends the alert
+		}
 	})
 	return 0, err
 }
@@ -233,7 +236,7 @@ func (r *run) saveVolume(ctx context.Context, o *outcome) {
 	}
 	o.volume = v
 	start := &msg.CopyStart{Op: msg.CopyBackup, Volume: withPresentPath(snap, *v)}
-	result, err := r.operate(ctx, r.site, engine.VolumeRepository(v.ID), start, "saving")
+	result, err := r.operate(ctx, r.site, engine.VolumeRepository(v.ID), start, "saving", nil)
 	if now := r.cfg.Store.Snapshot().Volume(v.ID); err == nil && now != nil && fsm.EpochOf(now) != fsm.EpochOf(v) {
 		err = fmt.Errorf("it has left node %s meanwhile", v.NodeName)
 	}

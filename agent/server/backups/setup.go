@@ -75,7 +75,7 @@ func mayReplace(snap *state.Snapshot, in *backup.Setup) error {
 	now := snap.BackupConfig()
 	switch {
 	case snap.SchedulerConfig().RestoreHold:
-		return errOnHold
+		return onHold(snap)
 	case now == nil:
 		return nil
 	case !in.Replace:
@@ -200,7 +200,7 @@ func (h *Handlers) change(ctx context.Context, r *msg.BackupChangeRequest) (*msg
 		return nil, err
 	}
 	if in.TakeOver && snap.SchedulerConfig().RestoreHold {
-		return nil, errOnHold
+		return nil, onHold(snap)
 	}
 	var sealed, endpoint string
 	if in.Access != nil || in.TakeOver {
@@ -264,7 +264,7 @@ func (h *Handlers) requestRun(ctx context.Context, _ *msg.BackupStartRequest) (*
 	case err != nil:
 		return nil, err
 	case snap.SchedulerConfig().RestoreHold:
-		return nil, errOnHold
+		return nil, onHold(snap)
 	case now.Settings.Disabled:
 		return nil, errDisabled
 	}

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -121,18 +122,43 @@ func (h *Handlers) store(ctx context.Context, at backup.Destination, a backup.Ac
 	}
 	stream, err := method.Open(ctx, h.cfg.Reach(m))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", at, err)
+		return nil, fmt.Errorf("%s: %w", at, plainly(m.Meta.Name, err))
 	}
 	conn := msg.NewCopyConn(stream)
 	_ = conn.Send(&msg.CopyMessage{Start: &msg.CopyStart{NodeID: m.ID, Volume: model.HostVolume{HostPath: at.Address}}}) // a failure shows in Read
-	return engine.Remote(closer{conn}), nil
+	return engine.Remote(directoryConn{conn, m.Meta.Name}), nil
 }
 
-// closer lets engine.Remote end a stream that does not answer.
-type closer struct{ *msg.CopyConn }
+// plainly returns the error of a call to a node, with the node's name if the connection is at fault.
+func plainly(node string, err error) error { return cmp.Or(rpc.NodeFailure(node, err), err) }
 
-// Close implements io.Closer.
-func (c closer) Close() error {
+// callNode has a volume's node make the volume, or check its path if it has no plugin.
+func (h *Handlers) callNode(ctx context.Context, r *msg.ClientVolumeRequest) (*msg.VolumeResponse, error) {
+	out, err := msg.ClientVolume.Call(ctx, h.cfg.Node(r.Volume.NodeID), r)
+	return out, plainly(r.Volume.NodeName, err)
+}
+
+// checkPath asks a volume's node whether the volume's path exists.
+func (h *Handlers) checkPath(ctx context.Context, v model.HostVolume) error {
+	v.PluginID = ""
+	_, err := h.callNode(ctx, &msg.ClientVolumeRequest{Volume: v})
+	return err
+}
+
+// directoryConn is the stream to the machine that has the directory of the backups.
+type directoryConn struct {
+	*msg.CopyConn
+	machine string
+}
+
+// Read implements io.Reader.
+func (c directoryConn) Read(p []byte) (int, error) {
+	n, err := c.CopyConn.Read(p)
+	return n, plainly(c.machine, err)
+}
+
+// Close lets engine.Remote end a stream that does not answer.
+func (c directoryConn) Close() error {
 	c.CopyConn.Close()
 	return nil
 }
@@ -165,8 +191,9 @@ func ServeDirectory(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, msg
 	return engine.Serve(ctx, engine.Dir(first.Start.Volume.HostPath), msg.NewCopyConn(stream))
 }
 
-// operate has a volume's node back it up to a repository, or restore it from one.
-func (h *Handlers) operate(ctx context.Context, s *site, repository string, start *msg.CopyStart, doing string) (*msg.CopyResult, error) {
+// operate has a volume's node back it up to a repository, or restore it from one. consent is nil for a
+// backup. A restore calls it when the node has all data, and replaces nothing if it fails.
+func (h *Handlers) operate(ctx context.Context, s *site, repository string, start *msg.CopyStart, doing string, consent func() error) (*msg.CopyResult, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(silenceLimit, func() { cancel(fmt.Errorf("its node has sent nothing for %s", silenceLimit)) })
@@ -177,15 +204,22 @@ func (h *Handlers) operate(ctx context.Context, s *site, repository string, star
 	start.NodeID, start.Key = start.Volume.NodeID, s.KeyOf(repository).Bytes()
 	conn, err := msg.OpenCopy(ctx, h.cfg.Node(start.NodeID), start)
 	if err != nil {
-		return nil, err
+		return nil, plainly(start.Volume.NodeName, err)
 	}
 	defer conn.Close()
 	conn.OnProgress = func(p msg.CopyProgress) {
 		silence.Reset(silenceLimit)
 		h.progress.Store(start.Volume.ID, &backup.Progress{Doing: doing, Done: p.Done, Size: p.Size})
 	}
+	err = engine.Serve(ctx, s.StoreOf(repository), conn)
+	if err == nil && consent != nil {
+		if err := consent(); err != nil {
+			return nil, err
+		}
+		err = conn.CloseWrite()
+	}
 	// Writing fails with io.EOF once the node has ended the stream, and its result then says why.
-	if err = engine.Serve(ctx, s.StoreOf(repository), conn); err == nil || errors.Is(err, io.EOF) {
+	if err == nil || errors.Is(err, io.EOF) {
 		var result *msg.CopyResult
 		if result, err = conn.Result(); err == nil {
 			return result, nil
@@ -194,7 +228,7 @@ func (h *Handlers) operate(ctx context.Context, s *site, repository string, star
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	return nil, err
+	return nil, plainly(start.Volume.NodeName, err)
 }
 
 // displacedError says that another cluster writes to the address.

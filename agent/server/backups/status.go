@@ -3,6 +3,7 @@ package backups
 import (
 	"cmp"
 	"context"
+	"path"
 	"slices"
 	"strings"
 
@@ -30,6 +31,8 @@ func mayRead(who *acl.Principal, snap *state.Snapshot, v *backup.Volume) bool {
 	return own && who.May(acl.Namespace, v.Namespace, acl.HostVolumeRead)
 }
 
+func isDamaged(p backup.Point) bool { return p.Damaged }
+
 // view returns a record as answers have it.
 func (h *Handlers) view(snap *state.Snapshot, v backup.Volume) *backup.Volume {
 	now := snap.Volume(v.ID)
@@ -37,6 +40,7 @@ func (h *Handlers) view(snap *state.Snapshot, v backup.Volume) *backup.Volume {
 	if now != nil {
 		v.NodeName = now.NodeName
 	}
+	v.DamagedPoints = seq.Select(v.Points, isDamaged)
 	if p, ok := h.progress.Load(v.ID); ok {
 		v.Progress = p.(*backup.Progress)
 	}
@@ -62,7 +66,7 @@ func (h *Handlers) status(ctx context.Context, _ *msg.StatusRequest) (*msg.Backu
 	out := &backup.Status{Config: public(snap.BackupConfig()), OnHold: snap.SchedulerConfig().RestoreHold, Saving: saving, Verifying: verifying}
 	records := slices.Collect(seq.Filter(snap.BackupVolumes(), func(v *backup.Volume) bool {
 		now := snap.Volume(v.ID)
-		return (now == nil || !now.BackedUp()) && (v.Restore.Pending() || v.Damage != "")
+		return (now == nil || !now.BackedUp()) && (v.Restore.Pending() || slices.ContainsFunc(v.Points, isDamaged))
 	}))
 	for _, v := range included(snap) {
 		records = append(records, recordOf(snap, v))
@@ -99,15 +103,20 @@ func (h *Handlers) listVolumes(ctx context.Context, r *msg.BackupVolumeQuery) (*
 		return nil, err
 	}
 	out := &msg.BackupVolumesResponse{QueryMeta: meta(snap)}
-	for _, v := range matching(rpc.PrincipalOf(ctx), snap, r.RequestNamespace(), r.Volume) {
-		out.Volumes = append(out.Volumes, h.view(snap, *v))
+	who := rpc.PrincipalOf(ctx)
+	for _, v := range matching(who, snap, r.RequestNamespace(), r.Volume) {
+		shown := h.view(snap, *v)
+		if now := snap.Volume(v.ID); now != nil && now.PluginID == "" && r.Volume != "" {
+			shown.UntiedJobs = untiedJobs(who, snap, now)
+		}
+		out.Volumes = append(out.Volumes, shown)
 	}
 	slices.SortFunc(out.Volumes, byName)
 	return out, nil
 }
 
-// matching returns the records that a caller may read in a namespace, of the volumes with a name, or else of those
-// whose ID begins with the text.
+// matching returns the records that a caller may read in a namespace, of the volumes at NODE:/PATH or with a name, or
+// else of those whose ID begins with the text.
 func matching(who *acl.Principal, snap *state.Snapshot, namespace, text string) []*backup.Volume {
 	all := slices.Collect(snap.BackupVolumes())
 	for v := range snap.Volumes(state.Range{}) {
@@ -118,11 +127,25 @@ func matching(who *acl.Principal, snap *state.Snapshot, namespace, text string) 
 	all = seq.Select(all, func(v *backup.Volume) bool {
 		return (namespace == model.AllNamespaces || v.Namespace == namespace) && mayRead(who, snap, v)
 	})
+	if node, dir, ok := nodeAndPath(text); ok {
+		return seq.Select(all, func(v *backup.Volume) bool {
+			// Of another cluster's volume, only the names are known.
+			at := cmp.Or(snap.Volume(v.ID), v.Record, &model.HostVolume{NodeName: v.NodeName})
+			onNode := at.NodeName == node || len(node) >= shortID && strings.HasPrefix(at.NodeID, node)
+			return onNode && (at.HostPath == dir || v.Name == pathName(dir))
+		})
+	}
 	named := seq.Select(all, func(v *backup.Volume) bool { return v.Name == text })
 	if len(named) > 0 || text != "" && len(text) < shortID {
 		return named
 	}
 	return seq.Select(all, func(v *backup.Volume) bool { return strings.HasPrefix(v.ID, text) })
+}
+
+// nodeAndPath splits NODE:/PATH.
+func nodeAndPath(text string) (node, dir string, ok bool) {
+	node, dir, _ = strings.Cut(text, ":")
+	return node, path.Clean(dir), path.IsAbs(dir)
 }
 
 // shortID is the least length of an ID's beginning, so that a mistyped name selects no other volume.

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -44,6 +45,8 @@ type world struct {
 	members  []gossip.Member
 	restorer *restorer
 	caller   rpc.Caller
+	// A restoring node calls fetched before it asks for consent, and swapping once it has that.
+	fetched, swapping func() error
 }
 
 func (w *world) SaveSnapshot(_ context.Context, to io.Writer) (consensus.ArchiveMeta, error) {
@@ -64,6 +67,8 @@ func (*world) HasKey(context.Context, string) bool { return true }
 
 func newWorld(t *testing.T, clusterID string) *world {
 	w := &world{Log: memlog.New(), t: t, dir: t.TempDir()}
+	w.fetched = func() error { return nil }
+	w.swapping = w.fetched
 	w.clock.Store(time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC).UnixNano())
 	logger := slog.New(slog.DiscardHandler)
 	srv := rpc.NewServer(rpc.Config{Logger: logger})
@@ -97,7 +102,15 @@ func (w *world) copy(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, ms
 	repository := engine.NewRepository(engine.Remote(conn), must(engine.KeyFrom(start.Key)))
 	result := &msg.CopyResult{}
 	if start.Op == msg.CopyRestore {
-		if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o700), repository.Restore(ctx, start.BackupID, dir, nil)); err != nil {
+		draft := filepath.Join(w.t.TempDir(), "draft")
+		if err := repository.Restore(ctx, start.BackupID, draft, nil); err != nil {
+			return err
+		}
+		_ = w.fetched()
+		if err := conn.AwaitConsent(); err != nil {
+			return err
+		}
+		if err := cmp.Or(w.swapping(), os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o700), os.Rename(draft, dir)); err != nil {
 			return err
 		}
 	} else if info, err := repository.SaveDir(ctx, dir); err != nil {

@@ -70,7 +70,7 @@ func waitingFor(snap *state.Snapshot, v *model.CSIVolume, a, wanted *model.CSIAt
 	}
 	switch other := snap.ConflictingAttachment(v, wanted); {
 	case snap.SchedulerConfig().RestoreHold:
-		return model.RestoreHoldText
+		return snap.HoldText()
 	case v.State == model.VolumePending:
 		return because("plugin "+v.PluginID+" has not made the volume yet", v.Problem)
 	case other != nil:

@@ -107,7 +107,7 @@ func (m *Mover) requested(ctx context.Context, namespace, id string) (*state.Sna
 	case v == nil || v.Namespace != namespace:
 		return nil, nil, model.Errorf(model.CodeNotFound, "volume not found")
 	case snap.SchedulerConfig().RestoreHold:
-		return nil, nil, model.Errorf(model.CodeConflict, "%s", model.RestoreHoldText)
+		return nil, nil, model.Errorf(model.CodeConflict, "%s", snap.HoldText())
 	}
 	return snap, v, m.writer.Gate(&fsm.BeginMove{})
 }

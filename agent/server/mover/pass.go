@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,9 @@ func relay(ctx context.Context, to, from *msg.CopyConn, bytesPerSecond int) (*ms
 	}
 }
 
-func onNode(name string, err error) error { return fmt.Errorf("node %s: %w", name, err) }
+func onNode(name string, err error) error {
+	return cmp.Or(rpc.NodeFailure(name, err), fmt.Errorf("node %s: %w", name, err))
+}
 
 // call runs an operation that exchanges no data.
 func (m *Mover) call(ctx context.Context, n *model.Node, start msg.CopyStart) (*msg.CopyResult, error) {

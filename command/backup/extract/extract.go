@@ -139,7 +139,9 @@ func (x *extract) choose(runs []*backup.Run, name string) (backup.RunVolume, err
 		matches := slices.DeleteFunc(slices.Clone(run.Volumes), other)
 		for _, v := range matches {
 			latest[v.ID] = v
-			if v.BackupID != "" && x.at.Admits(run.ID, v.At) {
+			// steppe backup list shows when a run began, which is a little before its volumes were saved.
+			listed := x.at.Lists(run.Started) && (chosen == nil || !x.at.Lists(chosen.At))
+			if v.BackupID != "" && (listed || x.at.Admits(run.ID, v.At)) {
 				ambiguous = len(matches) > 1
 				chosen = &v
 			}

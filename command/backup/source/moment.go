@@ -8,6 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/storage/backup"
 	"github.com/steppe-project/steppe/model"
+	records "github.com/steppe-project/steppe/model/backup"
 )
 
 // Moment chooses among backups. The zero value admits all, and so stands for the newest.
@@ -78,6 +79,11 @@ func (m Moment) Admits(runID string, at int64) bool {
 		return runID == m.RunID
 	}
 	return m.Until.IsZero() || !time.Unix(0, at).After(m.Until)
+}
+
+// Lists reports whether the moment is the time that a list shows for the instant at.
+func (m Moment) Lists(at int64) bool {
+	return !m.Until.IsZero() && records.IsListedAs(at, m.Until.UnixNano())
 }
 
 // String continues a sentence such as "there is no backup". It is empty, or begins with a blank.
