@@ -25,9 +25,10 @@ var (
 	remedySeed   = flag.Uint64("remedies.seed", 0, "only the case of this seed, in words")
 )
 
-// AllNodes implements advice.State.
+// HoldText implements advice.State.
 func (*world) HoldText() string { return model.RestoreHoldText }
 
+// AllNodes implements advice.State.
 func (w *world) AllNodes() []*model.Node {
 	var out []*model.Node
 	for _, id := range slices.Sorted(maps.Keys(w.nodes)) {
