@@ -138,6 +138,19 @@ var parts = []part{
 		{name: "peak memory of a restore, the worst of the three", unit: " MB", find: cell(`\w+, restore memory, Steppe`, "MB")},
 		{name: "restic's peak memory of a backup, the worst of the three", unit: " MB", find: cell(`\w+, backup memory, restic`, "MB")},
 	}},
+	{name: "copies", root: true, commands: []string{
+		"./internal/setup/setup.sh postgresql",
+		goBench("internal/test/faults", "Backups$", "{20x,2x}"),
+		goBench("internal/test/faults", "Drain$", "{7x,2x}"),
+		goBench("internal/test/faults", "Promotion$", "{3x,1x}"),
+	}, rows: []row{
+		{name: "backups of PostgreSQL that restore to a consistent database", least: 20, find: metric("Backups", "consistent")},
+		{name: "longest time without a commit during them", unit: " ms", most: 2000, find: metric("Backups", "ms/pause")},
+		{name: "drain of its node, time without a commit", unit: " ms", most: 5000, find: metric("Drain", "ms/undisturbed")},
+		{name: "the same, worst of six more with an agent killed", unit: " ms", most: 5000, find: metric("Drain", "ms/killed")},
+		{name: "machine off, promote → first commit, worst", unit: " ms", most: 10_000, find: metric("Promotion", "ms/up")},
+		{name: "commits lost with a standby every 10 s, worst", unit: " ms", most: 15_000, find: metric("Promotion", "ms/lost")},
+	}},
 	{name: "access", commands: []string{
 		goBench("agent", "Access$", "{20s,3s}"),
 	}, rows: []row{

@@ -130,7 +130,7 @@ func BenchmarkDrain(b *testing.B) {
 	s.checkJournal()
 	all := s.takeovers()
 	b.ReportMetric(float64(all[0].down.Milliseconds()), "ms/undisturbed")
-	reportWorst(b, "ms/worst", func(t takeover) time.Duration { return t.down }, all)
+	reportWorst(b, "ms/killed", func(t takeover) time.Duration { return t.down }, all[min(1, len(all)-1):])
 }
 
 // BenchmarkPromotion powers off the database's machine at some time between two renewals of its standby.
