@@ -7,14 +7,23 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// holdPatience is the timeout of SayHold's request. It is short, because the notice is optional.
+// holdPatience is the timeout of the requests about a hold. It is short, because their answer is optional.
 const holdPatience = 2 * time.Second
+
+// OnHold reports whether scheduling is known to be on hold after a restore. The nodes of the original cluster are
+// then still listed as ready.
+func (o *IO) OnHold(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, holdPatience)
+	defer cancel()
+	c, _, err := o.Client.Cluster().SchedulerConfig(ctx)
+	return err == nil && c != nil && c.RestoreHold
+}
 
 // SayHold tells the user when scheduling is on hold after a restore.
 func (o *IO) SayHold(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, holdPatience)
 	defer cancel()
-	if c, _, err := o.Client.Cluster().SchedulerConfig(ctx); err != nil || c == nil || !c.RestoreHold {
+	if !o.OnHold(ctx) {
 		return
 	}
 	text := model.RestoreHoldText

@@ -154,6 +154,11 @@ func (o *IO) Node(ctx context.Context, id string) (*model.Node, error) {
 		o.Say("Several nodes have the name %s: taking %s, the only one that is not down", Clean(id), ShortID(living[0].ID, false))
 		found = living
 	}
+	if len(found) > 1 && o.OnHold(ctx) {
+		newest := slices.MaxFunc(found, func(a, b *model.NodeListStub) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+		o.Say("Several nodes have the name %s: taking %s, which has joined the restored cluster last", Clean(id), ShortID(newest.ID, false))
+		found = []*model.NodeListStub{newest}
+	}
 	if len(found) == 0 && plausible(id) {
 		q := &api.Query{Prefix: strings.ToLower(id), PerPage: maxListed + 1}
 		if found, _, err = o.Client.Nodes().List(ctx, q); err != nil {

@@ -55,11 +55,31 @@ func (t *target) nodes(ctx context.Context, o *base.IO) ([]*node, error) {
 			out = append(out, &node{id: n.ID, name: n.Name})
 		}
 	}
+	if o.OnHold(ctx) {
+		out = connected(ctx, o, out)
+	}
 	if len(out) == 0 {
 		return nil, model.Errorf(model.CodeNotFound, "no ready node can run containers: see steppe node status")
 	}
 	slices.SortFunc(out, func(a, b *node) int { return strings.Compare(a.name+a.id, b.name+b.id) })
 	return out, nil
+}
+
+// probedAtOnce bounds the nodes that connected asks at a time.
+const probedAtOnce = 16
+
+// connected leaves out the nodes that a restored cluster only knows from the original one.
+func connected(ctx context.Context, o *base.IO, nodes []*node) []*node {
+	_ = each(ctx, nodes, probedAtOnce, func(n *node) error { // each node keeps its error
+		_, err := o.Client.Images().List(ctx, n.id)
+		return err
+	})
+	all := len(nodes)
+	nodes = slices.DeleteFunc(nodes, func(n *node) bool { return n.err != nil && model.CodeOf(n.err) == model.CodeUnavailable })
+	if len(nodes) < all {
+		o.Say("Note: this cluster was restored, and only %d of its %d nodes are connected. The others are left out.", len(nodes), all)
+	}
+	return nodes
 }
 
 // node is a node to call, with the result of the call.

@@ -39,6 +39,11 @@ func purge(ctx context.Context, o *base.IO, args []string) error {
 	}
 	volumes, _, _ := o.Client.Volumes().List(ctx, onNode)
 	for _, v := range volumes {
+		if v.Standby != nil && v.Standby.At != 0 {
+			o.Say("Warning: volume %s was on it, and its jobs wait. Its standby on node %s was renewed %s. To start them there, run: steppe volume promote -namespace %s %.8s",
+				base.Clean(o.Name(v.Namespace, v.Name)), base.Clean(v.Standby.NodeName), base.Ago(v.Standby.At), v.Namespace, v.ID)
+			continue
+		}
 		saved, _ := o.Client.Backups().Volumes(ctx, v.ID, &api.Query{Namespace: v.Namespace})
 		if len(saved) == 1 && saved[0].Last() != nil {
 			o.Say("Warning: volume %s was on it, and its jobs wait. Its last backup was made %s. To get that on another node, run: steppe volume restore -namespace %s -node NODE %.8s",
