@@ -112,6 +112,7 @@ func TestClusterIsRestored(t *testing.T) {
 		return nil
 	})
 	next.says(next.server, false, "on hold", "backup", "run")
+	next.says(next.server, true, "has joined the restored cluster last", "node", "status", next.all[0].Name)
 	old.says(old.server, true, "state and 3 volumes", "backup", "run")
 	if tasks := next.Tasks(); len(tasks) > 0 {
 		t.Errorf("the drill runs %v", tasks)
