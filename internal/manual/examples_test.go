@@ -111,6 +111,7 @@ var parents = map[string]string{
 	"network":        `group "example"`,
 	"ephemeral_disk": `group "example"`,
 	"volume":         `group "example"`,
+	"constraint":     `group "example"`,
 	"service":        `task "example"`,
 	"config":         `task "example"`,
 	"resources":      `task "example"`,
