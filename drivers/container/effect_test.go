@@ -175,6 +175,10 @@ func TestRateLimitTakesTheNodesCopy(t *testing.T) {
 	if _, err := d.PullImage(t.Context(), &plugins.ImagePull{Task: task(t, d, sh("", "image", "other:1"))}, nil); !image.RateLimited(err) {
 		t.Errorf("an image that is not here: %v", err)
 	}
+	forced.Msgpack = task(t, d, sh("")).Msgpack
+	if _, err := d.PullImage(t.Context(), &plugins.ImagePull{Task: forced, Digest: "sha256:4567"}, nil); err == nil || !strings.Contains(err.Error(), "test:1 is another image") {
+		t.Errorf("an image that was built again: %v", err)
+	}
 }
 
 // silentStore has a registry that never answers.
