@@ -3,6 +3,7 @@ package msg
 import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -30,6 +31,10 @@ type CatalogUpdate struct {
 	Routes       []*CatalogRoute       `msg:",omitempty"`
 	Certificates []*CatalogCertificate `msg:",omitempty"`
 	Ingress      *CatalogIngress       `msg:",omitempty"` // nil if it has not changed
+
+	Mesh *mesh.Config `msg:",omitempty"` // set only with Full, and nil while the network is off
+	// Peers are the nodes of the network. One without a PublicKey is removed.
+	Peers []*mesh.Peer `msg:",omitempty"`
 }
 
 // CatalogRoute is a route that is served or closes a path; a nil Entry removes it.
@@ -81,6 +86,7 @@ type CatalogNode struct {
 	ID        string
 	Addresses []string
 	Away      bool `msg:",omitempty"`
+	Down      bool `msg:",omitempty"` // set only while the network is active
 }
 
 // WithdrawnRequest asks whether all nodes have removed the given service registrations. On a retry, Index comes

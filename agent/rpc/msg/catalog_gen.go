@@ -3,6 +3,7 @@
 package msg
 
 import (
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/tinylib/msgp/msgp"
 )
@@ -533,12 +534,16 @@ func (z *CatalogIngress) Msgsize() (s int) {
 func (z *CatalogNode) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Away == false {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Down == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -558,6 +563,11 @@ func (z *CatalogNode) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Away"
 			o = append(o, 0xa4, 0x41, 0x77, 0x61, 0x79)
 			o = msgp.AppendBool(o, z.Away)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Down"
+			o = append(o, 0xa4, 0x44, 0x6f, 0x77, 0x6e)
+			o = msgp.AppendBool(o, z.Down)
 		}
 	}
 	return
@@ -612,6 +622,12 @@ func (z *CatalogNode) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Away")
 				return
 			}
+		case "Down":
+			z.Down, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Down")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -630,7 +646,7 @@ func (z *CatalogNode) Msgsize() (s int) {
 	for za0001 := range z.Addresses {
 		s += msgp.StringPrefixSize + len(z.Addresses[za0001])
 	}
-	s += 5 + msgp.BoolSize
+	s += 5 + msgp.BoolSize + 5 + msgp.BoolSize
 	return
 }
 
@@ -723,8 +739,8 @@ func (z *CatalogRoute) Msgsize() (s int) {
 func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.Full == false {
 		zb0001Len--
@@ -761,6 +777,14 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Ingress == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Mesh == nil {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Peers == nil {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -891,6 +915,35 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 				// string "AccessLog"
 				o = append(o, 0xa9, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4c, 0x6f, 0x67)
 				o = msgp.AppendBool(o, z.Ingress.AccessLog)
+			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Mesh"
+			o = append(o, 0xa4, 0x4d, 0x65, 0x73, 0x68)
+			if z.Mesh == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Mesh.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Mesh")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "Peers"
+			o = append(o, 0xa5, 0x50, 0x65, 0x65, 0x72, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Peers)))
+			for za0007 := range z.Peers {
+				if z.Peers[za0007] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Peers[za0007].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Peers", za0007)
+						return
+					}
+				}
 			}
 		}
 	}
@@ -1188,6 +1241,53 @@ func (z *CatalogUpdate) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "Mesh":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Mesh = nil
+			} else {
+				if z.Mesh == nil {
+					z.Mesh = new(mesh.Config)
+				}
+				bts, err = z.Mesh.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Mesh")
+					return
+				}
+			}
+		case "Peers":
+			var zb0010 uint32
+			zb0010, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Peers")
+				return
+			}
+			if cap(z.Peers) >= int(zb0010) {
+				z.Peers = (z.Peers)[:zb0010]
+			} else {
+				z.Peers = make([]*mesh.Peer, zb0010)
+			}
+			for za0007 := range z.Peers {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Peers[za0007] = nil
+				} else {
+					if z.Peers[za0007] == nil {
+						z.Peers[za0007] = new(mesh.Peer)
+					}
+					bts, err = z.Peers[za0007].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Peers", za0007)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1256,6 +1356,20 @@ func (z *CatalogUpdate) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(z.Ingress.TrustedProxies[za0006])
 		}
 		s += 10 + msgp.BoolSize
+	}
+	s += 5
+	if z.Mesh == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Mesh.Msgsize()
+	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0007 := range z.Peers {
+		if z.Peers[za0007] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Peers[za0007].Msgsize()
+		}
 	}
 	return
 }

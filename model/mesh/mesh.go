@@ -1,0 +1,96 @@
+// Package mesh describes the cluster's network, in which every allocation has an address that works on all nodes.
+//
+// The leader leases blocks of one range to the nodes. A node routes the blocks of the others through a WireGuard tunnel.
+//
+// Invariants:
+//   - A block belongs to one node, for as long as the cluster knows that node and the range stays.
+//   - A node's private key never leaves it.
+package mesh
+
+import "net/netip"
+
+//go:generate go tool msgp -file mesh.go -o codec_gen.go -tests=false -io=false
+
+// The defaults of a Config.
+const (
+	DefaultRange = "10.208.0.0/12"
+	DefaultPort  = 4650
+)
+
+// BlockBits is the prefix length of a block.
+const BlockBits = 24
+
+// BlockSize is the number of allocations that fit in a block. Its second address is the node's own, and the first and
+// the last are unused.
+const BlockSize = 1<<(32-BlockBits) - 3
+
+// Node attributes. AttrSupported is set if the agent can join the network, and AttrProblem says why its part of the
+// network does not work.
+const (
+	AttrSupported = "steppe.mesh"
+	AttrProblem   = "unique.steppe.mesh.problem"
+)
+
+// The modes of the network.
+const (
+	// Off has nodes reach each other's services through published ports.
+	Off = "off"
+	// Trial sets up the tunnels, so that they can be tested, but sends no traffic of tasks through them.
+	Trial = "trial"
+	On    = "on"
+)
+
+// Config is the cluster's setting. A cluster that never had one has the mode Off.
+type Config struct {
+	Mode  string
+	Range string
+	// Port is the UDP port of the tunnel on every node.
+	Port int
+	// MTU limits the packets inside the tunnel. With 0, nodes find the largest size that works.
+	MTU         int `msg:",omitempty" json:",omitempty"`
+	ModifyIndex uint64
+}
+
+// Active reports whether nodes run their tunnels. c may be nil.
+func (c *Config) Active() bool { return c != nil && (c.Mode == Trial || c.Mode == On) }
+
+// InUse reports whether the traffic of tasks takes the tunnels. c may be nil.
+func (c *Config) InUse() bool { return c != nil && c.Mode == On }
+
+// Prefix returns the range, which was checked before it was stored.
+func (c *Config) Prefix() netip.Prefix {
+	p, _ := netip.ParsePrefix(c.Range)
+	return p
+}
+
+// Peer is a node in the network.
+type Peer struct {
+	NodeID string
+	// PublicKey is the node's WireGuard key in base64.
+	PublicKey string
+	// Address is the IP address at which other nodes reach the tunnel.
+	Address string
+	// NAT is the address from which the servers see the node's connections, if that is none of its own.
+	NAT string `msg:",omitempty" json:",omitempty"`
+	// MTU is the largest packet that the node's own link carries inside the tunnel.
+	MTU int
+	// Blocks are the node's parts of the range, in the order of their lease.
+	Blocks []string
+	// Aliases has an address in Blocks for each allocation that was started without one, by its address on the node.
+	Aliases     map[string]string `msg:",omitempty" json:",omitempty"`
+	ModifyIndex uint64
+}
+
+// Link is what a node has just measured of its way to a peer.
+type Link struct {
+	NodeID string
+	// Endpoint is where the tunnel sends its packets. Via is the ID of the node that relays them, if one does.
+	Endpoint string `msg:",omitempty" json:",omitempty"`
+	Via      string `msg:",omitempty" json:",omitempty"`
+	// Handshake is the time of the last one in unix nanoseconds, or 0.
+	Handshake int64
+	// RoundTrip is in nanoseconds. It is 0 if the peer has not answered, and Problem then says why.
+	RoundTrip int64
+	MTU       int
+	Problem   string `msg:",omitempty" json:",omitempty"`
+}
