@@ -12,8 +12,8 @@ import (
 
 // SettleAddresses assigns a virtual address to each service and instance that lacks one, marks addresses that no
 // job or registration refers to as unused, and frees those that have been unused for long enough. Range, if set,
-// first replaces the cluster's range. It fails with conflict if that range is too small, or if it excludes an
-// assigned address and Renumber is not set. No value.
+// first replaces the cluster's range. It fails with conflict if that range is too small, overlaps the cluster's
+// network, or excludes an assigned address while Renumber is not set. No value.
 type SettleAddresses struct {
 	Range    string
 	Renumber bool
@@ -36,6 +36,9 @@ func (c *SettleAddresses) apply(x *tx) (result, error) {
 func (c *SettleAddresses) move(x *tx) error {
 	p, err := model.ParseServiceRange(c.Range)
 	if err != nil {
+		return err
+	}
+	if err := x.MeshConfig().CheckServiceRange(p); err != nil {
 		return err
 	}
 	x.sweepAddresses()

@@ -4219,6 +4219,71 @@ func (z *JoinAgent) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *JoinMesh) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Peer"
+	o = append(o, 0x82, 0xa4, 0x50, 0x65, 0x65, 0x72)
+	o, err = z.Peer.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Peer")
+		return
+	}
+	// string "Blocks"
+	o = append(o, 0xa6, 0x42, 0x6c, 0x6f, 0x63, 0x6b, 0x73)
+	o = msgp.AppendInt(o, z.Blocks)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *JoinMesh) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Peer":
+			bts, err = z.Peer.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Peer")
+				return
+			}
+		case "Blocks":
+			z.Blocks, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Blocks")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *JoinMesh) Msgsize() (s int) {
+	s = 1 + 5 + z.Peer.Msgsize() + 7 + msgp.IntSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *LaunchJob) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 6
@@ -7565,6 +7630,71 @@ func (z *SetIdle) Msgsize() (s int) {
 	} else {
 		s += z.Eval.Msgsize()
 	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *SetMesh) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Config"
+	o = append(o, 0x82, 0xa6, 0x43, 0x6f, 0x6e, 0x66, 0x69, 0x67)
+	o, err = z.Config.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Config")
+		return
+	}
+	// string "CAS"
+	o = append(o, 0xa3, 0x43, 0x41, 0x53)
+	o = msgp.AppendBool(o, z.CAS)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *SetMesh) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Config":
+			bts, err = z.Config.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Config")
+				return
+			}
+		case "CAS":
+			z.CAS, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CAS")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *SetMesh) Msgsize() (s int) {
+	s = 1 + 7 + z.Config.Msgsize() + 4 + msgp.BoolSize
 	return
 }
 

@@ -59,6 +59,9 @@ func (c *Collect) apply(x *tx) (result, error) {
 		if n := x.Node(id); n != nil {
 			x.collect(n, id, n.Status == model.NodeStatusDown && !x.liveOnNode(id), &out.Nodes, out)
 		}
+		if x.Node(id) == nil {
+			leaveMesh(x.Txn, id)
+		}
 	}
 	for _, v := range c.Versions {
 		x.collectVersion(v, out)

@@ -80,6 +80,9 @@ var levels = map[Kind]feature.Level{
 
 	KindIngressSettings: feature.Ingress,
 	KindTagRoutes:       feature.Ingress,
+
+	KindSetMesh:  feature.Mesh,
+	KindJoinMesh: feature.Mesh,
 }
 
 // levelRequirer is implemented by commands whose required feature level depends on their content.

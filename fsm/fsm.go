@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -157,6 +158,9 @@ var kinds = map[Kind]kind{
 
 	KindIngressSettings: {func() command { return new(IngressSettings) }, func() result { return new(ConfigResult) }},
 	KindTagRoutes:       {func() command { return new(TagRoutes) }, nil},
+
+	KindSetMesh:  {func() command { return new(SetMesh) }, func() result { return new(mesh.Config) }},
+	KindJoinMesh: {func() command { return new(JoinMesh) }, nil},
 }
 
 // Apply applies an entry and returns the outcomes in the order of its commands. Each command is atomic, and all

@@ -99,7 +99,7 @@ func (c *JoinAgent) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// RevokeAgent revokes the certificates of a client. No value.
+// RevokeAgent revokes the certificates of a client, and takes it out of the network. No value.
 type RevokeAgent struct{ ID string }
 
 // Kind is KindRevokeAgent.
@@ -115,6 +115,7 @@ func (x *tx) revoke(id string) {
 		next := *a
 		next.Revoked = true
 		x.Put(&next)
+		leaveMesh(x.Txn, id)
 	}
 }
 
@@ -127,6 +128,11 @@ func KeepTrust(scratch *state.Store, ours *state.Snapshot) {
 	}
 	putAll(x, ours.JoinTokens())
 	putAll(x, ours.AllJoined())
+	for a := range ours.AllJoined() {
+		if a.Revoked {
+			leaveMesh(x, a.ID)
+		}
+	}
 	x.Publish()
 }
 

@@ -218,6 +218,7 @@ func (c *DeregisterNodes) apply(x *tx) (result, error) {
 			continue
 		}
 		x.Delete(node)
+		leaveMesh(x.Txn, id)
 		x.revoke(id)
 	}
 	return out, x.putEvals(c.Evals, nil)

@@ -367,6 +367,9 @@ func (d draw) config() fsm.Body {
 	if d.count(3) == 3 {
 		return d.backingUp()
 	}
+	if d.count(3) == 3 {
+		return d.networking()
+	}
 	switch d.count(12) {
 	case 9:
 		return &fsm.UpsertQuota{Quota: &tenancy.Quota{Name: d.of("q", "r"), Limits: []*tenancy.Limit{{
@@ -449,6 +452,7 @@ func TestMachine(t *testing.T) {
 			}
 			replay(rt, sub, rows)
 			checkState(rt, a.snap())
+			checkMesh(rt, a.snap())
 		}
 		if !maps.Equal(rows, rowsOf(a.snap())) {
 			rt.Fatalf("the change feed does not add up to the state")
@@ -491,6 +495,7 @@ func rowsOf(s *state.Snapshot) map[row]any {
 	}
 	addAlertRows(s, rows)
 	addBackupRows(s, rows)
+	addMeshRows(s, rows)
 	for c := range s.Certificates() {
 		rows[row{state.TableCertificates, c.Host}] = c
 	}

@@ -16,8 +16,9 @@ import (
 const (
 	// maxIndexes is the largest number of indexes that a table has.
 	maxIndexes = 6
-	// maxSections bounds section numbers and ordinals.
-	maxSections = 72
+	// maxSections bounds section numbers and ordinals. It is part of no format, and can be raised; every log entry
+	// copies 24 bytes for each. This value leaves a section for each free bit of tableSet.
+	maxSections = 88
 	// lastBaseSection is the last section that every server knows. Later ones stay out of
 	// hash and snapshot until they are used, so that older servers reach the same hash.
 	lastBaseSection = 25

@@ -137,10 +137,12 @@ const (
 	// Copies keeps backups, moves, standbys and images of volumes: older servers have none of the tables, and would
 	// drop the settings of volumes.
 	Copies Level = 40
+	// Mesh keeps the settings of the cluster's network and the nodes' leases: older servers have neither table.
+	Mesh Level = 41
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Copies
+const Newest = Mesh
 
 // Description says what a level brings.
 type Description struct {
@@ -192,6 +194,7 @@ func All() []Description {
 		{Alerts, "alerts", "The cluster raises alerts, and sends notifications."},
 		{Pending, "pending", "An unknown instance that has not started yet is pending again when its node is back."},
 		{Copies, "copies", "The cluster makes backups, and volumes can move and have a standby or a size."},
+		{Mesh, "cluster network", "Allocations have addresses that work on all nodes, and traffic between nodes is encrypted."},
 	}
 }
 

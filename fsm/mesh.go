@@ -1,0 +1,129 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/mesh"
+)
+
+// The commands of the cluster's network.
+const (
+	KindSetMesh  Kind = 210
+	KindJoinMesh Kind = 211
+)
+
+// SetMesh replaces the settings of the network. With CAS, Config.ModifyIndex must be the current one. A new range
+// ends all leases, so it fails with conflict unless the network is off. Value: *mesh.Config, the stored settings.
+type SetMesh struct {
+	Config mesh.Config
+	CAS    bool
+}
+
+// Kind is KindSetMesh.
+func (*SetMesh) Kind() Kind { return KindSetMesh }
+
+func (c *SetMesh) apart() string { return "mesh" }
+
+func (c *SetMesh) apply(x *tx) (result, error) {
+	next := c.Config
+	if err := next.Validate(); err != nil {
+		return nil, err
+	}
+	if err := next.CheckServiceRange(x.ServiceNetwork().Prefix()); err != nil {
+		return nil, err
+	}
+	now := x.MeshConfig().OrDefault()
+	if c.CAS && now.ModifyIndex != next.ModifyIndex {
+		return nil, model.Errorf(model.CodeConflict, "somebody else has changed the network's settings: see steppe network status, and try again")
+	}
+	next.ModifyIndex = now.ModifyIndex
+	if next == now && now.ModifyIndex != 0 {
+		return &now, nil // a write would send every node the whole catalogue again
+	}
+	if next.Range != now.Range {
+		if now.Active() {
+			return nil, model.Errorf(model.CodeConflict, "the range can only change from %s while the network is off: run steppe network disable first", now.Range)
+		}
+		for _, p := range slices.Collect(x.MeshPeers()) {
+			x.Delete(p)
+		}
+	}
+	next.ModifyIndex = x.index
+	x.Put(&next)
+	return &next, nil
+}
+
+// JoinMesh stores a node's end of the tunnel, and leases blocks to it until it has Blocks of them, and at least one.
+// Peer.Blocks is ignored. It fails with invalid, with not_found or denied for a node that is unknown or revoked, and
+// with conflict if the network is off, the key is another node's or the range is used up. No value.
+type JoinMesh struct {
+	Peer   mesh.Peer
+	Blocks int
+}
+
+// Kind is KindJoinMesh.
+func (*JoinMesh) Kind() Kind { return KindJoinMesh }
+
+// Row returns the row that the command would write into a state, or nil if it would change nothing. Only a lease
+// reads all peers.
+func (c *JoinMesh) Row(snap *state.Snapshot) (*mesh.Peer, error) {
+	if err := c.check(snap); err != nil {
+		return nil, err
+	}
+	now := snap.MeshPeer(c.Peer.NodeID)
+	if now.Satisfies(&c.Peer, c.Blocks) {
+		return nil, nil
+	}
+	next := c.Peer
+	next.Blocks = nil
+	if now != nil {
+		next.Blocks = now.Blocks
+	}
+	if missing := max(c.Blocks, 1) - len(next.Blocks); missing > 0 {
+		more, err := snap.MeshConfig().FreeBlocks(snap.MeshPeers(), missing)
+		if err != nil {
+			return nil, err
+		}
+		next.Blocks = slices.Concat(next.Blocks, more)
+	}
+	if err := next.ValidateAliases(); err != nil {
+		return nil, err
+	}
+	return &next, nil
+}
+
+func (c *JoinMesh) check(snap *state.Snapshot) error {
+	id := c.Peer.NodeID
+	joined := snap.Joined(id)
+	owner := snap.MeshPeerByKey(c.Peer.PublicKey)
+	switch {
+	case !snap.MeshConfig().Active():
+		return model.Errorf(model.CodeConflict, "the cluster's network is off: steppe network enable turns it on")
+	case snap.Node(id) == nil:
+		return model.Errorf(model.CodeNotFound, "node %s is not registered", id)
+	case joined != nil && joined.Revoked:
+		return model.Errorf(model.CodeDenied, "the certificate of node %s is revoked: run steppe join on its machine, with a new token", id)
+	case owner != nil && owner.NodeID != id:
+		return model.Errorf(model.CodeConflict, "node %s has the same key: if that node is gone, run steppe node purge %[1]s; "+
+			"if this machine is a copy of it, run steppe reset here and join again", owner.NodeID)
+	case c.Blocks > mesh.MaxBlocks:
+		return model.Errorf(model.CodeInvalid, "a node has at most %d blocks of the network, for %d allocations: run some of them on other nodes",
+			mesh.MaxBlocks, mesh.MaxBlocks*mesh.BlockSize)
+	}
+	return c.Peer.Validate()
+}
+
+func (c *JoinMesh) apply(x *tx) (result, error) {
+	next, err := c.Row(&x.Snapshot)
+	if next == nil {
+		return nil, err
+	}
+	next.ModifyIndex = x.index
+	x.Put(next)
+	return nil, nil
+}
+
+// leaveMesh takes a node out of the network, and frees its blocks.
+func leaveMesh(x *state.Txn, nodeID string) { x.Delete(&mesh.Peer{NodeID: nodeID}) }
