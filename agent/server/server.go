@@ -230,7 +230,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.catalog = catalog.NewFeed(deps.Store)
 	s.certs = certificates.New(certificates.Config{
 		Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Now: deps.Now, Logger: deps.Logger,
-		AwaitNodes: func(ctx context.Context, index uint64) error { return s.catalog.Await(ctx, index, s.otherServers()) },
+		AwaitNodes: s.awaitNodes,
 		Lookup: func(ctx context.Context, name string) ([]netip.Addr, error) {
 			return net.DefaultResolver.LookupNetIP(ctx, "ip", name)
 		},
@@ -263,7 +263,10 @@ func withDefaults(c control.GCConfig) control.GCConfig {
 // register adds all handlers.
 func (s *Server) register() {
 	srv, d := s.deps.RPC, s.deps
-	admit.New(admit.Config{Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node, Queries: s.cfg.Prometheus.URL != ""}).Register(srv)
+	admit.New(admit.Config{
+		Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node,
+		Queries: s.cfg.Prometheus.URL != "", AwaitNodes: s.awaitNodes,
+	}).Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 		Autoscaling: s.scaler.Explain,
@@ -382,6 +385,11 @@ func (s *Server) otherServers() []rpc.Caller {
 		return nil
 	}
 	return seq.Map(s.serverAddrs()[1:], s.deps.Pool.At)
+}
+
+// awaitNodes waits until the ready nodes of all servers have applied the catalogue up to index.
+func (s *Server) awaitNodes(ctx context.Context, index uint64) error {
+	return s.catalog.Await(ctx, index, s.otherServers())
 }
 
 // reachPeer returns a caller for another Raft member. It prefers the address from gossip, which learns of a change

@@ -8,7 +8,7 @@ import (
 // The calls between a node and the servers about the cluster's network.
 var (
 	// MeshJoin stores a node's Peer. The node learns its blocks from the catalogue.
-	MeshJoin = rpc.Method[MeshJoinRequest, WriteMeta]{Name: "Mesh.Join", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
+	MeshJoin = rpc.Method[MeshJoinRequest, WriteMeta]{Name: "Mesh.Join", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 	// MeshObserve is answered by the server that gets it, with the address that the call came from.
 	MeshObserve = rpc.Method[MeshObserveRequest, MeshObserveResponse]{Name: "Mesh.Observe", Idempotent: true, Inside: true, Needs: rpc.NodeOnly}
 	// ClientMeshProbe has a node test its tunnels.

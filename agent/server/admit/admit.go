@@ -19,7 +19,7 @@ type Proposer interface {
 	Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error)
 }
 
-// Config is what Handlers needs. All fields but Seen and NewID are required.
+// Config is what Handlers needs. All fields but Seen, NewID and AwaitNodes are required.
 type Config struct {
 	Store    *state.Store
 	Proposer Proposer
@@ -37,6 +37,8 @@ type Config struct {
 	NewID func() string
 	// Node returns a caller for a node, for requests about its volumes.
 	Node func(id string) rpc.Caller
+	// AwaitNodes, if set, waits until the ready nodes have applied the catalogue up to an index.
+	AwaitNodes func(ctx context.Context, index uint64) error
 }
 
 // Handlers answers the calls that write.
@@ -93,6 +95,9 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	handle(h, srv, msg.VolumeAdopt, h.volumeAdopt)
 	handle(h, srv, msg.NodeReplace, h.nodeReplace)
 	handle(h, srv, msg.VolumeDelete, h.volumeDelete)
+	handle(h, srv, msg.MeshSet, h.meshSet)
+	handle(h, srv, msg.MeshJoin, h.meshJoin)
+	rpc.Handle(srv, msg.MeshObserve, meshObserve) // every server answers it, also without a leader
 }
 
 // handle registers h so that it runs only once the state contains every acknowledged write. Otherwise a deposed

@@ -122,6 +122,9 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := checkIngressPorts(snap, job); err != nil {
 		return err
 	}
+	if err := checkMeshPort(snap, job); err != nil {
+		return err
+	}
 	return checkPlace(snap, job)
 }
 

@@ -5,7 +5,7 @@
 //   - A Follower gets the whole catalogue, then its changes in order. One that is too slow
 //     gets the whole again.
 //   - All followers share the same updates, and have no goroutine.
-//   - A cluster without services sends one empty update.
+//   - A cluster without services and without a network sends one empty update.
 //
 // Example:
 //
@@ -30,6 +30,7 @@ import (
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/mesh"
 )
 
 const (
@@ -41,13 +42,18 @@ const (
 	pausePerFollower = 20 * time.Microsecond
 )
 
-// contents are the tables whose rows make up the catalogue, besides the nodes.
+// contents are the tables whose rows make up the catalogue, besides the nodes and the network.
 var contents = []state.Table{
 	state.TableRegistrations, state.TableServiceAddresses, state.TableRoutes, state.TableCertificates, state.TableIngressSettings,
 }
 
-// lastChange returns the index at which one of contents last changed, or 0.
-func lastChange(snap *state.Snapshot) uint64 { return slices.Max(seq.Map(contents, snap.TableIndex)) }
+// meshTables are a part of the catalogue only while the network is active.
+var meshTables = []state.Table{state.TableMeshConfig, state.TableMeshPeers}
+
+// lastChange returns the index at which one of the tables last changed, or 0.
+func lastChange(snap *state.Snapshot, tables []state.Table) uint64 {
+	return slices.Max(seq.Map(tables, snap.TableIndex))
+}
 
 // Feed streams the service catalogue in this server's state to its followers, one for each connected node.
 type Feed struct {
@@ -84,12 +90,16 @@ func (f *Feed) Run(ctx context.Context) error {
 type setup struct {
 	enabled, used bool
 	addresses     string
+	// network is the state's row, so every write of it is a change. A follower may have got the full catalogue while
+	// a network was active that is off again now.
+	network *mesh.Config
 }
 
 func setupOf(snap *state.Snapshot) setup {
 	s := setup{
 		enabled: snap.FeatureLevel() >= feature.Services,
-		used:    lastChange(snap) > 0,
+		used:    lastChange(snap, contents) > 0 || snap.MeshConfig().Active(),
+		network: snap.MeshConfig(),
 	}
 	if n := snap.ServiceNetwork(); n != nil {
 		s.addresses = n.Range
@@ -99,7 +109,7 @@ func setupOf(snap *state.Snapshot) setup {
 
 // follow starts a new epoch, and distributes changes until the setup changes or the subscription fails.
 func (f *Feed) follow(ctx context.Context) error {
-	snap, sub := f.store.Subscribe(slices.Concat(contents, []state.Table{state.TableServiceNetwork, state.TableNodes, state.TableConfig})...)
+	snap, sub := f.store.Subscribe(slices.Concat(contents, meshTables, []state.Table{state.TableServiceNetwork, state.TableNodes, state.TableConfig})...)
 	defer sub.Close()
 	now := setupOf(snap)
 	f.begin(snap)
@@ -115,7 +125,7 @@ func (f *Feed) follow(ctx context.Context) error {
 		if err != nil || setupOf(f.store.Snapshot()) != now {
 			return err
 		}
-		news = now.used && f.add(changes)
+		news = now.used && f.add(changes, now)
 	}
 }
 
@@ -135,8 +145,8 @@ func (f *Feed) begin(snap *state.Snapshot) {
 }
 
 // add turns state changes into updates and buffers them. It reports whether there were any.
-func (f *Feed) add(changes []state.Change) bool {
-	parts := updateOf(changes)
+func (f *Feed) add(changes []state.Change, now setup) bool {
+	parts := updateOf(changes, now)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range changes {
@@ -216,7 +226,7 @@ func (w *Follower) Take() []*msg.CatalogUpdate {
 	if w.epoch != f.epoch || w.sent < f.floor {
 		// A node that comes from another server must not go back to older endpoints.
 		snap := f.store.Snapshot()
-		if f.whole == nil || f.whole[0].Index < max(f.floor, lastChange(snap)) {
+		if f.whole == nil || f.whole[0].Index < max(f.floor, lastChange(snap, contents), lastChange(snap, meshTables)) {
 			f.whole = wholeOf(snap)
 		}
 		out = slices.Clone(f.whole)

@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -22,11 +23,12 @@ const (
 type builder struct {
 	index uint64
 	parts []*msg.CatalogUpdate
-	extra int // the rows that large routes add to the last part
+	extra int  // the rows that large routes and peers add to the last part
+	mesh  bool // the network is active
 }
 
 func rowsOf(u *msg.CatalogUpdate) int {
-	rows := len(u.Addresses) + len(u.Endpoints) + len(u.Nodes) + len(u.Routes) + len(u.Certificates)
+	rows := len(u.Addresses) + len(u.Endpoints) + len(u.Nodes) + len(u.Routes) + len(u.Certificates) + len(u.Peers)
 	return max(rows, 1) // an update may have only the ingress's settings
 }
 
@@ -45,7 +47,8 @@ func (b *builder) part() *msg.CatalogUpdate {
 
 // wholeOf returns the full catalogue as a series of messages.
 func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
-	b, now := builder{index: snap.Index()}, setupOf(snap)
+	now := setupOf(snap)
+	b := builder{index: snap.Index(), mesh: now.network.Active()}
 	b.part().Full, b.part().Range = true, now.addresses
 	if !now.used {
 		return b.parts
@@ -60,12 +63,18 @@ func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
 		b.node(nil, n)
 	}
 	b.ingress(snap)
+	if b.mesh {
+		b.parts[0].Mesh = now.network
+		for p := range snap.MeshPeers() {
+			b.peer(nil, p)
+		}
+	}
 	return b.parts
 }
 
 // updateOf converts state changes into catalogue updates for the nodes.
-func updateOf(changes []state.Change) []*msg.CatalogUpdate {
-	b := builder{index: changes[len(changes)-1].Index}
+func updateOf(changes []state.Change, now setup) []*msg.CatalogUpdate {
+	b := builder{index: changes[len(changes)-1].Index, mesh: now.network.Active()}
 	for _, c := range changes {
 		switch c.Table {
 		case state.TableServiceAddresses:
@@ -80,6 +89,8 @@ func updateOf(changes []state.Change) []*msg.CatalogUpdate {
 			b.certificate(state.Rows[routing.Certificate](&c))
 		case state.TableIngressSettings:
 			b.settings(c.After.(*routing.Settings))
+		case state.TableMeshPeers:
+			b.peer(state.Rows[mesh.Peer](&c))
 		}
 	}
 	return b.parts
@@ -114,7 +125,7 @@ func (b *builder) endpoint(before, after *model.ServiceRegistration) {
 
 func (b *builder) node(before, after *model.Node) {
 	id := cmp.Or(after, before).ID
-	if row := member(id, after); !reflect.DeepEqual(row, member(id, before)) {
+	if row := b.member(id, after); !reflect.DeepEqual(row, b.member(id, before)) {
 		u := b.part()
 		u.Nodes = append(u.Nodes, row)
 	}
@@ -122,12 +133,26 @@ func (b *builder) node(before, after *model.Node) {
 
 // member returns a node's catalogue row, with the addresses that its connections may come from. A node that is
 // down keeps its addresses, because it may only have lost contact with the servers.
-func member(id string, n *model.Node) *msg.CatalogNode {
+func (b *builder) member(id string, n *model.Node) *msg.CatalogNode {
 	row := &msg.CatalogNode{ID: id}
 	if n == nil {
 		return row
 	}
 	row.Away = n.Status == model.NodeStatusAway
+	row.Down = b.mesh && n.Status == model.NodeStatusDown
 	row.Addresses = n.Addresses()
 	return row
+}
+
+func (b *builder) peer(before, after *mesh.Peer) {
+	if !b.mesh {
+		return
+	}
+	row := after
+	if after == nil {
+		row = &mesh.Peer{NodeID: before.NodeID}
+	}
+	u := b.part()
+	u.Peers = append(u.Peers, row)
+	b.extra += row.Msgsize() / bytesPerRow
 }

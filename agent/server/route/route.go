@@ -78,6 +78,8 @@ func (t *Routes) Register(srv *rpc.Server) {
 	}))
 	rpc.HandleStream(srv, msg.ClientProbe, relay(t, msg.ClientProbe,
 		func(r *msg.ProbeRequest) (string, string) { return "", r.NodeID }))
+	rpc.Handle(srv, msg.ClientMeshProbe, call(t, msg.ClientMeshProbe,
+		func(r *msg.MeshProbeRequest) (string, string) { return "", r.NodeID }))
 	t.registerImages(srv)
 	t.registerVolumes(srv)
 	rpc.Handle(srv, msg.HasNode, func(_ context.Context, r *msg.HasNodeRequest) (*msg.BoolResponse, error) {

@@ -1,0 +1,28 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/mesh"
+)
+
+// The cluster's network, as operators see it.
+var (
+	MeshSet = rpc.Method[MeshSetRequest, MeshSetResponse]{Name: "Mesh.Set", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
+)
+
+// MeshSetRequest replaces the settings. An empty range and a port of 0 stay as they are. With CAS, Config.ModifyIndex
+// must be the current one.
+type MeshSetRequest struct {
+	WriteOptions
+	Config mesh.Config
+	CAS    bool
+}
+
+// MeshSetResponse has the settings that are stored.
+type MeshSetResponse struct {
+	WriteMeta
+	Config mesh.Config
+}
+
+// Claims implements rpc.NodeRequest. Any node may ask for its own address.
+func (r *MeshObserveRequest) Claims() (nodeIDs, allocIDs []string) { return nil, nil }
