@@ -25,6 +25,7 @@ import (
 	"github.com/steppe-project/steppe/command/image"
 	"github.com/steppe-project/steppe/command/job"
 	"github.com/steppe-project/steppe/command/namespace"
+	"github.com/steppe-project/steppe/command/network"
 	"github.com/steppe-project/steppe/command/node"
 	"github.com/steppe-project/steppe/command/nodepool"
 	"github.com/steppe-project/steppe/command/operator"
@@ -75,6 +76,7 @@ func Tree() []*base.Command {
 	}
 	list = append(list, machineCommands()...)
 	list = append(list, route.Commands()...)
+	list = append(list, network.Commands()...)
 	list = append(list, alerts.Commands()...)
 	list = append(list, backup.Commands()...)
 	list = append(list, variable.Commands()...)

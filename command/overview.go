@@ -37,7 +37,7 @@ var firstScreen = []helpSection{
 		{"alloc, deployment", "Inspect and control single instances; updates"},
 	}},
 	{"Manage what applications use", []helpRow{
-		{"service", "Service names, addresses and health"},
+		{"service, network", "Service names and health; the network between nodes"},
 		{"route, ingress", "Host names and HTTPS"},
 		{"var", "Configuration and secrets"},
 		{"volume, plugin", "Data that outlives tasks; CSI plugins"},

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/standing"
 )
@@ -76,6 +77,10 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 		} else {
 			o.Print("This node cannot balance connections: %s", base.Clean(problem))
 		}
+	}
+	if problem := n.Attributes[mesh.AttrProblem]; problem != "" {
+		o.Title("Cluster Network")
+		o.Print("It does not work here: %s", base.Clean(problem))
 	}
 	if problem := n.Attributes[routing.AttrProblem]; problem != "" {
 		o.Title("Ingress")

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -20,7 +21,8 @@ func OfNode(n *model.Node) Standing {
 	}
 	problems := NodeProblems(n)
 	for _, part := range [][2]string{
-		{"Services", model.AttrServicesProblem}, {"Ingress", routing.AttrProblem}, {"Log shipping", model.AttrLogsProblem}, {"Devices", model.AttrDeviceProblems},
+		{"Services", model.AttrServicesProblem}, {"Cluster network", mesh.AttrProblem}, {"Ingress", routing.AttrProblem},
+		{"Log shipping", model.AttrLogsProblem}, {"Devices", model.AttrDeviceProblems},
 	} {
 		if problem := n.Attributes[part[1]]; problem != "" {
 			problems = append(problems, part[0]+": "+problem)

@@ -7,8 +7,15 @@ import (
 
 // The cluster's network, as operators see it.
 var (
-	MeshSet = rpc.Method[MeshSetRequest, MeshSetResponse]{Name: "Mesh.Set", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
+	MeshStatus = rpc.Method[StatusRequest, MeshStatusResponse]{Name: "Mesh.Status", Forward: rpc.LeaderOrStale, Needs: nodeRead}
+	MeshSet    = rpc.Method[MeshSetRequest, MeshSetResponse]{Name: "Mesh.Set", Forward: rpc.Leader, Keyed: true, Needs: operatorWrite}
 )
+
+// MeshStatusResponse describes the network.
+type MeshStatusResponse struct {
+	QueryMeta
+	Status *mesh.Status
+}
 
 // MeshSetRequest replaces the settings. An empty range and a port of 0 stay as they are. With CAS, Config.ModifyIndex
 // must be the current one.

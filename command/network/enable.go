@@ -1,0 +1,235 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model/mesh"
+)
+
+const (
+	// joinPatience is how long the command waits after the last node has joined for the next one.
+	joinPatience = 30 * time.Second
+	pollEvery    = 250 * time.Millisecond
+	// A link may fail at first, while the nodes still learn of each other.
+	rounds     = 3
+	roundPause = time.Second
+	// writePatience bounds a change of the settings, which Ctrl-C does not interrupt.
+	writePatience = 20 * time.Second
+)
+
+var enableCommand = &base.Command{
+	Name: "network enable", Synopsis: "Test and turn on the encrypted network between nodes", StopsSlowly: true,
+	Long: `Sets up WireGuard tunnels between the nodes, and tests every pair of them, or a sample if there are more than 100 nodes. If all work, it turns the network on: every allocation with a network of its own then has an address that works on all nodes. No task is restarted.
+If a node has a problem or a pair fails, the command says what to do, turns the network off again and exits with 1. Ctrl-C turns it off too. Nodes that cannot take part are named, and go on using published ports.
+If the network is on, the command changes its port or MTU, and goes back to the previous ones if the test fails. The range can only change while the network is off. Settings that you do not give stay as they are.`,
+	Example: "steppe network enable\nsteppe network enable -range 172.28.0.0/14 -port 51820",
+	New:     func() base.Runner { return &enable{} },
+}
+
+type enable struct {
+	given mesh.Config
+	force bool
+	flags *flag.FlagSet
+}
+
+func (c *enable) Flags(fs *flag.FlagSet) {
+	c.flags = fs
+	fs.StringVar(&c.given.Range, "range", "", "The IPv4 `range` of the network, from /8 to /23. Each node takes a /24. At first it is "+mesh.DefaultRange+".")
+	fs.IntVar(&c.given.Port, "port", 0, fmt.Sprintf("The UDP `port` of the tunnel on every node. At first it is %d.", mesh.DefaultPort))
+	fs.IntVar(&c.given.MTU, "mtu", 0, "The largest packet inside the tunnel, in `bytes`. With 0, the nodes find it.")
+	fs.BoolVar(&c.force, "force", false, "Turn the network on even if the test fails. Services are then out of reach between the nodes that failed.")
+}
+
+// wanted returns the current settings with those that were given.
+func (c *enable) wanted(now mesh.Config) mesh.Config {
+	if base.Given(c.flags, "range") {
+		now.Range = c.given.Range
+	}
+	if base.Given(c.flags, "port") {
+		now.Port = c.given.Port
+	}
+	if base.Given(c.flags, "mtu") {
+		now.MTU = c.given.MTU
+	}
+	if !now.InUse() {
+		now.Mode = mesh.Trial
+	}
+	return now
+}
+
+func (c *enable) Run(ctx context.Context, o *base.IO, _ []string) error {
+	return c.run(ctx, o, o.Client.Network())
+}
+
+func (c *enable) run(ctx context.Context, o *base.IO, api cluster) error {
+	before, err := api.Status(ctx)
+	if err != nil {
+		return err
+	}
+	wanted := c.wanted(before.Config)
+	if err := wanted.Validate(); err != nil {
+		return err
+	}
+	tried, err := set(ctx, api, wanted)
+	if err != nil {
+		return err
+	}
+	o.Say("Testing the network %s on UDP port %d.", tried.Range, tried.Port)
+	err = test(ctx, o, api)
+	if errors.Is(err, errFailed) && c.force {
+		o.Say("Going on because of -force.")
+		err = nil
+	}
+	if err == nil {
+		on := *tried
+		on.Mode = mesh.On
+		_, err = set(ctx, api, on)
+	}
+	if err != nil {
+		return goBack(ctx, o, api, before.Config, *tried, err)
+	}
+	o.Print("The network is on. steppe network status shows its links, and what it does not cover.")
+	return nil
+}
+
+// set changes the settings even if ctx has ended, because the command must know which ones it leaves behind.
+func set(ctx context.Context, api cluster, c mesh.Config) (*mesh.Config, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writePatience)
+	defer cancel()
+	return api.Set(ctx, c)
+}
+
+// goBack turns the network off, or returns to the previous settings if it was on. It returns the command's error.
+func goBack(ctx context.Context, o *base.IO, api cluster, before, tried mesh.Config, cause error) error {
+	back := before
+	back.ModifyIndex = tried.ModifyIndex
+	outcome := "The network stays on, with its previous settings."
+	if !before.InUse() {
+		back = tried // the range cannot change in the same step
+		back.Mode = mesh.Off
+		outcome = "The network is off, and tasks go on as before."
+	}
+	if _, err := set(ctx, api, back); err != nil {
+		outcome = fmt.Sprintf("The settings could not be put back: %v\nsteppe network status shows them, and steppe network disable turns the network off.", err)
+	}
+	o.Say("%s", outcome)
+	if errors.Is(cause, errFailed) {
+		return &base.Exit{Code: base.ExitError, Text: "Remove the cause and run this command again, or give -force."}
+	}
+	return cause
+}
+
+var errFailed = errors.New("the network's test has failed")
+
+// test waits for the nodes to join, tests their links and prints the result. It returns errFailed if something does
+// not work.
+func test(ctx context.Context, o *base.IO, api cluster) error {
+	status, err := awaitNodes(ctx, api)
+	if err != nil {
+		return err
+	}
+	var s survey
+	for round := 1; ; round++ {
+		s.run(ctx, api, status, "")
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if len(faults(status, &s)) == 0 || round == rounds {
+			break
+		}
+		if !wake.Sleep(ctx, roundPause) {
+			return ctx.Err()
+		}
+		if status, err = api.Status(ctx); err != nil {
+			return err
+		}
+	}
+	sayUntested(o, status)
+	if len(s.Links) > 0 {
+		o.Say("%s", s.summary())
+	}
+	found := faults(status, &s)
+	if len(found) == 0 {
+		return nil
+	}
+	o.Say("The test has failed:\n  %s", listed(found, "\n  "))
+	if remedy := s.remedy(status.Config.Port); remedy != "" {
+		o.Say("%s", remedy)
+	}
+	return errFailed
+}
+
+// joining reports whether a node should join, and has neither done so nor said why not.
+func joining(n *mesh.NodeStatus) bool {
+	return n.Ready() && n.Supported && !n.Joined() && n.Problem == ""
+}
+
+// awaitNodes returns the status once no node is joining, or none has joined for joinPatience.
+func awaitNodes(ctx context.Context, api cluster) (*mesh.Status, error) {
+	most := 0
+	progress := time.Now()
+	for {
+		status, err := api.Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if joined := len(status.Testable()); joined > most {
+			most = joined
+			progress = time.Now()
+		}
+		if !slices.ContainsFunc(status.Nodes, joining) || time.Since(progress) > joinPatience {
+			return status, nil
+		}
+		if !wake.Sleep(ctx, pollEvery) {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// faults has a line for each node and each pair that does not work.
+func faults(status *mesh.Status, s *survey) []string {
+	var lines []string
+	for _, n := range status.Nodes {
+		switch {
+		case joining(n):
+			lines = append(lines, n.Name+" has not joined: see its agent's log")
+		case n.Ready() && n.Supported && n.Problem != "":
+			lines = append(lines, n.Name+": "+n.Problem)
+		}
+	}
+	lines = append(lines, s.silences()...)
+	for _, l := range s.failing() {
+		lines = append(lines, fmt.Sprintf("%s does not reach %s: %s", s.names[l.From], s.names[l.NodeID], l.Problem))
+	}
+	return lines
+}
+
+// sayUntested names the nodes that the test leaves out, and that do not make it fail.
+func sayUntested(o *base.IO, status *mesh.Status) {
+	reasons := map[string]string{}
+	for _, n := range status.Uncovered.Nodes {
+		reasons[n.ID] = n.Reason
+	}
+	var unable, absent []string
+	for _, n := range status.Nodes {
+		switch {
+		case !n.Ready():
+			absent = append(absent, n.Name)
+		case !n.Supported:
+			unable = append(unable, n.Name+": "+reasons[n.ID])
+		}
+	}
+	if len(unable) > 0 {
+		o.Say("These nodes go on using published ports, in the clear:\n  %s", listed(unable, "\n  "))
+	}
+	if len(absent) > 0 {
+		o.Say("Not ready, and so not tested: %s", listed(absent, ", "))
+	}
+}

@@ -1,0 +1,109 @@
+package mesh
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+// Status describes the network as the servers know it.
+type Status struct {
+	Config Config
+	// Nodes are all nodes of the cluster, by name.
+	Nodes     []*NodeStatus
+	Uncovered Uncovered
+}
+
+// NodeStatus is a node's place in the network. Blocks is empty if it has no lease.
+type NodeStatus struct {
+	ID, Name, Status string
+	// Supported is set if the node's agent can join.
+	Supported bool
+	Blocks    []string
+	Address   string
+	NAT       string
+	Aliases   int
+	Problem   string
+}
+
+// Uncovered lists what has no address in the network, so that its traffic between nodes is in the clear.
+type Uncovered struct {
+	// Nodes are the ready ones that have not joined. The list is empty while the network is off.
+	Nodes []*UncoveredNode
+	// Jobs are those that the caller may read. The list is empty unless the network is on.
+	Jobs []*UncoveredJob
+}
+
+// UncoveredNode is a node that has not joined.
+type UncoveredNode struct{ ID, Name, Reason string }
+
+// UncoveredJob counts the running allocations of a job that are not covered for one reason.
+type UncoveredJob struct {
+	Namespace, JobID, Reason string
+	Allocations              int
+}
+
+// Links are what one node has just measured.
+type Links struct {
+	// Kernel is set if the node uses the kernel's WireGuard.
+	Kernel bool
+	Links  []Link
+}
+
+// NewNodeStatus describes a node. p is its row, or nil.
+func NewNodeStatus(n *model.Node, p *Peer) *NodeStatus {
+	s := &NodeStatus{
+		ID: n.ID, Name: n.Name, Status: n.Status, Supported: n.Attributes[AttrSupported] != "", Problem: n.Attributes[AttrProblem],
+	}
+	if p != nil {
+		s.Blocks = p.Blocks
+		s.Address = p.Address
+		s.NAT = p.NAT
+		s.Aliases = len(p.Aliases)
+	}
+	return s
+}
+
+// Joined reports whether the node takes part. One whose agent no longer can still has its lease.
+func (n *NodeStatus) Joined() bool { return n.Supported && len(n.Blocks) > 0 }
+
+// Ready reports whether the node's agent is in touch with the servers.
+func (n *NodeStatus) Ready() bool { return n.Status == model.NodeStatusReady }
+
+// Testable returns the nodes that have joined and are ready, between which all links should work.
+func (s *Status) Testable() []*NodeStatus {
+	return slices.DeleteFunc(slices.Clone(s.Nodes), func(n *NodeStatus) bool { return !n.Joined() || !n.Ready() })
+}
+
+// WhyAbsent says why a node has not joined an active network.
+func WhyAbsent(n *model.Node) string {
+	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
+	switch {
+	case n.Attributes[AttrProblem] != "":
+		return n.Attributes[AttrProblem]
+	case n.Attributes[AttrSupported] != "":
+		return "it has not joined yet"
+	case feature.Level(level) < feature.Mesh:
+		return "its agent is older than the network: upgrade it"
+	}
+	return "its agent cannot make networks, which needs root"
+}
+
+// WhyOutside says why some tasks of a group get no address even on a node that has joined. It returns "" if all get
+// one, or have no network at all.
+func WhyOutside(g *model.TaskGroup) string {
+	if mode := g.NamedNetwork(); mode != "" {
+		return "it uses the network " + mode
+	}
+	shared := len(g.Networks) > 0 && g.Networks[0].Isolated()
+	for _, t := range g.Tasks {
+		mode, _ := t.Config["network_mode"].(string)
+		container := t.Driver == "docker" || t.Driver == "podman" || t.Driver == "container"
+		if container && mode == model.NetworkHost || !container && !shared {
+			return "it uses the machine's network"
+		}
+	}
+	return ""
+}
