@@ -69,7 +69,11 @@ func (a *Agent) doctor(ctx context.Context, options msg.WriteOptions) []api.Find
 	if len(peers) == 0 {
 		return findings
 	}
-	return append(findings, a.checkPeers(ctx, options, peers)...)
+	findings = append(findings, a.checkPeers(ctx, options, peers)...)
+	if a.cl != nil {
+		findings = append(findings, tryTunnels(ctx, a.servers(), a.id, options.AuthToken)...)
+	}
+	return findings
 }
 
 func serversFirst(x, y gossip.Member) int {

@@ -38,7 +38,7 @@ func (a *Agent) enroll(ctx context.Context, conn *tls.Conn) error {
 			if r.Return.Stopped {
 				g.Returned, err = a.replaceNodes(ctx, r, hostOf(conn.RemoteAddr().String()))
 			} else if r.Return.NodeID == r.ID { // the token has not been redeemed yet, so hand out no keys
-				return &trust.Grant{Gossip: g.Gossip, Returned: g.Returned}, nil
+				return &trust.Grant{Gossip: g.Gossip, NetworkPort: g.NetworkPort, Returned: g.Returned}, nil
 			}
 		case !authority.Vouched(ca.Cert, shown) || who.Region != a.cfg.Region:
 			err = model.Errorf(model.CodeDenied, "the certificate does not belong to this cluster and region: run steppe join")
@@ -95,6 +95,9 @@ func (a *Agent) admit(ctx context.Context, r trust.Request, shown *x509.Certific
 		g.Returned = new(join.Returned)
 	}
 	g.GossipKeys = a.ring.Keys()
+	if network := a.srv.store.Snapshot().MeshConfig(); network.Active() {
+		g.NetworkPort = network.Port
+	}
 	for _, m := range a.liveServers() {
 		if m.ID == r.ID {
 			continue

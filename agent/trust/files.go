@@ -223,6 +223,8 @@ type Grant struct {
 	// GossipKeys, and the servers' addresses in Gossip and WAN, are sent only to joining agents.
 	GossipKeys  [][]byte
 	Gossip, WAN []string
+	// NetworkPort is the UDP port of the cluster's network, or 0 while that is off.
+	NetworkPort int `json:",omitempty"`
 	// Returned is the result of taking over the machine's earlier nodes (Request.Return). Older servers leave it out.
 	Returned *join.Returned `json:",omitempty"`
 

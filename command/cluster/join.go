@@ -128,7 +128,7 @@ func (c *joinCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		c.advertise = routeTo(addr)
 	}
 	if !c.federate {
-		if err := c.checkAdvertised(ctx, o, addr, admitted.grant.Gossip); err != nil || ctx.Err() != nil {
+		if err := c.checkAdvertised(ctx, o, addr, admitted.grant.Gossip, admitted.grant.NetworkPort); err != nil || ctx.Err() != nil {
 			return cmp.Or(ctx.Err(), err)
 		}
 		return unfinished(ctx, c.enter(ctx, o, addr, t, admitted))

@@ -20,8 +20,8 @@ const reachPatience = 4 * time.Second
 
 // checkAdvertised checks that the servers are reachable at the addresses that they advertise, for which the agent
 // would otherwise wait in vain. It detects a closed gossip port, and a cluster that was created on a different
-// network than the address that the user gave.
-func (c *joinCmd) checkAdvertised(ctx context.Context, o *base.IO, dialled string, advertised []string) error {
+// network than the address that the user gave. networkPort is that of the cluster's network, or 0.
+func (c *joinCmd) checkAdvertised(ctx context.Context, o *base.IO, dialled string, advertised []string, networkPort int) error {
 	if len(advertised) == 0 {
 		return nil
 	}
@@ -55,6 +55,9 @@ func (c *joinCmd) checkAdvertised(ctx context.Context, o *base.IO, dialled strin
 		default:
 			text += fmt.Sprintf("\nNor does the rpc port answer at %s, which the servers advertise. If this machine has no route there:\n%s", theirHost, move)
 		}
+	}
+	if networkPort != 0 {
+		text += fmt.Sprintf("\nThe cluster's network also needs %d/udp open between all nodes (ufw allow %[1]d/udp).", networkPort)
 	}
 	if c.noStart {
 		o.Say("Warning: %s", text)

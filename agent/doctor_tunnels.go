@@ -1,0 +1,77 @@
+package agent
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/doctor"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/model/mesh"
+)
+
+const checkTunnels = "tunnels"
+
+// tryTunnels has the node with the ID self test its links in the cluster's network. It finds nothing while the network
+// is off.
+func tryTunnels(ctx context.Context, servers rpc.Caller, self, token string) []api.Finding {
+	options := msg.QueryOptions{AuthToken: token, Stale: true}
+	soon, cancel := context.WithTimeout(ctx, dialPatience)
+	defer cancel()
+	out, err := msg.MeshStatus.Call(soon, servers, &msg.StatusRequest{QueryOptions: options})
+	switch {
+	case err != nil && strings.Contains(err.Error(), "unknown call"): // an older server, so there is no network
+		return nil
+	case err != nil:
+		return tunnelFinding(api.FindingWarning, "not tried: %v", err)
+	}
+	status := out.Status
+	i := slices.IndexFunc(status.Nodes, func(n *mesh.NodeStatus) bool { return n.ID == self })
+	if !status.Config.Active() || i < 0 {
+		return nil
+	}
+	own := status.Nodes[i]
+	if own.Supported && own.Problem != "" {
+		return tunnelFinding(api.FindingFailed, "the cluster's network does not work on %s: %s", own.Name, own.Problem)
+	}
+	for _, n := range status.Uncovered.Nodes {
+		if n.ID == self {
+			return tunnelFinding(api.FindingWarning, "%s uses published ports, in the clear: %s", n.Name, n.Reason)
+		}
+	}
+	request := &msg.MeshProbeRequest{QueryOptions: options, NodeID: self}
+	names := map[string]string{}
+	for _, n := range status.Testable() {
+		if n.ID != self && len(request.Peers) < maxChecked {
+			request.Peers = append(request.Peers, n.ID)
+			names[n.ID] = n.Name
+		}
+	}
+	if len(request.Peers) == 0 {
+		return nil
+	}
+	ctx, cancel = context.WithTimeout(ctx, peerPatience)
+	defer cancel()
+	probed, err := msg.ClientMeshProbe.Call(ctx, servers, request)
+	if err != nil {
+		return tunnelFinding(api.FindingWarning, "not tried: %v", err)
+	}
+	var findings []api.Finding
+	for _, l := range probed.Links {
+		if l.RoundTrip == 0 {
+			findings = append(findings, doctor.Found(checkTunnels, api.FindingFailed,
+				"%s does not reach %s through the cluster's network (%s): open %d/udp to the other nodes; one of the firewalls of %[2]s, %[1]s and the provider drops it",
+				own.Name, names[l.NodeID], l.Problem, status.Config.Port))
+		}
+	}
+	if len(findings) == 0 {
+		return tunnelFinding(api.FindingOK, "the tunnels to the other nodes answer on %d/udp", status.Config.Port)
+	}
+	return findings
+}
+
+func tunnelFinding(result, format string, args ...any) []api.Finding {
+	return []api.Finding{doctor.Found(checkTunnels, result, format, args...)}
+}
