@@ -25,7 +25,7 @@ const (
 	// follows, with dots replaced by underscores. For containers on that network, the service also answers for
 	// NAME if no job declares that.
 	NetworkTag = "network-"
-	// TagAllPorts forwards all ports that a service does not list to a local endpoint's address.
+	// TagAllPorts forwards all ports that a service does not list to the address of an endpoint that is local or direct.
 	TagAllPorts = "all-ports"
 )
 
@@ -114,4 +114,6 @@ type Endpoint struct {
 	Instance     string
 	// Tags are the service's tags that are valid DNS labels.
 	Tags []string
+	// Direct says that Target has the instance's own address in the cluster's network, where all its ports work.
+	Direct bool
 }

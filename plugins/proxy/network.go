@@ -86,3 +86,18 @@ func (n *Network) SyncServices(ctx context.Context, u *plugins.ServiceUpdate) er
 	_, err = stream.CloseAndRecv()
 	return wire.FromError(err)
 }
+
+// SyncMesh implements plugins.MeshProvider. It returns errors.ErrUnsupported if the plugin is not such a provider.
+func (n *Network) SyncMesh(ctx context.Context, u *plugins.MeshUpdate) (*plugins.MeshStatus, error) {
+	status, err := n.client.SyncMesh(ctx, wire.ToMeshUpdate(u))
+	if err != nil {
+		return nil, wire.FromError(err)
+	}
+	return wire.FromMeshStatus(status), nil
+}
+
+// ProbeMesh implements plugins.MeshProvider.
+func (n *Network) ProbeMesh(ctx context.Context, ids []string) ([]plugins.MeshLink, error) {
+	r, err := n.client.ProbeMesh(ctx, &network.ProbeMeshRequest{Ids: ids})
+	return wire.FromMeshLinks(r), wire.FromError(err)
+}

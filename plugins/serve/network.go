@@ -71,3 +71,24 @@ func (s *networkServer) SyncServices(stream grpc.ClientStreamingServer[network.S
 	}
 	return stream.SendAndClose(&network.SyncServicesResponse{})
 }
+
+func (s *networkServer) SyncMesh(ctx context.Context, u *network.MeshUpdate) (*network.MeshStatus, error) {
+	provider, ok := s.impl.(plugins.MeshProvider)
+	if !ok {
+		return s.UnimplementedNetworkServer.SyncMesh(ctx, u)
+	}
+	status, err := provider.SyncMesh(ctx, wire.FromMeshUpdate(u))
+	if err != nil {
+		return nil, wire.ToError(err)
+	}
+	return wire.ToMeshStatus(status), nil
+}
+
+func (s *networkServer) ProbeMesh(ctx context.Context, r *network.ProbeMeshRequest) (*network.ProbeMeshResponse, error) {
+	provider, ok := s.impl.(plugins.MeshProvider)
+	if !ok {
+		return s.UnimplementedNetworkServer.ProbeMesh(ctx, r)
+	}
+	links, err := provider.ProbeMesh(ctx, r.GetIds())
+	return wire.ToMeshLinks(links), wire.ToError(err)
+}

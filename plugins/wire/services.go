@@ -36,7 +36,7 @@ func ToServiceUpdate(u *plugins.ServiceUpdate) iter.Seq[*network.ServiceUpdate] 
 // AddServiceUpdate merges one message of a stream into u. An address that cannot be parsed becomes the zero value.
 func AddServiceUpdate(u *plugins.ServiceUpdate, p *network.ServiceUpdate) {
 	u.Full = u.Full || p.GetFull()
-	if prefix, err := netip.ParsePrefix(p.GetRange()); err == nil {
+	if prefix := fromPrefix(p.GetRange()); prefix.IsValid() {
 		u.Range = prefix
 	}
 	u.Services = append(u.Services, each(p.GetServices(), fromService)...)
@@ -89,13 +89,13 @@ func fromService(p *network.Service) *plugins.Service {
 func toEndpoint(e plugins.Endpoint) *network.Endpoint {
 	return &network.Endpoint{
 		Port: int32Of(e.Port), Target: addressText(e.Target), Announced: addressText(e.Announced), NodePort: int32Of(e.NodePort),
-		Local: e.Local, Ready: e.Ready, Weight: int32Of(e.Weight), Instance: e.Instance, Tags: e.Tags,
+		Local: e.Local, Ready: e.Ready, Weight: int32Of(e.Weight), Instance: e.Instance, Tags: e.Tags, Direct: e.Direct,
 	}
 }
 
 func fromEndpoint(p *network.Endpoint) plugins.Endpoint {
 	return plugins.Endpoint{
 		Port: int(p.GetPort()), Target: fromAddrPort(p.GetTarget()), Announced: fromAddrPort(p.GetAnnounced()), NodePort: int(p.GetNodePort()),
-		Local: p.GetLocal(), Ready: p.GetReady(), Weight: int(p.GetWeight()), Instance: p.GetInstance(), Tags: filled(p.GetTags()),
+		Local: p.GetLocal(), Ready: p.GetReady(), Weight: int(p.GetWeight()), Instance: p.GetInstance(), Tags: filled(p.GetTags()), Direct: p.GetDirect(),
 	}
 }

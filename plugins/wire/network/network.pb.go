@@ -909,6 +909,7 @@ type Endpoint struct {
 	Instance      string                 `protobuf:"bytes,7,opt,name=instance,proto3" json:"instance,omitempty"`
 	Tags          []string               `protobuf:"bytes,8,rep,name=tags,proto3" json:"tags,omitempty"`
 	NodePort      int32                  `protobuf:"varint,9,opt,name=node_port,json=nodePort,proto3" json:"node_port,omitempty"`
+	Direct        bool                   `protobuf:"varint,10,opt,name=direct,proto3" json:"direct,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1006,6 +1007,13 @@ func (x *Endpoint) GetNodePort() int32 {
 	return 0
 }
 
+func (x *Endpoint) GetDirect() bool {
+	if x != nil {
+		return x.Direct
+	}
+	return false
+}
+
 type SyncServicesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1040,6 +1048,471 @@ func (x *SyncServicesResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SyncServicesResponse.ProtoReflect.Descriptor instead.
 func (*SyncServicesResponse) Descriptor() ([]byte, []int) {
 	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{15}
+}
+
+type MeshUpdate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Range         string                 `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
+	Blocks        []string               `protobuf:"bytes,2,rep,name=blocks,proto3" json:"blocks,omitempty"`
+	InUse         bool                   `protobuf:"varint,3,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"`
+	Address       string                 `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	Port          int32                  `protobuf:"varint,5,opt,name=port,proto3" json:"port,omitempty"`
+	Mtu           int32                  `protobuf:"varint,6,opt,name=mtu,proto3" json:"mtu,omitempty"`
+	PrivateKey    string                 `protobuf:"bytes,7,opt,name=private_key,json=privateKey,proto3" json:"private_key,omitempty"`
+	Keepalive     bool                   `protobuf:"varint,8,opt,name=keepalive,proto3" json:"keepalive,omitempty"`
+	Full          bool                   `protobuf:"varint,9,opt,name=full,proto3" json:"full,omitempty"`
+	Peers         []*MeshPeer            `protobuf:"bytes,10,rep,name=peers,proto3" json:"peers,omitempty"`
+	Removed       []string               `protobuf:"bytes,11,rep,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MeshUpdate) Reset() {
+	*x = MeshUpdate{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MeshUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MeshUpdate) ProtoMessage() {}
+
+func (x *MeshUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MeshUpdate.ProtoReflect.Descriptor instead.
+func (*MeshUpdate) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *MeshUpdate) GetRange() string {
+	if x != nil {
+		return x.Range
+	}
+	return ""
+}
+
+func (x *MeshUpdate) GetBlocks() []string {
+	if x != nil {
+		return x.Blocks
+	}
+	return nil
+}
+
+func (x *MeshUpdate) GetInUse() bool {
+	if x != nil {
+		return x.InUse
+	}
+	return false
+}
+
+func (x *MeshUpdate) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *MeshUpdate) GetPort() int32 {
+	if x != nil {
+		return x.Port
+	}
+	return 0
+}
+
+func (x *MeshUpdate) GetMtu() int32 {
+	if x != nil {
+		return x.Mtu
+	}
+	return 0
+}
+
+func (x *MeshUpdate) GetPrivateKey() string {
+	if x != nil {
+		return x.PrivateKey
+	}
+	return ""
+}
+
+func (x *MeshUpdate) GetKeepalive() bool {
+	if x != nil {
+		return x.Keepalive
+	}
+	return false
+}
+
+func (x *MeshUpdate) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+func (x *MeshUpdate) GetPeers() []*MeshPeer {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *MeshUpdate) GetRemoved() []string {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+type MeshPeer struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	PublicKey     string                 `protobuf:"bytes,2,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	Endpoint      string                 `protobuf:"bytes,3,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
+	Via           string                 `protobuf:"bytes,4,opt,name=via,proto3" json:"via,omitempty"`
+	Blocks        []string               `protobuf:"bytes,5,rep,name=blocks,proto3" json:"blocks,omitempty"`
+	Mtu           int32                  `protobuf:"varint,6,opt,name=mtu,proto3" json:"mtu,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MeshPeer) Reset() {
+	*x = MeshPeer{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MeshPeer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MeshPeer) ProtoMessage() {}
+
+func (x *MeshPeer) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MeshPeer.ProtoReflect.Descriptor instead.
+func (*MeshPeer) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *MeshPeer) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *MeshPeer) GetPublicKey() string {
+	if x != nil {
+		return x.PublicKey
+	}
+	return ""
+}
+
+func (x *MeshPeer) GetEndpoint() string {
+	if x != nil {
+		return x.Endpoint
+	}
+	return ""
+}
+
+func (x *MeshPeer) GetVia() string {
+	if x != nil {
+		return x.Via
+	}
+	return ""
+}
+
+func (x *MeshPeer) GetBlocks() []string {
+	if x != nil {
+		return x.Blocks
+	}
+	return nil
+}
+
+func (x *MeshPeer) GetMtu() int32 {
+	if x != nil {
+		return x.Mtu
+	}
+	return 0
+}
+
+type MeshStatus struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Mtu           int32                  `protobuf:"varint,1,opt,name=mtu,proto3" json:"mtu,omitempty"`
+	Needed        int32                  `protobuf:"varint,2,opt,name=needed,proto3" json:"needed,omitempty"`
+	Aliases       map[string]string      `protobuf:"bytes,3,rep,name=aliases,proto3" json:"aliases,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Kernel        bool                   `protobuf:"varint,4,opt,name=kernel,proto3" json:"kernel,omitempty"`
+	Problem       string                 `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MeshStatus) Reset() {
+	*x = MeshStatus{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MeshStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MeshStatus) ProtoMessage() {}
+
+func (x *MeshStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MeshStatus.ProtoReflect.Descriptor instead.
+func (*MeshStatus) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *MeshStatus) GetMtu() int32 {
+	if x != nil {
+		return x.Mtu
+	}
+	return 0
+}
+
+func (x *MeshStatus) GetNeeded() int32 {
+	if x != nil {
+		return x.Needed
+	}
+	return 0
+}
+
+func (x *MeshStatus) GetAliases() map[string]string {
+	if x != nil {
+		return x.Aliases
+	}
+	return nil
+}
+
+func (x *MeshStatus) GetKernel() bool {
+	if x != nil {
+		return x.Kernel
+	}
+	return false
+}
+
+func (x *MeshStatus) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+type ProbeMeshRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Ids           []string               `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeMeshRequest) Reset() {
+	*x = ProbeMeshRequest{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeMeshRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeMeshRequest) ProtoMessage() {}
+
+func (x *ProbeMeshRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeMeshRequest.ProtoReflect.Descriptor instead.
+func (*ProbeMeshRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ProbeMeshRequest) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+type ProbeMeshResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Links         []*MeshLink            `protobuf:"bytes,1,rep,name=links,proto3" json:"links,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeMeshResponse) Reset() {
+	*x = ProbeMeshResponse{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeMeshResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeMeshResponse) ProtoMessage() {}
+
+func (x *ProbeMeshResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeMeshResponse.ProtoReflect.Descriptor instead.
+func (*ProbeMeshResponse) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ProbeMeshResponse) GetLinks() []*MeshLink {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+// Times are in nanoseconds, and handshake counts from the Unix epoch.
+type MeshLink struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Endpoint      string                 `protobuf:"bytes,2,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
+	Via           string                 `protobuf:"bytes,3,opt,name=via,proto3" json:"via,omitempty"`
+	Handshake     int64                  `protobuf:"varint,4,opt,name=handshake,proto3" json:"handshake,omitempty"`
+	RoundTrip     int64                  `protobuf:"varint,5,opt,name=round_trip,json=roundTrip,proto3" json:"round_trip,omitempty"`
+	Mtu           int32                  `protobuf:"varint,6,opt,name=mtu,proto3" json:"mtu,omitempty"`
+	Problem       string                 `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MeshLink) Reset() {
+	*x = MeshLink{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MeshLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MeshLink) ProtoMessage() {}
+
+func (x *MeshLink) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MeshLink.ProtoReflect.Descriptor instead.
+func (*MeshLink) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *MeshLink) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *MeshLink) GetEndpoint() string {
+	if x != nil {
+		return x.Endpoint
+	}
+	return ""
+}
+
+func (x *MeshLink) GetVia() string {
+	if x != nil {
+		return x.Via
+	}
+	return ""
+}
+
+func (x *MeshLink) GetHandshake() int64 {
+	if x != nil {
+		return x.Handshake
+	}
+	return 0
+}
+
+func (x *MeshLink) GetRoundTrip() int64 {
+	if x != nil {
+		return x.RoundTrip
+	}
+	return 0
+}
+
+func (x *MeshLink) GetMtu() int32 {
+	if x != nil {
+		return x.Mtu
+	}
+	return 0
+}
+
+func (x *MeshLink) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 var File_plugins_wire_network_network_proto protoreflect.FileDescriptor
@@ -1118,7 +1591,7 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\x06unused\x18\a \x01(\bR\x06unused\x1a<\n" +
 	"\x0eInstancesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe5\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfd\x01\n" +
 	"\bEndpoint\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\x05R\x04port\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12\x1c\n" +
@@ -1128,15 +1601,65 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\x06weight\x18\x06 \x01(\x05R\x06weight\x12\x1a\n" +
 	"\binstance\x18\a \x01(\tR\binstance\x12\x12\n" +
 	"\x04tags\x18\b \x03(\tR\x04tags\x12\x1b\n" +
-	"\tnode_port\x18\t \x01(\x05R\bnodePort\"\x16\n" +
-	"\x14SyncServicesResponse2\xfd\x04\n" +
+	"\tnode_port\x18\t \x01(\x05R\bnodePort\x12\x16\n" +
+	"\x06direct\x18\n" +
+	" \x01(\bR\x06direct\"\x16\n" +
+	"\x14SyncServicesResponse\"\xb9\x02\n" +
+	"\n" +
+	"MeshUpdate\x12\x14\n" +
+	"\x05range\x18\x01 \x01(\tR\x05range\x12\x16\n" +
+	"\x06blocks\x18\x02 \x03(\tR\x06blocks\x12\x15\n" +
+	"\x06in_use\x18\x03 \x01(\bR\x05inUse\x12\x18\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
+	"\x04port\x18\x05 \x01(\x05R\x04port\x12\x10\n" +
+	"\x03mtu\x18\x06 \x01(\x05R\x03mtu\x12\x1f\n" +
+	"\vprivate_key\x18\a \x01(\tR\n" +
+	"privateKey\x12\x1c\n" +
+	"\tkeepalive\x18\b \x01(\bR\tkeepalive\x12\x12\n" +
+	"\x04full\x18\t \x01(\bR\x04full\x129\n" +
+	"\x05peers\x18\n" +
+	" \x03(\v2#.steppe.plugins.network.v1.MeshPeerR\x05peers\x12\x18\n" +
+	"\aremoved\x18\v \x03(\tR\aremoved\"\x91\x01\n" +
+	"\bMeshPeer\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
+	"\n" +
+	"public_key\x18\x02 \x01(\tR\tpublicKey\x12\x1a\n" +
+	"\bendpoint\x18\x03 \x01(\tR\bendpoint\x12\x10\n" +
+	"\x03via\x18\x04 \x01(\tR\x03via\x12\x16\n" +
+	"\x06blocks\x18\x05 \x03(\tR\x06blocks\x12\x10\n" +
+	"\x03mtu\x18\x06 \x01(\x05R\x03mtu\"\xf2\x01\n" +
+	"\n" +
+	"MeshStatus\x12\x10\n" +
+	"\x03mtu\x18\x01 \x01(\x05R\x03mtu\x12\x16\n" +
+	"\x06needed\x18\x02 \x01(\x05R\x06needed\x12L\n" +
+	"\aaliases\x18\x03 \x03(\v22.steppe.plugins.network.v1.MeshStatus.AliasesEntryR\aaliases\x12\x16\n" +
+	"\x06kernel\x18\x04 \x01(\bR\x06kernel\x12\x18\n" +
+	"\aproblem\x18\x05 \x01(\tR\aproblem\x1a:\n" +
+	"\fAliasesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"$\n" +
+	"\x10ProbeMeshRequest\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\"N\n" +
+	"\x11ProbeMeshResponse\x129\n" +
+	"\x05links\x18\x01 \x03(\v2#.steppe.plugins.network.v1.MeshLinkR\x05links\"\xb1\x01\n" +
+	"\bMeshLink\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\bendpoint\x18\x02 \x01(\tR\bendpoint\x12\x10\n" +
+	"\x03via\x18\x03 \x01(\tR\x03via\x12\x1c\n" +
+	"\thandshake\x18\x04 \x01(\x03R\thandshake\x12\x1d\n" +
+	"\n" +
+	"round_trip\x18\x05 \x01(\x03R\troundTrip\x12\x10\n" +
+	"\x03mtu\x18\x06 \x01(\x05R\x03mtu\x12\x18\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem2\xc3\x06\n" +
 	"\aNetwork\x12|\n" +
 	"\vFingerprint\x12-.steppe.plugins.network.v1.FingerprintRequest\x1a:.hashicorp.nomad.plugins.drivers.proto.FingerprintResponse\"\x000\x01\x12_\n" +
 	"\x06Attach\x12(.steppe.plugins.network.v1.AttachRequest\x1a).steppe.plugins.network.v1.AttachResponse\"\x00\x12\\\n" +
 	"\x05Check\x12'.steppe.plugins.network.v1.CheckRequest\x1a(.steppe.plugins.network.v1.CheckResponse\"\x00\x12_\n" +
 	"\x06Detach\x12(.steppe.plugins.network.v1.DetachRequest\x1a).steppe.plugins.network.v1.DetachResponse\"\x00\x12e\n" +
 	"\bAttached\x12*.steppe.plugins.network.v1.AttachedRequest\x1a+.steppe.plugins.network.v1.AttachedResponse\"\x00\x12m\n" +
-	"\fSyncServices\x12(.steppe.plugins.network.v1.ServiceUpdate\x1a/.steppe.plugins.network.v1.SyncServicesResponse\"\x00(\x01B7Z5github.com/steppe-project/steppe/plugins/wire/networkb\x06proto3"
+	"\fSyncServices\x12(.steppe.plugins.network.v1.ServiceUpdate\x1a/.steppe.plugins.network.v1.SyncServicesResponse\"\x00(\x01\x12Z\n" +
+	"\bSyncMesh\x12%.steppe.plugins.network.v1.MeshUpdate\x1a%.steppe.plugins.network.v1.MeshStatus\"\x00\x12h\n" +
+	"\tProbeMesh\x12+.steppe.plugins.network.v1.ProbeMeshRequest\x1a,.steppe.plugins.network.v1.ProbeMeshResponse\"\x00B7Z5github.com/steppe-project/steppe/plugins/wire/networkb\x06proto3"
 
 var (
 	file_plugins_wire_network_network_proto_rawDescOnce sync.Once
@@ -1150,7 +1673,7 @@ func file_plugins_wire_network_network_proto_rawDescGZIP() []byte {
 	return file_plugins_wire_network_network_proto_rawDescData
 }
 
-var file_plugins_wire_network_network_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_plugins_wire_network_network_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_plugins_wire_network_network_proto_goTypes = []any{
 	(*FingerprintRequest)(nil),         // 0: steppe.plugins.network.v1.FingerprintRequest
 	(*AttachRequest)(nil),              // 1: steppe.plugins.network.v1.AttachRequest
@@ -1168,40 +1691,54 @@ var file_plugins_wire_network_network_proto_goTypes = []any{
 	(*Service)(nil),                    // 13: steppe.plugins.network.v1.Service
 	(*Endpoint)(nil),                   // 14: steppe.plugins.network.v1.Endpoint
 	(*SyncServicesResponse)(nil),       // 15: steppe.plugins.network.v1.SyncServicesResponse
-	nil,                                // 16: steppe.plugins.network.v1.AttachRequest.ArgsEntry
-	nil,                                // 17: steppe.plugins.network.v1.AttachResponse.ChosenEntry
-	nil,                                // 18: steppe.plugins.network.v1.Service.InstancesEntry
-	(*driver.DNSConfig)(nil),           // 19: hashicorp.nomad.plugins.drivers.proto.DNSConfig
-	(*driver.FingerprintResponse)(nil), // 20: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
+	(*MeshUpdate)(nil),                 // 16: steppe.plugins.network.v1.MeshUpdate
+	(*MeshPeer)(nil),                   // 17: steppe.plugins.network.v1.MeshPeer
+	(*MeshStatus)(nil),                 // 18: steppe.plugins.network.v1.MeshStatus
+	(*ProbeMeshRequest)(nil),           // 19: steppe.plugins.network.v1.ProbeMeshRequest
+	(*ProbeMeshResponse)(nil),          // 20: steppe.plugins.network.v1.ProbeMeshResponse
+	(*MeshLink)(nil),                   // 21: steppe.plugins.network.v1.MeshLink
+	nil,                                // 22: steppe.plugins.network.v1.AttachRequest.ArgsEntry
+	nil,                                // 23: steppe.plugins.network.v1.AttachResponse.ChosenEntry
+	nil,                                // 24: steppe.plugins.network.v1.Service.InstancesEntry
+	nil,                                // 25: steppe.plugins.network.v1.MeshStatus.AliasesEntry
+	(*driver.DNSConfig)(nil),           // 26: hashicorp.nomad.plugins.drivers.proto.DNSConfig
+	(*driver.FingerprintResponse)(nil), // 27: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
 }
 var file_plugins_wire_network_network_proto_depIdxs = []int32{
 	3,  // 0: steppe.plugins.network.v1.AttachRequest.ports:type_name -> steppe.plugins.network.v1.PublishedPort
 	2,  // 1: steppe.plugins.network.v1.AttachRequest.upstreams:type_name -> steppe.plugins.network.v1.Upstream
-	16, // 2: steppe.plugins.network.v1.AttachRequest.args:type_name -> steppe.plugins.network.v1.AttachRequest.ArgsEntry
-	19, // 3: steppe.plugins.network.v1.AttachResponse.dns:type_name -> hashicorp.nomad.plugins.drivers.proto.DNSConfig
-	17, // 4: steppe.plugins.network.v1.AttachResponse.chosen:type_name -> steppe.plugins.network.v1.AttachResponse.ChosenEntry
+	22, // 2: steppe.plugins.network.v1.AttachRequest.args:type_name -> steppe.plugins.network.v1.AttachRequest.ArgsEntry
+	26, // 3: steppe.plugins.network.v1.AttachResponse.dns:type_name -> hashicorp.nomad.plugins.drivers.proto.DNSConfig
+	23, // 4: steppe.plugins.network.v1.AttachResponse.chosen:type_name -> steppe.plugins.network.v1.AttachResponse.ChosenEntry
 	13, // 5: steppe.plugins.network.v1.ServiceUpdate.services:type_name -> steppe.plugins.network.v1.Service
 	12, // 6: steppe.plugins.network.v1.ServiceUpdate.removed:type_name -> steppe.plugins.network.v1.ServiceName
 	12, // 7: steppe.plugins.network.v1.Service.name:type_name -> steppe.plugins.network.v1.ServiceName
-	18, // 8: steppe.plugins.network.v1.Service.instances:type_name -> steppe.plugins.network.v1.Service.InstancesEntry
+	24, // 8: steppe.plugins.network.v1.Service.instances:type_name -> steppe.plugins.network.v1.Service.InstancesEntry
 	14, // 9: steppe.plugins.network.v1.Service.endpoints:type_name -> steppe.plugins.network.v1.Endpoint
-	0,  // 10: steppe.plugins.network.v1.Network.Fingerprint:input_type -> steppe.plugins.network.v1.FingerprintRequest
-	1,  // 11: steppe.plugins.network.v1.Network.Attach:input_type -> steppe.plugins.network.v1.AttachRequest
-	5,  // 12: steppe.plugins.network.v1.Network.Check:input_type -> steppe.plugins.network.v1.CheckRequest
-	7,  // 13: steppe.plugins.network.v1.Network.Detach:input_type -> steppe.plugins.network.v1.DetachRequest
-	9,  // 14: steppe.plugins.network.v1.Network.Attached:input_type -> steppe.plugins.network.v1.AttachedRequest
-	11, // 15: steppe.plugins.network.v1.Network.SyncServices:input_type -> steppe.plugins.network.v1.ServiceUpdate
-	20, // 16: steppe.plugins.network.v1.Network.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
-	4,  // 17: steppe.plugins.network.v1.Network.Attach:output_type -> steppe.plugins.network.v1.AttachResponse
-	6,  // 18: steppe.plugins.network.v1.Network.Check:output_type -> steppe.plugins.network.v1.CheckResponse
-	8,  // 19: steppe.plugins.network.v1.Network.Detach:output_type -> steppe.plugins.network.v1.DetachResponse
-	10, // 20: steppe.plugins.network.v1.Network.Attached:output_type -> steppe.plugins.network.v1.AttachedResponse
-	15, // 21: steppe.plugins.network.v1.Network.SyncServices:output_type -> steppe.plugins.network.v1.SyncServicesResponse
-	16, // [16:22] is the sub-list for method output_type
-	10, // [10:16] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	17, // 10: steppe.plugins.network.v1.MeshUpdate.peers:type_name -> steppe.plugins.network.v1.MeshPeer
+	25, // 11: steppe.plugins.network.v1.MeshStatus.aliases:type_name -> steppe.plugins.network.v1.MeshStatus.AliasesEntry
+	21, // 12: steppe.plugins.network.v1.ProbeMeshResponse.links:type_name -> steppe.plugins.network.v1.MeshLink
+	0,  // 13: steppe.plugins.network.v1.Network.Fingerprint:input_type -> steppe.plugins.network.v1.FingerprintRequest
+	1,  // 14: steppe.plugins.network.v1.Network.Attach:input_type -> steppe.plugins.network.v1.AttachRequest
+	5,  // 15: steppe.plugins.network.v1.Network.Check:input_type -> steppe.plugins.network.v1.CheckRequest
+	7,  // 16: steppe.plugins.network.v1.Network.Detach:input_type -> steppe.plugins.network.v1.DetachRequest
+	9,  // 17: steppe.plugins.network.v1.Network.Attached:input_type -> steppe.plugins.network.v1.AttachedRequest
+	11, // 18: steppe.plugins.network.v1.Network.SyncServices:input_type -> steppe.plugins.network.v1.ServiceUpdate
+	16, // 19: steppe.plugins.network.v1.Network.SyncMesh:input_type -> steppe.plugins.network.v1.MeshUpdate
+	19, // 20: steppe.plugins.network.v1.Network.ProbeMesh:input_type -> steppe.plugins.network.v1.ProbeMeshRequest
+	27, // 21: steppe.plugins.network.v1.Network.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
+	4,  // 22: steppe.plugins.network.v1.Network.Attach:output_type -> steppe.plugins.network.v1.AttachResponse
+	6,  // 23: steppe.plugins.network.v1.Network.Check:output_type -> steppe.plugins.network.v1.CheckResponse
+	8,  // 24: steppe.plugins.network.v1.Network.Detach:output_type -> steppe.plugins.network.v1.DetachResponse
+	10, // 25: steppe.plugins.network.v1.Network.Attached:output_type -> steppe.plugins.network.v1.AttachedResponse
+	15, // 26: steppe.plugins.network.v1.Network.SyncServices:output_type -> steppe.plugins.network.v1.SyncServicesResponse
+	18, // 27: steppe.plugins.network.v1.Network.SyncMesh:output_type -> steppe.plugins.network.v1.MeshStatus
+	20, // 28: steppe.plugins.network.v1.Network.ProbeMesh:output_type -> steppe.plugins.network.v1.ProbeMeshResponse
+	21, // [21:29] is the sub-list for method output_type
+	13, // [13:21] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_plugins_wire_network_network_proto_init() }
@@ -1215,7 +1752,7 @@ func file_plugins_wire_network_network_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_wire_network_network_proto_rawDesc), len(file_plugins_wire_network_network_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

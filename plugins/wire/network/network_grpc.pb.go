@@ -28,6 +28,8 @@ const (
 	Network_Detach_FullMethodName       = "/steppe.plugins.network.v1.Network/Detach"
 	Network_Attached_FullMethodName     = "/steppe.plugins.network.v1.Network/Attached"
 	Network_SyncServices_FullMethodName = "/steppe.plugins.network.v1.Network/SyncServices"
+	Network_SyncMesh_FullMethodName     = "/steppe.plugins.network.v1.Network/SyncMesh"
+	Network_ProbeMesh_FullMethodName    = "/steppe.plugins.network.v1.Network/ProbeMesh"
 )
 
 // NetworkClient is the client API for Network service.
@@ -41,6 +43,8 @@ type NetworkClient interface {
 	Attached(ctx context.Context, in *AttachedRequest, opts ...grpc.CallOption) (*AttachedResponse, error)
 	// The messages of one stream are one update: a catalogue may exceed the size of a message.
 	SyncServices(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ServiceUpdate, SyncServicesResponse], error)
+	SyncMesh(ctx context.Context, in *MeshUpdate, opts ...grpc.CallOption) (*MeshStatus, error)
+	ProbeMesh(ctx context.Context, in *ProbeMeshRequest, opts ...grpc.CallOption) (*ProbeMeshResponse, error)
 }
 
 type networkClient struct {
@@ -123,6 +127,26 @@ func (c *networkClient) SyncServices(ctx context.Context, opts ...grpc.CallOptio
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Network_SyncServicesClient = grpc.ClientStreamingClient[ServiceUpdate, SyncServicesResponse]
 
+func (c *networkClient) SyncMesh(ctx context.Context, in *MeshUpdate, opts ...grpc.CallOption) (*MeshStatus, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MeshStatus)
+	err := c.cc.Invoke(ctx, Network_SyncMesh_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *networkClient) ProbeMesh(ctx context.Context, in *ProbeMeshRequest, opts ...grpc.CallOption) (*ProbeMeshResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ProbeMeshResponse)
+	err := c.cc.Invoke(ctx, Network_ProbeMesh_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NetworkServer is the server API for Network service.
 // All implementations must embed UnimplementedNetworkServer
 // for forward compatibility.
@@ -134,6 +158,8 @@ type NetworkServer interface {
 	Attached(context.Context, *AttachedRequest) (*AttachedResponse, error)
 	// The messages of one stream are one update: a catalogue may exceed the size of a message.
 	SyncServices(grpc.ClientStreamingServer[ServiceUpdate, SyncServicesResponse]) error
+	SyncMesh(context.Context, *MeshUpdate) (*MeshStatus, error)
+	ProbeMesh(context.Context, *ProbeMeshRequest) (*ProbeMeshResponse, error)
 	mustEmbedUnimplementedNetworkServer()
 }
 
@@ -161,6 +187,12 @@ func (UnimplementedNetworkServer) Attached(context.Context, *AttachedRequest) (*
 }
 func (UnimplementedNetworkServer) SyncServices(grpc.ClientStreamingServer[ServiceUpdate, SyncServicesResponse]) error {
 	return status.Error(codes.Unimplemented, "method SyncServices not implemented")
+}
+func (UnimplementedNetworkServer) SyncMesh(context.Context, *MeshUpdate) (*MeshStatus, error) {
+	return nil, status.Error(codes.Unimplemented, "method SyncMesh not implemented")
+}
+func (UnimplementedNetworkServer) ProbeMesh(context.Context, *ProbeMeshRequest) (*ProbeMeshResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ProbeMesh not implemented")
 }
 func (UnimplementedNetworkServer) mustEmbedUnimplementedNetworkServer() {}
 func (UnimplementedNetworkServer) testEmbeddedByValue()                 {}
@@ -273,6 +305,42 @@ func _Network_SyncServices_Handler(srv interface{}, stream grpc.ServerStream) er
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Network_SyncServicesServer = grpc.ClientStreamingServer[ServiceUpdate, SyncServicesResponse]
 
+func _Network_SyncMesh_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MeshUpdate)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NetworkServer).SyncMesh(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Network_SyncMesh_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NetworkServer).SyncMesh(ctx, req.(*MeshUpdate))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Network_ProbeMesh_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProbeMeshRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NetworkServer).ProbeMesh(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Network_ProbeMesh_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NetworkServer).ProbeMesh(ctx, req.(*ProbeMeshRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Network_ServiceDesc is the grpc.ServiceDesc for Network service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -295,6 +363,14 @@ var Network_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Attached",
 			Handler:    _Network_Attached_Handler,
+		},
+		{
+			MethodName: "SyncMesh",
+			Handler:    _Network_SyncMesh_Handler,
+		},
+		{
+			MethodName: "ProbeMesh",
+			Handler:    _Network_ProbeMesh_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -1,0 +1,87 @@
+package plugins
+
+import (
+	"context"
+	"net/netip"
+	"time"
+)
+
+// MeshProvider connects a machine's networks to those of the cluster's other machines, through encrypted tunnels.
+// The last update stays in effect while the agent is down.
+type MeshProvider interface {
+	// SyncMesh returns once new networks and packets follow the update. The agent sends a full update after an error,
+	// and to a new plugin process. It also calls it after networks have come or gone, for the status.
+	SyncMesh(ctx context.Context, u *MeshUpdate) (*MeshStatus, error)
+	// ProbeMesh tests the tunnels to the peers with the given IDs, or to all if there are none. It returns
+	// before the deadline of ctx, with what it has found by then.
+	ProbeMesh(ctx context.Context, ids []string) ([]MeshLink, error)
+}
+
+// MeshSettings describe the machine's own part of the cluster's network. The zero value takes it out of the network.
+type MeshSettings struct {
+	// Range holds the blocks of all machines.
+	Range netip.Prefix
+	// Blocks are this machine's. While there are none, the plugin only checks the range.
+	Blocks []netip.Prefix
+	// InUse gives new networks their addresses from Blocks.
+	InUse bool
+	// Address is where peers reach this machine, at the UDP port Port.
+	Address netip.Addr
+	Port    int
+	// MTU limits the packets inside the tunnel, unless it is 0.
+	MTU int
+	// PrivateKey is the machine's WireGuard key in base64.
+	PrivateKey string
+	// Keepalive keeps the tunnels open through a NAT or firewall while they are idle.
+	Keepalive bool
+}
+
+// MeshUpdate has the settings, and all peers or a change to them.
+type MeshUpdate struct {
+	MeshSettings
+	// Full replaces all peers.
+	Full bool
+	// Peers are added, or replace those with the same ID.
+	Peers   []MeshPeer
+	Removed []string
+}
+
+// MeshPeer is another machine in the network.
+type MeshPeer struct {
+	ID        string
+	PublicKey string
+	// Endpoint is invalid if the peer is behind a NAT, and so has to make the first contact.
+	Endpoint netip.AddrPort
+	// Via is the ID of a peer that relays all packets from and to this one, or "".
+	Via    string
+	Blocks []netip.Prefix
+	// MTU is the peer's MeshStatus.MTU.
+	MTU int
+}
+
+// MeshStatus is what the other machines and the servers need to know of this one.
+type MeshStatus struct {
+	// MTU is the largest packet that this machine's link carries inside the tunnel.
+	MTU int
+	// Needed is the number of addresses that the machine's networks take from its blocks, or wait for.
+	Needed int
+	// Aliases has an address in the blocks for each network whose own address is outside them.
+	Aliases map[netip.Addr]netip.Addr
+	// Kernel is set if the tunnel is the kernel's WireGuard.
+	Kernel bool
+	// Problem says what does not work, although the update was taken.
+	Problem string
+}
+
+// MeshLink is the result of testing the tunnel to one peer.
+type MeshLink struct {
+	ID       string
+	Endpoint netip.AddrPort
+	Via      string
+	// Handshake is zero if there has been none.
+	Handshake time.Time
+	// RoundTrip is 0 if the peer has not answered, and Problem then says why.
+	RoundTrip time.Duration
+	MTU       int
+	Problem   string
+}
