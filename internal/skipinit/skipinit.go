@@ -49,7 +49,7 @@ var (
 	protodesc initTask
 )
 
-// The network plugin, which runs on every node all the time, does without these too.
+// The network plugin and its tunnel, which run on every node all the time, do without these too.
 var (
 	//go:linkname convert github.com/steppe-project/steppe/api/convert..inittask
 	convert initTask
@@ -90,7 +90,7 @@ func init() {
 		return
 	}
 	skip(&jsonschema, &reference, &compose, &kubernetes, &cmp, &protodesc)
-	if os.Args[1] == "__network" {
+	if os.Args[1] == "__network" || os.Args[1] == "__tunnel" {
 		skip(&convert, &csi, &procfs, &digest, &image, &container, &artifact, &admit, &alloc, &job, &ctyYAML, &xz)
 	}
 }

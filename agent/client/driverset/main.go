@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/exec"
 	"github.com/steppe-project/steppe/drivers/mock"
 	"github.com/steppe-project/steppe/drivers/network/bridge"
+	"github.com/steppe-project/steppe/drivers/network/tunnel"
 	"github.com/steppe-project/steppe/drivers/rawexec"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
 	hostdirs "github.com/steppe-project/steppe/drivers/storage/host"
@@ -44,7 +45,7 @@ func Main(args []string) (handled bool) {
 		bridge.Serve(args[2])
 		return true
 	}
-	if cgroup.FreezerMain(args) {
+	if cgroup.FreezerMain(args) || tunnel.Main(args) {
 		return true
 	}
 	if len(args) == 3 && args[1] == storageArg {

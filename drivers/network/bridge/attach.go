@@ -155,6 +155,7 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 			return errors.New("it already exists with a different isolation setting")
 		}
 		next.Address = n.record.Address
+		next.Alias = n.record.Alias
 	}
 	if err := d.files.prepare(); err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/vishvananda/netlink"
@@ -45,10 +46,13 @@ func (d *Driver) setUp() error {
 	if err != nil {
 		return err
 	}
-	if err := d.firewall.Install(rulesOf(d.shared, c)); err != nil {
+	d.bridge = bridge{d.shared, index, mtu, c.hairpin}
+	rules := rulesOf(d.shared, c)
+	rules.Mesh = d.meshRules()
+	if err := errors.Join(d.firewall.Install(rules), routeBlocks(d.bridge, rules.Mesh.Blocks)); err != nil {
 		return err
 	}
-	d.bridge = bridge{d.shared, index, mtu, c.hairpin}
+	d.installed = rules.Mesh
 	if !d.hasWork() {
 		return nil // a self-test does not need the global ip_forward, which other programs may be reading
 	}
@@ -111,6 +115,9 @@ func (d *Driver) tearDown() error {
 	if err == nil && !others && d.shared.Made {
 		errs = append(errs, netlink.LinkDel(link))
 	}
+	if err == nil && !others && !d.shared.Made {
+		errs = append(errs, routeBlocks(bridge{sharedState: d.shared, index: link.Attrs().Index}, nil))
+	}
 	if d.shared.Forwarding && !othersForward() {
 		errs = append(errs, sysctl(forwarding, "0"))
 	}
@@ -135,7 +142,7 @@ func othersForward() bool {
 	return false
 }
 
-// inUse reports whether a network is on the bridge, or a node port needs it.
+// inUse reports whether a network is on the bridge, or a node port or the tunnel needs it.
 func (d *Driver) inUse() bool { return d.isTrying() || d.hasWork() }
 
 // hasWork is like inUse but ignores the temporary network of a self-test.
@@ -147,7 +154,7 @@ func (d *Driver) hasWork() bool {
 			return true
 		}
 	}
-	return d.services.forwards.Load()
+	return d.services.forwards.Load() || d.lease().Peers
 }
 
 // chooseBridge fixes the bridge's name and subnet at its first use. The caller holds d.base.
@@ -177,6 +184,7 @@ func (d *Driver) addresses() map[netip.Addr]bool {
 	for _, n := range d.networks {
 		if n.record != nil {
 			used[n.record.Address] = true
+			used[n.record.Alias] = true
 		}
 	}
 	return used
@@ -192,6 +200,17 @@ func (d *Driver) reserveAddress(n *network) (netip.Addr, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if l := d.lease(); l.InUse {
+		addr := d.nextInBlocks(l.Blocks)
+		if !addr.IsValid() {
+			return addr, errBlocksFull
+		}
+		n.record = &record{Address: addr}
+		if !slices.ContainsFunc(d.installed.Blocks, func(block netip.Prefix) bool { return block.Contains(addr) }) {
+			d.isUp = false // the lease is newer than the routes
+		}
+		return addr, nil
+	}
 	used := d.addresses()
 	subnet := d.shared.Subnet
 	addr := d.last

@@ -13,6 +13,7 @@ import (
 
 	"github.com/steppe-project/steppe/drivers/network/dns"
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/drivers/network/tunnel"
 	"github.com/steppe-project/steppe/drivers/network/vip"
 	"github.com/steppe-project/steppe/drivers/shim/settings"
 	"github.com/steppe-project/steppe/plugins"
@@ -39,6 +40,7 @@ type Driver struct {
 	firewall *firewall.Table
 	sweeper  sweeper
 	services services
+	mesh     mesh
 
 	// base is held while the bridge, the rules and the machine's settings are made,
 	// compared or removed. It is taken before mu.
@@ -47,16 +49,18 @@ type Driver struct {
 	shared        sharedState
 	logForwarding sync.Once // logs once that IP forwarding was enabled
 	bridge        bridge
+	installed     firewall.Mesh // as of the last setUp
 
 	// mu guards the fields below. It is not held during system calls.
 	mu        sync.Mutex
 	config    config
 	networks  map[string]*network
 	byAddress map[netip.Addr]*record
-	last      netip.Addr
-	portTurn  int           // number of ports chosen so far, for round-robin
-	changed   chan struct{} // closed and replaced when a fingerprint may change
-	stop      func()        // nil before the first SetConfig
+	// last and lastInBlocks are the addresses that were last taken from the subnet and from the blocks.
+	last, lastInBlocks netip.Addr
+	portTurn           int           // number of ports chosen so far, for round-robin
+	changed            chan struct{} // closed and replaced when a fingerprint may change
+	stop               func()        // nil before the first SetConfig
 
 	watching       sync.WaitGroup
 	lastStaleError string // the last error of removeStale, which only watch calls
@@ -92,7 +96,7 @@ func New(dir string) *Driver {
 	return &Driver{
 		files: files{dir}, log: log, firewall: rules, sweeper: sweeper{firewall: rules, log: log},
 		networks: map[string]*network{}, byAddress: map[netip.Addr]*record{}, changed: make(chan struct{}),
-		trials: trials{probeTime: probeTime},
+		trials: trials{probeTime: probeTime}, mesh: mesh{tunnel: tunnel.New(dir, log)},
 		services: services{
 			balancer: vip.New(dir, log), names: dns.NewNames(), unsaved: make(chan struct{}, 1), all: map[plugins.ServiceName]*plugins.Service{},
 			nodePorts: map[int]*nodePort{},

@@ -105,11 +105,21 @@ func (h *hostNamespace) join(id string, addr netip.Addr, b bridge) error {
 	if err := sysctl("net/ipv6/conf/"+containerLink+"/disable_ipv6", "1"); err != nil {
 		return err
 	}
-	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(addr, b.Subnet.Bits())}); err != nil {
+	// A network with an address of the cluster's has no neighbours, so that all its packets pass the machine's rules.
+	bits, routed := b.Subnet.Bits(), !b.Subnet.Contains(addr)
+	if routed {
+		bits = addr.BitLen()
+	}
+	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(addr, bits)}); err != nil {
 		return fmt.Errorf("address: %w", err)
 	}
 	if err := netlink.LinkSetUp(link); err != nil {
 		return fmt.Errorf("interface: %w", err)
+	}
+	if routed {
+		if err := netlink.RouteReplace(&netlink.Route{LinkIndex: link.Attrs().Index, Dst: ipNet(b.gateway(), bits), Scope: netlink.SCOPE_LINK}); err != nil {
+			return fmt.Errorf("route to the gateway: %w", err)
+		}
 	}
 	if err := netlink.RouteReplace(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: b.gateway().AsSlice()}); err != nil {
 		return fmt.Errorf("default route: %w", err)

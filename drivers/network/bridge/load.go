@@ -100,6 +100,7 @@ func (d *Driver) stopWork() {
 		stop()
 	}
 	d.watching.Wait()
+	d.mesh.tunnel.Close()
 	d.endTrials()
 	d.services.releaseNodePorts()
 	d.mu.Lock()
@@ -132,6 +133,9 @@ func (d *Driver) load() error {
 		found[id] = r
 	}
 	d.files.read(d.files.common(), &d.shared)
+	if l := new(lease); d.files.read(d.files.lease(), l) && len(l.Blocks) > 0 {
+		d.mesh.lease.Store(l)
+	}
 	if d.shared.Bridge == "" && len(found) > 0 {
 		c := d.settings()
 		d.shared = sharedState{Bridge: c.bridge, Subnet: c.subnet}
@@ -140,7 +144,7 @@ func (d *Driver) load() error {
 		d.shared = sharedState{Bridge: d.shared.Bridge, Subnet: d.shared.Subnet, Boot: now}
 	}
 	if d.shared.Bridge != "" && isRoot() {
-		if err := adopt(d.shared, found); err != nil {
+		if err := adopt(d.shared, d.lease(), found); err != nil {
 			return err
 		}
 	}
@@ -152,15 +156,19 @@ func (d *Driver) load() error {
 		}
 		d.networks[id] = &network{id: id, record: r, reserved: map[netip.AddrPort]*portReservation{}}
 		d.byAddress[r.Address] = r
-		if d.last.Less(r.Address) {
-			d.last = r.Address
+		last := &d.last
+		if !d.shared.Subnet.Contains(r.Address) {
+			last = &d.lastInBlocks
+		}
+		if last.Less(r.Address) {
+			*last = r.Address
 		}
 	}
 	return nil
 }
 
 // adopt adds the networks whose links are on the bridge and that have no record.
-func adopt(c sharedState, found map[string]*record) error {
+func adopt(c sharedState, blocks lease, found map[string]*record) error {
 	links, err := netlink.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return fmt.Errorf("links of this machine: %w", err)
@@ -168,7 +176,7 @@ func adopt(c sharedState, found map[string]*record) error {
 	for _, l := range links {
 		id, ours := strings.CutPrefix(l.Attrs().Alias, aliasPrefix)
 		addr := addrOfLink(l.Attrs().Name)
-		if !ours || !validID(id) || !c.Subnet.Contains(addr) {
+		if !ours || !validID(id) || !c.Subnet.Contains(addr) && !blocks.contains(addr) {
 			continue
 		}
 		if r := found[id]; r == nil || !r.Address.IsValid() {

@@ -34,6 +34,7 @@ func (d *Driver) watch(ctx context.Context) {
 		repaired := d.repairServices()
 		if len(repaired) > 0 || n%perCompare == 0 {
 			repaired = append(repaired, d.reconcile()...)
+			repaired = append(repaired, d.repairMesh()...)
 			d.removeStale(&janitor)
 		}
 		for _, words := range repaired {
@@ -254,6 +255,7 @@ func (d *Driver) differences() ([]string, error) {
 	if err != nil || len(way) == 0 || way[0].LinkIndex != link.Attrs().Index || !way[0].Src.Equal(c.gateway().AsSlice()) {
 		out = append(out, fmt.Sprintf("the address or the route of bridge %s is gone", c.Bridge))
 	}
+	out = append(out, unroutedBlocks(link.Attrs().Index, d.installed.Blocks)...)
 	settings := settingsOf(c)
 	settings[forwarding] = "1"
 	for name, want := range settings {

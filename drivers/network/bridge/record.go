@@ -18,6 +18,8 @@ type record struct {
 	Isolated bool                    `json:"isolated,omitempty"`
 	Address  netip.Addr              `json:"address,omitzero"`
 	Ports    []plugins.PublishedPort `json:"ports,omitempty"`
+	// Alias is the network's address in the cluster's network, if Address is not one.
+	Alias netip.Addr `json:"alias,omitzero"`
 	// Chosen are the host ports among Ports that the plugin chose, by label.
 	Chosen    map[string]int     `json:"chosen,omitempty"`
 	Namespace string             `json:"namespace,omitempty"`
@@ -57,12 +59,14 @@ func bootID() string {
 //
 //	common.json      the bridge in use
 //	services.json    the last catalogue
+//	lease.json       the machine's part of the cluster's network
 //	records/<id>     one record a network
 //	namespaces/<id>  a mount of its network namespace
 type files struct{ dir string }
 
 func (f files) common() string             { return filepath.Join(f.dir, "common.json") }
 func (f files) services() string           { return filepath.Join(f.dir, "services.json") }
+func (f files) lease() string              { return filepath.Join(f.dir, "lease.json") }
 func (f files) record(id string) string    { return filepath.Join(f.dir, "records", id) }
 func (f files) namespace(id string) string { return filepath.Join(f.dir, "namespaces", id) }
 

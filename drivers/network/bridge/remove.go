@@ -14,7 +14,7 @@ import (
 )
 
 // Remove takes everything off the machine that the plugin with its records in dir has made:
-// networks, bridge, links, routes, and rules in any firewall. The plugin's process must have ended.
+// networks, bridge, tunnel, links, routes, and rules in any firewall. The plugin's process must have ended.
 func Remove(ctx context.Context, dir, name, subnet string) (err error) {
 	if !isRoot() {
 		return nil
@@ -30,7 +30,7 @@ func Remove(ctx context.Context, dir, name, subnet string) (err error) {
 	d.reclaimBridge()
 	d.loadServices()
 	ids, err := d.Attached(ctx)
-	errs := []error{err, d.removeTrial()}
+	errs := []error{err, d.removeTrial(), d.mesh.tunnel.Remove(d.lease().Range), d.takeLease(lease{})}
 	for _, id := range ids {
 		errs = append(errs, d.Detach(ctx, id))
 	}

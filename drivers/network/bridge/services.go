@@ -155,7 +155,7 @@ func (d *Driver) balance(changed []*plugins.Service, removed []plugins.ServiceNa
 		s.server = server
 		changed = slices.Collect(maps.Values(s.all))
 	}
-	s.ranges.Store(&[]netip.Prefix{d.used().Subnet, s.addresses})
+	s.ranges.Store(&[]netip.Prefix{d.used().Subnet, s.addresses, d.lease().Range})
 	rules := firewall.ServicesConfig{
 		Bridge: cmp.Or(d.used().Bridge, d.settings().bridge), Range: s.addresses, ResolverUDP: s.server.UDP, ResolverTCP: s.server.TCP,
 		BridgeOnly: idle,

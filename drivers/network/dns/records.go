@@ -62,6 +62,10 @@ func (m *match) addresses() (addrs []netip.Addr, ttl uint32) {
 	} else if s.Headless || m.tag != "" {
 		virtual = netip.Addr{}
 	}
+	isDirect := func(e *plugins.Endpoint) bool { return e.Direct }
+	if s.Headless && m.instance != "" && slices.ContainsFunc(m.endpoints(), isDirect) {
+		virtual = netip.Addr{}
+	}
 	if hasPort && virtual.IsValid() {
 		return []netip.Addr{virtual}, addressTTL
 	}
@@ -70,6 +74,9 @@ func (m *match) addresses() (addrs []netip.Addr, ttl uint32) {
 		addr := s.Instances[e.Instance]
 		if !hasPort || !addr.IsValid() {
 			addr = e.Announced.Addr()
+		}
+		if s.Headless && e.Direct {
+			addr = e.Target.Addr()
 		}
 		if addr.IsValid() && !seen[addr] {
 			seen[addr] = true

@@ -74,15 +74,20 @@ func (c foreignChain) jumpsTo(chain string) bool {
 // mark returns the comment that identifies our rules in other programs' chains.
 func (f *Table) mark() string { return f.table().Name }
 
-// passes returns the match expressions of the rules that accept bridge and node port traffic in c.
+// passes returns the match expressions of the rules that accept the traffic of the bridge, the tunnel and node ports in c.
 func (f *Table) passes(c *nftables.Chain) [][]expr.Any {
-	bridge := func(key expr.MetaKey) []expr.Any {
-		return []expr.Any{&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: append([]byte(f.rules.Bridge), 0)}}
+	link := func(key expr.MetaKey, name string) []expr.Any {
+		return []expr.Any{&expr.Meta{Key: key, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: append([]byte(name), 0)}}
 	}
-	from, to := bridge(expr.MetaKeyIIFNAME), bridge(expr.MetaKeyOIFNAME)
+	from, to := link(expr.MetaKeyIIFNAME, f.rules.Bridge), link(expr.MetaKeyOIFNAME, f.rules.Bridge)
+	var fromTunnel, toTunnel [][]expr.Any
+	if tunnel := f.rules.Mesh.Tunnel; tunnel != "" {
+		fromTunnel = append(fromTunnel, slices.Concat(link(expr.MetaKeyIIFNAME, tunnel), hasPassMark()))
+		toTunnel = append(toTunnel, link(expr.MetaKeyOIFNAME, tunnel))
+	}
 	switch {
 	case hooked(c, nftables.ChainHookOutput):
-		return [][]expr.Any{to}
+		return append(toTunnel, to)
 	case hooked(c, nftables.ChainHookForward):
 		return [][]expr.Any{hasPassMark(), from, to}
 	}
@@ -91,7 +96,7 @@ func (f *Table) passes(c *nftables.Chain) [][]expr.Any {
 		names = slices.Insert[[]expr.Any, expr.Any](names, 0,
 			&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.NFPROTO_IPV4}})
 	}
-	return [][]expr.Any{slices.Concat(from, names), slices.Concat(from, hasPassMark())}
+	return append(fromTunnel, slices.Concat(from, names), slices.Concat(from, hasPassMark()))
 }
 
 // commented finds the rules with a comment in a chain of the same table.

@@ -219,8 +219,12 @@ func addRules(c *nftables.Conn, t *nftables.Table, r Config) {
 		rule{toBridge, address(sourceAddr, loopback), masquerade},
 		rule{ours, notToBridge, masquerade},
 		rule{ours, toBridge, translated(expr.CmpOpNeq), masquerade})
+	var peers []rule
+	if m := r.Mesh; m.Tunnel != "" {
+		peers = []rule{{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, m.Tunnel), address(destAddr, m.Range), verdict(expr.VerdictAccept, "")}}
+	}
 	chain("unpublished", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter,
-		rule{toBridge, notFromBridge, isNewConnection(), translated(expr.CmpOpEq), drop})
+		append(peers, rule{toBridge, notFromBridge, isNewConnection(), translated(expr.CmpOpEq), drop})...)
 	// Mark translated traffic from the bridge to the host (DNS, and services on the host network), so that other
 	// programs' chains accept it.
 	chain("services", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityRaw,

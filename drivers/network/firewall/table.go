@@ -44,6 +44,7 @@ type Config struct {
 	Uplink string
 	// AllowAgentPorts lets containers reach the ports of agents on this machine.
 	AllowAgentPorts bool
+	Mesh            Mesh
 }
 
 // Port is a port of the machine. An unspecified address means all of them.
@@ -119,6 +120,9 @@ func (f *Table) replace() error {
 			return err
 		}
 		addRules(c, t, f.rules)
+		if err := addMeshRules(c, t, f.rules); err != nil {
+			return err
+		}
 		return errors.Join(f.changePorts(c.SetAddElements, f.ports), chunked(c.SetAddElements, memberSet(t), membersBut(f.members, nil)))
 	})
 	if err != nil {

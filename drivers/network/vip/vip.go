@@ -191,7 +191,7 @@ func (b *Balancer) Close() error {
 func slotsOf(s *plugins.Service) firewall.Slots {
 	groups := map[netip.AddrPort][]plugins.Endpoint{}
 	for _, e := range s.Endpoints {
-		if to := e.Target.Addr(); e.Local && to.Is4() && !to.IsLoopback() && slices.Contains(e.Tags, plugins.TagAllPorts) {
+		if to := e.Target.Addr(); (e.Local || e.Direct) && to.Is4() && !to.IsLoopback() && slices.Contains(e.Tags, plugins.TagAllPorts) {
 			for _, addr := range []netip.Addr{s.Address, s.Instances[e.Instance]} {
 				// The instance need not be ready, because it may listen at none of its listed ports.
 				if key := firewall.OtherPorts(addr); addr.Is4() && (groups[key] == nil || e.Ready) {

@@ -1,0 +1,119 @@
+package bridge
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// blockBits is the prefix length of a block of the cluster's network.
+	blockBits = 24
+	// blockProtocol marks the routes to blocks, since an operator's bridge may have others.
+	blockProtocol netlink.RouteProtocol = 83
+)
+
+// nextInBlocks returns a free address of the blocks, or the zero Addr. It continues after the last one, so that none is
+// reused immediately. The caller holds d.mu.
+func (d *Driver) nextInBlocks(blocks []netip.Prefix) netip.Addr {
+	used := d.addresses()
+	var lowest, next netip.Addr
+	for _, block := range slices.SortedFunc(slices.Values(blocks), netip.Prefix.Compare) {
+		// The block's second address is the machine's own.
+		for addr := block.Addr().Next().Next(); block.Contains(addr.Next()) && !next.IsValid(); addr = addr.Next() {
+			switch {
+			case used[addr]:
+			case d.lastInBlocks.Less(addr):
+				next = addr
+			case !lowest.IsValid():
+				lowest = addr
+			}
+		}
+	}
+	if !next.IsValid() {
+		next = lowest
+	}
+	d.lastInBlocks = next
+	return next
+}
+
+// errBlocksFull is temporary, because the agent asks for another block before the last is full.
+var errBlocksFull = plugins.Recoverable(errors.New("this node has no free address in the cluster's network: see steppe network status"))
+
+// meshRules returns the bridge's part in the cluster's network. It keeps the blocks of networks that were made under an
+// earlier lease. The caller holds d.base.
+func (d *Driver) meshRules() firewall.Mesh {
+	l := d.lease()
+	m := firewall.Mesh{Blocks: slices.Clone(l.Blocks)}
+	if l.Peers {
+		m.Tunnel = d.mesh.tunnel.Name()
+		m.Range = l.Range
+		m.Aliases = map[netip.Addr]netip.Addr{}
+	}
+	for _, r := range d.addressed() {
+		if !d.shared.Subnet.Contains(r.Address) {
+			m.Blocks = append(m.Blocks, netip.PrefixFrom(r.Address, blockBits).Masked())
+		}
+		if l.Peers && r.Alias.IsValid() {
+			m.Aliases[r.Address] = r.Alias
+		}
+	}
+	slices.SortFunc(m.Blocks, netip.Prefix.Compare)
+	m.Blocks = slices.Compact(m.Blocks)
+	return m
+}
+
+// routedBlocks returns the blocks that are routed to the bridge.
+func routedBlocks(bridge int) ([]netip.Prefix, error) {
+	filter := &netlink.Route{LinkIndex: bridge, Protocol: blockProtocol}
+	list, err := netlink.RouteListFiltered(netlink.FAMILY_V4, filter, netlink.RT_FILTER_OIF|netlink.RT_FILTER_PROTOCOL)
+	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+		return nil, fmt.Errorf("routes of this machine: %w", err)
+	}
+	var blocks []netip.Prefix
+	for _, r := range list {
+		if block, err := netip.ParsePrefix(r.Dst.String()); err == nil {
+			blocks = append(blocks, block)
+		}
+	}
+	return blocks, nil
+}
+
+// routeBlocks routes these blocks to the bridge, and no others.
+func routeBlocks(b bridge, blocks []netip.Prefix) error {
+	routed, err := routedBlocks(b.index)
+	if err != nil {
+		return err
+	}
+	for _, block := range slices.Concat(routed, blocks) {
+		change := netlink.RouteReplace
+		if !slices.Contains(blocks, block) {
+			change = netlink.RouteDel
+		}
+		err := change(&netlink.Route{
+			LinkIndex: b.index, Dst: ipNet(block.Addr(), block.Bits()), Src: b.gateway().AsSlice(), Scope: netlink.SCOPE_LINK, Protocol: blockProtocol,
+		})
+		if err != nil {
+			return fmt.Errorf("route to %s over bridge %s: %w", block, b.Bridge, err)
+		}
+	}
+	return nil
+}
+
+// unroutedBlocks describes the blocks whose routes are gone.
+func unroutedBlocks(bridge int, blocks []netip.Prefix) []string {
+	var out []string
+	for _, block := range blocks {
+		way, err := netlink.RouteGet(block.Addr().Next().Next().AsSlice())
+		if err != nil || len(way) == 0 || way[0].LinkIndex != bridge {
+			out = append(out, fmt.Sprintf("the route to %s is gone", block))
+		}
+	}
+	return out
+}

@@ -1,0 +1,149 @@
+package firewall
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+)
+
+// Mesh is the bridge's part in the cluster's network. The zero value has none.
+type Mesh struct {
+	// Blocks hold the addresses of networks on the bridge that are routed one by one, outside Config.Subnet.
+	Blocks []netip.Prefix
+	// Tunnel is the link to the blocks of other machines, which lie in Range. It is "" if there are none.
+	Tunnel string
+	Range  netip.Prefix
+	// Aliases holds the address in Range under which other machines know a network, by the network's own address.
+	Aliases map[netip.Addr]netip.Addr
+}
+
+// aliasChain is the name of the chain that translates aliases.
+const aliasChain = "aliases"
+
+// beforeMasquerade is a chain priority ahead of other programs' masquerading, which would hide a caller's address.
+var beforeMasquerade = nftables.ChainPriorityRef(*nftables.ChainPriorityNATSource - 5)
+
+// selfSet holds "ADDR . ADDR" for each address of the blocks, because a rule cannot compare two fields of a packet.
+func selfSet(t *nftables.Table) *nftables.Set {
+	return &nftables.Set{Table: t, ID: 4, Name: "selves", KeyType: nftables.MustConcatSetType(nftables.TypeIPAddr, nftables.TypeIPAddr)}
+}
+
+func (m Mesh) selves() []nftables.SetElement {
+	var out []nftables.SetElement
+	for _, block := range m.Blocks {
+		for addr := block.Addr(); block.Contains(addr); addr = addr.Next() {
+			out = append(out, nftables.SetElement{Key: slices.Concat(addr.AsSlice(), addr.AsSlice())})
+		}
+	}
+	return out
+}
+
+// toItself is "ip saddr . ip daddr @selves".
+func toItself(selves *nftables.Set) []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: sourceAddr, Len: 4},
+		&expr.Payload{DestRegister: second, Base: expr.PayloadBaseNetworkHeader, Offset: destAddr, Len: 4},
+		&expr.Lookup{SourceRegister: first, SetName: selves.Name, SetID: selves.ID},
+	}
+}
+
+// translate is "snat to ADDR" or "dnat to ADDR".
+func translate(kind expr.NATType, to netip.Addr) []expr.Any {
+	return []expr.Any{&expr.Immediate{Register: 1, Data: to.AsSlice()}, &expr.NAT{Type: kind, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
+}
+
+// keepSource is "snat to ip saddr", after which no other chain translates the source.
+func keepSource() []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: sourceAddr, Len: 4},
+		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1},
+	}
+}
+
+// icmpType is "icmp type KIND".
+func icmpType(kind byte) []expr.Any {
+	return append(protocol(unix.IPPROTO_ICMP),
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Len: 1},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{kind}})
+}
+
+// clampSegments is "tcp flags syn tcp option maxseg size set rt mtu".
+func clampSegments() []expr.Any {
+	const flags, syn, maxSegment = 13, 0x02, 2
+	return append(protocol(unix.IPPROTO_TCP),
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: flags, Len: 1},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{syn}, Xor: []byte{0}},
+		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte{0}},
+		&expr.Rt{Register: 1, Key: expr.RtTCPMSS},
+		&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 2, Size: 2},
+		&expr.Exthdr{SourceRegister: 1, Type: maxSegment, Offset: 2, Len: 2, Op: expr.ExthdrOpTcpopt})
+}
+
+// addMeshRules adds the chains for the blocks and the tunnel.
+func addMeshRules(c *nftables.Conn, t *nftables.Table, r Config) error {
+	m := r.Mesh
+	if len(m.Blocks) == 0 {
+		return nil
+	}
+	selves := selfSet(t)
+	if err := c.AddSet(selves, nil); err != nil {
+		return err
+	}
+	toBridge, notToBridge := ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, r.Bridge), ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, r.Bridge)
+	masquerade := []expr.Any{&expr.Masq{}}
+	var sources []rule
+	if m.Tunnel != "" {
+		sources = addTunnelRules(c, t, r)
+	}
+	// A network that reaches itself through a service would drop packets that come from its own address.
+	sources = append(sources, rule{toBridge, toItself(selves), masquerade})
+	for _, block := range m.Blocks {
+		sources = append(sources, rule{address(sourceAddr, block), notToBridge, ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, "lo"), masquerade})
+	}
+	chain := chainsOf(c, t)
+	chain("mesh-sources", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, beforeMasquerade, sources...)
+	// Neighbours on the bridge must keep talking through this machine, which translates the addresses of services.
+	const redirect = 5
+	chain("mesh-redirects", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter,
+		rule{toBridge, icmpType(redirect), verdict(expr.VerdictDrop, "")})
+	return chunked(c.SetAddElements, selves, m.selves())
+}
+
+// addTunnelRules adds the chains that guard the tunnel and translate aliases. It returns the rules for the source
+// addresses of the packets that enter the tunnel.
+func addTunnelRules(c *nftables.Conn, t *nftables.Table, r Config) (sources []rule) {
+	m, chain := r.Mesh, chainsOf(c, t)
+	from, notFrom := ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, m.Tunnel), ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, m.Tunnel)
+	to := ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, m.Tunnel)
+	notFromBridge := ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, r.Bridge)
+	drop, accept := verdict(expr.VerdictDrop, ""), verdict(expr.VerdictAccept, "")
+
+	var aliases []rule
+	for _, own := range slices.SortedFunc(maps.Keys(m.Aliases), netip.Addr.Compare) {
+		aliases = append(aliases, rule{single(destAddr, m.Aliases[own]), translate(expr.NATTypeDestNAT, own)})
+		sources = append(sources, rule{to, single(sourceAddr, own), translate(expr.NATTypeSourceNAT, m.Aliases[own])})
+	}
+	chain(aliasChain, "", nil, nil, aliases...)
+	toAliases := rule{address(destAddr, m.Range), verdict(expr.VerdictJump, aliasChain)}
+	chain("mesh-incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, beforePorts, rule{notFrom, notFromBridge, accept}, toAliases)
+	chain("mesh-local", nftables.ChainTypeNAT, nftables.ChainHookOutput, beforePorts, toAliases)
+
+	chain("mesh-forged", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw,
+		rule{address(sourceAddr, m.Range), notFrom, notFromBridge, ifname(expr.MetaKeyIIFNAME, expr.CmpOpNeq, "lo"), drop})
+	chain("mesh-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, beforePorts,
+		rule{from, to, setPassMark(), accept}, // this machine relays it
+		rule{from, ifname(expr.MetaKeyOIFNAME, expr.CmpOpNeq, r.Bridge), isNewConnection(), drop},
+		// Only node ports lead from other networks into the tunnel.
+		rule{to, notFromBridge, isNewConnection(), translated(expr.CmpOpEq), drop})
+	// The tunnel passes firewalls in front of the machine, so it must not lead to the agent or other programs there.
+	const echoRequest, prohibited = 8, 13
+	chain("mesh-machine", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityRaw,
+		rule{from, icmpType(echoRequest), setPassMark(), accept},
+		rule{from, isNewConnection(), {&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: prohibited}}})
+	chain("mesh-segments", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityMangle, rule{to, clampSegments()})
+	return append(sources, rule{to, address(sourceAddr, m.Range), keepSource()}, rule{to, {&expr.Masq{}}})
+}

@@ -1,0 +1,159 @@
+package tunnel
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// probesAtOnce bounds the peers that are probed at a time, each of which takes a socket.
+	probesAtOnce = 128
+	// A session is in use if its handshake is younger than sessionTime, after which WireGuard renews it.
+	sessionTime = 3 * time.Minute
+	// answerTime is what a probe leaves of its caller's time, to return the results that it has.
+	answerTime = 500 * time.Millisecond
+	// remeasureAfter is how long a path's MTU is trusted.
+	remeasureAfter = 10 * time.Minute
+)
+
+// Probe tests the tunnels to the peers with the given IDs, or to all if there are none.
+func (t *Tunnel) Probe(ctx context.Context, ids []string) []plugins.MeshLink {
+	t.mu.Lock()
+	if len(ids) == 0 {
+		ids = slices.Sorted(maps.Keys(t.peers))
+	}
+	t.mu.Unlock()
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-answerTime))
+		defer cancel()
+	}
+	roundTrips := t.measure(ctx, ids)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var failure error
+	if len(t.peers) > 0 {
+		_, failure = t.read()
+	}
+	links := make([]plugins.MeshLink, len(ids))
+	for i, id := range ids {
+		links[i] = t.describe(id, roundTrips[i], failure)
+	}
+	return links
+}
+
+// describe returns the result of a probe. The caller holds t.mu.
+func (t *Tunnel) describe(id string, roundTrip time.Duration, failure error) plugins.MeshLink {
+	p := t.peers[id]
+	if p == nil {
+		return plugins.MeshLink{ID: id, Problem: "this node does not know it as a peer yet"}
+	}
+	next := cmp.Or(t.peers[p.Via], p)
+	l := plugins.MeshLink{ID: id, Endpoint: next.endpoint(), Via: p.Via, Handshake: next.handshake, RoundTrip: roundTrip, MTU: t.mtuOf(p)}
+	switch {
+	case roundTrip > 0:
+	case failure != nil:
+		l.Problem = failure.Error()
+	case !l.Endpoint.IsValid():
+		l.Problem = fmt.Sprintf("it is behind a NAT, and has not reached this node's UDP port %d", t.settings.Port)
+	case time.Since(l.Handshake) > sessionTime:
+		l.Problem = fmt.Sprintf("no handshake with %s: the machine is off, or UDP port %d is closed", l.Endpoint, l.Endpoint.Port())
+	default:
+		l.Problem = fmt.Sprintf("no answer from %s, although there was a handshake %s ago", l.Endpoint, time.Since(l.Handshake).Round(time.Second))
+	}
+	return l
+}
+
+// measure finds the round trip to some peers, which is 0 if one does not answer, and adapts the routes to their MTU.
+func (t *Tunnel) measure(ctx context.Context, ids []string) []time.Duration {
+	roundTrips := make([]time.Duration, len(ids))
+	var all sync.WaitGroup
+	slots := make(chan struct{}, probesAtOnce)
+	for i, id := range ids {
+		slots <- struct{}{}
+		all.Go(func() {
+			defer func() { <-slots }()
+			roundTrips[i] = t.measureOne(ctx, id)
+		})
+	}
+	all.Wait()
+	return roundTrips
+}
+
+func (t *Tunnel) measureOne(ctx context.Context, id string) time.Duration {
+	t.mu.Lock()
+	p := t.peers[id]
+	if p == nil {
+		t.mu.Unlock()
+		return 0
+	}
+	p.measured = time.Now()
+	addr, most := NodeAddress(p.Blocks), min(t.link.mtu, cmp.Or(p.MTU, t.link.mtu))
+	t.mu.Unlock()
+	roundTrip, mtu := ping(ctx, addr, most)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p = t.peers[id]; p == nil || t.ctx.Err() != nil {
+		return roundTrip
+	}
+	if mtu == 0 {
+		p.measured = time.Time{}
+		return roundTrip
+	}
+	// A packet that the kernel has split up on its way arrives too, but wireguard-go cannot send such packets in batches.
+	p.pathMTU = min(mtu, cmp.Or(routeMTU(cmp.Or(t.peers[p.Via], p).endpoint()), mtu))
+	if err := t.updateLimit(p); err != nil {
+		t.log.Warn("cannot limit the size of packets for a node", "node", id, "error", err)
+	}
+	return roundTrip
+}
+
+// inUse reports whether the session that carries a peer's packets is alive. The caller holds t.mu.
+func (t *Tunnel) inUse(p *peer) bool {
+	return time.Since(cmp.Or(t.peers[p.Via], p).handshake) < sessionTime
+}
+
+// measureDue starts to measure the paths that are in use and whose MTU is not known. The caller holds t.mu.
+func (t *Tunnel) measureDue() {
+	var due []string
+	for id, p := range t.peers {
+		if t.inUse(p) && time.Since(p.measured) > remeasureAfter {
+			due = append(due, id)
+		}
+	}
+	if len(due) == 0 || t.measuring || t.ctx.Err() != nil {
+		return
+	}
+	t.measuring = true
+	t.work.Go(func() {
+		t.measure(t.ctx, due)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.measuring = false
+	})
+}
+
+// greet makes a new device shake hands with the peers that the last one had sessions with. They would otherwise go on
+// with their old keys for 15 s. The caller holds t.mu.
+func (t *Tunnel) greet() {
+	var addrs []netip.Addr
+	for _, p := range t.peers {
+		if t.inUse(p) {
+			addrs = append(addrs, NodeAddress(p.Blocks))
+		}
+	}
+	for _, addr := range addrs {
+		if e, err := newEcho(addr); err == nil {
+			_ = e.send(leastMTU) // the next probe reports a peer that cannot be reached
+			e.conn.Close()
+		}
+	}
+}
