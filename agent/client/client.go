@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/client/logship"
 	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/client/report"
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/client/session"
@@ -82,6 +83,7 @@ type Client struct {
 	copier     *volume.Copier
 	csi        *csi.Manager
 	catalog    *catalog.Catalog
+	peering    *peering.Node
 	proxy      *ingress.Runner
 	routes     *routes.Manager
 	shipper    *logship.Shipper // nil without a receiver
@@ -225,9 +227,10 @@ func (c *Client) assemble(ctx context.Context) error {
 		Usage: func() (float64, float64, error) { return stats.Disk(cfg.AllocDir) },
 	}, c.allocs, c.log)
 	c.assembleIngress(msg.NodeProof{NodeID: id, SecretID: secret})
+	c.assemblePeering(msg.NodeProof{NodeID: id, SecretID: secret})
 	c.catalog = catalog.New(catalog.Config{
 		NodeID: id, Marker: filepath.Join(cfg.StateDir, "has-services"), Plugin: c.networks.Running, Foreign: c.lease.IsForeign,
-		Routes: c.routes.Publish, Replaced: c.allocs.ReportServices, ProblemChanged: c.describe, Logger: c.log,
+		Routes: c.routes.Publish, Mesh: c.peering.Apply, Replaced: c.allocs.ReportServices, ProblemChanged: c.describe, Logger: c.log,
 		File: filepath.Join(cfg.StateDir, "catalog"), Booted: c.gate.Booted(), Led: c.hasLeader, Own: c.allocs.Endpoints, Peer: cfg.peer,
 	})
 	c.host = stats.NewHost(cfg.AllocDir, facts.Resources.Cpu.CpuShares)
@@ -327,6 +330,7 @@ func (c *Client) describe() {
 		attrs[model.AttrServicesProblem] = problem
 	}
 	c.describeIngress(attrs)
+	c.describePeering(attrs)
 	c.describeDevices(attrs)
 	c.describeShipper(attrs)
 	if problem := c.DiskProblem(); problem != "" {
@@ -385,6 +389,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.sampler.Run, stop)
 	talk.run(c.runSession, stop)
 	talk.run(c.catalog.Run, stop)
+	talk.run(c.peering.Run, stop)
 	talk.run(c.routes.Run, stop)
 	talk.run(c.waker.Run, stop)
 	talk.run(c.runShipper, stop)
@@ -404,7 +409,7 @@ func (c *Client) Run(ctx context.Context) error {
 	c.tasks.Close()
 	errs = append(errs, allocs.end())
 	if forGood {
-		errs = append(errs, c.catalog.Clear(base), c.removeIngress(base))
+		errs = append(errs, c.catalog.Clear(base), c.peering.Clear(base), c.removeIngress(base))
 	}
 	idle := c.idleNetworks(base, forGood)
 	errs = append(errs, drivers.end())

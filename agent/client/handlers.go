@@ -46,6 +46,7 @@ func (c *Client) handle(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientSuspension, c.allocs.AwaitSuspension)
 	rpc.HandleStream(srv, msg.ClientCopy, c.copier.Handle)
 	rpc.HandleStream(srv, msg.ClientDisk, c.sendDisk)
+	rpc.Handle(srv, msg.ClientMeshProbe, c.peering.Probe)
 	c.csi.Handle(srv)
 }
 

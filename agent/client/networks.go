@@ -16,7 +16,7 @@ func (c *Client) idleNetworks(ctx context.Context, forGood bool) []*network.Prov
 		return nil
 	case forGood:
 		return append(slices.Collect(maps.Values(c.named)), c.networks)
-	case !c.catalog.InUse() && c.nets.Idle(ctx):
+	case !c.catalog.InUse() && !c.peering.Active() && c.nets.Idle(ctx):
 		return append(c.named.Idle(ctx), c.networks)
 	}
 	return c.named.Idle(ctx)

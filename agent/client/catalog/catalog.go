@@ -1,5 +1,5 @@
-// Package catalog keeps a node's copy of the service catalogue, and keeps the network plugin and the ingress in
-// sync with it.
+// Package catalog keeps a node's copy of the service catalogue, and keeps the network plugin, the ingress and the
+// node's end of the cluster's network in sync with it.
 //
 // Contract and invariants:
 //
@@ -30,6 +30,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/internal/wake"
@@ -64,6 +65,8 @@ type Config struct {
 	Plugin func(context.Context) (n plugins.Network, done <-chan struct{}, err error)
 	// Routes hands the ingress its part of the catalogue, and returns once that is in use.
 	Routes func(context.Context, *routes.Catalog)
+	// Mesh does the same for the node's end of the cluster's network.
+	Mesh func(context.Context, *peering.Change)
 	// Foreign reports whether the servers belong to a different cluster than this node.
 	Foreign func() bool
 	// Replaced is called after a whole catalogue arrived, which may lack this node's services.
@@ -257,12 +260,16 @@ func (c *Catalog) sync(ctx context.Context, told <-chan struct{}) (process <-cha
 	}
 	u := v.update(c.full || process != told, time.Now())
 	routed := v.routes(u)
+	peers := v.mesh.take(c.full || process != told)
 	index, used := v.index, len(v.services) > 0
 	c.full = false
 	if len(v.away) > 0 {
 		pause = pollInterval
 	}
 	c.mu.Unlock()
+	if peers != nil { // first, so that the tunnel is there for the instances behind it
+		c.cfg.Mesh(ctx, peers)
+	}
 	if routed != nil {
 		c.cfg.Routes(ctx, routed)
 	}

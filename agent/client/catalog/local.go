@@ -116,7 +116,7 @@ func (c *Catalog) restore() {
 
 func hasEmptyRow(u *msg.CatalogUpdate) bool {
 	return slices.Contains(u.Addresses, nil) || slices.Contains(u.Endpoints, nil) || slices.Contains(u.Nodes, nil) ||
-		slices.Contains(u.Routes, nil) || slices.Contains(u.Certificates, nil)
+		slices.Contains(u.Routes, nil) || slices.Contains(u.Certificates, nil) || slices.Contains(u.Peers, nil)
 }
 
 // snapshot returns the view as one full update. It has no index, because a restored catalogue must not count as an
@@ -133,6 +133,7 @@ func (v *view) snapshot() *msg.CatalogUpdate {
 		u.Nodes = append(u.Nodes, &msg.CatalogNode{ID: id, Addresses: addresses})
 	}
 	v.ingress.addTo(u)
+	v.mesh.addTo(u)
 	return u
 }
 
@@ -148,7 +149,7 @@ func (c *Catalog) saveLoop(ctx context.Context) {
 	}
 }
 
-// save writes the servers' catalogue, and returns the number of its endpoints.
+// save writes the servers' catalogue, and returns the number of its endpoints and peers.
 func (c *Catalog) save() int {
 	if c.cfg.Foreign() {
 		return 0
@@ -157,7 +158,7 @@ func (c *Catalog) save() int {
 	u := c.view.snapshot()
 	c.mu.Unlock()
 	var err error
-	if len(u.Addresses)+len(u.Endpoints) == 0 {
+	if len(u.Addresses)+len(u.Endpoints) == 0 && u.Mesh == nil {
 		err = c.forget()
 	} else {
 		var data []byte
@@ -172,7 +173,7 @@ func (c *Catalog) save() int {
 	if err != nil {
 		wake.Signal(c.unsaved)
 	}
-	return len(u.Endpoints)
+	return len(u.Endpoints) + len(u.Peers)
 }
 
 func (c *Catalog) forget() error {

@@ -153,6 +153,9 @@ func (v *view) instances(name plugins.ServiceName) *routing.Service {
 
 // target returns the address at which this node reaches an endpoint. It is invalid if there is none.
 func (v *view) target(e *msg.CatalogEndpoint) netip.AddrPort {
+	if direct := v.direct(e); direct.IsValid() {
+		return direct
+	}
 	text := e.Route.Remote
 	if e.NodeID == v.self {
 		text = e.Route.Local

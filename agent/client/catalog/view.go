@@ -24,6 +24,7 @@ type view struct {
 	away      map[string]time.Time // when each node became unreachable; removed once doubtAfter has passed
 	doubtful  map[string]bool
 	ingress   ingressView
+	mesh      meshView
 	restored  bool   // it is from the file, not from the servers
 	local     *local // nil while a leader keeps it current
 
@@ -42,6 +43,7 @@ func newView(self, addresses string) *view {
 	v := &view{
 		self: self, services: map[plugins.ServiceName]*service{}, members: map[string][]string{},
 		away: map[string]time.Time{}, doubtful: map[string]bool{}, changed: map[plugins.ServiceName]bool{}, ingress: newIngressView(),
+		mesh: newMeshView(),
 	}
 	v.addresses, _ = netip.ParsePrefix(addresses) // none before the first service
 	return v
@@ -50,6 +52,7 @@ func newView(self, addresses string) *view {
 func (v *view) apply(u *msg.CatalogUpdate, now time.Time) {
 	v.index = u.Index
 	v.ingress.apply(u)
+	v.applyMesh(u)
 	for _, a := range u.Addresses {
 		v.edit(a.Namespace, a.Name, func(s *service) {
 			if a.Instance == "" {
@@ -200,6 +203,7 @@ func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 			Ready: e.Ready && v.rank(e) == best[e.Route.VirtualPort], NodePort: e.Route.NodePort,
 		}
 		to.Target = v.target(e)
+		to.Direct = v.direct(e).IsValid()
 		if addr, err := netip.ParseAddr(e.Address); err == nil {
 			to.Announced = netip.AddrPortFrom(addr, uint16(e.Port))
 		}

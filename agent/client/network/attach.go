@@ -23,6 +23,10 @@ type Attacher struct {
 	Exposure Exposure
 	// Named must be set before the first use, if the node has such networks.
 	Named Named
+	// Await is called before networks are made, and Changed after some were made or removed. Both may be replaced before
+	// the first use.
+	Await   func(context.Context)
+	Changed func()
 
 	plugin func(context.Context) (plugins.Network, error)
 	caps   func(ctx context.Context, driver string) (*plugins.Capabilities, error)
@@ -36,7 +40,7 @@ var _ attach.Provider = (*Attacher)(nil)
 // NewAttacher returns an Attacher that creates networks through plugin. caps returns a driver's capabilities, or
 // nil if the node lacks the driver, in which case the task fails when it starts.
 func NewAttacher(plugin func(context.Context) (plugins.Network, error), caps func(ctx context.Context, driver string) (*plugins.Capabilities, error)) *Attacher {
-	return &Attacher{plugin: plugin, caps: caps}
+	return &Attacher{plugin: plugin, caps: caps, Await: func(context.Context) {}, Changed: func() {}}
 }
 
 // contained returns which of a group's drivers give their tasks a network namespace of their own.
@@ -79,6 +83,8 @@ func (h *Attacher) Attach(ctx context.Context, a attach.Alloc) (*attach.Result, 
 	if err != nil {
 		return nil, err
 	}
+	h.Await(ctx)
+	defer h.Changed()
 	got := make([]*plugins.NetworkStatus, len(nets))
 	errs := make([]error, len(nets))
 	var wg sync.WaitGroup
@@ -202,6 +208,7 @@ func status(s *plugins.NetworkStatus) *model.AllocNetworkStatus {
 
 // Detach implements attach.Provider.
 func (h *Attacher) Detach(ctx context.Context, allocID string) error {
+	defer h.Changed()
 	all := h.pluginsOf(allocID)
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup

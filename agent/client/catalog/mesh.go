@@ -1,0 +1,106 @@
+package catalog
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/client/peering"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/mesh"
+)
+
+// meshView is the part of a view that describes the cluster's network.
+type meshView struct {
+	config *mesh.Config
+	peers  map[string]*mesh.Peer
+	down   map[string]bool
+	// pending is what the node's end of the network has yet to be told, or nil.
+	pending *peering.Change
+}
+
+func newMeshView() meshView {
+	return meshView{peers: map[string]*mesh.Peer{}, down: map[string]bool{}}
+}
+
+func (m *meshView) change() *peering.Change {
+	if m.pending == nil {
+		m.pending = &peering.Change{Peers: map[string]*mesh.Peer{}, Down: map[string]bool{}}
+	}
+	return m.pending
+}
+
+// applyMesh merges an update, and marks the services whose instances now have other addresses.
+func (v *view) applyMesh(u *msg.CatalogUpdate) {
+	m := &v.mesh
+	if u.Full {
+		m.config = u.Mesh
+	}
+	for _, n := range u.Nodes {
+		if n.Down != m.down[n.ID] {
+			m.change().Down[n.ID] = n.Down
+		}
+		m.down[n.ID] = n.Down
+		if !n.Down {
+			delete(m.down, n.ID)
+		}
+	}
+	for _, row := range u.Peers {
+		was, next := m.peers[row.NodeID], row
+		m.peers[row.NodeID] = row
+		if row.PublicKey == "" {
+			next = nil
+			delete(m.peers, row.NodeID)
+		}
+		m.change().Peers[row.NodeID] = next
+		switch {
+		case row.NodeID == v.self && (was == nil) != (next == nil):
+			for name := range v.services {
+				v.changed[name] = true
+			}
+		// A node's blocks are here before its instances use them, so a node that merely joins changes no service.
+		case was == nil && len(row.Aliases) > 0, was != nil && (next == nil || !maps.Equal(was.Aliases, next.Aliases)):
+			v.touchNode(row.NodeID)
+		}
+	}
+}
+
+// take returns the pending change, or everything if full is set. It returns nil if nothing has changed.
+func (m *meshView) take(full bool) *peering.Change {
+	pending := m.pending
+	m.pending = nil
+	if full {
+		return &peering.Change{Full: true, Config: m.config, Peers: maps.Clone(m.peers), Down: maps.Clone(m.down)}
+	}
+	return pending
+}
+
+// addTo adds the view to a full update that has its nodes.
+func (m *meshView) addTo(u *msg.CatalogUpdate) {
+	u.Mesh = m.config
+	u.Peers = slices.Collect(maps.Values(m.peers))
+	for _, n := range u.Nodes {
+		n.Down = m.down[n.ID]
+	}
+}
+
+// direct returns an endpoint's address in the cluster's network. It is invalid if the endpoint has none, or this node
+// is not in the network. An alias is of no use on the endpoint's own node, where it would have to be translated twice.
+func (v *view) direct(e *msg.CatalogEndpoint) netip.AddrPort {
+	peer := v.mesh.peers[e.NodeID]
+	if !v.mesh.config.InUse() || peer == nil || v.mesh.peers[v.self] == nil {
+		return netip.AddrPort{}
+	}
+	local, err := netip.ParseAddrPort(e.Route.Local)
+	if err != nil {
+		return netip.AddrPort{}
+	}
+	if slices.Contains(peer.Blocks, netip.PrefixFrom(local.Addr(), mesh.BlockBits).Masked().String()) {
+		return local
+	}
+	alias, err := netip.ParseAddr(peer.Aliases[local.Addr().String()])
+	if err != nil || e.NodeID == v.self {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(alias, local.Port())
+}

@@ -1,0 +1,44 @@
+package peering
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// gate holds callers back while it is closed, which its zero value is.
+type gate struct {
+	mu     sync.Mutex
+	open   bool
+	opened chan struct{} // nil while nobody waits
+}
+
+func (g *gate) set(open bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.open = open
+	if open && g.opened != nil {
+		close(g.opened)
+		g.opened = nil
+	}
+}
+
+// await waits until the gate is open, and opens it after the time patience.
+func (g *gate) await(ctx context.Context, patience time.Duration) {
+	g.mu.Lock()
+	if g.open {
+		g.mu.Unlock()
+		return
+	}
+	if g.opened == nil {
+		g.opened = make(chan struct{})
+	}
+	opened := g.opened
+	g.mu.Unlock()
+	select {
+	case <-opened:
+	case <-ctx.Done():
+	case <-time.After(patience):
+		g.set(true)
+	}
+}
