@@ -54,11 +54,36 @@ type Agent struct {
 func (s *Site) Agent(name, conf string) *Agent {
 	s.t.Helper()
 	n := len(s.agents) + 11
-	a := &Agent{Name: name, site: s, DataDir: filepath.Join(s.dir, name, "data"), Addr: fmt.Sprintf("127.%d.%d.%d", s.second, s.third, n)}
+	addr := fmt.Sprintf("127.%d.%d.%d", s.second, s.third, n)
 	if s.kind == Namespaces {
-		a.Addr = fmt.Sprintf("%s%d", subnet, n)
-		s.plug(name, a.Addr)
+		addr = fmt.Sprintf("%s%d", subnet, n)
+		s.plug(name, addr, subnet+"1", "master", "br0")
 	}
+	return s.agentAt(name, addr, conf)
+}
+
+// AgentBehindNAT is like Agent, for a machine in a network of its own that only the test can connect to. Its
+// connections to other machines come from a router's address.
+func (s *Site) AgentBehindNAT(name, conf string) *Agent {
+	s.t.Helper()
+	n := len(s.agents) + 11
+	inside, outside := fmt.Sprintf("192.168.%d.", n), fmt.Sprint(subnet, 100+n)
+	s.plug(name, inside+"2", inside+"1")
+	const router = `ip addr add %[2]s1/24 dev v%[1]s; ip addr add %[3]s/24 dev br0; echo 1 >/proc/sys/net/ipv4/ip_forward
+		nft 'table ip %[1]s {
+			chain out { type nat hook postrouting priority 100; ip saddr %[2]s2 snat to %[3]s; }
+			chain in { type filter hook forward priority 0; oifname v%[1]s ct state new drop; }
+			chain own { type filter hook input priority 0; ip daddr %[3]s drop; }
+		}'`
+	if err := s.ip("netns", "exec", s.space("hub"), "sh", "-ec", fmt.Sprintf(router, name, inside, outside)); err != nil {
+		s.t.Fatal(err)
+	}
+	return s.agentAt(name, inside+"2", conf)
+}
+
+func (s *Site) agentAt(name, addr, conf string) *Agent {
+	s.t.Helper()
+	a := &Agent{Name: name, site: s, DataDir: filepath.Join(s.dir, name, "data"), Addr: addr}
 	s.agents = append(s.agents, a)
 	dir := filepath.Join(s.dir, name)
 	a.bin, a.conf = filepath.Join(dir, "steppe"), filepath.Join(dir, "agent.hcl")

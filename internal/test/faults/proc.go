@@ -19,7 +19,7 @@ const Mark = "STEPPE_FAULTS_SITE"
 // process is one of the site's processes.
 type process struct {
 	pid    int
-	kind   string // agent, driver, network, ingress, shim or task
+	kind   string // agent, driver, network, tunnel, ingress, shim or task
 	driver string // for a driver: its name
 	agent  string // except for a task: the agent that it belongs to
 	task   string // for a task: <alloc id>/<task>
@@ -86,6 +86,9 @@ func role(dir string) (kind, driver string) {
 	}
 	if slices.Contains(args, "__network") {
 		return "network", ""
+	}
+	if slices.Contains(args, "__tunnel") {
+		return "tunnel", ""
 	}
 	if slices.Contains(args, "__ingress") {
 		return "ingress", ""

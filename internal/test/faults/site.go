@@ -141,18 +141,18 @@ func (s *Site) makeHub() {
 	}
 }
 
-// plug makes a namespace on the bridge.
-func (s *Site) plug(name, addr string) {
+// plug makes a namespace with a link to the hub, whose end there gets some settings.
+func (s *Site) plug(name, addr, gateway string, settings ...string) {
 	s.t.Helper()
 	hub, own := s.space("hub"), s.space(name)
 	for _, args := range [][]string{
 		{"netns", "add", own},
 		{"-n", hub, "link", "add", "v" + name, "type", "veth", "peer", "name", "eth0", "netns", own},
-		{"-n", hub, "link", "set", "v" + name, "master", "br0", "up"},
+		append([]string{"-n", hub, "link", "set", "v" + name, "up"}, settings...),
 		{"-n", own, "addr", "add", addr + "/24", "dev", "eth0"},
 		{"-n", own, "link", "set", "eth0", "up"},
 		{"-n", own, "link", "set", "lo", "up"},
-		{"-n", own, "route", "add", "default", "via", subnet + "1"},
+		{"-n", own, "route", "add", "default", "via", gateway},
 	} {
 		if err := s.ip(args...); err != nil {
 			s.t.Fatal(err)

@@ -44,6 +44,7 @@ func main() {
 			}
 		}
 	}()
+	handleTransfers()
 	var sick, enough atomic.Bool
 	var failed atomic.Int64
 	http.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { w.Write(self) })
