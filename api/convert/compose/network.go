@@ -263,7 +263,7 @@ func (s *service) listenPorts(names []string) []int {
 	ports = slices.Compact(ports)
 	if limit := (maxServices - len(s.members())) / blocks; len(ports) > limit { // each health check takes one more service block
 		ports = ports[:limit]
-		s.note("ports", differs, "from other nodes, its name leads to the first %d ports only", len(ports))
+		s.note("ports", differs, "without the cluster's network, its name leads other nodes to the first %d ports only", len(ports))
 	}
 	for _, r := range s.routes {
 		ports = append(ports, r.port)
@@ -314,7 +314,7 @@ func (s *service) writeServices(name string, first bool, ports []int) (blocks []
 	return blocks
 }
 
-// tag sets a service block's tags. "all-ports" makes every port reachable from the instance's own node. The first
+// tag sets a service block's tags. "all-ports" makes every port reachable, on its own node at least. The first
 // name is also tagged with its project, to support Compose's container names. A name in the project's domain is
 // tagged with the Compose networks on which it also answers for the unqualified name, unless another job has that
 // name.
@@ -376,7 +376,7 @@ func (s *service) registerNames() {
 	if len(ports) > 0 {
 		what += ", reached as " + strings.Join(names, ", ") + " at port " + strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", ")
 	} else if !s.ends() && s.hasAddress() {
-		s.p.note(s.at(""), differs, `no port is known, so its name works on its own node only: for other nodes add expose: ["PORT"]`)
+		s.p.note(s.at(""), differs, `no port is known, so other nodes reach it only if the cluster's network is on: otherwise add expose: ["PORT"]`)
 		if cmp.Or(s.Restart, "no") == "no" && s.Deploy.RestartPolicy == nil {
 			s.note("restart", differs, "even exit code 0 counts as a failure: if it is meant to end, write deploy: {mode: replicated-job}")
 		}
