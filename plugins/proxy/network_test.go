@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/proxy"
@@ -123,7 +124,7 @@ func TestSyncServices(t *testing.T) {
 			ServiceName: plugins.ServiceName{Namespace: "shop", Name: "web"}, Address: addr, Instances: map[string]netip.Addr{"0": addr.Next()}, Headless: true, PreferLocal: true, Unused: true,
 			Endpoints: []plugins.Endpoint{{
 				Port: 80, NodePort: 30080, Target: netip.MustParseAddrPort("192.0.2.1:81"), Announced: netip.MustParseAddrPort("[2001:db8::1]:0"),
-				Local: true, Ready: true, Weight: 3, Instance: "0", Tags: []string{strings.Repeat("x", 50_000)},
+				Local: true, Ready: true, Direct: true, Weight: 3, Instance: "0", Tags: []string{strings.Repeat("x", 50_000)},
 			}},
 		})
 	}
@@ -137,5 +138,45 @@ func TestSyncServices(t *testing.T) {
 	plain := proxy.NewNetwork(connect(t, func(s *grpc.Server) { serve.RegisterNetwork(s, struct{ plugins.Network }{w}) }))
 	if err := plain.SyncServices(deadline(t), large); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("a plugin that is no balancer: %v", err)
+	}
+}
+
+// meshed is a network plugin that answers with what it was given before.
+type meshed struct {
+	plugins.Network
+	update *plugins.MeshUpdate
+	status *plugins.MeshStatus
+	links  []plugins.MeshLink
+}
+
+func (m *meshed) SyncMesh(_ context.Context, u *plugins.MeshUpdate) (*plugins.MeshStatus, error) {
+	m.update = u
+	return m.status, nil
+}
+
+func (m *meshed) ProbeMesh(_ context.Context, ids []string) ([]plugins.MeshLink, error) {
+	return m.links[:len(ids)], nil
+}
+
+// TestMesh sends as many peers as a cluster can have nodes.
+func TestMesh(t *testing.T) {
+	endpoint, blocks := netip.MustParseAddrPort("[2001:db8::1]:4650"), []netip.Prefix{netip.MustParsePrefix("10.208.1.0/24")}
+	u := &plugins.MeshUpdate{Full: true, Removed: []string{"gone"}, MeshSettings: plugins.MeshSettings{
+		Range: netip.MustParsePrefix("10.208.0.0/12"), Blocks: blocks, InUse: true, Address: endpoint.Addr(), Port: 4650, MTU: 1300, PrivateKey: "own", Keepalive: true,
+	}}
+	for range 10_000 {
+		id := strings.Repeat("i", 36)
+		u.Peers = append(u.Peers, plugins.MeshPeer{ID: id, PublicKey: strings.Repeat("k", 44), Endpoint: endpoint, Via: id, Blocks: blocks, MTU: 1420})
+	}
+	m := &meshed{
+		status: &plugins.MeshStatus{MTU: 1420, Needed: 3, Aliases: map[netip.Addr]netip.Addr{blocks[0].Addr(): blocks[0].Addr().Next()}, Kernel: true, Problem: "p"},
+		links:  []plugins.MeshLink{{ID: "a", Endpoint: endpoint, Via: "b", Handshake: time.Unix(7, 1), RoundTrip: time.Second, MTU: 1300}, {ID: "b", Problem: "p"}},
+	}
+	n := proxy.NewNetwork(connect(t, func(s *grpc.Server) { serve.RegisterNetwork(s, m) }))
+	if status, err := n.SyncMesh(deadline(t), u); err != nil || !reflect.DeepEqual(m.update, u) || !reflect.DeepEqual(status, m.status) {
+		t.Errorf("the update or the status %+v has changed on its way: %v", status, err)
+	}
+	if links, err := n.ProbeMesh(deadline(t), []string{"a", "b"}); err != nil || !reflect.DeepEqual(links, m.links) {
+		t.Errorf("%+v, %v", links, err)
 	}
 }

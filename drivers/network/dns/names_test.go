@@ -1,6 +1,9 @@
 package dns
 
 import (
+	"fmt"
+	"net/netip"
+	"slices"
 	"testing"
 
 	"github.com/steppe-project/steppe/plugins"
@@ -71,6 +74,24 @@ func TestNameWithoutJobHidesNoOther(t *testing.T) {
 		names.Update([]*plugins.Service{c.change}, nil)
 		if m, _ := names.find("api", "default", "proxy_default", "shared"); m == nil || m.service.Name != c.want {
 			t.Errorf("after %+v: %+v, want %s", c.change, m, c.want)
+		}
+	}
+}
+
+func TestHeadlessNamesGiveOwnAddresses(t *testing.T) {
+	s := &plugins.Service{
+		Headless:  true,
+		Instances: map[string]netip.Addr{"0": netip.MustParseAddr("240.96.0.2"), "1": netip.MustParseAddr("240.96.0.3")},
+		Endpoints: []plugins.Endpoint{
+			{Instance: "0", Port: 80, Ready: true, Target: netip.MustParseAddrPort("10.208.1.2:80"), Direct: true},
+			{Instance: "1", Port: 80, Ready: true, Target: netip.MustParseAddrPort("192.0.2.1:20000")},
+		},
+	}
+	for instance, want := range map[string]string{"": "[10.208.1.2 240.96.0.3]", "0": "[10.208.1.2]", "1": "[240.96.0.3]"} {
+		got, _ := (&match{service: s, instance: instance}).addresses()
+		slices.SortFunc(got, netip.Addr.Compare)
+		if fmt.Sprint(got) != want {
+			t.Errorf("instance %q has %v, want %s", instance, got, want)
 		}
 	}
 }
