@@ -36,6 +36,13 @@ func (a *Agent) checkServiceRange() error {
 	return nil
 }
 
+// RouteInto returns a route of this machine that overlaps p, other than a default route.
+func RouteInto(p netip.Prefix) (to netip.Prefix, found bool, err error) {
+	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
+	to, found = overlappingRoute(p, routes, ownRoute)
+	return to, found, err
+}
+
 // overlappingRoute returns a route that overlaps p. It ignores default routes, including those that VPNs split
 // into two /1 halves.
 func overlappingRoute(p netip.Prefix, routes []netlink.Route, own func(*netlink.Route) bool) (netip.Prefix, bool) {

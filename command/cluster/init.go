@@ -31,7 +31,7 @@ import (
 // Init is "init".
 var Init = &base.Command{
 	Name: "init", Synopsis: "Start a new, secure cluster on this machine", Args: "[FILE]", MaxArgs: 1, Offline: true, StopsSlowly: true,
-	Long: `Writes the configuration, creates the cluster's keys and certificate authority, and starts an agent that is both server and client, with access control on. It prints a management token, which is shown only this once, and the commands that join further machines. Afterwards, your steppe commands on this machine work without further setup.
+	Long: `Writes the configuration, creates the cluster's keys and certificate authority, and starts an agent that is both server and client, with access control and the encrypted network between nodes on. It prints a management token, which is shown only this once, and the commands that join further machines. Afterwards, your steppe commands on this machine work without further setup.
 The command refuses to change a machine that already has an agent; see steppe reset. The exception is the agent that the package starts: if you have not changed its configuration, that is replaced, and its jobs are kept. If the command fails, run it again.
 With -restore, the new cluster gets the jobs, variables, tokens and volumes of a backup, whose key the command asks for. It is on hold until you run steppe backup release.
 If you give a FILE or -short, or run it without root and without options, it acts as steppe job init and writes an example job.`,
@@ -43,12 +43,14 @@ type initCmd struct {
 	machine
 	example  base.Runner
 	recovery recovery
+	network  firstNetwork
 }
 
 func (c *initCmd) Flags(fs *flag.FlagSet) {
 	c.machine.Flags(fs)
 	fs.StringVar(&c.region, "region", "global", "The region's `name`.")
 	fs.StringVar(&c.email, "email", "", "Have Let's Encrypt issue certificates for routes, with this contact `address`. You thereby agree to its terms.")
+	c.network.Flags(fs)
 	c.recovery.Flags(fs)
 	c.example.Flags(fs)
 	fs.Lookup("short").Usage = base.Unlisted
@@ -81,6 +83,9 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 	if c.email != "" && c.noStart {
 		return refuse("-email needs a running agent: leave it out, and once the agent runs use steppe ingress set -email")
 	}
+	if err := c.checkNetworkFlags(); err != nil {
+		return err
+	}
 	c.server = true
 	if base.Given(c.flags, "restore") {
 		return c.restoreCluster(ctx, o)
@@ -89,6 +94,9 @@ func (c *initCmd) Run(ctx context.Context, o *base.IO, args []string) error {
 		return refuse("-%s only goes with -restore ADDRESS", restoreFlags[i])
 	}
 	if err := c.inspect("init", false); err != nil {
+		return err
+	}
+	if err := c.planNetwork(o); err != nil {
 		return err
 	}
 	o.Say("Starting a new cluster. (For an example job file: steppe job init)")

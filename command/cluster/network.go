@@ -1,0 +1,141 @@
+//go:build linux
+
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"net/netip"
+
+	"github.com/steppe-project/steppe/agent"
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/mesh"
+)
+
+// privateRanges are the ranges that init tries for the network, in this order. Many clouds and VPNs route all of
+// 10.0.0.0/8, and Docker takes its networks from 172.17.0.0 upwards.
+var privateRanges = []string{mesh.DefaultRange, "10.176.0.0/12", "10.144.0.0/12", "172.28.0.0/14", "172.20.0.0/14", "192.168.128.0/17"}
+
+// firstNetwork is the network that init gives a new cluster.
+type firstNetwork struct {
+	on        bool
+	addresses string
+	// note says why addresses is not the default range, or is empty.
+	note string
+}
+
+func (n *firstNetwork) Flags(fs *flag.FlagSet) {
+	fs.BoolVar(&n.on, "network", true, "Turn on the encrypted network between nodes; -network=false leaves it off.")
+	fs.StringVar(&n.addresses, "network-range", "", "The network's IPv4 `range`, from /8 to /23. Default: "+mesh.DefaultRange+", or another private one if this machine has a route there.")
+}
+
+// checkNetworkFlags refuses options that would have no effect.
+func (c *initCmd) checkNetworkFlags() error {
+	ranged := base.Given(c.flags, "network-range")
+	switch {
+	case base.Given(c.flags, "restore") && (ranged || base.Given(c.flags, "network")):
+		return refuse("the backup has the settings of the network: leave out -network and -network-range")
+	case ranged && !c.network.on:
+		return refuse("-network-range does not go with -network=false")
+	case ranged && c.noStart:
+		return refuse("-network-range needs a running agent: leave it out, and once the agent runs use steppe network enable -range")
+	case !ranged:
+		return nil
+	}
+	if _, err := mesh.ParseRange(c.network.addresses); err != nil {
+		return refuse("-network-range: %w", err)
+	}
+	return nil
+}
+
+// planNetwork chooses the range before anything is changed, and has the network turned on once the agent works.
+func (c *initCmd) planNetwork(o *base.IO) error {
+	if !c.network.on {
+		return nil
+	}
+	if c.noStart {
+		o.Say("Once the agent runs, turn on the encrypted network between nodes with: steppe network enable")
+		return nil
+	}
+	if err := c.network.choose(c.obstacle); err != nil {
+		return err
+	}
+	c.founded = func(ctx context.Context, client *api.Client) error {
+		// The cluster works without its network, so a failure here must not cost the operator's token.
+		if err := c.network.turnOn(ctx, o, client.Network()); err != nil {
+			o.Say("The network is off, so traffic between nodes is in the clear: %v\nTo turn it on: steppe network enable", err)
+		}
+		return nil
+	}
+	return nil
+}
+
+// obstacle names what a range overlaps on this machine, or returns "".
+func (m *machine) obstacle(p netip.Prefix) (string, error) {
+	for _, setting := range [][2]string{
+		{"service_range", cmp.Or(m.cfg.Server.ServiceRange, model.DefaultServiceRange)}, {"bridge_network_subnet", m.cfg.Client.BridgeNetworkSubnet},
+	} {
+		if used, _ := netip.ParsePrefix(setting[1]); used.Overlaps(p) {
+			return fmt.Sprintf("the %s %s", setting[0], used), nil
+		}
+	}
+	to, found, err := agent.RouteInto(p)
+	if err != nil {
+		return "", fmt.Errorf("this machine's routes cannot be read: %w. To go on without the network, give -network=false", err)
+	}
+	if !found {
+		return "", nil
+	}
+	return "this machine's route to " + to.String(), nil
+}
+
+// choose checks the range that was given, or else takes the first free one of privateRanges, if there is any.
+func (n *firstNetwork) choose(obstacle func(netip.Prefix) (string, error)) error {
+	candidates := privateRanges
+	if n.addresses != "" {
+		candidates = []string{n.addresses}
+	}
+	for _, candidate := range candidates {
+		what, err := obstacle(netip.MustParsePrefix(candidate))
+		switch {
+		case err != nil:
+			return err
+		case what == "":
+			n.addresses = candidate
+			return nil
+		case n.addresses != "":
+			return refuse("-network-range %s overlaps %s: choose a range that no machine of the cluster uses", candidate, what)
+		}
+		n.note = cmp.Or(n.note, fmt.Sprintf("%s overlaps %s", candidate, what))
+	}
+	return nil
+}
+
+// turnOn turns the network on, unless the cluster has settings for it already. A cluster of one machine has no
+// link to test.
+func (n *firstNetwork) turnOn(ctx context.Context, o *base.IO, network api.Network) error {
+	status, err := network.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if now := status.Config; now.ModifyIndex != 0 {
+		o.Say("The network keeps its settings: it is %s, with the range %s.", now.Mode, now.Range)
+		return nil
+	}
+	if n.addresses == "" {
+		return fmt.Errorf("%s, and the other usual ranges are taken too; choose one with -range", n.note)
+	}
+	stored, err := network.Set(ctx, mesh.Config{Mode: mesh.On, Range: n.addresses, Port: mesh.DefaultPort})
+	if err != nil {
+		return err
+	}
+	if n.note != "" {
+		o.Say("The network takes the range %s, because %s.", stored.Range, n.note)
+	}
+	o.Say("The encrypted network between nodes is on. Further machines need %d/udp open to each other and to this one.", stored.Port)
+	return nil
+}
