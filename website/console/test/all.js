@@ -5,6 +5,7 @@ import { access } from './access.js';
 import { backups } from './backups.js';
 import { closeAll, closePages } from './harness.js';
 import { journey } from './journey.js';
+import { network } from './network.js';
 import { recovery } from './recovery.js';
 import { text } from './text.js';
 import { views } from './views.js';
@@ -18,6 +19,7 @@ describe('the console', () => {
   backups();
   text();
   views();
+  network();
   access();
   recovery();
 });

@@ -16,6 +16,7 @@ import {
   LockKeyhole,
   Network,
   Server,
+  Waypoints,
   type IconNode,
 } from 'lucide';
 import { session } from '../lib/session.svelte';
@@ -45,6 +46,7 @@ export function sections(): Section[] {
     ['Workloads', 'variables', 'Variables', LockKeyhole, variables],
     ['Machines', 'clients', 'Nodes', HardDrive, nodes],
     ['Machines', 'servers', 'Servers', Server, nodes],
+    ['Machines', 'network', 'Network', Waypoints, nodes],
     ['Machines', 'images', 'Images', Container, nodes],
     ['Machines', 'backups', 'Backups', Archive, session.mayOn('Operator', 'read')],
     ['Machines', 'whatif', 'What if', FlaskConical, nodes],

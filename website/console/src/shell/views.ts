@@ -9,6 +9,7 @@ import Instances from '../pages/instances/Instances.svelte';
 import Evaluation from '../pages/jobs/Evaluation.svelte';
 import Job from '../pages/jobs/Job.svelte';
 import Jobs from '../pages/jobs/Jobs.svelte';
+import Network from '../pages/network/Network.svelte';
 import Join from '../pages/nodes/Join.svelte';
 import Node from '../pages/nodes/Node.svelte';
 import Nodes from '../pages/nodes/Nodes.svelte';
@@ -57,6 +58,7 @@ const plain: Record<string, [section: string, component: Component]> = {
   topology: ['clients', Nodes],
   join: ['clients', Join],
   servers: ['servers', Servers],
+  network: ['network', Network],
   images: ['images', Images],
   backups: ['backups', Backups],
   whatif: ['whatif', WhatIf],

@@ -21,6 +21,7 @@
     { name: 'Network', problem: problem('network.problem'), note: problem('network.note') },
     { name: 'Services', problem: problem('services.problem') },
     ...[
+      { name: 'Cluster network', problem: problem('mesh.problem') },
       { name: 'Ingress', problem: problem('ingress.problem') },
       { name: 'Log shipping', problem: problem('logs.problem') },
       { name: 'Devices', problem: problem('device.problems') },
