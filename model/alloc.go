@@ -141,6 +141,20 @@ type AllocNetworkStatus struct {
 	// Direct says that the node publishes no ports, because others reach Address itself. Only the networks of
 	// feature level Extensions set it.
 	Direct bool `msg:",omitempty" json:",omitempty"`
+	// Addresses is set instead of the other fields if several tasks have a network of their own. It needs feature level
+	// Policies.
+	Addresses []string `msg:",omitempty" json:",omitempty"`
+}
+
+// OwnAddresses returns the addresses of the allocation's networks. The status may be nil.
+func (s *AllocNetworkStatus) OwnAddresses() []string {
+	switch {
+	case s == nil:
+		return nil
+	case s.Address != "":
+		return []string{s.Address}
+	}
+	return s.Addresses
 }
 
 // ReachedAt returns the host and port at which others reach one of the allocation's ports. The status may be nil.

@@ -873,12 +873,16 @@ func (z *AllocListStub) Msgsize() (s int) {
 func (z *AllocNetworkStatus) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Direct == false {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Addresses == nil {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -909,6 +913,14 @@ func (z *AllocNetworkStatus) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Direct"
 			o = append(o, 0xa6, 0x44, 0x69, 0x72, 0x65, 0x63, 0x74)
 			o = msgp.AppendBool(o, z.Direct)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Addresses"
+			o = append(o, 0xa9, 0x41, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Addresses)))
+			for za0001 := range z.Addresses {
+				o = msgp.AppendString(o, z.Addresses[za0001])
+			}
 		}
 	}
 	return
@@ -973,6 +985,25 @@ func (z *AllocNetworkStatus) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Direct")
 				return
 			}
+		case "Addresses":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Addresses")
+				return
+			}
+			if cap(z.Addresses) >= int(zb0002) {
+				z.Addresses = (z.Addresses)[:zb0002]
+			} else {
+				z.Addresses = make([]string, zb0002)
+			}
+			for za0001 := range z.Addresses {
+				z.Addresses[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Addresses", za0001)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -993,7 +1024,10 @@ func (z *AllocNetworkStatus) Msgsize() (s int) {
 	} else {
 		s += z.DNS.Msgsize()
 	}
-	s += 7 + msgp.BoolSize
+	s += 7 + msgp.BoolSize + 10 + msgp.ArrayHeaderSize
+	for za0001 := range z.Addresses {
+		s += msgp.StringPrefixSize + len(z.Addresses[za0001])
+	}
 	return
 }
 
@@ -15234,6 +15268,265 @@ func (z NamespacedID) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *NetworkPolicy) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Inbound == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.Outbound == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Inbound"
+			o = append(o, 0xa7, 0x49, 0x6e, 0x62, 0x6f, 0x75, 0x6e, 0x64)
+			if z.Inbound == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 1
+				// string "Allow"
+				o = append(o, 0x81, 0xa5, 0x41, 0x6c, 0x6c, 0x6f, 0x77)
+				o = msgp.AppendArrayHeader(o, uint32(len(z.Inbound.Allow)))
+				for za0001 := range z.Inbound.Allow {
+					if z.Inbound.Allow[za0001] == nil {
+						o = msgp.AppendNil(o)
+					} else {
+						o, err = z.Inbound.Allow[za0001].MarshalMsg(o)
+						if err != nil {
+							err = msgp.WrapError(err, "Inbound", "Allow", za0001)
+							return
+						}
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Outbound"
+			o = append(o, 0xa8, 0x4f, 0x75, 0x74, 0x62, 0x6f, 0x75, 0x6e, 0x64)
+			if z.Outbound == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				// map header, size 1
+				// string "Allow"
+				o = append(o, 0x81, 0xa5, 0x41, 0x6c, 0x6c, 0x6f, 0x77)
+				o = msgp.AppendArrayHeader(o, uint32(len(z.Outbound.Allow)))
+				for za0002 := range z.Outbound.Allow {
+					if z.Outbound.Allow[za0002] == nil {
+						o = msgp.AppendNil(o)
+					} else {
+						o, err = z.Outbound.Allow[za0002].MarshalMsg(o)
+						if err != nil {
+							err = msgp.WrapError(err, "Outbound", "Allow", za0002)
+							return
+						}
+					}
+				}
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *NetworkPolicy) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Inbound":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Inbound = nil
+			} else {
+				if z.Inbound == nil {
+					z.Inbound = new(NetworkRules)
+				}
+				var zb0002 uint32
+				zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Inbound")
+					return
+				}
+				for zb0002 > 0 {
+					zb0002--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Inbound")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Allow":
+						var zb0003 uint32
+						zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Inbound", "Allow")
+							return
+						}
+						if cap(z.Inbound.Allow) >= int(zb0003) {
+							z.Inbound.Allow = (z.Inbound.Allow)[:zb0003]
+						} else {
+							z.Inbound.Allow = make([]*NetworkRule, zb0003)
+						}
+						for za0001 := range z.Inbound.Allow {
+							if msgp.IsNil(bts) {
+								bts, err = msgp.ReadNilBytes(bts)
+								if err != nil {
+									return
+								}
+								z.Inbound.Allow[za0001] = nil
+							} else {
+								if z.Inbound.Allow[za0001] == nil {
+									z.Inbound.Allow[za0001] = new(NetworkRule)
+								}
+								bts, err = z.Inbound.Allow[za0001].UnmarshalMsg(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Inbound", "Allow", za0001)
+									return
+								}
+							}
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Inbound")
+							return
+						}
+					}
+				}
+			}
+		case "Outbound":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Outbound = nil
+			} else {
+				if z.Outbound == nil {
+					z.Outbound = new(NetworkRules)
+				}
+				var zb0004 uint32
+				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Outbound")
+					return
+				}
+				for zb0004 > 0 {
+					zb0004--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Outbound")
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Allow":
+						var zb0005 uint32
+						zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Outbound", "Allow")
+							return
+						}
+						if cap(z.Outbound.Allow) >= int(zb0005) {
+							z.Outbound.Allow = (z.Outbound.Allow)[:zb0005]
+						} else {
+							z.Outbound.Allow = make([]*NetworkRule, zb0005)
+						}
+						for za0002 := range z.Outbound.Allow {
+							if msgp.IsNil(bts) {
+								bts, err = msgp.ReadNilBytes(bts)
+								if err != nil {
+									return
+								}
+								z.Outbound.Allow[za0002] = nil
+							} else {
+								if z.Outbound.Allow[za0002] == nil {
+									z.Outbound.Allow[za0002] = new(NetworkRule)
+								}
+								bts, err = z.Outbound.Allow[za0002].UnmarshalMsg(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Outbound", "Allow", za0002)
+									return
+								}
+							}
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Outbound")
+							return
+						}
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *NetworkPolicy) Msgsize() (s int) {
+	s = 1 + 8
+	if z.Inbound == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 6 + msgp.ArrayHeaderSize
+		for za0001 := range z.Inbound.Allow {
+			if z.Inbound.Allow[za0001] == nil {
+				s += msgp.NilSize
+			} else {
+				s += z.Inbound.Allow[za0001].Msgsize()
+			}
+		}
+	}
+	s += 9
+	if z.Outbound == nil {
+		s += msgp.NilSize
+	} else {
+		s += 1 + 6 + msgp.ArrayHeaderSize
+		for za0002 := range z.Outbound.Allow {
+			if z.Outbound.Allow[za0002] == nil {
+				s += msgp.NilSize
+			} else {
+				s += z.Outbound.Allow[za0002].Msgsize()
+			}
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *NetworkResource) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 10
@@ -15512,6 +15805,326 @@ func (z *NetworkResource) Msgsize() (s int) {
 				_ = za0004
 				s += msgp.StringPrefixSize + len(za0003) + msgp.StringPrefixSize + len(za0004)
 			}
+		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *NetworkRule) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(9)
+	var zb0001Mask uint16 /* 9 bits */
+	_ = zb0001Mask
+	if z.Namespace == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.NamespaceLabels == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Job == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.Group == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Service == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Labels == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	if z.CIDR == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.Except == nil {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	if z.Ports == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Namespace"
+			o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+			o = msgp.AppendString(o, z.Namespace)
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "NamespaceLabels"
+			o = append(o, 0xaf, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x4c, 0x61, 0x62, 0x65, 0x6c, 0x73)
+			o = msgp.AppendString(o, z.NamespaceLabels)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Job"
+			o = append(o, 0xa3, 0x4a, 0x6f, 0x62)
+			o = msgp.AppendString(o, z.Job)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Group"
+			o = append(o, 0xa5, 0x47, 0x72, 0x6f, 0x75, 0x70)
+			o = msgp.AppendString(o, z.Group)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Service"
+			o = append(o, 0xa7, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65)
+			o = msgp.AppendString(o, z.Service)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Labels"
+			o = append(o, 0xa6, 0x4c, 0x61, 0x62, 0x65, 0x6c, 0x73)
+			o = msgp.AppendString(o, z.Labels)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "CIDR"
+			o = append(o, 0xa4, 0x43, 0x49, 0x44, 0x52)
+			o = msgp.AppendString(o, z.CIDR)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Except"
+			o = append(o, 0xa6, 0x45, 0x78, 0x63, 0x65, 0x70, 0x74)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Except)))
+			for za0001 := range z.Except {
+				o = msgp.AppendString(o, z.Except[za0001])
+			}
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Ports"
+			o = append(o, 0xa5, 0x50, 0x6f, 0x72, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Ports)))
+			for za0002 := range z.Ports {
+				o = msgp.AppendString(o, z.Ports[za0002])
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *NetworkRule) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Namespace":
+			z.Namespace, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Namespace")
+				return
+			}
+		case "NamespaceLabels":
+			z.NamespaceLabels, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NamespaceLabels")
+				return
+			}
+		case "Job":
+			z.Job, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Job")
+				return
+			}
+		case "Group":
+			z.Group, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Group")
+				return
+			}
+		case "Service":
+			z.Service, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Service")
+				return
+			}
+		case "Labels":
+			z.Labels, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Labels")
+				return
+			}
+		case "CIDR":
+			z.CIDR, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CIDR")
+				return
+			}
+		case "Except":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Except")
+				return
+			}
+			if cap(z.Except) >= int(zb0002) {
+				z.Except = (z.Except)[:zb0002]
+			} else {
+				z.Except = make([]string, zb0002)
+			}
+			for za0001 := range z.Except {
+				z.Except[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Except", za0001)
+					return
+				}
+			}
+		case "Ports":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Ports")
+				return
+			}
+			if cap(z.Ports) >= int(zb0003) {
+				z.Ports = (z.Ports)[:zb0003]
+			} else {
+				z.Ports = make([]string, zb0003)
+			}
+			for za0002 := range z.Ports {
+				z.Ports[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Ports", za0002)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *NetworkRule) Msgsize() (s int) {
+	s = 1 + 10 + msgp.StringPrefixSize + len(z.Namespace) + 16 + msgp.StringPrefixSize + len(z.NamespaceLabels) + 4 + msgp.StringPrefixSize + len(z.Job) + 6 + msgp.StringPrefixSize + len(z.Group) + 8 + msgp.StringPrefixSize + len(z.Service) + 7 + msgp.StringPrefixSize + len(z.Labels) + 5 + msgp.StringPrefixSize + len(z.CIDR) + 7 + msgp.ArrayHeaderSize
+	for za0001 := range z.Except {
+		s += msgp.StringPrefixSize + len(z.Except[za0001])
+	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0002 := range z.Ports {
+		s += msgp.StringPrefixSize + len(z.Ports[za0002])
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *NetworkRules) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Allow"
+	o = append(o, 0x81, 0xa5, 0x41, 0x6c, 0x6c, 0x6f, 0x77)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Allow)))
+	for za0001 := range z.Allow {
+		if z.Allow[za0001] == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Allow[za0001].MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Allow", za0001)
+				return
+			}
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *NetworkRules) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Allow":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Allow")
+				return
+			}
+			if cap(z.Allow) >= int(zb0002) {
+				z.Allow = (z.Allow)[:zb0002]
+			} else {
+				z.Allow = make([]*NetworkRule, zb0002)
+			}
+			for za0001 := range z.Allow {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Allow[za0001] = nil
+				} else {
+					if z.Allow[za0001] == nil {
+						z.Allow[za0001] = new(NetworkRule)
+					}
+					bts, err = z.Allow[za0001].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Allow", za0001)
+						return
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *NetworkRules) Msgsize() (s int) {
+	s = 1 + 6 + msgp.ArrayHeaderSize
+	for za0001 := range z.Allow {
+		if z.Allow[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Allow[za0001].Msgsize()
 		}
 	}
 	return
@@ -29234,8 +29847,8 @@ func (z *TaskEvent) Msgsize() (s int) {
 func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(27)
-	var zb0001Mask uint32 /* 27 bits */
+	zb0001Len := uint32(28)
+	var zb0001Mask uint32 /* 28 bits */
 	_ = zb0001Mask
 	if z.Stateful == nil {
 		zb0001Len--
@@ -29252,6 +29865,10 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.DisruptionBudget == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4000000
+	}
+	if z.NetworkPolicy == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -29544,6 +30161,19 @@ func (z *TaskGroup) MarshalMsg(b []byte) (o []byte, err error) {
 				// string "MinAvailable"
 				o = append(o, 0xac, 0x4d, 0x69, 0x6e, 0x41, 0x76, 0x61, 0x69, 0x6c, 0x61, 0x62, 0x6c, 0x65)
 				o = msgp.AppendString(o, z.DisruptionBudget.MinAvailable)
+			}
+		}
+		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
+			// string "NetworkPolicy"
+			o = append(o, 0xad, 0x4e, 0x65, 0x74, 0x77, 0x6f, 0x72, 0x6b, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
+			if z.NetworkPolicy == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.NetworkPolicy.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "NetworkPolicy")
+					return
+				}
 			}
 		}
 	}
@@ -30260,6 +30890,23 @@ func (z *TaskGroup) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "NetworkPolicy":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.NetworkPolicy = nil
+			} else {
+				if z.NetworkPolicy == nil {
+					z.NetworkPolicy = new(NetworkPolicy)
+				}
+				bts, err = z.NetworkPolicy.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "NetworkPolicy")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -30414,6 +31061,12 @@ func (z *TaskGroup) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += 1 + 15 + msgp.StringPrefixSize + len(z.DisruptionBudget.MaxUnavailable) + 13 + msgp.StringPrefixSize + len(z.DisruptionBudget.MinAvailable)
+	}
+	s += 14
+	if z.NetworkPolicy == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.NetworkPolicy.Msgsize()
 	}
 	return
 }

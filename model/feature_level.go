@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksNetworkPolicy):
+		return feature.Policies
 	case slices.ContainsFunc(j.TaskGroups, asksCopies):
 		return feature.Copies
 	case slices.ContainsFunc(j.TaskGroups, asksAutoscaling):
@@ -65,6 +67,8 @@ const AttrLevel = "steppe.feature_level"
 // NodeLevel returns the lowest AttrLevel that an agent needs to run the group correctly, or 0 if any agent can.
 func (g *TaskGroup) NodeLevel() feature.Level {
 	switch {
+	case asksNetworkPolicy(g):
+		return feature.Policies
 	case asksCopies(g):
 		return feature.Copies
 	case asksScraping(g):

@@ -124,9 +124,10 @@ type TaskGroup struct {
 	Scaling                   *ScalingPolicy
 	Consul                    *Consul
 	PreventRescheduleOnLost   bool
-	DependsOn                 []*Dependency `msg:",omitempty" json:",omitempty"`
-	Gang                      *GangConfig   `msg:",omitempty" json:",omitempty"`
-	DisruptionBudget          *Budget       `msg:",omitempty" json:",omitempty"`
+	DependsOn                 []*Dependency  `msg:",omitempty" json:",omitempty"`
+	Gang                      *GangConfig    `msg:",omitempty" json:",omitempty"`
+	DisruptionBudget          *Budget        `msg:",omitempty" json:",omitempty"`
+	NetworkPolicy             *NetworkPolicy `msg:",omitempty" json:",omitempty"`
 }
 
 // Constraint filters nodes. Operators: = == is, != not, >, >=, <, <=, regexp,

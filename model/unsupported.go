@@ -24,7 +24,11 @@ var supported = map[string]string{
 	"ParameterizedJobConfig": "Payload MetaRequired MetaOptional",
 	"DispatchPayloadConfig":  "File",
 	"TaskGroup": `Name Count Constraints Affinities Spreads Tasks RestartPolicy ReschedulePolicy EphemeralDisk Update Migrate Stateful Networks Meta Services
-		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang DisruptionBudget Scaling Volumes Consul`,
+		ShutdownDelay MaxRunDuration Disconnect StopAfterClientDisconnect MaxClientDisconnect PreventRescheduleOnLost DependsOn Gang DisruptionBudget Scaling Volumes Consul
+		NetworkPolicy`,
+	"NetworkPolicy":       "Inbound Outbound",
+	"NetworkRules":        "Allow",
+	"NetworkRule":         "Namespace NamespaceLabels Job Group Service Labels CIDR Except Ports",
 	"ScalingPolicy":       "ID Namespace Type Target Policy Min Max Enabled CreateIndex ModifyIndex CPU Memory Requests InFlight Metrics Schedules Up Down",
 	"ScalingMetric":       "Name Percent Average Value Task Port Path Labels Query",
 	"ScalingSchedule":     "Days From To TimeZone Min",

@@ -139,10 +139,13 @@ const (
 	Copies Level = 40
 	// Mesh keeps the settings of the cluster's network and the nodes' leases: older servers have neither table.
 	Mesh Level = 41
+	// Policies allows network policies and closed namespaces, and stores all addresses of an allocation: older servers
+	// would leave everything open.
+	Policies Level = 42
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Mesh
+const Newest = Policies
 
 // Description says what a level brings.
 type Description struct {
@@ -195,6 +198,7 @@ func All() []Description {
 		{Pending, "pending", "An unknown instance that has not started yet is pending again when its node is back."},
 		{Copies, "copies", "The cluster makes backups, and volumes can move and have a standby or a size."},
 		{Mesh, "cluster network", "Allocations have addresses that work on all nodes, and traffic between nodes is encrypted."},
+		{Policies, "network policies", "Groups and namespaces say who may connect to their instances, and where those may connect to."},
 	}
 }
 

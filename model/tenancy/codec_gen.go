@@ -293,8 +293,8 @@ func (z *Limit) Msgsize() (s int) {
 func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.Quota == "" {
 		zb0001Len--
@@ -311,6 +311,10 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.SchedulerConfiguration == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Closed == false {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -379,6 +383,11 @@ func (z *Namespace) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "Closed"
+			o = append(o, 0xa6, 0x43, 0x6c, 0x6f, 0x73, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Closed)
 		}
 	}
 	return
@@ -511,6 +520,12 @@ func (z *Namespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Closed":
+			z.Closed, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Closed")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -550,6 +565,7 @@ func (z *Namespace) Msgsize() (s int) {
 	} else {
 		s += z.SchedulerConfiguration.Msgsize()
 	}
+	s += 7 + msgp.BoolSize
 	return
 }
 

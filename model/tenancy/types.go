@@ -16,6 +16,9 @@ type Namespace struct {
 	Capabilities           *Capabilities    `msg:",omitempty"`
 	NodePoolConfiguration  *NodePoolRules   `msg:",omitempty"`
 	SchedulerConfiguration *SchedulingRules `msg:",omitempty" json:",omitempty"`
+	// Closed lets only the namespace's own instances and routes connect to its instances, and what a policy allows. It
+	// needs feature level Policies.
+	Closed bool `msg:",omitempty" json:",omitempty"`
 }
 
 // ACLScope is the name by which policies grant access to the namespace.

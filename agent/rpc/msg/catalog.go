@@ -4,6 +4,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -35,6 +36,19 @@ type CatalogUpdate struct {
 	Mesh *mesh.Config `msg:",omitempty"` // set only with Full, and nil while the network is off
 	// Peers are the nodes of the network. One without a PublicKey is removed.
 	Peers []*mesh.Peer `msg:",omitempty"`
+
+	// PolicyIndex is the index of the last change to any policy, or 0 if this update has no news of it.
+	PolicyIndex uint64           `msg:",omitempty"`
+	Policies    []*CatalogPolicy `msg:",omitempty"`
+	// Instances are sent only while there is a policy, with the labels that its rules read. One without Addresses is
+	// removed.
+	Instances []*policy.Instance `msg:",omitempty"`
+}
+
+// CatalogPolicy is a network policy; a nil Policy removes it.
+type CatalogPolicy struct {
+	Key    string
+	Policy *policy.Policy
 }
 
 // CatalogRoute is a route that is served or closes a path; a nil Entry removes it.

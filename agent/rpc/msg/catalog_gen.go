@@ -4,6 +4,7 @@ package msg
 
 import (
 	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/tinylib/msgp/msgp"
 )
@@ -651,6 +652,91 @@ func (z *CatalogNode) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *CatalogPolicy) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Key"
+	o = append(o, 0x82, 0xa3, 0x4b, 0x65, 0x79)
+	o = msgp.AppendString(o, z.Key)
+	// string "Policy"
+	o = append(o, 0xa6, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
+	if z.Policy == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o, err = z.Policy.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Policy")
+			return
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *CatalogPolicy) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Key":
+			z.Key, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Key")
+				return
+			}
+		case "Policy":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Policy = nil
+			} else {
+				if z.Policy == nil {
+					z.Policy = new(policy.Policy)
+				}
+				bts, err = z.Policy.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Policy")
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *CatalogPolicy) Msgsize() (s int) {
+	s = 1 + 4 + msgp.StringPrefixSize + len(z.Key) + 7
+	if z.Policy == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Policy.Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *CatalogRoute) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2
@@ -739,8 +825,8 @@ func (z *CatalogRoute) Msgsize() (s int) {
 func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Full == false {
 		zb0001Len--
@@ -785,6 +871,18 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Peers == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.PolicyIndex == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.Policies == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2000
+	}
+	if z.Instances == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -941,6 +1039,53 @@ func (z *CatalogUpdate) MarshalMsg(b []byte) (o []byte, err error) {
 					o, err = z.Peers[za0007].MarshalMsg(o)
 					if err != nil {
 						err = msgp.WrapError(err, "Peers", za0007)
+						return
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "PolicyIndex"
+			o = append(o, 0xab, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+			o = msgp.AppendUint64(o, z.PolicyIndex)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "Policies"
+			o = append(o, 0xa8, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x69, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Policies)))
+			for za0008 := range z.Policies {
+				if z.Policies[za0008] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					// map header, size 2
+					// string "Key"
+					o = append(o, 0x82, 0xa3, 0x4b, 0x65, 0x79)
+					o = msgp.AppendString(o, z.Policies[za0008].Key)
+					// string "Policy"
+					o = append(o, 0xa6, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79)
+					if z.Policies[za0008].Policy == nil {
+						o = msgp.AppendNil(o)
+					} else {
+						o, err = z.Policies[za0008].Policy.MarshalMsg(o)
+						if err != nil {
+							err = msgp.WrapError(err, "Policies", za0008, "Policy")
+							return
+						}
+					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "Instances"
+			o = append(o, 0xa9, 0x49, 0x6e, 0x73, 0x74, 0x61, 0x6e, 0x63, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Instances)))
+			for za0009 := range z.Instances {
+				if z.Instances[za0009] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Instances[za0009].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Instances", za0009)
 						return
 					}
 				}
@@ -1288,6 +1433,112 @@ func (z *CatalogUpdate) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "PolicyIndex":
+			z.PolicyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PolicyIndex")
+				return
+			}
+		case "Policies":
+			var zb0011 uint32
+			zb0011, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Policies")
+				return
+			}
+			if cap(z.Policies) >= int(zb0011) {
+				z.Policies = (z.Policies)[:zb0011]
+			} else {
+				z.Policies = make([]*CatalogPolicy, zb0011)
+			}
+			for za0008 := range z.Policies {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Policies[za0008] = nil
+				} else {
+					if z.Policies[za0008] == nil {
+						z.Policies[za0008] = new(CatalogPolicy)
+					}
+					var zb0012 uint32
+					zb0012, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Policies", za0008)
+						return
+					}
+					for zb0012 > 0 {
+						zb0012--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Policies", za0008)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "Key":
+							z.Policies[za0008].Key, bts, err = msgp.ReadStringBytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Policies", za0008, "Key")
+								return
+							}
+						case "Policy":
+							if msgp.IsNil(bts) {
+								bts, err = msgp.ReadNilBytes(bts)
+								if err != nil {
+									return
+								}
+								z.Policies[za0008].Policy = nil
+							} else {
+								if z.Policies[za0008].Policy == nil {
+									z.Policies[za0008].Policy = new(policy.Policy)
+								}
+								bts, err = z.Policies[za0008].Policy.UnmarshalMsg(bts)
+								if err != nil {
+									err = msgp.WrapError(err, "Policies", za0008, "Policy")
+									return
+								}
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Policies", za0008)
+								return
+							}
+						}
+					}
+				}
+			}
+		case "Instances":
+			var zb0013 uint32
+			zb0013, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Instances")
+				return
+			}
+			if cap(z.Instances) >= int(zb0013) {
+				z.Instances = (z.Instances)[:zb0013]
+			} else {
+				z.Instances = make([]*policy.Instance, zb0013)
+			}
+			for za0009 := range z.Instances {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Instances[za0009] = nil
+				} else {
+					if z.Instances[za0009] == nil {
+						z.Instances[za0009] = new(policy.Instance)
+					}
+					bts, err = z.Instances[za0009].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Instances", za0009)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1369,6 +1620,27 @@ func (z *CatalogUpdate) Msgsize() (s int) {
 			s += msgp.NilSize
 		} else {
 			s += z.Peers[za0007].Msgsize()
+		}
+	}
+	s += 12 + msgp.Uint64Size + 9 + msgp.ArrayHeaderSize
+	for za0008 := range z.Policies {
+		if z.Policies[za0008] == nil {
+			s += msgp.NilSize
+		} else {
+			s += 1 + 4 + msgp.StringPrefixSize + len(z.Policies[za0008].Key) + 7
+			if z.Policies[za0008].Policy == nil {
+				s += msgp.NilSize
+			} else {
+				s += z.Policies[za0008].Policy.Msgsize()
+			}
+		}
+	}
+	s += 10 + msgp.ArrayHeaderSize
+	for za0009 := range z.Instances {
+		if z.Instances[za0009] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Instances[za0009].Msgsize()
 		}
 	}
 	return

@@ -63,6 +63,9 @@ type NodeAssign struct {
 	Allocs  []*AssignedAlloc
 	Removed []string
 	Cluster string `msg:",omitempty"` // with Full: the name of the sending cluster, if it has one
+	// PolicyIndex is the CatalogUpdate.PolicyIndex that the node needs before it starts these allocations. It is 0 while
+	// there is no policy.
+	PolicyIndex uint64 `msg:",omitempty"`
 }
 
 // AssignedAlloc is an allocation with the job version that it runs.

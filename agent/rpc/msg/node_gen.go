@@ -354,12 +354,16 @@ func (z HasNodeRequest) Msgsize() (s int) {
 func (z *NodeAssign) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Cluster == "" {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.PolicyIndex == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -396,6 +400,11 @@ func (z *NodeAssign) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Cluster"
 			o = append(o, 0xa7, 0x43, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72)
 			o = msgp.AppendString(o, z.Cluster)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "PolicyIndex"
+			o = append(o, 0xab, 0x50, 0x6f, 0x6c, 0x69, 0x63, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+			o = msgp.AppendUint64(o, z.PolicyIndex)
 		}
 	}
 	return
@@ -486,6 +495,12 @@ func (z *NodeAssign) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Cluster")
 				return
 			}
+		case "PolicyIndex":
+			z.PolicyIndex, bts, err = msgp.ReadUint64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PolicyIndex")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -512,7 +527,7 @@ func (z *NodeAssign) Msgsize() (s int) {
 	for za0002 := range z.Removed {
 		s += msgp.StringPrefixSize + len(z.Removed[za0002])
 	}
-	s += 8 + msgp.StringPrefixSize + len(z.Cluster)
+	s += 8 + msgp.StringPrefixSize + len(z.Cluster) + 12 + msgp.Uint64Size
 	return
 }
 

@@ -1,0 +1,16 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/policy"
+)
+
+// ClientAllocRefused asks a node what policies have dropped for an allocation, since its networks were made.
+var ClientAllocRefused = rpc.Method[AllocFileRequest, AllocRefusedResponse]{Name: "Client.AllocRefused", Needs: object(acl.ReadJob)}
+
+// AllocRefusedResponse answers ClientAllocRefused.
+type AllocRefusedResponse struct {
+	QueryMeta
+	Refused policy.Refused
+}

@@ -1,0 +1,91 @@
+// Package policy decides who may connect to whom in the cluster's network. Nodes compile their firewall rules from it,
+// and servers explain connections with it.
+//
+// Policies only add up. A direction of an instance is open while no policy restricts it, and otherwise allows what any
+// of the policies that restrict it allows. A connection needs the consent of both ends.
+//
+// These are always allowed, and no rule is asked: replies, connections within one allocation, the node's name server,
+// the ingress, and root's programs on the instance's own machine.
+package policy
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+//go:generate go tool msgp -file policy.go -o codec_gen.go -tests=false -io=false
+
+// Policy applies rules to some instances of a namespace.
+type Policy struct {
+	Namespace string
+	// Name is unique in the namespace. Policies that are derived from a group or a namespace have a "/" in theirs.
+	Name    string
+	Subject Subject
+	Rules   model.NetworkPolicy
+	// Owner names what has made the policy and removes it, such as a set of applied files. It is "" for the API's own.
+	Owner       string `msg:",omitempty" json:",omitempty"`
+	CreateIndex uint64
+	ModifyIndex uint64
+}
+
+// Subject selects instances, as the fields of a model.NetworkRule do. The zero value selects all.
+type Subject struct {
+	Job     string `msg:",omitempty" json:",omitempty"`
+	Group   string `msg:",omitempty" json:",omitempty"`
+	Service string `msg:",omitempty" json:",omitempty"`
+	Labels  string `msg:",omitempty" json:",omitempty"`
+}
+
+// Instance is an allocation as selectors see it.
+type Instance struct {
+	AllocID   string
+	NodeID    string            `msg:",omitempty"`
+	Namespace string            `msg:",omitempty"`
+	JobID     string            `msg:",omitempty"`
+	ParentID  string            `msg:",omitempty"`
+	Group     string            `msg:",omitempty"`
+	Services  []string          `msg:",omitempty"`
+	Labels    map[string]string `msg:",omitempty"`
+	// NamespaceLabels is the meta of its namespace.
+	NamespaceLabels map[string]string `msg:",omitempty"`
+	// Addresses are those of its networks on its own node.
+	Addresses []string `msg:",omitempty"`
+}
+
+// Refused counts the packets that tried to open a connection to or from an instance, and that a policy has dropped.
+type Refused struct{ Inbound, Outbound uint64 }
+
+// InstanceOf describes an allocation of a job, without NamespaceLabels. It keeps the labels for which keep is true.
+func InstanceOf(a *model.Allocation, job *model.Job, keep func(key string) bool) *Instance {
+	i := &Instance{AllocID: a.ID, NodeID: a.NodeID, Namespace: a.Namespace, JobID: a.JobID, ParentID: job.ParentID, Group: a.TaskGroup}
+	i.Addresses = a.NetworkStatus.OwnAddresses()
+	metas := []map[string]string{job.Meta}
+	if g := job.Group(a.TaskGroup); g != nil {
+		metas = append(metas, g.Meta)
+		for _, s := range g.EachService {
+			i.Services = append(i.Services, s.Name)
+		}
+	}
+	slices.Sort(i.Services)
+	i.Services = slices.Compact(i.Services)
+	i.Labels = Keep(keep, metas...)
+	return i
+}
+
+// Keep merges the labels for which keep is true. Later maps take precedence.
+func Keep(keep func(key string) bool, all ...map[string]string) map[string]string {
+	var out map[string]string
+	for _, labels := range all {
+		for key, value := range labels {
+			if !keep(key) {
+				continue
+			}
+			if out == nil {
+				out = map[string]string{}
+			}
+			out[key] = value
+		}
+	}
+	return out
+}
