@@ -46,6 +46,9 @@ func (c *UpdateAllocs) apply(x *tx) (result, error) {
 		}
 		if up.NetworkStatus != nil {
 			next.NetworkStatus = up.NetworkStatus
+			if level < feature.Policies {
+				up.NetworkStatus.Addresses = nil // older servers drop the field
+			}
 		}
 		if catalog {
 			next.Services = reportedServices(&next, up.Services)

@@ -83,6 +83,9 @@ var levels = map[Kind]feature.Level{
 
 	KindSetMesh:  feature.Mesh,
 	KindJoinMesh: feature.Mesh,
+
+	KindPutNetworkPolicy:    feature.Policies,
+	KindDeleteNetworkPolicy: feature.Policies,
 }
 
 // levelRequirer is implemented by commands whose required feature level depends on their content.

@@ -161,6 +161,9 @@ var kinds = map[Kind]kind{
 
 	KindSetMesh:  {func() command { return new(SetMesh) }, func() result { return new(mesh.Config) }},
 	KindJoinMesh: {func() command { return new(JoinMesh) }, nil},
+
+	KindPutNetworkPolicy:    {func() command { return new(PutNetworkPolicy) }, nil},
+	KindDeleteNetworkPolicy: {func() command { return new(DeleteNetworkPolicy) }, nil},
 }
 
 // Apply applies an entry and returns the outcomes in the order of its commands. Each command is atomic, and all

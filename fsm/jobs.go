@@ -122,6 +122,7 @@ func (x *tx) putJob(next, now *model.Job) {
 	x.supersede(next)
 	x.claimJobAddresses(next)
 	x.updateRoutes(next)
+	x.derivePolicies(next)
 }
 
 // firstVersion returns the version number for a new job. It is 0, unless a purged job of the same name still has
@@ -207,7 +208,8 @@ func (c *DeregisterJob) apply(x *tx) (result, error) {
 	return x.jobResult(&next, c.Eval)
 }
 
-// purgeJob deletes a job with its versions, source texts, deployments, scaling events, launch record and routes.
+// purgeJob deletes a job with its versions, source texts, deployments, scaling events, launch record, routes and
+// network policies.
 func (x *tx) purgeJob(job *model.Job) {
 	for _, v := range slices.Collect(x.JobVersions(job.Namespace, job.ID)) {
 		x.DeleteVersion(v)
@@ -226,6 +228,7 @@ func (x *tx) purgeJob(job *model.Job) {
 	}
 	x.Delete(job)
 	x.updateRoutes(job)
+	x.releasePolicies(job)
 }
 
 // copySubmission copies the source text of the job version last to the version next, which was derived from it.

@@ -15,7 +15,8 @@ const (
 )
 
 // SetMesh replaces the settings of the network. With CAS, Config.ModifyIndex must be the current one. A new range
-// ends all leases, so it fails with conflict unless the network is off. Value: *mesh.Config, the stored settings.
+// ends all leases, so it fails with conflict unless the network is off. So does any mode but On while there is a
+// network policy. Value: *mesh.Config, the stored settings.
 type SetMesh struct {
 	Config mesh.Config
 	CAS    bool
@@ -37,6 +38,9 @@ func (c *SetMesh) apply(x *tx) (result, error) {
 	now := x.MeshConfig().OrDefault()
 	if c.CAS && now.ModifyIndex != next.ModifyIndex {
 		return nil, model.Errorf(model.CodeConflict, "somebody else has changed the network's settings: see steppe network status, and try again")
+	}
+	if !next.InUse() && x.HasNetworkPolicies() {
+		return nil, PoliciesError(nil)
 	}
 	next.ModifyIndex = now.ModifyIndex
 	if next == now && now.ModifyIndex != 0 {

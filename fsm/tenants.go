@@ -12,7 +12,7 @@ import (
 
 // UpsertNamespace creates or changes a namespace. Its rules apply to jobs that are registered or launched
 // afterwards. It fails with invalid if its quota or default node pool does not exist, and with conflict if its
-// jobs do not fit a newly assigned quota. No value.
+// jobs do not fit a newly assigned quota, or it is closed while the network is not on. No value.
 type UpsertNamespace struct{ Namespace *tenancy.Namespace }
 
 // Kind is KindUpsertNamespace.
@@ -21,6 +21,9 @@ func (*UpsertNamespace) Kind() Kind { return KindUpsertNamespace }
 // needs returns the feature level for the fields that older servers would drop.
 func (c *UpsertNamespace) needs() feature.Level {
 	n := c.Namespace
+	if n != nil && n.Closed {
+		return feature.Policies
+	}
 	if n != nil && n.Capabilities != nil && (n.Capabilities.StaticPorts != "" || n.Capabilities.NodePorts != "") {
 		return feature.Boundaries
 	}
@@ -46,6 +49,9 @@ func (c *UpsertNamespace) apply(x *tx) (result, error) {
 		return nil, model.Errorf(model.CodeInvalid, "namespace %q: its default node pool %q does not exist", next.Name, pool)
 	}
 	x.Put(&next)
+	if err := x.deriveClosed(&next); err != nil {
+		return nil, err
+	}
 	if next.Quota == "" || now != nil && now.Quota == next.Quota {
 		return nil, nil
 	}
@@ -67,8 +73,8 @@ func (x *tx) checkUse(next, now *tenancy.Quota) error {
 }
 
 // DeleteNamespace removes a namespace. It fails with not_found, with invalid for the default namespace, and with
-// conflict while the namespace has jobs, volumes, variables or live allocations. From feature level Tenancy, dead
-// jobs do not count and are purged with it. No value.
+// conflict while the namespace has jobs, volumes, variables, network policies or live allocations. From feature
+// level Tenancy, dead jobs do not count and are purged with it. No value.
 type DeleteNamespace struct{ Name string }
 
 // Kind is KindDeleteNamespace.
@@ -103,6 +109,9 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 		if !a.ClientTerminal() {
 			return nil, model.Errorf(model.CodeConflict, "namespace %q has live allocations, such as %s", c.Name, a.ID)
 		}
+	}
+	if err := x.dropNamespacePolicies(c.Name); err != nil {
+		return nil, err
 	}
 	x.Delete(now)
 	return nil, nil
@@ -207,6 +216,9 @@ func (x *tx) admit(next, now *model.Job) error {
 		return model.Errorf(model.CodeNotFound, "job %q is in nonexistent namespace %q", next.ID, next.Namespace)
 	}
 	if err := ns.Admits(next); err != nil {
+		return err
+	}
+	if err := x.admitPolicies(next); err != nil {
 		return err
 	}
 	if err := next.CheckDependencyCycle(x.Job); err != nil {

@@ -97,6 +97,8 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	handle(h, srv, msg.VolumeDelete, h.volumeDelete)
 	handle(h, srv, msg.MeshSet, h.meshSet)
 	handle(h, srv, msg.MeshJoin, h.meshJoin)
+	handle(h, srv, msg.NetworkPolicyPut, h.policyPut)
+	handle(h, srv, msg.NetworkPolicyDelete, h.policyDelete)
 	rpc.Handle(srv, msg.MeshObserve, meshObserve) // every server answers it, also without a leader
 }
 

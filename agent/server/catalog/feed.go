@@ -45,6 +45,7 @@ const (
 // contents are the tables whose rows make up the catalogue, besides the nodes and the network.
 var contents = []state.Table{
 	state.TableRegistrations, state.TableServiceAddresses, state.TableRoutes, state.TableCertificates, state.TableIngressSettings,
+	state.TableNetworkPolicies,
 }
 
 // meshTables are a part of the catalogue only while the network is active.
@@ -109,9 +110,18 @@ func setupOf(snap *state.Snapshot) setup {
 
 // follow starts a new epoch, and distributes changes until the setup changes or the subscription fails.
 func (f *Feed) follow(ctx context.Context) error {
-	snap, sub := f.store.Subscribe(slices.Concat(contents, meshTables, []state.Table{state.TableServiceNetwork, state.TableNodes, state.TableConfig})...)
+	tables := slices.Concat(contents, meshTables, []state.Table{state.TableServiceNetwork, state.TableNodes, state.TableConfig})
+	guarded := f.store.Snapshot().HasNetworkPolicies()
+	if guarded {
+		tables = append(tables, instanceTables...)
+	}
+	snap, sub := f.store.Subscribe(tables...)
 	defer sub.Close()
+	if snap.HasNetworkPolicies() != guarded {
+		return nil
+	}
 	now := setupOf(snap)
+	demand := demandOf(snap)
 	f.begin(snap)
 	for news := true; ; {
 		pause := minPause
@@ -122,10 +132,10 @@ func (f *Feed) follow(ctx context.Context) error {
 			return ctx.Err()
 		}
 		changes, err := sub.Next(ctx)
-		if err != nil || setupOf(f.store.Snapshot()) != now {
+		if err != nil || setupOf(f.store.Snapshot()) != now || !demand.follow(changes) {
 			return err
 		}
-		news = now.used && f.add(changes, now)
+		news = now.used && f.add(changes, updateOf(changes, now, f.store.Snapshot(), demand))
 	}
 }
 
@@ -144,9 +154,8 @@ func (f *Feed) begin(snap *state.Snapshot) {
 	f.census = nodes
 }
 
-// add turns state changes into updates and buffers them. It reports whether there were any.
-func (f *Feed) add(changes []state.Change, now setup) bool {
-	parts := updateOf(changes, now)
+// add buffers the updates for some state changes. It reports whether there were any.
+func (f *Feed) add(changes []state.Change, parts []*msg.CatalogUpdate) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range changes {
@@ -156,6 +165,9 @@ func (f *Feed) add(changes []state.Change, now setup) bool {
 	}
 	for _, u := range parts {
 		f.recent, f.rows = append(f.recent, u), f.rows+rowsOf(u)
+		if len(u.Instances) > 0 {
+			f.whole = nil // the index of the allocations' table would outdate it with every report
+		}
 	}
 	for f.rows > keptRows {
 		f.floor, f.rows = f.recent[0].Index, f.rows-rowsOf(f.recent[0])

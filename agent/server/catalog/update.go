@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -25,10 +26,13 @@ type builder struct {
 	parts []*msg.CatalogUpdate
 	extra int  // the rows that large routes and peers add to the last part
 	mesh  bool // the network is active
+
+	snap   *state.Snapshot // at index or later
+	demand *demand
 }
 
 func rowsOf(u *msg.CatalogUpdate) int {
-	rows := len(u.Addresses) + len(u.Endpoints) + len(u.Nodes) + len(u.Routes) + len(u.Certificates) + len(u.Peers)
+	rows := len(u.Addresses) + len(u.Endpoints) + len(u.Nodes) + len(u.Routes) + len(u.Certificates) + len(u.Peers) + len(u.Policies) + len(u.Instances)
 	return max(rows, 1) // an update may have only the ingress's settings
 }
 
@@ -48,7 +52,7 @@ func (b *builder) part() *msg.CatalogUpdate {
 // wholeOf returns the full catalogue as a series of messages.
 func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
 	now := setupOf(snap)
-	b := builder{index: snap.Index(), mesh: now.network.Active()}
+	b := builder{index: snap.Index(), mesh: now.network.Active(), snap: snap, demand: demandOf(snap)}
 	b.part().Full, b.part().Range = true, now.addresses
 	if !now.used {
 		return b.parts
@@ -63,6 +67,7 @@ func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
 		b.node(nil, n)
 	}
 	b.ingress(snap)
+	b.policies()
 	if b.mesh {
 		b.parts[0].Mesh = now.network
 		for p := range snap.MeshPeers() {
@@ -73,8 +78,8 @@ func wholeOf(snap *state.Snapshot) []*msg.CatalogUpdate {
 }
 
 // updateOf converts state changes into catalogue updates for the nodes.
-func updateOf(changes []state.Change, now setup) []*msg.CatalogUpdate {
-	b := builder{index: changes[len(changes)-1].Index, mesh: now.network.Active()}
+func updateOf(changes []state.Change, now setup, snap *state.Snapshot, d *demand) []*msg.CatalogUpdate {
+	b := builder{index: changes[len(changes)-1].Index, mesh: now.network.Active(), snap: snap, demand: d}
 	for _, c := range changes {
 		switch c.Table {
 		case state.TableServiceAddresses:
@@ -91,6 +96,11 @@ func updateOf(changes []state.Change, now setup) []*msg.CatalogUpdate {
 			b.settings(c.After.(*routing.Settings))
 		case state.TableMeshPeers:
 			b.peer(state.Rows[mesh.Peer](&c))
+		case state.TableNetworkPolicies:
+			before, after := state.Rows[policy.Policy](&c)
+			b.policy(c.Index, before, after)
+		case state.TableAllocs:
+			b.instance(state.Rows[model.Allocation](&c))
 		}
 	}
 	return b.parts

@@ -105,14 +105,14 @@ func policies(snap *state.Snapshot, j *model.Job) []*model.ScalingPolicy {
 	var out []*model.ScalingPolicy
 	for _, g := range j.TaskGroups {
 		if g.Scaling != nil {
-			out = append(out, policy(j, g, snap.JobVersions(j.Namespace, j.ID)))
+			out = append(out, scalingPolicy(j, g, snap.JobVersions(j.Namespace, j.ID)))
 		}
 	}
 	return out
 }
 
-// policy builds a scaling policy from a group's scaling block. versions are the job's versions, newest first.
-func policy(j *model.Job, g *model.TaskGroup, versions iter.Seq[*model.Job]) *model.ScalingPolicy {
+// scalingPolicy builds a scaling policy from a group's scaling block. versions are the job's versions, newest first.
+func scalingPolicy(j *model.Job, g *model.TaskGroup, versions iter.Seq[*model.Job]) *model.ScalingPolicy {
 	p := *g.Scaling
 	p.ID = policyID(j, g.Name)
 	p.Namespace = j.Namespace

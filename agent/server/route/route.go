@@ -45,6 +45,7 @@ func (t *Routes) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ClientFSList, call(t, msg.ClientFSList, fileNode))
 	rpc.Handle(srv, msg.ClientFSStat, call(t, msg.ClientFSStat, fileNode))
 	rpc.Handle(srv, msg.ClientAllocChecks, call(t, msg.ClientAllocChecks, fileNode))
+	rpc.Handle(srv, msg.ClientAllocRefused, call(t, msg.ClientAllocRefused, fileNode))
 	rpc.Handle(srv, msg.ClientAllocStats, call(t, msg.ClientAllocStats, fileNode))
 	rpc.Handle(srv, msg.ClientAllocUsage, call(t, msg.ClientAllocUsage,
 		func(r *msg.AllocUsageRequest) (string, string) { return r.AllocID, "" }))

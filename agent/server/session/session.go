@@ -39,6 +39,9 @@ type session struct {
 	end    context.CancelCauseFunc
 	work   sync.WaitGroup
 
+	// follows is true if the node gets the catalogue.
+	follows bool
+
 	renewSeq atomic.Uint64
 
 	mu       sync.Mutex
@@ -92,7 +95,7 @@ func (h *Hub) serve(ctx context.Context, st *stream) error {
 		return err
 	}
 	defer h.leave(s)
-	if h.cfg.Catalog != nil && node.Attributes[model.AttrServices] != "" {
+	if s.follows {
 		defer s.followCatalog().Close()
 	}
 	h.renew(s)
@@ -106,6 +109,7 @@ func (h *Hub) newSession(ctx context.Context, node *model.Node, st *stream) *ses
 		hub: h, id: node.ID, stream: st, node: node, full: true,
 		deltas: make(map[string]delta), reports: make(map[string]*model.AllocUpdate),
 	}
+	s.follows = h.cfg.Catalog != nil && node.Attributes[model.AttrServices] != ""
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	return s
 }
@@ -277,6 +281,7 @@ func (s *session) take() []msg.NodeDown {
 		s.fullAt = snap.Index()
 		set := FullSet(snap, s.id)
 		set.Cluster = s.hub.cfg.Cluster()
+		set.PolicyIndex = s.policyIndex(snap)
 		out = append(out, msg.NodeDown{Assign: set})
 	} else if len(s.deltas) > 0 {
 		out = append(out, s.takeDeltas()...)
@@ -293,6 +298,14 @@ func (s *session) take() []msg.NodeDown {
 	return out
 }
 
+// policyIndex returns NodeAssign.PolicyIndex. A node that gets no catalogue would wait for it in vain.
+func (s *session) policyIndex(snap *state.Snapshot) uint64 {
+	if !s.follows || !snap.HasNetworkPolicies() {
+		return 0
+	}
+	return snap.TableIndex(state.TableNetworkPolicies)
+}
+
 // FullSet returns all allocations assigned to a node.
 func FullSet(snap *state.Snapshot, node string) *msg.NodeAssign {
 	set := &msg.NodeAssign{Index: snap.Index(), Full: true}
@@ -307,8 +320,8 @@ func FullSet(snap *state.Snapshot, node string) *msg.NodeAssign {
 // takeDeltas empties the outbox into messages of bounded size; s.mu is held.
 func (s *session) takeDeltas() []msg.NodeDown {
 	var out []msg.NodeDown
-	set := &msg.NodeAssign{}
 	snap := s.hub.cfg.Store.Snapshot()
+	set := &msg.NodeAssign{PolicyIndex: s.policyIndex(snap)}
 	for id, d := range s.deltas {
 		if d.index <= s.fullAt {
 			continue
@@ -321,7 +334,7 @@ func (s *session) takeDeltas() []msg.NodeDown {
 		}
 		if len(set.Allocs)+len(set.Removed) == maxDelta {
 			out = append(out, msg.NodeDown{Assign: set})
-			set = &msg.NodeAssign{}
+			set = &msg.NodeAssign{PolicyIndex: set.PolicyIndex}
 		}
 	}
 	clear(s.deltas)

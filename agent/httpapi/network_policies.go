@@ -1,0 +1,70 @@
+package httpapi
+
+import (
+	"net/http"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/policy"
+)
+
+func (s *Server) networkPolicyRoutes() []Route {
+	return []Route{
+		get("/v1/network/policies", "List network policies, with those of groups and closed namespaces.", s.listNetworkPolicies),
+		get("/v1/network/policy/{name...}", "Read, change or delete a network policy.", s.getNetworkPolicy).
+			with(http.MethodPut, s.putNetworkPolicy).with(http.MethodDelete, s.deleteNetworkPolicy),
+		get("/v1/client/allocation/{alloc}/refused", "Count the packets to and from an allocation that network policies have dropped.", s.allocRefused),
+	}
+}
+
+func (s *Server) listNetworkPolicies(q *request) (any, error) {
+	out, err := msg.NetworkPolicyList.Call(q.r.Context(), q.servers(), q.status())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Policies), nil
+}
+
+func (s *Server) getNetworkPolicy(q *request) (any, error) {
+	out, err := msg.NetworkPolicyGet.Call(q.r.Context(), q.servers(), &msg.NetworkPolicyQuery{QueryOptions: q.query, Name: q.r.PathValue("name")})
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return out.Policy, nil
+}
+
+func (s *Server) putNetworkPolicy(q *request) (any, error) {
+	p := &policy.Policy{}
+	if err := q.namedBody(p, &p.Name); err != nil {
+		return nil, err
+	}
+	req := &msg.NetworkPolicyPutRequest{WriteOptions: q.writeOptions(), Policy: *p}
+	if named := q.param("namespace"); named == "" {
+		req.Namespace = p.Namespace
+	} else if p.Namespace != "" && p.Namespace != named {
+		return nil, bad("the namespace in the request, %q, is not that of the body, %q", named, p.Namespace)
+	}
+	out, err := msg.NetworkPolicyPut.Call(q.r.Context(), q.servers(), req)
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return struct{ Warnings []string }{orEmpty(out.Warnings)}, nil
+}
+
+func (s *Server) deleteNetworkPolicy(q *request) (any, error) {
+	return q.written(msg.NetworkPolicyDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
+}
+
+func (s *Server) allocRefused(q *request) (any, error) {
+	id, err := q.allocID()
+	if err != nil {
+		return nil, err
+	}
+	out, err := msg.ClientAllocRefused.Call(q.r.Context(), q.callerFor(id), &msg.AllocFileRequest{QueryOptions: q.query, AllocID: id})
+	if err != nil {
+		return nil, err
+	}
+	return out.Refused, nil
+}

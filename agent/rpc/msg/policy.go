@@ -1,0 +1,45 @@
+package msg
+
+import (
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/policy"
+)
+
+// Network policies.
+var (
+	NetworkPolicyList   = rpc.Method[StatusRequest, NetworkPoliciesResponse]{Name: "NetworkPolicy.List", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
+	NetworkPolicyGet    = rpc.Method[NetworkPolicyQuery, NetworkPolicyResponse]{Name: "NetworkPolicy.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	NetworkPolicyPut    = rpc.Method[NetworkPolicyPutRequest, NetworkPolicyPutResponse]{Name: "NetworkPolicy.Put", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+	NetworkPolicyDelete = rpc.Method[NameRequest, WriteMeta]{Name: "NetworkPolicy.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+)
+
+// NetworkPoliciesResponse lists policies by namespace and name.
+type NetworkPoliciesResponse struct {
+	QueryMeta
+	Policies []*policy.Policy
+}
+
+// NetworkPolicyQuery names a policy in the request's namespace.
+type NetworkPolicyQuery struct {
+	QueryOptions
+	Name string
+}
+
+// NetworkPolicyResponse has a policy.
+type NetworkPolicyResponse struct {
+	QueryMeta
+	Policy *policy.Policy
+}
+
+// NetworkPolicyPutRequest stores a policy in the request's namespace.
+type NetworkPolicyPutRequest struct {
+	WriteOptions
+	Policy policy.Policy
+}
+
+// NetworkPolicyPutResponse has the warnings about a stored policy.
+type NetworkPolicyPutResponse struct {
+	WriteMeta
+	Warnings []string
+}

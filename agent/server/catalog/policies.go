@@ -1,0 +1,132 @@
+package catalog
+
+import (
+	"cmp"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// instanceTables are a part of the catalogue only while there is a policy.
+var instanceTables = []state.Table{state.TableAllocs, state.TableNamespaces}
+
+// demand is what the policies need to know of instances.
+type demand struct {
+	policies int
+	// How many policies read each label of instances, and of namespaces.
+	labels, namespaceLabels map[string]int
+}
+
+func demandOf(snap *state.Snapshot) *demand {
+	d := &demand{labels: map[string]int{}, namespaceLabels: map[string]int{}}
+	for p := range snap.NetworkPolicies(state.Range{}) {
+		d.count(p, 1)
+	}
+	return d
+}
+
+// count adds 1 or -1 for a policy, which may be nil. It reports whether the demand is another one afterwards.
+func (d *demand) count(p *policy.Policy, by int) (changed bool) {
+	if p == nil {
+		return false
+	}
+	changed = d.policies == 0 || d.policies+by == 0
+	d.policies += by
+	add := func(counts map[string]int, keys map[string]bool) {
+		for key := range keys {
+			changed = changed || counts[key] == 0 || counts[key]+by == 0
+			counts[key] += by
+		}
+	}
+	set := policy.NewSet(slices.Values([]*policy.Policy{p}))
+	add(d.labels, set.LabelKeys)
+	add(d.namespaceLabels, set.NamespaceLabelKeys)
+	return changed
+}
+
+// follow takes in changes, and reports whether the instances that were sent still hold. It looks at every step,
+// because a follower may have got the full catalogue between two changes that cancel each other.
+func (d *demand) follow(changes []state.Change) bool {
+	for i := range changes {
+		switch c := &changes[i]; c.Table {
+		case state.TableNetworkPolicies:
+			before, after := state.Rows[policy.Policy](c)
+			if d.count(after, 1) || d.count(before, -1) {
+				return false
+			}
+		case state.TableNamespaces:
+			before, after := state.Rows[tenancy.Namespace](c)
+			if !maps.Equal(d.labelsOf(before), d.labelsOf(after)) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func (d *demand) labelsOf(n *tenancy.Namespace) map[string]string {
+	if n == nil {
+		return nil
+	}
+	return policy.Keep(func(key string) bool { return d.namespaceLabels[key] > 0 }, n.Meta)
+}
+
+// policies adds all policies, and the instances if there are any.
+func (b *builder) policies() {
+	index := b.snap.TableIndex(state.TableNetworkPolicies)
+	b.parts[0].PolicyIndex = index
+	for p := range b.snap.NetworkPolicies(state.Range{}) {
+		b.policy(index, nil, p)
+	}
+	if b.demand.policies == 0 {
+		return
+	}
+	for a := range b.snap.Allocs(state.Range{}) {
+		b.instance(nil, a)
+	}
+}
+
+func (b *builder) policy(index uint64, before, after *policy.Policy) {
+	row := &msg.CatalogPolicy{Key: cmp.Or(after, before).Key(), Policy: after}
+	u := b.part()
+	u.PolicyIndex = index
+	u.Policies = append(u.Policies, row)
+	b.extra += row.Msgsize() / bytesPerRow
+}
+
+func (b *builder) instance(before, after *model.Allocation) {
+	was, is := addressesOf(before), addressesOf(after)
+	if slices.Equal(was, is) && (len(is) == 0 || before.Job == after.Job) {
+		return
+	}
+	row := &policy.Instance{AllocID: cmp.Or(after, before).ID}
+	if len(is) > 0 {
+		row = b.describe(after)
+	}
+	if len(was) > 0 && reflect.DeepEqual(row, b.describe(before)) {
+		return
+	}
+	u := b.part()
+	u.Instances = append(u.Instances, row)
+	b.extra += row.Msgsize() / bytesPerRow
+}
+
+// addressesOf returns the addresses at which rules match an allocation, which may be nil.
+func addressesOf(a *model.Allocation) []string {
+	if a == nil || a.Job == nil || a.ClientTerminal() {
+		return nil
+	}
+	return a.NetworkStatus.OwnAddresses()
+}
+
+func (b *builder) describe(a *model.Allocation) *policy.Instance {
+	i := policy.InstanceOf(a, a.Job, func(key string) bool { return b.demand.labels[key] > 0 })
+	i.NamespaceLabels = b.demand.labelsOf(b.snap.Namespace(a.Namespace))
+	return i
+}

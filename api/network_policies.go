@@ -1,0 +1,35 @@
+package api
+
+import (
+	"context"
+
+	"github.com/steppe-project/steppe/model/policy"
+)
+
+// Policies lists network policies, with those that are derived from groups and namespaces.
+func (n Network) Policies(ctx context.Context, q *Query) ([]*policy.Policy, error) {
+	return withoutMeta(get[[]*policy.Policy](ctx, n.c, "/v1/network/policies", q))
+}
+
+// Policy reads a network policy. An empty namespace is the client's, here and in the other calls.
+func (n Network) Policy(ctx context.Context, namespace, name string) (*policy.Policy, error) {
+	return withoutMeta(getObject[policy.Policy](ctx, n.c, "/v1/network/policy/"+esc(name), &Query{Namespace: namespace}))
+}
+
+// PutPolicy creates or changes a network policy.
+func (n Network) PutPolicy(ctx context.Context, p *policy.Policy) (warnings []string, err error) {
+	var out struct{ Warnings []string }
+	_, err = n.c.Put(ctx, "/v1/network/policy/"+esc(p.Name), &Query{Namespace: p.Namespace}, p, &out)
+	return out.Warnings, err
+}
+
+// DeletePolicy removes a network policy.
+func (n Network) DeletePolicy(ctx context.Context, namespace, name string) error {
+	_, err := n.c.Delete(ctx, "/v1/network/policy/"+esc(name), &Query{Namespace: namespace}, nil)
+	return err
+}
+
+// Refused counts the packets to and from an allocation that network policies have dropped.
+func (n Network) Refused(ctx context.Context, allocID string) (*policy.Refused, error) {
+	return withoutMeta(getObject[policy.Refused](ctx, n.c, "/v1/client/allocation/"+esc(allocID)+"/refused", nil))
+}

@@ -1,0 +1,184 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// The commands of network policies.
+const (
+	KindPutNetworkPolicy    Kind = 212
+	KindDeleteNetworkPolicy Kind = 213
+)
+
+// PutNetworkPolicy creates or changes a network policy. It fails with invalid, also for a derived policy, with
+// not_found for an unknown namespace, and with conflict unless the network is on. No value.
+type PutNetworkPolicy struct{ Policy policy.Policy }
+
+// Kind is KindPutNetworkPolicy.
+func (*PutNetworkPolicy) Kind() Kind { return KindPutNetworkPolicy }
+
+func (c *PutNetworkPolicy) apply(x *tx) (result, error) {
+	next := c.Policy
+	if next.Derived() {
+		return nil, derivedError(&next)
+	}
+	if err := next.Validate(); err != nil {
+		return nil, err
+	}
+	if x.Namespace(next.Namespace) == nil {
+		return nil, model.Errorf(model.CodeNotFound, "network policy %q is in nonexistent namespace %q", next.Name, next.Namespace)
+	}
+	if err := RequireNetwork(&x.Snapshot, "a network policy"); err != nil {
+		return nil, err
+	}
+	x.putPolicy(&next)
+	return nil, nil
+}
+
+// DeleteNetworkPolicy removes a network policy. It fails with not_found, and with invalid for a derived one. No value.
+type DeleteNetworkPolicy struct{ Namespace, Name string }
+
+// Kind is KindDeleteNetworkPolicy.
+func (*DeleteNetworkPolicy) Kind() Kind { return KindDeleteNetworkPolicy }
+
+func (c *DeleteNetworkPolicy) apply(x *tx) (result, error) {
+	now := x.NetworkPolicy(c.Namespace, c.Name)
+	if now == nil {
+		return nil, model.Errorf(model.CodeNotFound, "network policy %q not found in namespace %q", c.Name, c.Namespace)
+	}
+	if now.Derived() {
+		return nil, derivedError(now)
+	}
+	x.Delete(now)
+	return nil, nil
+}
+
+func derivedError(p *policy.Policy) error {
+	if p.Name == policy.ClosedName {
+		return model.Errorf(model.CodeInvalid, "network policy %q belongs to its namespace: change it with steppe namespace apply -closed=true|false %s", p.Name, p.Namespace)
+	}
+	return model.Errorf(model.CodeInvalid, "network policy %q belongs to job %q: change the network_policy block of its group %q, or purge the job",
+		p.Name, p.Subject.Job, p.Subject.Group)
+}
+
+// RequireNetwork refuses something that nodes would not enforce, because the cluster's network is not on.
+func RequireNetwork(snap *state.Snapshot, what string) error {
+	if snap.MeshConfig().InUse() {
+		return nil
+	}
+	return model.Errorf(model.CodeConflict, "%s needs the cluster's network, which is not on: run steppe network enable", what)
+}
+
+// admitPolicies refuses a job with a network_policy block unless the network is on.
+func (x *tx) admitPolicies(job *model.Job) error {
+	if !slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g != nil && g.NetworkPolicy != nil }) {
+		return nil
+	}
+	return RequireNetwork(&x.Snapshot, "a network_policy block")
+}
+
+// putPolicy writes a policy unless it is stored already, because every change goes to every node.
+func (x *tx) putPolicy(next *policy.Policy) {
+	now := x.NetworkPolicy(next.Namespace, next.Name)
+	if samePolicy(now, next) {
+		return
+	}
+	next.CreateIndex, next.ModifyIndex = x.index, x.index
+	if now != nil {
+		next.CreateIndex = now.CreateIndex
+	}
+	x.Put(next)
+}
+
+// samePolicy ignores the indexes. now may be nil.
+func samePolicy(now, next *policy.Policy) bool {
+	return now != nil && now.Subject == next.Subject && now.Owner == next.Owner &&
+		sameRules(now.Rules.Inbound, next.Rules.Inbound) && sameRules(now.Rules.Outbound, next.Rules.Outbound)
+}
+
+// sameRules compares texts, in which an empty list equals none, as it may after a restore.
+func sameRules(a, b *model.NetworkRules) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return slices.EqualFunc(a.Allow, b.Allow, func(a, b *model.NetworkRule) bool {
+		return a == b || a != nil && b != nil && policy.Text(a) == policy.Text(b)
+	})
+}
+
+// derivePolicies makes the policies of a job's groups follow its newest version. A child needs none for a block that
+// equals its parent's, so a dispatch sends the nodes nothing.
+func (x *tx) derivePolicies(job *model.Job) {
+	var names []string
+	for _, g := range job.TaskGroups {
+		next := policy.OfGroup(job.Namespace, job.ID, g)
+		if next == nil {
+			continue
+		}
+		if inherited := policy.OfGroup(job.Namespace, job.ParentID, g); samePolicy(x.NetworkPolicy(job.Namespace, inherited.Name), inherited) {
+			continue
+		}
+		names = append(names, next.Name)
+		x.putPolicy(next)
+	}
+	x.dropPolicies(job.Namespace, job.ID, names)
+}
+
+// dropPolicies removes the policies of a job's groups, except the named ones.
+func (x *tx) dropPolicies(namespace, id string, keep []string) {
+	if !x.HasNetworkPolicies() {
+		return
+	}
+	for _, p := range slices.Collect(x.NetworkPolicies(state.Range{Namespace: namespace, Prefix: policy.JobPrefix(id)})) {
+		if p.Subject.Job == id && !slices.Contains(keep, p.Name) {
+			x.Delete(p)
+		}
+	}
+}
+
+// releasePolicies follows the deletion of a job. A parent's policies guard its children, so they go with the last one.
+func (x *tx) releasePolicies(job *model.Job) {
+	if !x.HasNetworkPolicies() {
+		return
+	}
+	for _, id := range []string{job.ID, job.ParentID} {
+		if id != "" && x.Job(job.Namespace, id) == nil && !seq.Any(x.JobsByParent(job.Namespace, id), func(*model.Job) bool { return true }) {
+			x.dropPolicies(job.Namespace, id, nil)
+		}
+	}
+}
+
+// deriveClosed makes a namespace's policy follow its setting.
+func (x *tx) deriveClosed(n *tenancy.Namespace) error {
+	if !n.Closed {
+		x.Delete(policy.Closed(n.Name))
+		return nil
+	}
+	x.putPolicy(policy.Closed(n.Name))
+	return RequireNetwork(&x.Snapshot, "a closed namespace")
+}
+
+// dropNamespacePolicies prepares the deletion of a namespace that has no jobs.
+func (x *tx) dropNamespacePolicies(name string) error {
+	x.Delete(policy.Closed(name))
+	for p := range x.NetworkPolicies(state.Range{Namespace: name}) {
+		return model.Errorf(model.CodeConflict, "namespace %q has network policies, such as %q: delete them first (steppe network policy list -namespace %[1]s)", name, p.Name)
+	}
+	return nil
+}
+
+// PoliciesError is the refusal to stop using the network while there are policies, of which it names some.
+func PoliciesError(some []string) error {
+	such := ""
+	if len(some) > 0 {
+		such = ", such as " + strings.Join(some, ", ")
+	}
+	return model.Errorf(model.CodeConflict, "the network stays on while there are network policies%s: remove them first (steppe network policy list -namespace '*')", such)
+}

@@ -1,0 +1,29 @@
+package state
+
+import (
+	"iter"
+
+	"github.com/steppe-project/steppe/model/policy"
+)
+
+// TableNetworkPolicies holds the network policies, with those that are derived from groups and namespaces.
+const TableNetworkPolicies Table = "network_policies"
+
+var networkPolicySchema = declare(schema[policy.Policy]{
+	name: TableNetworkPolicies, section: 72,
+	key:     (*policy.Policy).Key,
+	indexes: []index[policy.Policy]{{order: func(a, b *policy.Policy) int { return comparePair(a.Namespace, a.Name, b.Namespace, b.Name) }}},
+})
+
+// NetworkPolicy returns a network policy, or nil.
+func (s *Snapshot) NetworkPolicy(namespace, name string) *policy.Policy {
+	return networkPolicySchema.tree(s, byKey).Get(func(p *policy.Policy) int { return comparePair(p.Namespace, p.Name, namespace, name) })
+}
+
+// NetworkPolicies yields network policies by namespace and name.
+func (s *Snapshot) NetworkPolicies(r Range) iter.Seq[*policy.Policy] {
+	return scanNamespaced(networkPolicySchema.tree(s, byKey), func(p *policy.Policy) (string, string) { return p.Namespace, p.Name }, r)
+}
+
+// HasNetworkPolicies reports whether there is any network policy.
+func (s *Snapshot) HasNetworkPolicies() bool { return networkPolicySchema.tree(s, byKey).Size() > 0 }

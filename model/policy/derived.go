@@ -1,0 +1,43 @@
+package policy
+
+import (
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// ClosedName is the name of the policy of a closed namespace.
+const ClosedName = "namespace/closed"
+
+// Key identifies the policy in the cluster.
+func (p *Policy) Key() string { return p.Namespace + "/" + p.Name }
+
+// ACLScope is the name by which access control grants access to the policy.
+func (p *Policy) ACLScope() string { return p.Namespace }
+
+// Derived reports whether the policy comes from a group or a namespace, and changes only with that.
+func (p *Policy) Derived() bool {
+	return p.Name == ClosedName || p.Subject.Job != "" && p.Name == groupName(p.Subject.Job, p.Subject.Group)
+}
+
+// JobPrefix is how the names of a job's policies begin.
+func JobPrefix(jobID string) string { return "job/" + jobID + "/" }
+
+// groupName escapes slashes in the group's name, because a job's may have them too.
+func groupName(jobID, group string) string {
+	return JobPrefix(jobID) + strings.ReplaceAll(strings.ReplaceAll(group, "%", "%25"), "/", "%2F")
+}
+
+// OfGroup returns the policy for a group's network_policy block, or nil if it has none.
+func OfGroup(namespace, jobID string, g *model.TaskGroup) *Policy {
+	if g == nil || g.NetworkPolicy == nil {
+		return nil
+	}
+	return &Policy{Namespace: namespace, Name: groupName(jobID, g.Name), Subject: Subject{Job: jobID, Group: g.Name}, Rules: *g.NetworkPolicy}
+}
+
+// Closed returns the policy of a closed namespace.
+func Closed(namespace string) *Policy {
+	inbound := &model.NetworkRules{Allow: []*model.NetworkRule{{Job: Any}}}
+	return &Policy{Namespace: namespace, Name: ClosedName, Rules: model.NetworkPolicy{Inbound: inbound}}
+}
