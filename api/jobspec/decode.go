@@ -88,6 +88,10 @@ func (d *decoder) argument(tree map[string]any, a *hclsyntax.Attribute, s *block
 		d.diags.add(a.Expr.Range(), unitHint(v, f), "%s %v", a.Name, err)
 		return
 	}
+	if list, isList := plain.([]any); f.filled && (plain == "" || isList && len(list) == 0) {
+		d.diags.add(a.Expr.Range(), "give it a value, or leave it out to allow any", "%s is empty", a.Name)
+		return
+	}
 	if doubt := unitDoubt(v, plain, f); doubt != "" {
 		d.warn(a.Expr.Range(), "%s = %v %s", a.Name, plain, doubt)
 	}

@@ -42,8 +42,10 @@ type field struct {
 	single bool
 	// percent marks a number that is a percentage, although its name suggests another unit.
 	percent bool
-	bits    int    // size of an integer
-	block   *block // schema of the body, for the block kinds
+	// filled refuses an empty value, where that would silently mean "any".
+	filled bool
+	bits   int    // size of an integer
+	block  *block // schema of the body, for the block kinds
 }
 
 // block is the schema of a block.
@@ -93,6 +95,9 @@ func newJobBlock() *block {
 	network.finish = splitPorts
 	b.of(reflect.TypeFor[model.Service]()).fields["connect"] = &field{json: "Connect", kind: kindBlock, block: connectBlock(b)}
 	b.of(reflect.TypeFor[model.Route]()).fields["host"].single = true
+	for _, f := range b.of(reflect.TypeFor[model.NetworkRule]()).fields {
+		f.filled = true
+	}
 
 	scaling := b.of(reflect.TypeFor[model.ScalingPolicy]())
 	scaling.fields["cpu"].percent = true

@@ -35,6 +35,7 @@ func (c *checker) groups() {
 		c.numa(p, g)
 		c.actions(p, g)
 		c.idle(p, g)
+		c.networkPolicy(p.Attr("network_policy"), g)
 	}
 }
 

@@ -56,6 +56,7 @@ func TestChanged(t *testing.T) {
 		"update":           {func(j *model.Job) { j.TaskGroups[0].Update = &model.UpdateStrategy{MaxParallel: 2} }, false},
 		"restart":          {func(j *model.Job) { task(j).RestartPolicy = &model.RestartPolicy{Attempts: 2} }, false},
 		"reschedule":       {func(j *model.Job) { j.TaskGroups[0].ReschedulePolicy = &model.ReschedulePolicy{} }, false},
+		"network policy":   {func(j *model.Job) { j.TaskGroups[0].NetworkPolicy = &model.NetworkPolicy{} }, false},
 		"sidecar":          {func(j *model.Job) { j.TaskGroups[0].Services = connected() }, false},
 		"upstream":         {func(j *model.Job) { j.TaskGroups[0].Services = connected(map[string]any{"DestinationName": "db"}) }, true},
 		"scaling": {func(j *model.Job) {
