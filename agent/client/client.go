@@ -26,6 +26,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/fingerprint"
 	"github.com/steppe-project/steppe/agent/client/gc"
+	"github.com/steppe-project/steppe/agent/client/guard"
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/client/logship"
 	"github.com/steppe-project/steppe/agent/client/network"
@@ -84,6 +85,7 @@ type Client struct {
 	csi        *csi.Manager
 	catalog    *catalog.Catalog
 	peering    *peering.Node
+	guard      *guard.Guard
 	proxy      *ingress.Runner
 	routes     *routes.Manager
 	shipper    *logship.Shipper // nil without a receiver
@@ -230,7 +232,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.assemblePeering(msg.NodeProof{NodeID: id, SecretID: secret})
 	c.catalog = catalog.New(catalog.Config{
 		NodeID: id, Marker: filepath.Join(cfg.StateDir, "has-services"), Plugin: c.networks.Running, Foreign: c.lease.IsForeign,
-		Routes: c.routes.Publish, Mesh: c.peering.Apply, Replaced: c.allocs.ReportServices, ProblemChanged: c.describe, Logger: c.log,
+		Routes: c.routes.Publish, Mesh: c.peering.Apply, Guard: c.guard.Apply, Replaced: c.allocs.ReportServices, ProblemChanged: c.describe, Logger: c.log,
 		File: filepath.Join(cfg.StateDir, "catalog"), Booted: c.gate.Booted(), Led: c.hasLeader, Own: c.allocs.Endpoints, Peer: cfg.peer,
 	})
 	c.host = stats.NewHost(cfg.AllocDir, facts.Resources.Cpu.CpuShares)
@@ -390,6 +392,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.runSession, stop)
 	talk.run(c.catalog.Run, stop)
 	talk.run(c.peering.Run, stop)
+	talk.run(c.guard.Run, stop)
 	talk.run(c.routes.Run, stop)
 	talk.run(c.waker.Run, stop)
 	talk.run(c.runShipper, stop)
@@ -409,7 +412,7 @@ func (c *Client) Run(ctx context.Context) error {
 	c.tasks.Close()
 	errs = append(errs, allocs.end())
 	if forGood {
-		errs = append(errs, c.catalog.Clear(base), c.peering.Clear(base), c.removeIngress(base))
+		errs = append(errs, c.catalog.Clear(base), c.guard.Clear(base), c.peering.Clear(base), c.removeIngress(base))
 	}
 	idle := c.idleNetworks(base, forGood)
 	errs = append(errs, drivers.end())

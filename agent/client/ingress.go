@@ -77,6 +77,8 @@ func (c *Client) taskPorts() map[int]routes.TaskPort {
 
 // applyAssignment takes the servers' assignment, which may give a port of the ingress to a task.
 func (c *Client) applyAssignment(ctx context.Context, a *msg.NodeAssign) error {
+	c.guard.Require(a.PolicyIndex)
+	defer c.guard.Wake()
 	defer c.routes.Recheck()
 	return c.allocs.Apply(ctx, a)
 }

@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path/filepath"
 
+	"github.com/steppe-project/steppe/agent/client/guard"
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model/mesh"
@@ -22,12 +24,31 @@ func (c *Client) assemblePeering(node msg.NodeProof) {
 			return err
 		},
 	})
-	c.nets.Changed = c.peering.Wake
-	c.nets.Await = func(ctx context.Context) {
-		if c.session.Server() != "" { // without servers there is nothing to wait for
-			c.peering.Await(ctx)
-		}
+	c.guard = guard.New(guard.Config{
+		NodeID: node.NodeID, Marker: filepath.Join(c.cfg.StateDir, "has-policies"), Plugin: c.networks.Get, Allocs: c.allocs.LiveAssignments,
+		ProblemChanged: c.describe, Logger: c.log,
+	})
+	c.nets.Admit = c.admitNetworks
+	c.nets.Changed = func() {
+		c.peering.Wake()
+		c.guard.Wake()
 	}
+}
+
+// admitNetworks waits until new networks get an address in the cluster's network, and have their filters.
+func (c *Client) admitNetworks(ctx context.Context) error {
+	if c.session.Server() != "" { // without servers no block can come
+		c.peering.Await(ctx)
+	}
+	return c.guard.Admit(ctx)
+}
+
+func (c *Client) allocRefused(ctx context.Context, req *msg.AllocFileRequest) (*msg.AllocRefusedResponse, error) {
+	if _, err := c.allocs.Get(req.AllocID); err != nil {
+		return nil, err
+	}
+	refused, err := c.guard.Refused(ctx, req.AllocID)
+	return &msg.AllocRefusedResponse{Refused: refused}, err
 }
 
 // describePeering adds to a node's attributes whether it can be in the cluster's network, and its problem there.
@@ -36,7 +57,7 @@ func (c *Client) describePeering(attrs map[string]string) {
 		return
 	}
 	attrs[mesh.AttrSupported] = "1"
-	if problem := c.peering.Problem(); problem != "" {
+	if problem := cmp.Or(c.guard.Problem(), c.peering.Problem()); problem != "" {
 		attrs[mesh.AttrProblem] = problem
 	}
 }

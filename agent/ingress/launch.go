@@ -16,14 +16,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 const (
 	// mainArg is the first argument of the proxy's process. The second is Config.Dir.
 	mainArg = "__ingress"
 	self    = "/proc/self/exe"
-	// proxyUser is the user and group of a root agent's proxy. Distributions and systemd assign it to nobody else.
-	proxyUser = 60999
+	// proxyUser is the user and group of a root agent's proxy, by which network policies know it.
+	proxyUser = plugins.IngressUser
 
 	// logDir holds proxy.log and access.log.
 	logDir = "log"

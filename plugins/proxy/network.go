@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -76,14 +78,19 @@ func (n *Network) SyncServices(ctx context.Context, u *plugins.ServiceUpdate) er
 	if err != nil {
 		return wire.FromError(err)
 	}
-	for part := range wire.ToServiceUpdate(u) {
+	return sendAll(stream, wire.ToServiceUpdate(u))
+}
+
+// sendAll sends the messages of a stream, and waits for its outcome.
+func sendAll[Request, Response any](stream grpc.ClientStreamingClient[Request, Response], parts iter.Seq[*Request]) error {
+	for part := range parts {
 		if err := stream.Send(part); errors.Is(err, io.EOF) {
 			break // CloseAndRecv returns the cause
 		} else if err != nil {
 			return wire.FromError(err)
 		}
 	}
-	_, err = stream.CloseAndRecv()
+	_, err := stream.CloseAndRecv()
 	return wire.FromError(err)
 }
 
@@ -100,4 +107,21 @@ func (n *Network) SyncMesh(ctx context.Context, u *plugins.MeshUpdate) (*plugins
 func (n *Network) ProbeMesh(ctx context.Context, ids []string) ([]plugins.MeshLink, error) {
 	r, err := n.client.ProbeMesh(ctx, &network.ProbeMeshRequest{Ids: ids})
 	return wire.FromMeshLinks(r), wire.FromError(err)
+}
+
+// SyncPolicy implements plugins.PolicyEnforcer. It returns errors.ErrUnsupported if the plugin is not an enforcer.
+func (n *Network) SyncPolicy(ctx context.Context, u *plugins.PolicyUpdate) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := n.client.SyncPolicy(ctx)
+	if err != nil {
+		return wire.FromError(err)
+	}
+	return sendAll(stream, slices.Values(wire.ToPolicyUpdate(u)))
+}
+
+// Refused implements plugins.PolicyEnforcer.
+func (n *Network) Refused(ctx context.Context, guardID string) (inbound, outbound uint64, err error) {
+	r, err := n.client.Refused(ctx, &network.RefusedRequest{GuardId: guardID})
+	return r.GetInbound(), r.GetOutbound(), wire.FromError(err)
 }

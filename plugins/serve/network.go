@@ -56,15 +56,8 @@ func (s *networkServer) SyncServices(stream grpc.ClientStreamingServer[network.S
 		return s.UnimplementedNetworkServer.SyncServices(stream)
 	}
 	u := &plugins.ServiceUpdate{}
-	for {
-		part, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return err
-		}
-		wire.AddServiceUpdate(u, part)
+	if err := receiveAll(stream, func(part *network.ServiceUpdate) { wire.AddServiceUpdate(u, part) }); err != nil {
+		return err
 	}
 	if err := balancer.SyncServices(stream.Context(), u); err != nil {
 		return wire.ToError(err)
@@ -91,4 +84,42 @@ func (s *networkServer) ProbeMesh(ctx context.Context, r *network.ProbeMeshReque
 	}
 	links, err := provider.ProbeMesh(ctx, r.GetIds())
 	return wire.ToMeshLinks(links), wire.ToError(err)
+}
+
+// receiveAll passes each message of a stream to add.
+func receiveAll[Request, Response any](stream grpc.ClientStreamingServer[Request, Response], add func(*Request)) error {
+	for {
+		part, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		add(part)
+	}
+}
+
+func (s *networkServer) SyncPolicy(stream grpc.ClientStreamingServer[network.PolicyUpdate, network.SyncPolicyResponse]) error {
+	enforcer, ok := s.impl.(plugins.PolicyEnforcer)
+	if !ok {
+		return s.UnimplementedNetworkServer.SyncPolicy(stream)
+	}
+	u := &plugins.PolicyUpdate{}
+	if err := receiveAll(stream, func(part *network.PolicyUpdate) { wire.AddPolicyUpdate(u, part) }); err != nil {
+		return err
+	}
+	if err := enforcer.SyncPolicy(stream.Context(), u); err != nil {
+		return wire.ToError(err)
+	}
+	return stream.SendAndClose(&network.SyncPolicyResponse{})
+}
+
+func (s *networkServer) Refused(ctx context.Context, r *network.RefusedRequest) (*network.RefusedResponse, error) {
+	enforcer, ok := s.impl.(plugins.PolicyEnforcer)
+	if !ok {
+		return s.UnimplementedNetworkServer.Refused(ctx, r)
+	}
+	inbound, outbound, err := enforcer.Refused(ctx, r.GetGuardId())
+	return &network.RefusedResponse{Inbound: inbound, Outbound: outbound}, wire.ToError(err)
 }

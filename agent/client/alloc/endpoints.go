@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/check"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -31,10 +32,15 @@ func (s *Set) Endpoints() []*msg.CatalogEndpoint {
 
 // Live returns the allocations that have not ended on this node.
 func (s *Set) Live() []*model.Allocation {
-	var out []*model.Allocation
+	return seq.Map(s.LiveAssignments(), func(as *msg.AssignedAlloc) *model.Allocation { return as.Alloc })
+}
+
+// LiveAssignments is like Live, with the allocations' jobs.
+func (s *Set) LiveAssignments() []*msg.AssignedAlloc {
+	var out []*msg.AssignedAlloc
 	for _, r := range s.All() {
 		if status := r.Status(); status == nil || !ended(status.ClientStatus) {
-			out = append(out, r.Assigned().Alloc)
+			out = append(out, r.Assigned())
 		}
 	}
 	return out

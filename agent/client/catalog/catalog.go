@@ -30,6 +30,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/client/guard"
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -67,6 +68,8 @@ type Config struct {
 	Routes func(context.Context, *routes.Catalog)
 	// Mesh does the same for the node's end of the cluster's network.
 	Mesh func(context.Context, *peering.Change)
+	// Guard hands the node's guard its part, and does not wait.
+	Guard func(*guard.Catalog)
 	// Foreign reports whether the servers belong to a different cluster than this node.
 	Foreign func() bool
 	// Replaced is called after a whole catalogue arrived, which may lack this node's services.
@@ -259,7 +262,7 @@ func (c *Catalog) sync(ctx context.Context, told <-chan struct{}) (process <-cha
 		return nil, 0
 	}
 	u := v.update(c.full || process != told, time.Now())
-	routed := v.routes(u)
+	routed, guarded := v.routes(u), v.guarded()
 	peers := v.mesh.take(c.full || process != told)
 	index, used := v.index, len(v.services) > 0
 	c.full = false
@@ -267,6 +270,9 @@ func (c *Catalog) sync(ctx context.Context, told <-chan struct{}) (process <-cha
 		pause = pollInterval
 	}
 	c.mu.Unlock()
+	if guarded != nil {
+		c.cfg.Guard(guarded)
+	}
 	if peers != nil { // first, so that the tunnel is there for the instances behind it
 		c.cfg.Mesh(ctx, peers)
 	}

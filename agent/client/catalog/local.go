@@ -116,7 +116,8 @@ func (c *Catalog) restore() {
 
 func hasEmptyRow(u *msg.CatalogUpdate) bool {
 	return slices.Contains(u.Addresses, nil) || slices.Contains(u.Endpoints, nil) || slices.Contains(u.Nodes, nil) ||
-		slices.Contains(u.Routes, nil) || slices.Contains(u.Certificates, nil) || slices.Contains(u.Peers, nil)
+		slices.Contains(u.Routes, nil) || slices.Contains(u.Certificates, nil) || slices.Contains(u.Peers, nil) ||
+		slices.Contains(u.Policies, nil) || slices.Contains(u.Instances, nil)
 }
 
 // snapshot returns the view as one full update. It has no index, because a restored catalogue must not count as an
@@ -134,6 +135,7 @@ func (v *view) snapshot() *msg.CatalogUpdate {
 	}
 	v.ingress.addTo(u)
 	v.mesh.addTo(u)
+	v.policy.addTo(u)
 	return u
 }
 
@@ -149,7 +151,7 @@ func (c *Catalog) saveLoop(ctx context.Context) {
 	}
 }
 
-// save writes the servers' catalogue, and returns the number of its endpoints and peers.
+// save writes the servers' catalogue, and returns the number of its endpoints, peers and instances.
 func (c *Catalog) save() int {
 	if c.cfg.Foreign() {
 		return 0
@@ -173,7 +175,7 @@ func (c *Catalog) save() int {
 	if err != nil {
 		wake.Signal(c.unsaved)
 	}
-	return len(u.Endpoints) + len(u.Peers)
+	return len(u.Endpoints) + len(u.Peers) + len(u.Instances)
 }
 
 func (c *Catalog) forget() error {

@@ -87,20 +87,13 @@ func (m *meshView) addTo(u *msg.CatalogUpdate) {
 // direct returns an endpoint's address in the cluster's network. It is invalid if the endpoint has none, or this node
 // is not in the network. An alias is of no use on the endpoint's own node, where it would have to be translated twice.
 func (v *view) direct(e *msg.CatalogEndpoint) netip.AddrPort {
-	peer := v.mesh.peers[e.NodeID]
-	if !v.mesh.config.InUse() || peer == nil || v.mesh.peers[v.self] == nil {
+	if !v.mesh.config.InUse() || v.mesh.peers[v.self] == nil {
 		return netip.AddrPort{}
 	}
-	local, err := netip.ParseAddrPort(e.Route.Local)
-	if err != nil {
+	local, _ := netip.ParseAddrPort(e.Route.Local)
+	addr := v.mesh.peers[e.NodeID].Reach(local.Addr())
+	if !addr.IsValid() || e.NodeID == v.self && addr != local.Addr() {
 		return netip.AddrPort{}
 	}
-	if slices.Contains(peer.Blocks, netip.PrefixFrom(local.Addr(), mesh.BlockBits).Masked().String()) {
-		return local
-	}
-	alias, err := netip.ParseAddr(peer.Aliases[local.Addr().String()])
-	if err != nil || e.NodeID == v.self {
-		return netip.AddrPort{}
-	}
-	return netip.AddrPortFrom(alias, local.Port())
+	return netip.AddrPortFrom(addr, local.Port())
 }

@@ -25,6 +25,7 @@ type view struct {
 	doubtful  map[string]bool
 	ingress   ingressView
 	mesh      meshView
+	policy    policyView
 	restored  bool   // it is from the file, not from the servers
 	local     *local // nil while a leader keeps it current
 
@@ -43,7 +44,7 @@ func newView(self, addresses string) *view {
 	v := &view{
 		self: self, services: map[plugins.ServiceName]*service{}, members: map[string][]string{},
 		away: map[string]time.Time{}, doubtful: map[string]bool{}, changed: map[plugins.ServiceName]bool{}, ingress: newIngressView(),
-		mesh: newMeshView(),
+		mesh: newMeshView(), policy: newPolicyView(),
 	}
 	v.addresses, _ = netip.ParsePrefix(addresses) // none before the first service
 	return v
@@ -53,6 +54,7 @@ func (v *view) apply(u *msg.CatalogUpdate, now time.Time) {
 	v.index = u.Index
 	v.ingress.apply(u)
 	v.applyMesh(u)
+	v.policy.apply(u)
 	for _, a := range u.Addresses {
 		v.edit(a.Namespace, a.Name, func(s *service) {
 			if a.Instance == "" {

@@ -23,9 +23,9 @@ type Attacher struct {
 	Exposure Exposure
 	// Named must be set before the first use, if the node has such networks.
 	Named Named
-	// Await is called before networks are made, and Changed after some were made or removed. Both may be replaced before
-	// the first use.
-	Await   func(context.Context)
+	// Admit is called before networks are made, and Changed after some were made or removed. Both may be replaced
+	// before the first use.
+	Admit   func(context.Context) error
 	Changed func()
 
 	plugin func(context.Context) (plugins.Network, error)
@@ -40,7 +40,7 @@ var _ attach.Provider = (*Attacher)(nil)
 // NewAttacher returns an Attacher that creates networks through plugin. caps returns a driver's capabilities, or
 // nil if the node lacks the driver, in which case the task fails when it starts.
 func NewAttacher(plugin func(context.Context) (plugins.Network, error), caps func(ctx context.Context, driver string) (*plugins.Capabilities, error)) *Attacher {
-	return &Attacher{plugin: plugin, caps: caps, Await: func(context.Context) {}, Changed: func() {}}
+	return &Attacher{plugin: plugin, caps: caps, Admit: func(context.Context) error { return nil }, Changed: func() {}}
 }
 
 // contained returns which of a group's drivers give their tasks a network namespace of their own.
@@ -80,10 +80,12 @@ func (h *Attacher) Attach(ctx context.Context, a attach.Alloc) (*attach.Result, 
 	}
 	h.providers.Store(a.Alloc.ID, providerKey(a.Group.NamedNetwork()))
 	plugin, err := h.pluginFor(ctx, a)
+	if err == nil {
+		err = h.Admit(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
-	h.Await(ctx)
 	defer h.Changed()
 	got := make([]*plugins.NetworkStatus, len(nets))
 	errs := make([]error, len(nets))
@@ -110,9 +112,7 @@ func (h *Attacher) Attach(ctx context.Context, a attach.Alloc) (*attach.Result, 
 		}
 		joinTasks(given, a, n, got[i], dns)
 	}
-	if len(nets) == 1 && !nets[0].Request.Isolated {
-		given.Network = status(got[0])
-	}
+	given.Network = statusOfAll(nets, got)
 	given.NeedsDetach, given.Locate = true, locator(a, nets, got)
 	return given, h.hostDNS(ctx, a, given, contained)
 }
@@ -195,6 +195,23 @@ func groupDNS(g *model.TaskGroup) *plugins.DNSConfig {
 		}
 	}
 	return nil
+}
+
+// statusOfAll describes the networks of an allocation. It returns nil if none has an address.
+func statusOfAll(nets []*Net, got []*plugins.NetworkStatus) *model.AllocNetworkStatus {
+	if len(nets) == 1 && !nets[0].Request.Isolated {
+		return status(got[0])
+	}
+	var addresses []string
+	for _, s := range got {
+		if s.Address != "" {
+			addresses = append(addresses, status(s).Address)
+		}
+	}
+	if len(addresses) == 0 {
+		return nil
+	}
+	return &model.AllocNetworkStatus{Addresses: addresses}
 }
 
 func status(s *plugins.NetworkStatus) *model.AllocNetworkStatus {

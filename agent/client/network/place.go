@@ -136,7 +136,7 @@ func (p *Place) Close() {
 // remain.
 func (p *Place) Leave() error {
 	defer p.Close()
-	for _, name := range []string{"records", "namespaces", "common.json", "services.json", "lease.json", "turn", cniDir, ownerFile, "."} {
+	for _, name := range []string{"records", "namespaces", "common.json", "services.json", "lease.json", "policy.json", "turn", cniDir, ownerFile, "."} {
 		if err := os.Remove(filepath.Join(p.Dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -192,6 +192,9 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 	if err != nil {
 		return err
 	}
+	if err := d.enforce(); err != nil {
+		return err
+	}
 	if !netns.Exists(d.files.namespace(n.id)) {
 		n.inside = firewall.Inside{}
 	}
@@ -234,7 +237,7 @@ func (d *Driver) connect(id string, addr netip.Addr, b bridge) error {
 		if err := firewall.LeadDockerResolver(addr); err != nil {
 			return fmt.Errorf("rules for %s: %w", plugins.DockerResolver, err)
 		}
-		return h.join(id, addr, b)
+		return h.join(id, addr, b, d.policy.strict.Load())
 	})
 }
 
@@ -372,7 +375,7 @@ func (d *Driver) detach(n *network) error {
 		return err
 	}
 	d.set(n, nil)
-	return errors.Join(d.tearDown(), d.serve())
+	return errors.Join(d.enforce(), d.tearDown(), d.serve())
 }
 
 // Attached implements plugins.NetworkAttacher.

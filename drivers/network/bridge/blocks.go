@@ -54,6 +54,7 @@ func (d *Driver) meshRules() firewall.Mesh {
 	if l.Peers {
 		m.Tunnel = d.mesh.tunnel.Name()
 		m.Range = l.Range
+		m.Ingress = after(l.Blocks[0]).Prev()
 		m.Aliases = map[netip.Addr]netip.Addr{}
 	}
 	for _, r := range d.addressed() {

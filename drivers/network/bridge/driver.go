@@ -41,6 +41,7 @@ type Driver struct {
 	sweeper  sweeper
 	services services
 	mesh     mesh
+	policy   policy
 
 	// base is held while the bridge, the rules and the machine's settings are made,
 	// compared or removed. It is taken before mu.

@@ -87,8 +87,8 @@ func (h *hostNamespace) close() {
 }
 
 // join creates or repairs a network's interface in the calling thread's namespace. The host end is brought up
-// first, because the end that comes up last can send immediately.
-func (h *hostNamespace) join(id string, addr netip.Addr, b bridge) error {
+// first, because the end that comes up last can send immediately. With strict, it can send only to the machine.
+func (h *hostNamespace) join(id string, addr netip.Addr, b bridge, strict bool) error {
 	if err := setLoopbackUp(); err != nil {
 		return err
 	}
@@ -99,16 +99,30 @@ func (h *hostNamespace) join(id string, addr netip.Addr, b bridge) error {
 	if err != nil {
 		return fmt.Errorf("interface: %w", err)
 	}
-	if err := h.plug(id, addr, b); err != nil {
+	if err := h.plug(id, addr, b, strict); err != nil {
 		return err
 	}
 	if err := sysctl("net/ipv6/conf/"+containerLink+"/disable_ipv6", "1"); err != nil {
 		return err
 	}
-	// A network with an address of the cluster's has no neighbours, so that all its packets pass the machine's rules.
-	bits, routed := b.Subnet.Bits(), !b.Subnet.Contains(addr)
-	if routed {
+	if err := configureLink(link, addr, b, strict); err != nil {
+		return err
+	}
+	return h.settle(addr, b)
+}
+
+// configureLink gives a network's interface its address and routes. One with an address of the cluster's network has no
+// neighbours, so that replies pass the machine, which has translated the address of a service.
+func configureLink(link netlink.Link, addr netip.Addr, b bridge, strict bool) error {
+	index, gateway := link.Attrs().Index, b.gateway().AsSlice()
+	toGateway := &netlink.Route{LinkIndex: index, Dst: ipNet(b.gateway(), addr.BitLen()), Scope: netlink.SCOPE_LINK}
+	bits := b.Subnet.Bits()
+	var routes []*netlink.Route
+	if !b.Subnet.Contains(addr) {
 		bits = addr.BitLen()
+		routes = append(routes, toGateway)
+	} else if strict {
+		routes = append(routes, toGateway, &netlink.Route{LinkIndex: index, Dst: ipNet(b.Subnet.Addr(), bits), Gw: gateway})
 	}
 	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(addr, bits)}); err != nil {
 		return fmt.Errorf("address: %w", err)
@@ -116,15 +130,15 @@ func (h *hostNamespace) join(id string, addr netip.Addr, b bridge) error {
 	if err := netlink.LinkSetUp(link); err != nil {
 		return fmt.Errorf("interface: %w", err)
 	}
-	if routed {
-		if err := netlink.RouteReplace(&netlink.Route{LinkIndex: link.Attrs().Index, Dst: ipNet(b.gateway(), bits), Scope: netlink.SCOPE_LINK}); err != nil {
-			return fmt.Errorf("route to the gateway: %w", err)
+	for _, route := range routes {
+		if err := netlink.RouteReplace(route); err != nil {
+			return fmt.Errorf("route to %s: %w", route.Dst, err)
 		}
 	}
-	if err := netlink.RouteReplace(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: b.gateway().AsSlice()}); err != nil {
+	if err := netlink.RouteReplace(&netlink.Route{LinkIndex: index, Gw: gateway}); err != nil {
 		return fmt.Errorf("default route: %w", err)
 	}
-	return h.settle(addr, b)
+	return nil
 }
 
 // newLink creates a veth pair. A host link with the same name is left over from a lost namespace, and is replaced.
@@ -146,15 +160,17 @@ func (h *hostNamespace) newLink(addr netip.Addr, b bridge) (netlink.Link, error)
 }
 
 // plug attaches the host end of a network's veth pair to the bridge.
-func (h *hostNamespace) plug(id string, addr netip.Addr, b bridge) error {
+func (h *hostNamespace) plug(id string, addr netip.Addr, b bridge, strict bool) error {
 	link, err := h.LinkByName(hostLinkName(addr))
 	if err != nil {
 		return fmt.Errorf("its link %s: %w", hostLinkName(addr), err)
 	}
+	if err := h.guard(link, addr, b, strict); err != nil {
+		return err
+	}
 	if a := link.Attrs(); a.MasterIndex == b.index && a.Flags&net.FlagUp != 0 && a.Alias == aliasPrefix+id {
 		return nil
 	}
-	h.guard(link, addr)
 	for _, step := range []error{
 		h.LinkSetAlias(link, aliasPrefix+id), h.LinkSetMasterByIndex(link, b.index),
 		h.LinkSetHairpin(link, b.hairpin), h.LinkSetUp(link),

@@ -88,7 +88,7 @@ func (d *Driver) settings() config {
 // Close stops the driver. As after a crash, the networks remain but their port reservations are released.
 func (d *Driver) Close() error {
 	d.stopWork()
-	return errors.Join(d.services.close(), d.firewall.Close())
+	return errors.Join(d.services.close(), d.firewall.Close(), d.policy.table.Close())
 }
 
 // stopWork stops the background work and releases all reserved ports.
@@ -136,6 +136,7 @@ func (d *Driver) load() error {
 	if l := new(lease); d.files.read(d.files.lease(), l) && len(l.Blocks) > 0 {
 		d.mesh.lease.Store(l)
 	}
+	d.loadPolicy()
 	if d.shared.Bridge == "" && len(found) > 0 {
 		c := d.settings()
 		d.shared = sharedState{Bridge: c.bridge, Subnet: c.subnet}

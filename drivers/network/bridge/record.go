@@ -60,6 +60,7 @@ func bootID() string {
 //	common.json      the bridge in use
 //	services.json    the last catalogue
 //	lease.json       the machine's part of the cluster's network
+//	policy.json      the last guards
 //	records/<id>     one record a network
 //	namespaces/<id>  a mount of its network namespace
 type files struct{ dir string }
@@ -67,6 +68,7 @@ type files struct{ dir string }
 func (f files) common() string             { return filepath.Join(f.dir, "common.json") }
 func (f files) services() string           { return filepath.Join(f.dir, "services.json") }
 func (f files) lease() string              { return filepath.Join(f.dir, "lease.json") }
+func (f files) policy() string             { return filepath.Join(f.dir, "policy.json") }
 func (f files) record(id string) string    { return filepath.Join(f.dir, "records", id) }
 func (f files) namespace(id string) string { return filepath.Join(f.dir, "namespaces", id) }
 

@@ -34,7 +34,7 @@ func Remove(ctx context.Context, dir, name, subnet string) (err error) {
 	for _, id := range ids {
 		errs = append(errs, d.Detach(ctx, id))
 	}
-	errs = append(errs, d.SyncServices(ctx, &plugins.ServiceUpdate{Full: true}), d.tearDown())
+	errs = append(errs, d.SyncPolicy(ctx, &plugins.PolicyUpdate{}), d.SyncServices(ctx, &plugins.ServiceUpdate{Full: true}), d.tearDown())
 	var janitor firewall.Janitor
 	_, err = janitor.Sweep(d.isServed, func(addr netip.Addr) bool { return d.isServed(hostLinkName(addr)) })
 	return errors.Join(append(errs, err, janitor.Close())...)

@@ -3,6 +3,7 @@ package bridge
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"sync"
@@ -15,6 +16,7 @@ import (
 
 // Offsets in an Ethernet frame.
 const (
+	frameDest   = 0
 	frameSource = 6
 	frameType   = 12
 	ipv4Source  = 26
@@ -49,25 +51,52 @@ func ownFrames(addr netip.Addr) []bpf.Instruction {
 	}
 }
 
+// toMachineOnly is a filter that drops the IPv4 frames for other networks on the bridge, and for all of them. It goes on
+// with the instruction after its last.
+func toMachineOnly(gateway netip.Addr) []bpf.Instruction {
+	mac := macAddress(gateway)
+	return []bpf.Instruction{
+		bpf.LoadAbsolute{Off: frameType, Size: 2},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.ETH_P_IP, SkipTrue: 6},
+		bpf.LoadAbsolute{Off: frameDest, Size: 2},
+		bpf.JumpIf{Cond: bpf.JumpBitsSet, Val: groupBit, SkipTrue: 3},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: uint32(binary.BigEndian.Uint16(mac)), SkipTrue: 3}, // an operator's bridge
+		bpf.LoadAbsolute{Off: frameDest + 2, Size: 4},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(mac[2:]), SkipTrue: 1},
+		bpf.RetConstant{Val: uint32(netlink.TC_ACT_SHOT)},
+	}
+}
+
+// groupBit marks broadcast and multicast in the first two bytes of a MAC address.
+const groupBit = 0x0100
+
 // nextFilter is TC_ACT_UNSPEC: the frame goes on, also to the filters of other programs.
 const nextFilter = 1<<32 - 1
 
 var warnOfSpoofing sync.Once
 
 // guard attaches the ownFrames filter to the host end of a network's link, where its tasks cannot remove it. If
-// the kernel lacks support, it only logs a warning.
-func (h *hostNamespace) guard(link netlink.Link, addr netip.Addr) {
+// the kernel lacks support, it only logs a warning, unless strict asks for toMachineOnly too.
+func (h *hostNamespace) guard(link netlink.Link, addr netip.Addr, b bridge, strict bool) error {
+	program := ownFrames(addr)
+	if strict {
+		program = append(toMachineOnly(b.gateway()), program...)
+	}
 	err := h.QdiscAdd(&netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: link.Attrs().Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
 	}})
 	if err == nil || errors.Is(err, unix.EEXIST) {
-		err = h.attachFilter(link.Attrs().Index, ownFrames(addr))
+		err = h.attachFilter(link.Attrs().Index, program)
+	}
+	if err != nil && strict {
+		return fmt.Errorf("network policies need the kernel modules sch_ingress and cls_bpf: %w", err)
 	}
 	if err != nil {
 		warnOfSpoofing.Do(func() {
 			slog.Warn("containers can spoof each other's addresses on the bridge: the kernel needs the modules sch_ingress and cls_bpf", "error", err)
 		})
 	}
+	return nil
 }
 
 // attachFilter adds a classic BPF program at a link's ingress. Package netlink takes only eBPF.

@@ -1,6 +1,6 @@
 // Package firewall maintains the nftables rules of a container bridge: published ports, masquerading, and the
-// filters that restrict containers and other machines. Services is the table for virtual addresses, and Inside
-// holds the rules within a network's own namespace.
+// filters that restrict containers and other machines. Services is the table for virtual addresses, Policy that for
+// network policies, and Inside holds the rules within a network's own namespace.
 //
 //	t := firewall.New()
 //	err := t.Install(firewall.Config{Bridge: "steppe0", Subnet: subnet})

@@ -85,6 +85,9 @@ func isStale(c *nftables.Chain, served func(string) bool, probed func(netip.Addr
 			return !probed(addr)
 		}
 	}
+	if bridge, ok := strings.CutPrefix(c.Table.Name, policyPrefix); ok && c.Name == stampChain {
+		return !served(bridge)
+	}
 	bridge, ok := strings.CutPrefix(c.Table.Name, tablePrefix)
 	return ok && c.Name == publishChain && !served(bridge)
 }

@@ -8,6 +8,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // Mesh is the bridge's part in the cluster's network. The zero value has none.
@@ -17,6 +19,9 @@ type Mesh struct {
 	// Tunnel is the link to the blocks of other machines, which lie in Range. It is "" if there are none.
 	Tunnel string
 	Range  netip.Prefix
+	// Ingress is the source of the proxy's connections in the tunnel, by which guards know them. It is the last address
+	// of a block.
+	Ingress netip.Addr
 	// Aliases holds the address in Range under which other machines know a network, by the network's own address.
 	Aliases map[netip.Addr]netip.Addr
 }
@@ -71,6 +76,12 @@ func icmpType(kind byte) []expr.Any {
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{kind}})
 }
 
+// dropRedirects keeps the networks on a bridge from being told to talk past the machine and its rules.
+func dropRedirects(bridge string) rule {
+	const redirect = 5
+	return rule{ifname(expr.MetaKeyOIFNAME, expr.CmpOpEq, bridge), icmpType(redirect), verdict(expr.VerdictDrop, "")}
+}
+
 // clampSegments is "tcp flags syn tcp option maxseg size set rt mtu".
 func clampSegments() []expr.Any {
 	const flags, syn, maxSegment = 13, 0x02, 2
@@ -106,10 +117,7 @@ func addMeshRules(c *nftables.Conn, t *nftables.Table, r Config) error {
 	}
 	chain := chainsOf(c, t)
 	chain("mesh-sources", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, beforeMasquerade, sources...)
-	// Neighbours on the bridge must keep talking through this machine, which translates the addresses of services.
-	const redirect = 5
-	chain("mesh-redirects", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter,
-		rule{toBridge, icmpType(redirect), verdict(expr.VerdictDrop, "")})
+	chain("mesh-redirects", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, dropRedirects(r.Bridge))
 	return chunked(c.SetAddElements, selves, m.selves())
 }
 
@@ -145,5 +153,6 @@ func addTunnelRules(c *nftables.Conn, t *nftables.Table, r Config) (sources []ru
 		rule{from, icmpType(echoRequest), setPassMark(), accept},
 		rule{from, isNewConnection(), {&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: prohibited}}})
 	chain("mesh-segments", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityMangle, rule{to, clampSegments()})
+	sources = append(sources, rule{to, sentBy(plugins.IngressUser), translate(expr.NATTypeSourceNAT, m.Ingress)})
 	return append(sources, rule{to, address(sourceAddr, m.Range), keepSource()}, rule{to, {&expr.Masq{}}})
 }

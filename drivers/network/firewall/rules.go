@@ -65,10 +65,13 @@ func translated(op expr.CmpOp) []expr.Any {
 }
 
 // isNewConnection is "ct state new".
-func isNewConnection() []expr.Any {
+func isNewConnection() []expr.Any { return hasState(expr.CtStateBitNEW) }
+
+// hasState is "ct state STATES".
+func hasState(states uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Register: 1, Key: expr.CtKeySTATE},
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(expr.CtStateBitNEW), Xor: make([]byte, 4)},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(states), Xor: make([]byte, 4)},
 		&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: make([]byte, 4)},
 	}
 }
@@ -107,14 +110,17 @@ func dnatToPublished(ports *nftables.Set, at netip.Addr) []expr.Any {
 
 // agentPorts is "tcp dport 4646-4649".
 func agentPorts() []expr.Any {
+	return append(protocol(unix.IPPROTO_TCP), toPorts(firstAgentPort, lastAgentPort)...)
+}
+
+// toPorts is "th dport FIRST-LAST".
+func toPorts(first, last uint16) []expr.Any {
+	if first == last {
+		return toPort(first)
+	}
 	return []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.IPPROTO_TCP}},
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: destPort, Len: 2},
-		&expr.Range{
-			Op: expr.CmpOpEq, Register: 1,
-			FromData: binaryutil.BigEndian.PutUint16(firstAgentPort), ToData: binaryutil.BigEndian.PutUint16(lastAgentPort),
-		},
+		&expr.Range{Op: expr.CmpOpEq, Register: 1, FromData: binaryutil.BigEndian.PutUint16(first), ToData: binaryutil.BigEndian.PutUint16(last)},
 	}
 }
 
@@ -148,10 +154,10 @@ func dnat(to netip.AddrPort) []expr.Any {
 	}
 }
 
-// fromOneOf is "ip saddr @SET".
-func fromOneOf(set *nftables.Set) []expr.Any {
+// isOneOf is "ip saddr @SET" or "ip daddr @SET".
+func isOneOf(offset uint32, set *nftables.Set) []expr.Any {
 	return []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: sourceAddr, Len: 4},
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
 		&expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID},
 	}
 }
@@ -210,7 +216,7 @@ func addRules(c *nftables.Conn, t *nftables.Table, r Config) {
 	chain("incoming", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest,
 		// Another machine with a route to the bridge's address must not reach ports published on the loopback.
 		rule{notFromBridge, single(destAddr, r.Subnet.Addr().Next()), verdict(expr.VerdictAccept, "")},
-		publish, rule{fromOneOf(memberSet(t)), forMembers}, rule{fromBridge, forMembers})
+		publish, rule{isOneOf(sourceAddr, memberSet(t)), forMembers}, rule{fromBridge, forMembers})
 	chain("local", nftables.ChainTypeNAT, nftables.ChainHookOutput, nftables.ChainPriorityNATDest, publish, rule{forMembers})
 	chain("outgoing", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource,
 		// A saved copy of this table may be loaded without the bridge. Traffic to its ports must then not leave by

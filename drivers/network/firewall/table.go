@@ -132,7 +132,7 @@ func (f *Table) replace() error {
 	return f.withConn(func(c *nftables.Conn) error {
 		chains, err := c.ListChains()
 		if err == nil {
-			f.handles, err = f.read(c, chains)
+			f.handles, err = readHandles(c, f.table(), chains)
 		}
 		return err
 	})

@@ -51,7 +51,7 @@ func (f *Table) Differences() ([]string, error) {
 
 // same compares the table with what was installed.
 func (f *Table) same(c *nftables.Conn, chains []*nftables.Chain) (bool, error) {
-	found, err := f.read(c, chains)
+	found, err := readHandles(c, f.table(), chains)
 	if err != nil || len(found) == 0 || !maps.EqualFunc(found, f.handles, slices.Equal) {
 		return false, err
 	}
@@ -76,11 +76,11 @@ func (f *Table) same(c *nftables.Conn, chains []*nftables.Chain) (bool, error) {
 	return maps.Equal(ports, f.ports) && slices.Equal(members, f.members), err
 }
 
-// read returns the handles of the table's rules in the kernel. The result is empty if the table does not exist.
-func (f *Table) read(c *nftables.Conn, chains []*nftables.Chain) (handles, error) {
+// readHandles returns the handles of a table's rules in the kernel. The result is empty if the table does not exist.
+func readHandles(c *nftables.Conn, t *nftables.Table, chains []*nftables.Chain) (handles, error) {
 	out := handles{}
 	for _, ch := range chains {
-		if ch.Table.Family != nftables.TableFamilyIPv4 || ch.Table.Name != f.table().Name {
+		if ch.Table.Family != t.Family || ch.Table.Name != t.Name {
 			continue
 		}
 		rules, err := c.GetRules(ch.Table, ch)

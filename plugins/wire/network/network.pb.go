@@ -1515,6 +1515,424 @@ func (x *MeshLink) GetProblem() string {
 	return ""
 }
 
+// The messages of one stream are one update. A message has one guard or one set.
+type PolicyUpdate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Guard *Guard                 `protobuf:"bytes,1,opt,name=guard,proto3" json:"guard,omitempty"`
+	// IPv4 addresses of four bytes each.
+	Set           []byte `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicyUpdate) Reset() {
+	*x = PolicyUpdate{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyUpdate) ProtoMessage() {}
+
+func (x *PolicyUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyUpdate.ProtoReflect.Descriptor instead.
+func (*PolicyUpdate) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *PolicyUpdate) GetGuard() *Guard {
+	if x != nil {
+		return x.Guard
+	}
+	return nil
+}
+
+func (x *PolicyUpdate) GetSet() []byte {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+type Guard struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Inbound       *Filter                `protobuf:"bytes,2,opt,name=inbound,proto3" json:"inbound,omitempty"`
+	Outbound      *Filter                `protobuf:"bytes,3,opt,name=outbound,proto3" json:"outbound,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Guard) Reset() {
+	*x = Guard{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Guard) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Guard) ProtoMessage() {}
+
+func (x *Guard) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Guard.ProtoReflect.Descriptor instead.
+func (*Guard) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Guard) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Guard) GetInbound() *Filter {
+	if x != nil {
+		return x.Inbound
+	}
+	return nil
+}
+
+func (x *Guard) GetOutbound() *Filter {
+	if x != nil {
+		return x.Outbound
+	}
+	return nil
+}
+
+type Filter struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rules         []*FilterRule          `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Filter) Reset() {
+	*x = Filter{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Filter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Filter) ProtoMessage() {}
+
+func (x *Filter) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Filter.ProtoReflect.Descriptor instead.
+func (*Filter) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Filter) GetRules() []*FilterRule {
+	if x != nil {
+		return x.Rules
+	}
+	return nil
+}
+
+type FilterRule struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Set           int32                  `protobuf:"varint,1,opt,name=set,proto3" json:"set,omitempty"`
+	Range         string                 `protobuf:"bytes,2,opt,name=range,proto3" json:"range,omitempty"`
+	Except        []string               `protobuf:"bytes,3,rep,name=except,proto3" json:"except,omitempty"`
+	Ports         []*PortRange           `protobuf:"bytes,4,rep,name=ports,proto3" json:"ports,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FilterRule) Reset() {
+	*x = FilterRule{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FilterRule) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FilterRule) ProtoMessage() {}
+
+func (x *FilterRule) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FilterRule.ProtoReflect.Descriptor instead.
+func (*FilterRule) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *FilterRule) GetSet() int32 {
+	if x != nil {
+		return x.Set
+	}
+	return 0
+}
+
+func (x *FilterRule) GetRange() string {
+	if x != nil {
+		return x.Range
+	}
+	return ""
+}
+
+func (x *FilterRule) GetExcept() []string {
+	if x != nil {
+		return x.Except
+	}
+	return nil
+}
+
+func (x *FilterRule) GetPorts() []*PortRange {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
+type PortRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Protocol      uint32                 `protobuf:"varint,1,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	First         uint32                 `protobuf:"varint,2,opt,name=first,proto3" json:"first,omitempty"`
+	Last          uint32                 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PortRange) Reset() {
+	*x = PortRange{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PortRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PortRange) ProtoMessage() {}
+
+func (x *PortRange) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
+func (*PortRange) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *PortRange) GetProtocol() uint32 {
+	if x != nil {
+		return x.Protocol
+	}
+	return 0
+}
+
+func (x *PortRange) GetFirst() uint32 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *PortRange) GetLast() uint32 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+type SyncPolicyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SyncPolicyResponse) Reset() {
+	*x = SyncPolicyResponse{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SyncPolicyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SyncPolicyResponse) ProtoMessage() {}
+
+func (x *SyncPolicyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SyncPolicyResponse.ProtoReflect.Descriptor instead.
+func (*SyncPolicyResponse) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{27}
+}
+
+type RefusedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	GuardId       string                 `protobuf:"bytes,1,opt,name=guard_id,json=guardId,proto3" json:"guard_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusedRequest) Reset() {
+	*x = RefusedRequest{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusedRequest) ProtoMessage() {}
+
+func (x *RefusedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusedRequest.ProtoReflect.Descriptor instead.
+func (*RefusedRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *RefusedRequest) GetGuardId() string {
+	if x != nil {
+		return x.GuardId
+	}
+	return ""
+}
+
+type RefusedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Inbound       uint64                 `protobuf:"varint,1,opt,name=inbound,proto3" json:"inbound,omitempty"`
+	Outbound      uint64                 `protobuf:"varint,2,opt,name=outbound,proto3" json:"outbound,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusedResponse) Reset() {
+	*x = RefusedResponse{}
+	mi := &file_plugins_wire_network_network_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusedResponse) ProtoMessage() {}
+
+func (x *RefusedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_wire_network_network_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusedResponse.ProtoReflect.Descriptor instead.
+func (*RefusedResponse) Descriptor() ([]byte, []int) {
+	return file_plugins_wire_network_network_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RefusedResponse) GetInbound() uint64 {
+	if x != nil {
+		return x.Inbound
+	}
+	return 0
+}
+
+func (x *RefusedResponse) GetOutbound() uint64 {
+	if x != nil {
+		return x.Outbound
+	}
+	return 0
+}
+
 var File_plugins_wire_network_network_proto protoreflect.FileDescriptor
 
 const file_plugins_wire_network_network_proto_rawDesc = "" +
@@ -1650,7 +2068,32 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\n" +
 	"round_trip\x18\x05 \x01(\x03R\troundTrip\x12\x10\n" +
 	"\x03mtu\x18\x06 \x01(\x05R\x03mtu\x12\x18\n" +
-	"\aproblem\x18\a \x01(\tR\aproblem2\xc3\x06\n" +
+	"\aproblem\x18\a \x01(\tR\aproblem\"X\n" +
+	"\fPolicyUpdate\x126\n" +
+	"\x05guard\x18\x01 \x01(\v2 .steppe.plugins.network.v1.GuardR\x05guard\x12\x10\n" +
+	"\x03set\x18\x02 \x01(\fR\x03set\"\x93\x01\n" +
+	"\x05Guard\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12;\n" +
+	"\ainbound\x18\x02 \x01(\v2!.steppe.plugins.network.v1.FilterR\ainbound\x12=\n" +
+	"\boutbound\x18\x03 \x01(\v2!.steppe.plugins.network.v1.FilterR\boutbound\"E\n" +
+	"\x06Filter\x12;\n" +
+	"\x05rules\x18\x01 \x03(\v2%.steppe.plugins.network.v1.FilterRuleR\x05rules\"\x88\x01\n" +
+	"\n" +
+	"FilterRule\x12\x10\n" +
+	"\x03set\x18\x01 \x01(\x05R\x03set\x12\x14\n" +
+	"\x05range\x18\x02 \x01(\tR\x05range\x12\x16\n" +
+	"\x06except\x18\x03 \x03(\tR\x06except\x12:\n" +
+	"\x05ports\x18\x04 \x03(\v2$.steppe.plugins.network.v1.PortRangeR\x05ports\"Q\n" +
+	"\tPortRange\x12\x1a\n" +
+	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x14\n" +
+	"\x05first\x18\x02 \x01(\rR\x05first\x12\x12\n" +
+	"\x04last\x18\x03 \x01(\rR\x04last\"\x14\n" +
+	"\x12SyncPolicyResponse\"+\n" +
+	"\x0eRefusedRequest\x12\x19\n" +
+	"\bguard_id\x18\x01 \x01(\tR\aguardId\"G\n" +
+	"\x0fRefusedResponse\x12\x18\n" +
+	"\ainbound\x18\x01 \x01(\x04R\ainbound\x12\x1a\n" +
+	"\boutbound\x18\x02 \x01(\x04R\boutbound2\x91\b\n" +
 	"\aNetwork\x12|\n" +
 	"\vFingerprint\x12-.steppe.plugins.network.v1.FingerprintRequest\x1a:.hashicorp.nomad.plugins.drivers.proto.FingerprintResponse\"\x000\x01\x12_\n" +
 	"\x06Attach\x12(.steppe.plugins.network.v1.AttachRequest\x1a).steppe.plugins.network.v1.AttachResponse\"\x00\x12\\\n" +
@@ -1659,7 +2102,10 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\bAttached\x12*.steppe.plugins.network.v1.AttachedRequest\x1a+.steppe.plugins.network.v1.AttachedResponse\"\x00\x12m\n" +
 	"\fSyncServices\x12(.steppe.plugins.network.v1.ServiceUpdate\x1a/.steppe.plugins.network.v1.SyncServicesResponse\"\x00(\x01\x12Z\n" +
 	"\bSyncMesh\x12%.steppe.plugins.network.v1.MeshUpdate\x1a%.steppe.plugins.network.v1.MeshStatus\"\x00\x12h\n" +
-	"\tProbeMesh\x12+.steppe.plugins.network.v1.ProbeMeshRequest\x1a,.steppe.plugins.network.v1.ProbeMeshResponse\"\x00B7Z5github.com/steppe-project/steppe/plugins/wire/networkb\x06proto3"
+	"\tProbeMesh\x12+.steppe.plugins.network.v1.ProbeMeshRequest\x1a,.steppe.plugins.network.v1.ProbeMeshResponse\"\x00\x12h\n" +
+	"\n" +
+	"SyncPolicy\x12'.steppe.plugins.network.v1.PolicyUpdate\x1a-.steppe.plugins.network.v1.SyncPolicyResponse\"\x00(\x01\x12b\n" +
+	"\aRefused\x12).steppe.plugins.network.v1.RefusedRequest\x1a*.steppe.plugins.network.v1.RefusedResponse\"\x00B7Z5github.com/steppe-project/steppe/plugins/wire/networkb\x06proto3"
 
 var (
 	file_plugins_wire_network_network_proto_rawDescOnce sync.Once
@@ -1673,7 +2119,7 @@ func file_plugins_wire_network_network_proto_rawDescGZIP() []byte {
 	return file_plugins_wire_network_network_proto_rawDescData
 }
 
-var file_plugins_wire_network_network_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_plugins_wire_network_network_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_plugins_wire_network_network_proto_goTypes = []any{
 	(*FingerprintRequest)(nil),         // 0: steppe.plugins.network.v1.FingerprintRequest
 	(*AttachRequest)(nil),              // 1: steppe.plugins.network.v1.AttachRequest
@@ -1697,48 +2143,65 @@ var file_plugins_wire_network_network_proto_goTypes = []any{
 	(*ProbeMeshRequest)(nil),           // 19: steppe.plugins.network.v1.ProbeMeshRequest
 	(*ProbeMeshResponse)(nil),          // 20: steppe.plugins.network.v1.ProbeMeshResponse
 	(*MeshLink)(nil),                   // 21: steppe.plugins.network.v1.MeshLink
-	nil,                                // 22: steppe.plugins.network.v1.AttachRequest.ArgsEntry
-	nil,                                // 23: steppe.plugins.network.v1.AttachResponse.ChosenEntry
-	nil,                                // 24: steppe.plugins.network.v1.Service.InstancesEntry
-	nil,                                // 25: steppe.plugins.network.v1.MeshStatus.AliasesEntry
-	(*driver.DNSConfig)(nil),           // 26: hashicorp.nomad.plugins.drivers.proto.DNSConfig
-	(*driver.FingerprintResponse)(nil), // 27: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
+	(*PolicyUpdate)(nil),               // 22: steppe.plugins.network.v1.PolicyUpdate
+	(*Guard)(nil),                      // 23: steppe.plugins.network.v1.Guard
+	(*Filter)(nil),                     // 24: steppe.plugins.network.v1.Filter
+	(*FilterRule)(nil),                 // 25: steppe.plugins.network.v1.FilterRule
+	(*PortRange)(nil),                  // 26: steppe.plugins.network.v1.PortRange
+	(*SyncPolicyResponse)(nil),         // 27: steppe.plugins.network.v1.SyncPolicyResponse
+	(*RefusedRequest)(nil),             // 28: steppe.plugins.network.v1.RefusedRequest
+	(*RefusedResponse)(nil),            // 29: steppe.plugins.network.v1.RefusedResponse
+	nil,                                // 30: steppe.plugins.network.v1.AttachRequest.ArgsEntry
+	nil,                                // 31: steppe.plugins.network.v1.AttachResponse.ChosenEntry
+	nil,                                // 32: steppe.plugins.network.v1.Service.InstancesEntry
+	nil,                                // 33: steppe.plugins.network.v1.MeshStatus.AliasesEntry
+	(*driver.DNSConfig)(nil),           // 34: hashicorp.nomad.plugins.drivers.proto.DNSConfig
+	(*driver.FingerprintResponse)(nil), // 35: hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
 }
 var file_plugins_wire_network_network_proto_depIdxs = []int32{
 	3,  // 0: steppe.plugins.network.v1.AttachRequest.ports:type_name -> steppe.plugins.network.v1.PublishedPort
 	2,  // 1: steppe.plugins.network.v1.AttachRequest.upstreams:type_name -> steppe.plugins.network.v1.Upstream
-	22, // 2: steppe.plugins.network.v1.AttachRequest.args:type_name -> steppe.plugins.network.v1.AttachRequest.ArgsEntry
-	26, // 3: steppe.plugins.network.v1.AttachResponse.dns:type_name -> hashicorp.nomad.plugins.drivers.proto.DNSConfig
-	23, // 4: steppe.plugins.network.v1.AttachResponse.chosen:type_name -> steppe.plugins.network.v1.AttachResponse.ChosenEntry
+	30, // 2: steppe.plugins.network.v1.AttachRequest.args:type_name -> steppe.plugins.network.v1.AttachRequest.ArgsEntry
+	34, // 3: steppe.plugins.network.v1.AttachResponse.dns:type_name -> hashicorp.nomad.plugins.drivers.proto.DNSConfig
+	31, // 4: steppe.plugins.network.v1.AttachResponse.chosen:type_name -> steppe.plugins.network.v1.AttachResponse.ChosenEntry
 	13, // 5: steppe.plugins.network.v1.ServiceUpdate.services:type_name -> steppe.plugins.network.v1.Service
 	12, // 6: steppe.plugins.network.v1.ServiceUpdate.removed:type_name -> steppe.plugins.network.v1.ServiceName
 	12, // 7: steppe.plugins.network.v1.Service.name:type_name -> steppe.plugins.network.v1.ServiceName
-	24, // 8: steppe.plugins.network.v1.Service.instances:type_name -> steppe.plugins.network.v1.Service.InstancesEntry
+	32, // 8: steppe.plugins.network.v1.Service.instances:type_name -> steppe.plugins.network.v1.Service.InstancesEntry
 	14, // 9: steppe.plugins.network.v1.Service.endpoints:type_name -> steppe.plugins.network.v1.Endpoint
 	17, // 10: steppe.plugins.network.v1.MeshUpdate.peers:type_name -> steppe.plugins.network.v1.MeshPeer
-	25, // 11: steppe.plugins.network.v1.MeshStatus.aliases:type_name -> steppe.plugins.network.v1.MeshStatus.AliasesEntry
+	33, // 11: steppe.plugins.network.v1.MeshStatus.aliases:type_name -> steppe.plugins.network.v1.MeshStatus.AliasesEntry
 	21, // 12: steppe.plugins.network.v1.ProbeMeshResponse.links:type_name -> steppe.plugins.network.v1.MeshLink
-	0,  // 13: steppe.plugins.network.v1.Network.Fingerprint:input_type -> steppe.plugins.network.v1.FingerprintRequest
-	1,  // 14: steppe.plugins.network.v1.Network.Attach:input_type -> steppe.plugins.network.v1.AttachRequest
-	5,  // 15: steppe.plugins.network.v1.Network.Check:input_type -> steppe.plugins.network.v1.CheckRequest
-	7,  // 16: steppe.plugins.network.v1.Network.Detach:input_type -> steppe.plugins.network.v1.DetachRequest
-	9,  // 17: steppe.plugins.network.v1.Network.Attached:input_type -> steppe.plugins.network.v1.AttachedRequest
-	11, // 18: steppe.plugins.network.v1.Network.SyncServices:input_type -> steppe.plugins.network.v1.ServiceUpdate
-	16, // 19: steppe.plugins.network.v1.Network.SyncMesh:input_type -> steppe.plugins.network.v1.MeshUpdate
-	19, // 20: steppe.plugins.network.v1.Network.ProbeMesh:input_type -> steppe.plugins.network.v1.ProbeMeshRequest
-	27, // 21: steppe.plugins.network.v1.Network.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
-	4,  // 22: steppe.plugins.network.v1.Network.Attach:output_type -> steppe.plugins.network.v1.AttachResponse
-	6,  // 23: steppe.plugins.network.v1.Network.Check:output_type -> steppe.plugins.network.v1.CheckResponse
-	8,  // 24: steppe.plugins.network.v1.Network.Detach:output_type -> steppe.plugins.network.v1.DetachResponse
-	10, // 25: steppe.plugins.network.v1.Network.Attached:output_type -> steppe.plugins.network.v1.AttachedResponse
-	15, // 26: steppe.plugins.network.v1.Network.SyncServices:output_type -> steppe.plugins.network.v1.SyncServicesResponse
-	18, // 27: steppe.plugins.network.v1.Network.SyncMesh:output_type -> steppe.plugins.network.v1.MeshStatus
-	20, // 28: steppe.plugins.network.v1.Network.ProbeMesh:output_type -> steppe.plugins.network.v1.ProbeMeshResponse
-	21, // [21:29] is the sub-list for method output_type
-	13, // [13:21] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	23, // 13: steppe.plugins.network.v1.PolicyUpdate.guard:type_name -> steppe.plugins.network.v1.Guard
+	24, // 14: steppe.plugins.network.v1.Guard.inbound:type_name -> steppe.plugins.network.v1.Filter
+	24, // 15: steppe.plugins.network.v1.Guard.outbound:type_name -> steppe.plugins.network.v1.Filter
+	25, // 16: steppe.plugins.network.v1.Filter.rules:type_name -> steppe.plugins.network.v1.FilterRule
+	26, // 17: steppe.plugins.network.v1.FilterRule.ports:type_name -> steppe.plugins.network.v1.PortRange
+	0,  // 18: steppe.plugins.network.v1.Network.Fingerprint:input_type -> steppe.plugins.network.v1.FingerprintRequest
+	1,  // 19: steppe.plugins.network.v1.Network.Attach:input_type -> steppe.plugins.network.v1.AttachRequest
+	5,  // 20: steppe.plugins.network.v1.Network.Check:input_type -> steppe.plugins.network.v1.CheckRequest
+	7,  // 21: steppe.plugins.network.v1.Network.Detach:input_type -> steppe.plugins.network.v1.DetachRequest
+	9,  // 22: steppe.plugins.network.v1.Network.Attached:input_type -> steppe.plugins.network.v1.AttachedRequest
+	11, // 23: steppe.plugins.network.v1.Network.SyncServices:input_type -> steppe.plugins.network.v1.ServiceUpdate
+	16, // 24: steppe.plugins.network.v1.Network.SyncMesh:input_type -> steppe.plugins.network.v1.MeshUpdate
+	19, // 25: steppe.plugins.network.v1.Network.ProbeMesh:input_type -> steppe.plugins.network.v1.ProbeMeshRequest
+	22, // 26: steppe.plugins.network.v1.Network.SyncPolicy:input_type -> steppe.plugins.network.v1.PolicyUpdate
+	28, // 27: steppe.plugins.network.v1.Network.Refused:input_type -> steppe.plugins.network.v1.RefusedRequest
+	35, // 28: steppe.plugins.network.v1.Network.Fingerprint:output_type -> hashicorp.nomad.plugins.drivers.proto.FingerprintResponse
+	4,  // 29: steppe.plugins.network.v1.Network.Attach:output_type -> steppe.plugins.network.v1.AttachResponse
+	6,  // 30: steppe.plugins.network.v1.Network.Check:output_type -> steppe.plugins.network.v1.CheckResponse
+	8,  // 31: steppe.plugins.network.v1.Network.Detach:output_type -> steppe.plugins.network.v1.DetachResponse
+	10, // 32: steppe.plugins.network.v1.Network.Attached:output_type -> steppe.plugins.network.v1.AttachedResponse
+	15, // 33: steppe.plugins.network.v1.Network.SyncServices:output_type -> steppe.plugins.network.v1.SyncServicesResponse
+	18, // 34: steppe.plugins.network.v1.Network.SyncMesh:output_type -> steppe.plugins.network.v1.MeshStatus
+	20, // 35: steppe.plugins.network.v1.Network.ProbeMesh:output_type -> steppe.plugins.network.v1.ProbeMeshResponse
+	27, // 36: steppe.plugins.network.v1.Network.SyncPolicy:output_type -> steppe.plugins.network.v1.SyncPolicyResponse
+	29, // 37: steppe.plugins.network.v1.Network.Refused:output_type -> steppe.plugins.network.v1.RefusedResponse
+	28, // [28:38] is the sub-list for method output_type
+	18, // [18:28] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_plugins_wire_network_network_proto_init() }
@@ -1752,7 +2215,7 @@ func file_plugins_wire_network_network_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_wire_network_network_proto_rawDesc), len(file_plugins_wire_network_network_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,6 +30,8 @@ const (
 	Network_SyncServices_FullMethodName = "/steppe.plugins.network.v1.Network/SyncServices"
 	Network_SyncMesh_FullMethodName     = "/steppe.plugins.network.v1.Network/SyncMesh"
 	Network_ProbeMesh_FullMethodName    = "/steppe.plugins.network.v1.Network/ProbeMesh"
+	Network_SyncPolicy_FullMethodName   = "/steppe.plugins.network.v1.Network/SyncPolicy"
+	Network_Refused_FullMethodName      = "/steppe.plugins.network.v1.Network/Refused"
 )
 
 // NetworkClient is the client API for Network service.
@@ -45,6 +47,8 @@ type NetworkClient interface {
 	SyncServices(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ServiceUpdate, SyncServicesResponse], error)
 	SyncMesh(ctx context.Context, in *MeshUpdate, opts ...grpc.CallOption) (*MeshStatus, error)
 	ProbeMesh(ctx context.Context, in *ProbeMeshRequest, opts ...grpc.CallOption) (*ProbeMeshResponse, error)
+	SyncPolicy(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PolicyUpdate, SyncPolicyResponse], error)
+	Refused(ctx context.Context, in *RefusedRequest, opts ...grpc.CallOption) (*RefusedResponse, error)
 }
 
 type networkClient struct {
@@ -147,6 +151,29 @@ func (c *networkClient) ProbeMesh(ctx context.Context, in *ProbeMeshRequest, opt
 	return out, nil
 }
 
+func (c *networkClient) SyncPolicy(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PolicyUpdate, SyncPolicyResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Network_ServiceDesc.Streams[2], Network_SyncPolicy_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[PolicyUpdate, SyncPolicyResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Network_SyncPolicyClient = grpc.ClientStreamingClient[PolicyUpdate, SyncPolicyResponse]
+
+func (c *networkClient) Refused(ctx context.Context, in *RefusedRequest, opts ...grpc.CallOption) (*RefusedResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RefusedResponse)
+	err := c.cc.Invoke(ctx, Network_Refused_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NetworkServer is the server API for Network service.
 // All implementations must embed UnimplementedNetworkServer
 // for forward compatibility.
@@ -160,6 +187,8 @@ type NetworkServer interface {
 	SyncServices(grpc.ClientStreamingServer[ServiceUpdate, SyncServicesResponse]) error
 	SyncMesh(context.Context, *MeshUpdate) (*MeshStatus, error)
 	ProbeMesh(context.Context, *ProbeMeshRequest) (*ProbeMeshResponse, error)
+	SyncPolicy(grpc.ClientStreamingServer[PolicyUpdate, SyncPolicyResponse]) error
+	Refused(context.Context, *RefusedRequest) (*RefusedResponse, error)
 	mustEmbedUnimplementedNetworkServer()
 }
 
@@ -193,6 +222,12 @@ func (UnimplementedNetworkServer) SyncMesh(context.Context, *MeshUpdate) (*MeshS
 }
 func (UnimplementedNetworkServer) ProbeMesh(context.Context, *ProbeMeshRequest) (*ProbeMeshResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ProbeMesh not implemented")
+}
+func (UnimplementedNetworkServer) SyncPolicy(grpc.ClientStreamingServer[PolicyUpdate, SyncPolicyResponse]) error {
+	return status.Error(codes.Unimplemented, "method SyncPolicy not implemented")
+}
+func (UnimplementedNetworkServer) Refused(context.Context, *RefusedRequest) (*RefusedResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Refused not implemented")
 }
 func (UnimplementedNetworkServer) mustEmbedUnimplementedNetworkServer() {}
 func (UnimplementedNetworkServer) testEmbeddedByValue()                 {}
@@ -341,6 +376,31 @@ func _Network_ProbeMesh_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Network_SyncPolicy_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(NetworkServer).SyncPolicy(&grpc.GenericServerStream[PolicyUpdate, SyncPolicyResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Network_SyncPolicyServer = grpc.ClientStreamingServer[PolicyUpdate, SyncPolicyResponse]
+
+func _Network_Refused_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RefusedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NetworkServer).Refused(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Network_Refused_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NetworkServer).Refused(ctx, req.(*RefusedRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Network_ServiceDesc is the grpc.ServiceDesc for Network service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -372,6 +432,10 @@ var Network_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "ProbeMesh",
 			Handler:    _Network_ProbeMesh_Handler,
 		},
+		{
+			MethodName: "Refused",
+			Handler:    _Network_Refused_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -382,6 +446,11 @@ var Network_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "SyncServices",
 			Handler:       _Network_SyncServices_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "SyncPolicy",
+			Handler:       _Network_SyncPolicy_Handler,
 			ClientStreams: true,
 		},
 	},

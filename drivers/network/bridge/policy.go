@@ -1,0 +1,184 @@
+package bridge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// policy holds the guards of the machine's networks.
+type policy struct {
+	// syncing serializes updates. It is taken before any other lock.
+	syncing sync.Mutex
+	// strict is set while there is a guard. Networks may then send only to the machine, whose rules see all their packets.
+	strict atomic.Bool
+	// applied is the value of strict that all networks are known to follow, or nil. It is guarded by syncing.
+	applied *bool
+
+	// mu is taken after network.mu and before Driver.base.
+	mu        sync.Mutex
+	update    plugins.PolicyUpdate
+	table     firewall.Policy
+	lastError string
+}
+
+var _ plugins.PolicyEnforcer = (*Driver)(nil)
+
+// SyncPolicy implements plugins.PolicyEnforcer.
+func (d *Driver) SyncPolicy(_ context.Context, u *plugins.PolicyUpdate) error {
+	if !isRoot() {
+		return nil // it has no networks to guard
+	}
+	if err := checkPolicy(u); err != nil {
+		return err
+	}
+	p, strict := &d.policy, len(u.Guards) > 0
+	p.syncing.Lock()
+	defer p.syncing.Unlock()
+	if !strict && !p.strict.Load() {
+		return nil
+	}
+	if err := d.savePolicy(u); err != nil {
+		return fmt.Errorf("recording the network policies: %w", err)
+	}
+	p.mu.Lock()
+	p.update = *u
+	p.strict.Store(strict)
+	err := d.syncTable()
+	p.mu.Unlock()
+	if err != nil || p.applied != nil && *p.applied == strict {
+		return err
+	}
+	p.applied = nil
+	for id := range d.addressed() {
+		err = errors.Join(err, d.reconnect(id))
+	}
+	if err == nil {
+		p.applied = &strict
+	}
+	return err
+}
+
+func checkPolicy(u *plugins.PolicyUpdate) error {
+	isInvalid := func(r plugins.FilterRule) bool {
+		notIPv4 := func(p netip.Prefix) bool { return !p.Addr().Is4() }
+		return r.Set < 0 || r.Set > len(u.Sets) || r.Set == 0 && notIPv4(r.Range) || slices.ContainsFunc(r.Except, notIPv4)
+	}
+	for _, g := range u.Guards {
+		rules := slices.Concat(cmp.Or(g.Inbound, &plugins.Filter{}).Rules, cmp.Or(g.Outbound, &plugins.Filter{}).Rules)
+		if !validID(g.ID) || slices.ContainsFunc(rules, isInvalid) {
+			return fmt.Errorf("guard %q has an invalid ID, or a rule with neither a known set nor an IPv4 range", g.ID)
+		}
+	}
+	return nil
+}
+
+func (d *Driver) savePolicy(u *plugins.PolicyUpdate) error {
+	if len(u.Guards) == 0 {
+		return remove(d.files.policy())
+	}
+	if err := d.files.prepare(); err != nil {
+		return err
+	}
+	return d.files.write(d.files.policy(), u)
+}
+
+// loadPolicy takes over the guards of an earlier process.
+func (d *Driver) loadPolicy() {
+	var u plugins.PolicyUpdate
+	if d.files.read(d.files.policy(), &u) && checkPolicy(&u) == nil {
+		d.policy.update = u
+		d.policy.strict.Store(len(u.Guards) > 0)
+	}
+}
+
+// reconnect brings a network's link and routes in line with policy.strict.
+func (d *Driver) reconnect(id string) error {
+	n := d.lockNetwork(id)
+	defer d.unlockNetwork(n)
+	if n.record == nil || !netns.Exists(d.files.namespace(id)) {
+		return nil
+	}
+	b, err := d.ensureUp()
+	if err == nil {
+		err = d.connect(id, n.record.Address, b)
+	}
+	if err != nil {
+		return fmt.Errorf("network %q: %w", id, err)
+	}
+	return nil
+}
+
+// enforce brings the rules in line with the present networks, if there are guards.
+func (d *Driver) enforce() error {
+	if !d.policy.strict.Load() {
+		return nil
+	}
+	d.policy.mu.Lock()
+	defer d.policy.mu.Unlock()
+	return d.syncTable()
+}
+
+// syncTable gives the firewall the guards that have a network. The caller holds policy.mu.
+func (d *Driver) syncTable() error {
+	config := firewall.PolicyConfig{Bridge: cmp.Or(d.used().Bridge, d.settings().bridge)}
+	if d.lease().Peers {
+		config.Tunnel = d.mesh.tunnel.Name()
+	}
+	addresses := map[string][]netip.Addr{}
+	if len(d.policy.update.Guards) > 0 {
+		for id, r := range d.addressed() {
+			guard, _, _ := strings.Cut(id, "_")
+			addresses[guard] = append(addresses[guard], r.Address)
+		}
+	}
+	for _, g := range d.policy.update.Guards {
+		if own := addresses[g.ID]; len(own) > 0 {
+			slices.SortFunc(own, netip.Addr.Compare)
+			config.Guards = append(config.Guards, firewall.Guarded{Guard: g, Addresses: own})
+		}
+	}
+	return d.policy.table.Sync(config, d.policy.update.Sets)
+}
+
+// Refused implements plugins.PolicyEnforcer.
+func (d *Driver) Refused(_ context.Context, guardID string) (inbound, outbound uint64, err error) {
+	d.policy.mu.Lock()
+	defer d.policy.mu.Unlock()
+	if d.policy.strict.Load() && validID(guardID) {
+		inbound, outbound = d.policy.table.Refused(guardID)
+	}
+	return inbound, outbound, nil
+}
+
+// repairPolicy repairs the rules of guards, and removes stale ones. It lists what was wrong.
+func (d *Driver) repairPolicy() (repaired []string) {
+	if !d.hasWork() {
+		return nil
+	}
+	p := &d.policy
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	err := d.syncTable()
+	if err == nil {
+		var changed bool
+		if changed, err = p.table.Reconcile(); changed {
+			repaired = []string{"the rules of network policies are gone or were changed"}
+		}
+	}
+	if err != nil && err.Error() != p.lastError {
+		d.log.Error("cannot repair the rules of network policies", "error", err)
+	}
+	p.lastError = fmt.Sprint(err)
+	return repaired
+}

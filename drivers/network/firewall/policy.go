@@ -1,0 +1,194 @@
+package firewall
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
+	"github.com/google/nftables/expr"
+	"github.com/google/nftables/userdata"
+
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const policyPrefix = tablePrefix + "policy-"
+
+// PolicyConfig is what the rules of guards depend on, apart from the members of their sets.
+type PolicyConfig struct {
+	// Tunnel is "" if there is none.
+	Bridge, Tunnel string
+	Guards         []Guarded
+}
+
+// Guarded is a guard with the addresses of its networks.
+type Guarded struct {
+	plugins.Guard
+	Addresses []netip.Addr
+}
+
+// Policy is the table that filters the connections of guarded networks:
+//
+//	chain policy-forward   replies pass; ip saddr vmap @outbound; ip daddr vmap @inbound
+//	map inbound            10.208.3.2 → jump in-ID
+//	chain in-ID            ip saddr @set-1 tcp dport 5432 return; ct state new counter; drop
+//
+// Every packet in a connection's original direction is checked, so a change also applies to open connections.
+//
+// It is not safe for concurrent use.
+type Policy struct {
+	socket
+	config PolicyConfig
+	sets   [][]netip.Addr
+	// installed is false before the first Sync and after an error: the table is then replaced.
+	installed bool
+	// stamp is a hash of config, in the comment of one rule. It tells the table from an earlier one that a saved ruleset has brought back.
+	stamp    string
+	handles  handles
+	verified uint32
+}
+
+// Close ends the connection; the rules stay.
+func (p *Policy) Close() error { return p.disconnect() }
+
+func (p *Policy) table() *nftables.Table {
+	return &nftables.Table{Family: nftables.TableFamilyIPv4, Name: policyPrefix + p.config.Bridge}
+}
+
+// set returns the set at a position that is counted from 1.
+func (p *Policy) set(n int) *nftables.Set {
+	return &nftables.Set{Table: p.table(), ID: uint32(2 + n), Name: fmt.Sprint("set-", n), KeyType: nftables.TypeIPAddr, KeyByteOrder: binaryutil.BigEndian}
+}
+
+// Sync makes the kernel follow a configuration. Without guards there is no table.
+func (p *Policy) Sync(config PolicyConfig, sets [][]netip.Addr) error {
+	if len(config.Guards) == 0 {
+		config.Tunnel, sets = "", nil
+	}
+	was, same := p.sets, p.installed && len(p.sets) == len(sets) && reflect.DeepEqual(p.config, config)
+	p.config, p.sets = config, sets
+	if same && (slices.EqualFunc(was, sets, slices.Equal) || p.changeMembers(was) == nil) {
+		return nil
+	}
+	return p.replace()
+}
+
+func (p *Policy) changeMembers(was [][]netip.Addr) error {
+	return p.run(func(c *nftables.Conn) error {
+		var errs []error
+		for i, members := range p.sets {
+			set := p.set(i + 1)
+			errs = append(errs, chunked(c.SetDeleteElements, set, membersBut(was[i], members)), chunked(c.SetAddElements, set, membersBut(members, was[i])))
+		}
+		return errors.Join(errs...)
+	})
+}
+
+// replace swaps the whole table in one transaction, and carries the counters over.
+func (p *Policy) replace() error {
+	p.installed = false
+	described, _ := json.Marshal(p.config) // it has nothing that could fail
+	p.stamp = fmt.Sprintf("%x", sha256.Sum256(described))
+	counts := map[string]uint64{}
+	for _, g := range p.config.Guards {
+		counts[inboundChain(g.ID)], counts[outboundChain(g.ID)] = p.Refused(g.ID)
+	}
+	err := p.run(func(c *nftables.Conn) error {
+		dropTable(c, p.table())
+		if len(p.config.Guards) == 0 {
+			return nil
+		}
+		c.AddTable(p.table())
+		return p.addRules(c, counts)
+	})
+	if err != nil {
+		return fmt.Errorf("rules of network policies: %w", err)
+	}
+	p.installed, p.verified = true, 0
+	return p.withConn(func(c *nftables.Conn) (err error) {
+		p.handles, err = listHandles(c, p.table())
+		return err
+	})
+}
+
+func listHandles(c *nftables.Conn, t *nftables.Table) (handles, error) {
+	chains, err := c.ListChainsOfTableFamily(t.Family)
+	if err != nil {
+		return nil, err
+	}
+	return readHandles(c, t, chains)
+}
+
+// Refused returns the counters of a guard. They are 0 for a direction that is open.
+func (p *Policy) Refused(id string) (inbound, outbound uint64) {
+	count := func(chain string) (packets uint64) {
+		_ = p.withConn(func(c *nftables.Conn) error { // a chain that does not exist has dropped nothing
+			rules, _ := c.GetRules(p.table(), &nftables.Chain{Name: chain})
+			for _, r := range rules {
+				for _, e := range r.Exprs {
+					if counter, ok := e.(*expr.Counter); ok {
+						packets = counter.Packets
+					}
+				}
+			}
+			return nil
+		})
+		return packets
+	}
+	return count(inboundChain(id)), count(outboundChain(id))
+}
+
+// Reconcile replaces the table if others have changed it, and reports that. If no rule has changed, it costs one netlink
+// request.
+func (p *Policy) Reconcile() (repaired bool, err error) {
+	if p.config.Bridge == "" {
+		return false, nil
+	}
+	now, err := p.generation()
+	if err != nil || p.installed && now == p.verified {
+		return false, err
+	}
+	// A dump can miss elements while the kernel resizes a set, so a difference must be seen twice.
+	if p.installed && (p.withConn(p.compare) == nil || p.withConn(p.compare) == nil) {
+		p.verified = now
+		return false, nil
+	}
+	return p.installed, p.replace()
+}
+
+func (p *Policy) compare(c *nftables.Conn) error {
+	found, err := listHandles(c, p.table())
+	if err != nil || !maps.EqualFunc(found, p.handles, slices.Equal) {
+		return errChanged
+	}
+	if len(p.config.Guards) == 0 {
+		return nil
+	}
+	if t, err := c.ListTableOfFamily(p.table().Name, nftables.TableFamilyIPv4); err != nil || t.Flags != 0 {
+		return errChanged // dormant
+	}
+	rules, err := c.GetRules(p.table(), &nftables.Chain{Name: stampChain})
+	if err != nil || len(rules) != 1 {
+		return errChanged
+	}
+	if stamp, _ := userdata.GetString(rules[0].UserData, userdata.TypeComment); stamp != p.stamp {
+		return errChanged
+	}
+	for i, members := range p.sets {
+		if !hasElements(c, p.set(i+1), membersBut(members, nil)) {
+			return errChanged
+		}
+	}
+	for _, d := range p.directions() {
+		if got, err := c.GetSetElements(d.jumps); err != nil || len(got) != len(d.elements(p.config.Guards)) {
+			return errChanged
+		}
+	}
+	return nil
+}

@@ -1,0 +1,153 @@
+package firewall
+
+import (
+	"errors"
+	"net/netip"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
+	"github.com/google/nftables/expr"
+	"github.com/google/nftables/userdata"
+
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// stampChain is the name of the chain whose only rule has Policy.stamp.
+const stampChain = "stamp"
+
+func inboundChain(id string) string  { return "in-" + id }
+func outboundChain(id string) string { return "out-" + id }
+
+// direction is what differs between the inbound and the outbound rules.
+type direction struct {
+	// jumps maps the addresses of guarded networks to their chains.
+	jumps  *nftables.Set
+	chain  func(id string) string
+	filter func(Guarded) *plugins.Filter
+	// own and other are the offsets of the guarded address and of the other end's in a packet.
+	own, other uint32
+}
+
+// directions returns the outbound direction, and then the inbound one.
+func (p *Policy) directions() [2]direction {
+	jumps := func(id uint32, name string) *nftables.Set {
+		return &nftables.Set{Table: p.table(), ID: id, Name: name, IsMap: true, KeyType: nftables.TypeIPAddr, DataType: nftables.TypeVerdict}
+	}
+	return [2]direction{
+		{jumps(1, "outbound"), outboundChain, func(g Guarded) *plugins.Filter { return g.Outbound }, sourceAddr, destAddr},
+		{jumps(2, "inbound"), inboundChain, func(g Guarded) *plugins.Filter { return g.Inbound }, destAddr, sourceAddr},
+	}
+}
+
+func (d direction) elements(guards []Guarded) []nftables.SetElement {
+	var out []nftables.SetElement
+	for _, g := range guards {
+		if d.filter(g) == nil {
+			continue
+		}
+		for _, addr := range g.Addresses {
+			out = append(out, nftables.SetElement{Key: addr.AsSlice(), VerdictData: &expr.Verdict{Kind: expr.VerdictJump, Chain: d.chain(g.ID)}})
+		}
+	}
+	return out
+}
+
+// check is "ip saddr vmap @outbound" or "ip daddr vmap @inbound".
+func (d direction) check() rule {
+	return rule{{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: d.own, Len: 4},
+		&expr.Lookup{SourceRegister: 1, IsDestRegSet: true, SetName: d.jumps.Name, SetID: d.jumps.ID},
+	}}
+}
+
+// isReply is "ct direction reply".
+func isReply() []expr.Any {
+	return []expr.Any{&expr.Ct{Register: 1, Key: expr.CtKeyDIRECTION}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{1}}}
+}
+
+// sentBy is "meta skuid USER".
+func sentBy(user uint32) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeySKUID, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(user)}}
+}
+
+// fromIngress is "ip saddr & 0.0.0.255 == 0.0.0.255", which in the tunnel holds for Mesh.Ingress of any machine.
+func fromIngress() []expr.Any {
+	last := []byte{0, 0, 0, 255}
+	return []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: sourceAddr, Len: 4},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: last, Xor: make([]byte, 4)},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: last},
+	}
+}
+
+// outside is "ip saddr != RANGE" or "ip daddr != RANGE".
+func outside(offset uint32, of netip.Prefix) []expr.Any {
+	match := address(offset, of)
+	match[len(match)-1].(*expr.Cmp).Op = expr.CmpOpNeq
+	return match
+}
+
+// addRules adds the sets and chains. counts has the initial value of each chain's counter.
+func (p *Policy) addRules(c *nftables.Conn, counts map[string]uint64) error {
+	t, directions := p.table(), p.directions()
+	chain := chainsOf(c, t)
+	var errs []error
+	for i, members := range p.sets {
+		errs = append(errs, c.AddSet(p.set(i+1), nil), chunked(c.SetAddElements, p.set(i+1), membersBut(members, nil)))
+	}
+	for _, d := range directions {
+		for _, g := range p.config.Guards {
+			if d.filter(g) != nil {
+				chain(d.chain(g.ID), "", nil, nil, p.guardRules(g, d, counts[d.chain(g.ID)])...)
+			}
+		}
+		errs = append(errs, c.AddSet(d.jumps, nil), chunked(c.SetAddElements, d.jumps, d.elements(p.config.Guards)))
+	}
+	outbound, inbound := directions[0].check(), directions[1].check()
+	accept := verdict(expr.VerdictAccept, "")
+	reply, related := rule{isReply(), accept}, rule{hasState(expr.CtStateBitRELATED), accept}
+	forward := []rule{reply, related}
+	if p.config.Tunnel != "" {
+		forward = append(forward, rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, p.config.Tunnel), fromIngress(), accept})
+	}
+	chain("policy-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, append(forward, outbound, inbound)...)
+	chain("policy-input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter,
+		reply, related, rule{single(destAddr, Resolver), translated(expr.CmpOpNeq), accept}, outbound)
+	// The last packets of a closed socket have no user, so the machine's own connections are judged only at their start.
+	chain("policy-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter,
+		dropRedirects(p.config.Bridge), rule{hasState(expr.CtStateBitESTABLISHED | expr.CtStateBitRELATED), accept},
+		rule{sentBy(0), accept}, rule{sentBy(plugins.IngressUser), accept}, inbound)
+	c.AddRule(&nftables.Rule{
+		Table: t, Chain: c.AddChain(&nftables.Chain{Table: t, Name: stampChain}),
+		Exprs: verdict(expr.VerdictReturn, ""), UserData: userdata.AppendString(nil, userdata.TypeComment, p.stamp),
+	})
+	return errors.Join(errs...)
+}
+
+// guardRules returns the chain of one direction of a guard.
+func (p *Policy) guardRules(g Guarded, d direction, refused uint64) []rule {
+	allow := verdict(expr.VerdictReturn, "")
+	var rules []rule
+	for _, own := range g.Addresses {
+		rules = append(rules, rule{single(d.other, own), allow})
+	}
+	for _, r := range d.filter(g).Rules {
+		var peer []expr.Any
+		if r.Set > 0 {
+			peer = isOneOf(d.other, p.set(r.Set))
+		} else if r.Range.Bits() > 0 {
+			peer = address(d.other, r.Range)
+		}
+		for _, except := range r.Except {
+			peer = append(peer, outside(d.other, except)...)
+		}
+		if len(r.Ports) == 0 {
+			rules = append(rules, rule{peer, allow})
+		}
+		for _, ports := range r.Ports {
+			rules = append(rules, rule{peer, protocol(ports.Protocol), toPorts(ports.First, ports.Last), allow})
+		}
+	}
+	// A client whose address is not known here yet succeeds with its next packet, which a rejection would prevent.
+	return append(rules, rule{isNewConnection(), {&expr.Counter{Packets: refused}}}, rule{verdict(expr.VerdictDrop, "")})
+}

@@ -1,0 +1,64 @@
+package wire
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/steppe-project/steppe/plugins"
+	"github.com/steppe-project/steppe/plugins/wire/network"
+)
+
+// ToPolicyUpdate converts an update to the messages of a stream.
+func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
+	var parts []*network.PolicyUpdate
+	for _, g := range u.Guards {
+		parts = append(parts, &network.PolicyUpdate{Guard: &network.Guard{Id: g.ID, Inbound: toFilter(g.Inbound), Outbound: toFilter(g.Outbound)}})
+	}
+	for _, set := range u.Sets {
+		part := &network.PolicyUpdate{}
+		for _, addr := range set {
+			part.Set = append(part.Set, addr.AsSlice()...)
+		}
+		parts = append(parts, part)
+	}
+	return parts
+}
+
+// AddPolicyUpdate merges one message of a stream into u.
+func AddPolicyUpdate(u *plugins.PolicyUpdate, p *network.PolicyUpdate) {
+	if g := p.GetGuard(); g != nil {
+		u.Guards = append(u.Guards, plugins.Guard{ID: g.GetId(), Inbound: fromFilter(g.GetInbound()), Outbound: fromFilter(g.GetOutbound())})
+		return
+	}
+	var set []netip.Addr
+	for bytes := range slices.Chunk(p.GetSet(), 4) {
+		if addr, ok := netip.AddrFromSlice(bytes); ok {
+			set = append(set, addr)
+		}
+	}
+	u.Sets = append(u.Sets, set)
+}
+
+func toFilter(f *plugins.Filter) *network.Filter {
+	if f == nil {
+		return nil
+	}
+	toPorts := func(p plugins.PortRange) *network.PortRange {
+		return &network.PortRange{Protocol: uint32(p.Protocol), First: uint32(p.First), Last: uint32(p.Last)}
+	}
+	return &network.Filter{Rules: each(f.Rules, func(r plugins.FilterRule) *network.FilterRule {
+		return &network.FilterRule{Set: int32Of(r.Set), Range: addressText(r.Range), Except: each(r.Except, addressText), Ports: each(r.Ports, toPorts)}
+	})}
+}
+
+func fromFilter(f *network.Filter) *plugins.Filter {
+	if f == nil {
+		return nil
+	}
+	fromPorts := func(p *network.PortRange) plugins.PortRange {
+		return plugins.PortRange{Protocol: uint8(p.GetProtocol()), First: uint16(p.GetFirst()), Last: uint16(p.GetLast())}
+	}
+	return &plugins.Filter{Rules: each(f.GetRules(), func(r *network.FilterRule) plugins.FilterRule {
+		return plugins.FilterRule{Set: int(r.GetSet()), Range: fromPrefix(r.GetRange()), Except: each(r.GetExcept(), fromPrefix), Ports: each(r.GetPorts(), fromPorts)}
+	})}
+}
