@@ -63,3 +63,10 @@ func TestMeshAvoidsWhatIsInUse(t *testing.T) {
 	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.On, Port: 51820}), "")
 	expectRefusal(t, register(51820), "carries the cluster's network")
 }
+
+func TestMeshObserveInProcess(t *testing.T) {
+	seen, err := msg.MeshObserve.Call(t.Context(), newStage().call, &msg.MeshObserveRequest{})
+	if err != nil || seen.Address != "" {
+		t.Errorf("%+v, %v", seen, err)
+	}
+}
