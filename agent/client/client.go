@@ -228,13 +228,7 @@ func (c *Client) assemble(ctx context.Context) error {
 		DiskPercent: cfg.GC.DiskPercent, InodePercent: cfg.GC.InodePercent,
 		Usage: func() (float64, float64, error) { return stats.Disk(cfg.AllocDir) },
 	}, c.allocs, c.log)
-	c.assembleIngress(msg.NodeProof{NodeID: id, SecretID: secret})
-	c.assemblePeering(msg.NodeProof{NodeID: id, SecretID: secret})
-	c.catalog = catalog.New(catalog.Config{
-		NodeID: id, Marker: filepath.Join(cfg.StateDir, "has-services"), Plugin: c.networks.Running, Foreign: c.lease.IsForeign,
-		Routes: c.routes.Publish, Mesh: c.peering.Apply, Guard: c.guard.Apply, Replaced: c.allocs.ReportServices, ProblemChanged: c.describe, Logger: c.log,
-		File: filepath.Join(cfg.StateDir, "catalog"), Booted: c.gate.Booted(), Led: c.hasLeader, Own: c.allocs.Endpoints, Peer: cfg.peer,
-	})
+	c.assembleCatalog(msg.NodeProof{NodeID: id, SecretID: secret})
 	c.host = stats.NewHost(cfg.AllocDir, facts.Resources.Cpu.CpuShares)
 	c.session = session.New(session.Config{
 		Servers: cfg.Servers, Node: c.description.Node, Reports: c.reports, Apply: c.applyAssignment, Confirmed: c.allocs.Confirmed, Guarded: cfg.Guarded,

@@ -3,10 +3,24 @@ package client
 import (
 	"context"
 	"maps"
+	"path/filepath"
 	"slices"
 
+	"github.com/steppe-project/steppe/agent/client/catalog"
 	"github.com/steppe-project/steppe/agent/client/network"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
 )
+
+// assembleCatalog makes the copy of the catalogue, and the parts that it keeps informed.
+func (c *Client) assembleCatalog(node msg.NodeProof) {
+	c.assembleIngress(node)
+	c.assemblePeering(node)
+	c.catalog = catalog.New(catalog.Config{
+		NodeID: node.NodeID, Marker: filepath.Join(c.cfg.StateDir, "has-services"), Plugin: c.networks.Running, Foreign: c.lease.IsForeign,
+		Routes: c.routes.Publish, Mesh: c.peering.Apply, Guard: c.guard.Apply, Replaced: c.allocs.ReportServices, ProblemChanged: c.describe, Logger: c.log,
+		File: filepath.Join(c.cfg.StateDir, "catalog"), Booted: c.gate.Booted(), Led: c.hasLeader, Own: c.allocs.Endpoints, Peer: c.cfg.peer,
+	})
+}
 
 // idleNetworks returns the network plugins to stop with the agent. The others keep serving ports and DNS until it is
 // back. Those of a dev agent end by themselves.

@@ -54,7 +54,9 @@ func (c *initCmd) checkNetworkFlags() error {
 
 // planNetwork chooses the range before anything is changed, and has the network turned on once the agent works.
 func (c *initCmd) planNetwork(o *base.IO) error {
-	if !c.network.on {
+	// No other machine can join at a loopback address, and several agents on this one cannot share its routes.
+	bound, _ := netip.ParseAddr(c.bind)
+	if !c.network.on || bound.IsLoopback() && !base.Given(c.flags, "network") && c.network.addresses == "" {
 		return nil
 	}
 	if c.noStart {

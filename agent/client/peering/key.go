@@ -15,16 +15,18 @@ import (
 // key is a pair of WireGuard keys in base64.
 type key struct{ private, public string }
 
-// loadKey reads the node's key. It replaces one that is missing or damaged, since the peers simply learn the new one.
-func loadKey(path string) (*key, error) {
+// loadKey reads the node's key. It replaces one that is missing, damaged or of an earlier node on this machine, since the
+// peers simply learn the new one.
+func loadKey(path, nodeID string) (*key, error) {
 	text, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("the node's key for the cluster's network: %w", err)
 	}
-	private, err := wgtypes.ParseKey(strings.TrimSpace(string(text)))
-	if err != nil {
+	owner, encoded, _ := strings.Cut(strings.TrimSpace(string(text)), " ")
+	private, err := wgtypes.ParseKey(encoded)
+	if err != nil || owner != nodeID {
 		if private, err = wgtypes.GeneratePrivateKey(); err == nil {
-			err = durable.WriteFile(path, []byte(private.String()+"\n"), 0o600)
+			err = durable.WriteFile(path, []byte(nodeID+" "+private.String()+"\n"), 0o600)
 		}
 	}
 	if err != nil {

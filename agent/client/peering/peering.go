@@ -176,7 +176,7 @@ func (n *Node) updatePlugin(ctx context.Context) (*plugins.MeshStatus, error) {
 	u := n.table.update(process != n.told)
 	if n.Active() {
 		if n.key == nil {
-			if n.key, err = loadKey(n.cfg.KeyFile); err != nil {
+			if n.key, err = loadKey(n.cfg.KeyFile, n.cfg.NodeID); err != nil {
 				return nil, err
 			}
 		}

@@ -153,8 +153,10 @@ func TestJoining(t *testing.T) {
 		n.Wake()
 		expect("a block that is nearly full", 0, "2 behind 198.51.100.1", "", func() {})
 
-		if again, err := loadKey(filepath.Join(dir, "key")); err != nil || again.public != row.PublicKey {
-			t.Errorf("the key is not kept: %v", err)
+		for _, id := range []string{"1", "2"} {
+			if again, err := loadKey(filepath.Join(dir, "key"), id); err != nil || (again.public == row.PublicKey) != (id == "1") {
+				t.Errorf("node %s gets the wrong key: %v", id, err)
+			}
 		}
 	})
 }

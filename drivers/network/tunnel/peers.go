@@ -226,7 +226,8 @@ func (t *Tunnel) read() (*wgtypes.Device, error) {
 			continue
 		}
 		p.handshake = now.LastHandshakeTime
-		if at := now.Endpoint.AddrPort(); p.handshake.After(p.moved) {
+		if p.handshake.After(p.moved) {
+			at := now.Endpoint.AddrPort()
 			p.seenAt = netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 		}
 	}

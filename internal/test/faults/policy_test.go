@@ -1,0 +1,72 @@
+package faults
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// guardWeb runs the service web with a route, and lets one job connect to it.
+func (s *shop) guardWeb(job string) {
+	rules := fmt.Sprintf("network_policy {\n inbound {\n allow {\n job = %q\n ports = [80]\n }\n }\n }\n service {\n route {\n host = \"web.test\"\n }", job)
+	s.run(strings.Replace(fmt.Sprintf(webJob, 1), "service {", rules, 1))
+}
+
+// reaches waits until a client's connections to an address all succeed, or all fail.
+func (s *shop) reaches(client, to string, want bool) {
+	s.t.Helper()
+	s.Await(fmt.Sprintf("%s reaches %s: %t", client, to, want), Patience, func() error {
+		var got map[string]int
+		err := s.get(client+"/ask?n=12&patience=300ms&net=tcp&to="+to, &got)
+		for answer := range got {
+			if strings.HasPrefix(answer, "error") == want {
+				err = errors.Join(err, errors.New(answer))
+			}
+		}
+		return err
+	})
+}
+
+func TestNetworkPolicy(t *testing.T) {
+	t.Parallel()
+	s := newEmptyShop(t)
+	s.cli("network", "enable", "-range", networkRange)
+	s.run(mateJob)
+	s.run(fmt.Sprintf(probeJob, s.program))
+	s.guardWeb("mate")
+	s.deployed()
+	probe := func(a *Agent) string { return "http://" + a.Addr + ":8001" }
+
+	t.Log("the rule holds on one node and across nodes, also at published ports and node ports, and routes work")
+	instances := must(s.instances(s.nodes[0]))
+	for _, a := range s.nodes {
+		s.reaches(mate(a), "web:80", true)
+		s.reaches(probe(a), s.mateAddress(a)+":8003", true)
+		for _, to := range []string{"web:80", s.nodes[0].Addr + ":8080", fmt.Sprint(instances[0].Address, ":", instances[0].Port)} {
+			s.reaches(probe(a), to, false)
+		}
+		s.Await("the route works on "+a.Name, Patience, func() error {
+			request := must(http.NewRequestWithContext(short(), http.MethodGet, "http://"+a.Addr, nil))
+			request.Host = "web.test"
+			resp, err := s.http.Transport.RoundTrip(request)
+			if err == nil && resp.Body.Close() == nil && resp.StatusCode != http.StatusOK {
+				err = errors.New(resp.Status)
+			}
+			return err
+		})
+	}
+
+	t.Log("a change restarts nothing")
+	tasks := s.Tasks()
+	s.guardWeb("probe")
+	for _, a := range s.nodes {
+		s.reaches(probe(a), "web:80", true)
+		s.reaches(mate(a), "web:80", false)
+	}
+	if now := s.Tasks(); !maps.Equal(tasks, now) {
+		t.Errorf("the tasks were %v, and are %v", tasks, now)
+	}
+}
