@@ -33,3 +33,13 @@ func (n Network) DeletePolicy(ctx context.Context, namespace, name string) error
 func (n Network) Refused(ctx context.Context, allocID string) (*policy.Refused, error) {
 	return withoutMeta(getObject[policy.Refused](ctx, n.c, "/v1/client/allocation/"+esc(allocID)+"/refused", nil))
 }
+
+// PolicyStatus reads a network policy with the instances that it applies to, and its warnings.
+func (n Network) PolicyStatus(ctx context.Context, namespace, name string) (*policy.Status, error) {
+	return withoutMeta(getObject[policy.Status](ctx, n.c, "/v1/network/policy-status/"+esc(name), &Query{Namespace: namespace}))
+}
+
+// Explain says whether policies allow a connection. The ends are those of steppe explain, such as "web" and "db:5432".
+func (n Network) Explain(ctx context.Context, from, to string) (*policy.Explanation, error) {
+	return withoutMeta(getObject[policy.Explanation](ctx, n.c, "/v1/network/explain", params("from", from, "to", to)))
+}

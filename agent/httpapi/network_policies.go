@@ -12,6 +12,9 @@ func (s *Server) networkPolicyRoutes() []Route {
 		get("/v1/network/policies", "List network policies, with those of groups and closed namespaces.", s.listNetworkPolicies),
 		get("/v1/network/policy/{name...}", "Read, change or delete a network policy.", s.getNetworkPolicy).
 			with(http.MethodPut, s.putNetworkPolicy).with(http.MethodDelete, s.deleteNetworkPolicy),
+		get("/v1/network/policy-status/{name...}", "Read a network policy with the instances that it applies to, and its warnings.", s.networkPolicyStatus),
+		get("/v1/network/explain", "Say whether network policies allow a connection, such as `from` web `to` db:5432, and by which rules.", s.explainConnection),
+		get("/v1/network/graph", "Say which groups of a namespace may connect to which, and on which ports.", s.networkGraph),
 		get("/v1/client/allocation/{alloc}/refused", "Count the packets to and from an allocation that network policies have dropped.", s.allocRefused),
 	}
 }
@@ -55,6 +58,39 @@ func (s *Server) putNetworkPolicy(q *request) (any, error) {
 
 func (s *Server) deleteNetworkPolicy(q *request) (any, error) {
 	return q.written(msg.NetworkPolicyDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
+}
+
+func (s *Server) networkPolicyStatus(q *request) (any, error) {
+	out, err := msg.NetworkPolicyStatus.Call(q.r.Context(), q.servers(), &msg.NetworkPolicyQuery{QueryOptions: q.query, Name: q.r.PathValue("name")})
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	out.Status.Instances = orEmpty(out.Status.Instances)
+	out.Status.Warnings = orEmpty(out.Status.Warnings)
+	return out.Status, nil
+}
+
+func (s *Server) explainConnection(q *request) (any, error) {
+	req := &msg.NetworkExplainRequest{QueryOptions: q.query, From: q.param("from"), To: q.param("to")}
+	out, err := msg.NetworkExplain.Call(q.r.Context(), q.servers(), req)
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	out.Explanation.Notes = orEmpty(out.Explanation.Notes)
+	return out.Explanation, nil
+}
+
+func (s *Server) networkGraph(q *request) (any, error) {
+	out, err := msg.NetworkGraph.Call(q.r.Context(), q.servers(), q.status())
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	out.Graph.Groups = orEmpty(out.Graph.Groups)
+	out.Graph.Edges = orEmpty(out.Graph.Edges)
+	return out.Graph, nil
 }
 
 func (s *Server) allocRefused(q *request) (any, error) {

@@ -133,6 +133,7 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 		Name         string     `hcl:"name"`
 		Description  string     `hcl:"description,optional"`
 		Quota        string     `hcl:"quota,optional"`
+		Closed       bool       `hcl:"closed,optional"`
 		Meta         *metaBlock `hcl:"meta,block"`
 		Capabilities *struct {
 			EnabledDrivers  []string `hcl:"enabled_task_drivers,optional"`
@@ -152,7 +153,7 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 	if err := decode(name, src, &f); err != nil {
 		return nil, err
 	}
-	n := &tenancy.Namespace{Name: f.Name, Description: f.Description, Quota: f.Quota}
+	n := &tenancy.Namespace{Name: f.Name, Description: f.Description, Quota: f.Quota, Closed: f.Closed}
 	if c := f.Capabilities; c != nil {
 		n.Capabilities = &tenancy.Capabilities{
 			EnabledTaskDrivers: c.EnabledDrivers, DisabledTaskDrivers: c.DisabledDrivers,

@@ -80,7 +80,7 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 	if a.DeploymentID != "" {
 		fields = append(fields, "Deployment ID", base.ShortID(a.DeploymentID, s.Verbose), "Deployment Health", deployment.Health(a.DeploymentStatus))
 	}
-	o.Fields(fields...)
+	o.Fields(append(fields, refused(ctx, o, a)...)...)
 	ports(o, a)
 	services(o, a)
 	csiVolumes(ctx, o, a)
@@ -89,6 +89,23 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		o.Table(scores(a.Metrics.ScoreMetaData))
 	}
 	return s.tasks(ctx, o, a)
+}
+
+// refusedPatience bounds the wait for a node's counts, because the rest of the status does not need the node.
+const refusedPatience = 2 * time.Second
+
+// refused returns a field for the packets that network policies have dropped, if the node knows of any.
+func refused(ctx context.Context, o *base.IO, a *model.Allocation) []string {
+	if a.ClientStatus != model.ClientRunning || len(a.NetworkStatus.OwnAddresses()) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, refusedPatience)
+	defer cancel()
+	r, err := o.Client.Network().Refused(ctx, a.ID)
+	if err != nil || r.Inbound+r.Outbound == 0 { // older agents do not count
+		return nil
+	}
+	return []string{"Refused Packets", fmt.Sprintf("%d inbound, %d outbound (steppe explain FROM TO:PORT says why)", r.Inbound, r.Outbound)}
 }
 
 func ports(o *base.IO, a *model.Allocation) {

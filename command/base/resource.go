@@ -24,6 +24,8 @@ type Resource[T any] struct {
 	API   func(*api.Client) Endpoint[T]
 	Parse func(file string, src []byte) (*T, error)
 	Name  func(*T) string
+	// Stored, if set, is called after a resource was applied.
+	Stored func(context.Context, *IO, *T)
 
 	// Columns and Row make the table of List. Paged adds -filter and the flags for pages.
 	Columns []string
@@ -57,6 +59,9 @@ func (r Resource[T]) Store(ctx context.Context, o *IO, item *T) error {
 		return err
 	}
 	o.Say("%s %s is applied", r.title(), Clean(r.Name(item)))
+	if r.Stored != nil {
+		r.Stored(ctx, o, item)
+	}
 	return nil
 }
 

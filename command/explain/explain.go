@@ -1,4 +1,4 @@
-// Package explain implements the commands that explain placements.
+// Package explain implements the commands that explain placements and connections.
 //
 // Invariant: nothing is changed.
 package explain
@@ -26,9 +26,9 @@ const codes = "\n\nExit codes: 0 everything is placed; 2 some instances cannot b
 
 // Explain is "explain".
 var Explain = &base.Command{
-	Name: "explain", Synopsis: "Explain why a job does not run, or a URL does not answer", Args: "JOB|SERVICE|URL|ALLOC|EVAL", MinArgs: 1, MaxArgs: 1,
-	Long:    long + " For services, it says why instances get no connections and what would help. For a URL, it says which route would answer or why none does, where the name points, and why a certificate is missing. The argument is a job, a service, a URL, or the id of an allocation or evaluation, or a prefix of one." + codes + " For a service or URL, 2 means that no instance would answer.",
-	Example: "steppe explain web\nsteppe explain https://shop.example.com/cart\nsteppe explain 8f2c\nsteppe explain -json web",
+	Name: "explain", Synopsis: "Explain why a job does not run, a URL does not answer, or a connection is refused", Args: "JOB|SERVICE|URL|ALLOC|EVAL | FROM TO:PORT", MinArgs: 1, MaxArgs: 2,
+	Long:    long + " For services, it says why instances get no connections and what would help. For a URL, it says which route would answer or why none does, where the name points, and why a certificate is missing. The argument is a job, a service, a URL, or the id of an allocation or evaluation, or a prefix of one." + codes + " For a service or URL, 2 means that no instance would answer." + connectionHelp,
+	Example: "steppe explain web\nsteppe explain https://shop.example.com/cart\nsteppe explain 8f2c\nsteppe explain -json web\nsteppe explain web db:5432",
 	New:     func() base.Runner { return &command{} },
 }
 
@@ -48,6 +48,9 @@ type command struct {
 func (c *command) Flags(fs *flag.FlagSet) { c.DataFlags(fs) }
 
 func (c *command) Run(ctx context.Context, o *base.IO, args []string) error {
+	if len(args) == 2 {
+		return c.connection(ctx, o, args[0], args[1])
+	}
 	if !c.evalOnly && route.IsURL(args[0]) {
 		return route.Explain(ctx, o, args[0], c.DataOptions)
 	}

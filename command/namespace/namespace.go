@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/quota"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
 
@@ -21,6 +22,7 @@ var resource = base.Resource[tenancy.Namespace]{
 	API:     func(c *api.Client) base.Endpoint[tenancy.Namespace] { return c.Namespaces() },
 	Parse:   tenantspec.Namespace,
 	Name:    func(n *tenancy.Namespace) string { return n.Name },
+	Stored:  warnUnguarded,
 	Columns: []string{"Name", "Quota", "Description"},
 	Row: func(n *tenancy.Namespace) []string {
 		return []string{n.Name, base.Dash(n.Quota), base.Dash(n.Description)}
@@ -31,13 +33,14 @@ var resource = base.Resource[tenancy.Namespace]{
 var Apply = &base.Command{
 	Name: "namespace apply", Synopsis: "Create or change a namespace", Args: "FILE|NAME", MinArgs: 1, MaxArgs: 1,
 	Long: `Give either a file that describes the namespace (- is standard input), or the namespace's name with options. A file replaces all settings, so anything that it leaves out is removed. Options change only the settings that they name.
-A namespace's rules apply to jobs that are submitted after the change.`,
+A namespace's rules apply to jobs that are submitted after the change. Closing it applies to running instances too, and needs the cluster's network.`,
 	Example: "steppe namespace apply team-a.hcl\nsteppe namespace apply -description 'Team A' -quota team-a team-a",
 	New:     func() base.Runner { return &apply{file: resource.Apply()} },
 }
 
 type apply struct {
 	description, quota string
+	closed             bool
 	flags              *flag.FlagSet
 	file               base.Runner
 }
@@ -46,6 +49,7 @@ func (a *apply) Flags(fs *flag.FlagSet) {
 	a.flags = fs
 	fs.StringVar(&a.description, "description", "", "A descriptive `text`.")
 	fs.StringVar(&a.quota, "quota", "", "The `name` of the quota that bounds the namespace; empty for none.")
+	fs.BoolVar(&a.closed, "closed", false, "Let only the namespace's own instances and routes connect to its instances, and what a network policy allows. -closed=false opens it again.")
 	a.file.Flags(fs)
 }
 
@@ -54,6 +58,9 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 	if _, err := os.Stat(arg); err == nil || arg == "-" || strings.ContainsAny(arg, "./") {
 		if base.Given(a.flags, "description") || base.Given(a.flags, "quota") {
 			return model.Errorf(model.CodeInvalid, "-description and -quota go with a name; %s is a file, which says both", arg)
+		}
+		if base.Given(a.flags, "closed") {
+			return model.Errorf(model.CodeInvalid, "-closed goes with a name; %s is a file: write closed = %t in it", arg, a.closed)
 		}
 		return a.file.Run(ctx, o, args)
 	}
@@ -71,7 +78,25 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 	if base.Given(a.flags, "quota") {
 		ns.Quota = a.quota
 	}
+	if base.Given(a.flags, "closed") {
+		ns.Closed = a.closed
+	}
 	return resource.Store(ctx, o, ns)
+}
+
+// warnUnguarded names the instances of a closed namespace that stay open.
+func warnUnguarded(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
+	if !n.Closed {
+		return
+	}
+	s, err := o.Client.Network().PolicyStatus(ctx, n.Name, policy.ClosedName)
+	if err != nil {
+		o.Say("Could not check whether all of its instances are guarded: %s", base.Clean(err.Error()))
+		return
+	}
+	for _, text := range s.Warnings {
+		o.Say("Warning: %s", base.Clean(text))
+	}
 }
 
 // Delete is "namespace delete".
@@ -108,6 +133,9 @@ var Status = &base.Command{
 
 func show(ctx context.Context, o *base.IO, n *tenancy.Namespace) error {
 	fields := []string{"Name", n.Name, "Description", base.Dash(n.Description), "Quota", base.Dash(n.Quota)}
+	if n.Closed {
+		fields = append(fields, "Closed", base.YesNo(true))
+	}
 	o.Fields(append(fields, rules(n)...)...)
 	o.Section("Meta", nil, base.Pairs(n.Meta))
 	if n.Quota == "" {

@@ -1,4 +1,4 @@
-// Package network holds the commands that turn the cluster's network on and off, and test it.
+// Package network holds the commands that turn the cluster's network on and off, test it, and show its policies.
 package network
 
 import (
@@ -12,7 +12,9 @@ import (
 )
 
 // Commands returns the commands of the noun network.
-func Commands() []*base.Command { return []*base.Command{enableCommand, disableCommand, statusCommand} }
+func Commands() []*base.Command {
+	return []*base.Command{enableCommand, disableCommand, statusCommand, policyListCommand, policyStatusCommand, policyDeleteCommand}
+}
 
 // cluster is the part of the API that the commands use.
 type cluster interface {
@@ -24,7 +26,7 @@ type cluster interface {
 var disableCommand = &base.Command{
 	Name: "network disable", Synopsis: "Turn the cluster's network off",
 	Long: `Ends the tunnels between the nodes. Services are then reached through published ports, in the clear, and ports that no job declares work only within a node. No task is restarted, but open connections between nodes break.
-The nodes keep their address blocks for the next steppe network enable.`,
+The nodes keep their address blocks for the next steppe network enable. It is refused while there is a network policy.`,
 	Example: "steppe network disable",
 	New:     func() base.Runner { return &disable{} },
 }

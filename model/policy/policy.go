@@ -63,8 +63,9 @@ func InstanceOf(a *model.Allocation, job *model.Job, keep func(key string) bool)
 	metas := []map[string]string{job.Meta}
 	if g := job.Group(a.TaskGroup); g != nil {
 		metas = append(metas, g.Meta)
-		for _, s := range g.EachService {
-			i.Services = append(i.Services, s.Name)
+		for t, s := range g.EachService {
+			name, _ := job.ServiceName(g, t, s)
+			i.Services = append(i.Services, name)
 		}
 	}
 	slices.Sort(i.Services)

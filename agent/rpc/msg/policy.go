@@ -12,6 +12,11 @@ var (
 	NetworkPolicyGet    = rpc.Method[NetworkPolicyQuery, NetworkPolicyResponse]{Name: "NetworkPolicy.Get", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
 	NetworkPolicyPut    = rpc.Method[NetworkPolicyPutRequest, NetworkPolicyPutResponse]{Name: "NetworkPolicy.Put", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
 	NetworkPolicyDelete = rpc.Method[NameRequest, WriteMeta]{Name: "NetworkPolicy.Delete", Forward: rpc.Leader, Keyed: true, Needs: named(acl.SubmitJob)}
+
+	NetworkPolicyStatus = rpc.Method[NetworkPolicyQuery, NetworkPolicyStatusResponse]{Name: "NetworkPolicy.Status", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	NetworkGraph        = rpc.Method[StatusRequest, NetworkGraphResponse]{Name: "NetworkPolicy.Graph", Forward: rpc.LeaderOrStale, Needs: named(acl.ReadJob)}
+	// NetworkExplain needs its capability in the namespaces of both ends.
+	NetworkExplain = rpc.Method[NetworkExplainRequest, NetworkExplainResponse]{Name: "NetworkPolicy.Explain", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
 )
 
 // NetworkPoliciesResponse lists policies by namespace and name.
@@ -42,4 +47,28 @@ type NetworkPolicyPutRequest struct {
 type NetworkPolicyPutResponse struct {
 	WriteMeta
 	Warnings []string
+}
+
+// NetworkPolicyStatusResponse has a policy with what it applies to.
+type NetworkPolicyStatusResponse struct {
+	QueryMeta
+	Status *policy.Status
+}
+
+// NetworkGraphResponse says which groups of the request's namespace may connect to which.
+type NetworkGraphResponse struct {
+	QueryMeta
+	Graph *policy.Graph
+}
+
+// NetworkExplainRequest names the ends of a connection as steppe explain does. To includes the port.
+type NetworkExplainRequest struct {
+	QueryOptions
+	From, To string
+}
+
+// NetworkExplainResponse says whether a connection is allowed.
+type NetworkExplainResponse struct {
+	QueryMeta
+	Explanation *policy.Explanation
 }

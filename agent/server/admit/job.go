@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/netpolicy"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -68,7 +69,8 @@ func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (
 	}
 	routeWarnings, routeNotes := routeRemarks(h.cfg.Store.Snapshot(), job)
 	exposures := exposureWarnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)
-	resp.Warnings = warningsText(slices.Concat(warnings, routeWarnings, exposures))
+	policyWarnings := netpolicy.NewView(ctx, h.cfg.Store.Snapshot()).JobWarnings(job)
+	resp.Warnings = warningsText(slices.Concat(warnings, routeWarnings, exposures, policyWarnings))
 	resp.Notes = append(notes, routeNotes...)
 	return resp, nil
 }
@@ -122,7 +124,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := checkIngressPorts(snap, job); err != nil {
 		return err
 	}
-	if err := checkMeshPort(snap, job); err != nil {
+	if err := cmp.Or(checkMeshPort(snap, job), checkPolicies(job)); err != nil {
 		return err
 	}
 	return checkPlace(snap, job)

@@ -29,6 +29,11 @@ func (h *Handlers) meshSet(ctx context.Context, r *msg.MeshSetRequest) (*msg.Mes
 	if err := h.checkMesh(snap, &now, &next); err != nil {
 		return nil, err
 	}
+	if !next.InUse() {
+		if err := keepNetwork(ctx, snap); err != nil {
+			return nil, err
+		}
+	}
 	out, err := h.propose(ctx, r.RequestID, &fsm.SetMesh{Config: next, CAS: r.CAS})
 	if err != nil {
 		return nil, err

@@ -2,9 +2,16 @@ package admit
 
 import (
 	"context"
+	"fmt"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/netpolicy"
 	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/policy"
 )
 
 func (h *Handlers) policyPut(ctx context.Context, r *msg.NetworkPolicyPutRequest) (*msg.NetworkPolicyPutResponse, error) {
@@ -17,9 +24,50 @@ func (h *Handlers) policyPut(ctx context.Context, r *msg.NetworkPolicyPutRequest
 	if err != nil {
 		return nil, err
 	}
-	return &msg.NetworkPolicyPutResponse{WriteMeta: *out}, nil
+	warnings := netpolicy.NewView(ctx, h.cfg.Store.Snapshot()).Status(&p).Warnings
+	return &msg.NetworkPolicyPutResponse{WriteMeta: *out, Warnings: warnings}, nil
 }
 
 func (h *Handlers) policyDelete(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
 	return h.write(ctx, r.RequestID, &fsm.DeleteNetworkPolicy{Namespace: r.RequestNamespace(), Name: r.Name})
+}
+
+// checkPolicies refuses a network_policy block that could not be enforced. The state machine checks that the network
+// is on.
+func checkPolicies(job *model.Job) error {
+	for _, g := range job.TaskGroups {
+		p := policy.OfGroup(job.Namespace, job.ID, g)
+		if p == nil {
+			continue
+		}
+		if job.ID == policy.Any {
+			return model.Errorf(model.CodeInvalid, "a job with a network_policy block cannot have the id %q, which stands for all jobs: rename it", job.ID)
+		}
+		if why, _ := netpolicy.Outside(g); why != "" {
+			return model.Errorf(model.CodeInvalid, `the network_policy block of group %q cannot be enforced, because %s: `+
+				`give the group network { mode = "bridge" } and its tasks no network_mode, or remove the block`, g.Name, why)
+		}
+		if err := p.Validate(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// namedPolicies bounds the policies that a refusal names.
+const namedPolicies = 3
+
+// keepNetwork refuses to stop using the network while there are policies. The state machine does so too, but cannot
+// know which of them the caller may read.
+func keepNetwork(ctx context.Context, snap *state.Snapshot) error {
+	if !snap.HasNetworkPolicies() {
+		return nil
+	}
+	var some []string
+	for p := range snap.NetworkPolicies(state.Range{}) {
+		if len(some) < namedPolicies && rpc.PrincipalOf(ctx).May(acl.Namespace, p.Namespace, acl.ReadJob) {
+			some = append(some, fmt.Sprintf("%q in namespace %q", p.Name, p.Namespace))
+		}
+	}
+	return fsm.PoliciesError(some)
 }

@@ -1,0 +1,255 @@
+package netpolicy
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/policy"
+)
+
+// defaultVirtualPort is the port at a service's address if the job gives no number.
+const defaultVirtualPort = 80
+
+// end is one end of a connection: a group, an allocation, or only an address.
+type end struct {
+	policy.End
+	namespace, name string
+
+	// The other fields are zero for an address.
+	job   *model.Job
+	group *model.TaskGroup
+	// self is set even if End.Instance is not, because the group is outside the network.
+	self    *policy.Instance
+	outside string
+	// alloc is the allocation that was named, or else a live one of the group if there is any.
+	alloc *model.Allocation
+	// service is the name by which the group was found.
+	service string
+}
+
+func (v *View) groupEnd(job *model.Job, g *model.TaskGroup) *end {
+	return v.newEnd(&model.Allocation{Namespace: job.Namespace, JobID: job.ID, TaskGroup: g.Name}, job, job.ID+"."+g.Name)
+}
+
+func (v *View) newEnd(a *model.Allocation, job *model.Job, name string) *end {
+	e := &end{namespace: a.Namespace, name: name, job: job, group: job.Group(a.TaskGroup), self: v.instance(a, job)}
+	var whole bool
+	e.outside, whole = Outside(e.group)
+	if !whole {
+		e.Instance = e.self
+	}
+	return e
+}
+
+func (v *View) allocEnd(a *model.Allocation) *end {
+	e := v.newEnd(a, a.Job, cmp.Or(a.Name, a.ID))
+	e.alloc = a
+	return v.locate(e)
+}
+
+// locate gives an end the address of a live instance. Without one, it assumes one that an instance could have.
+func (v *View) locate(e *end) *end {
+	for a := range v.snap.AllocsByJob(e.namespace, e.job.ID) {
+		if e.alloc == nil && a.TaskGroup == e.group.Name && a.ClientStatus == model.ClientRunning {
+			e.alloc = a
+		}
+	}
+	var known []string
+	if e.alloc != nil {
+		known = e.alloc.NetworkStatus.OwnAddresses()
+		if len(known) > 0 {
+			known = []string{v.inNetwork(e.alloc, known[0])}
+		} else if n := v.snap.Node(e.alloc.NodeID); n != nil && e.Instance == nil {
+			known = n.Addresses()
+		}
+	}
+	if len(known) > 0 {
+		e.Address, _ = netip.ParseAddr(known[0]) // an invalid one matches no range
+	} else if e.Instance != nil {
+		e.Address = v.network().Addr().Next().Next()
+	}
+	return e
+}
+
+func (v *View) network() netip.Prefix {
+	c := v.snap.MeshConfig().OrDefault()
+	return c.Prefix()
+}
+
+// inNetwork returns the alias of an allocation's address if it has one, and otherwise the address.
+func (v *View) inNetwork(a *model.Allocation, address string) string {
+	if p := v.snap.MeshPeer(a.NodeID); p != nil {
+		return cmp.Or(p.Aliases[address], address)
+	}
+	return address
+}
+
+// resolve finds what a name stands for. A name that is both a job's and a service's is the service only at the end that
+// is connected to, as it would be for a program.
+func (v *View) resolve(namespace, text string, d policy.Direction) ([]*end, error) {
+	if address, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
+		return v.byAddress(address.Unmap().WithZone(""))
+	}
+	if v.mayRead(namespace) { // a child's ID has a slash too
+		if ends := v.byName(namespace, text, d); len(ends) > 0 {
+			return ends, nil
+		}
+	}
+	name := text
+	if first, rest, found := strings.Cut(text, "/"); found && first != "" {
+		namespace, name = first, rest
+	} else if ends, err := v.byAlloc(text); len(ends) > 0 || err != nil {
+		return ends, err
+	}
+	if err := readJob.Check(v.who, namespace); err != nil {
+		return nil, err
+	}
+	if ends := v.byName(namespace, name, d); len(ends) > 0 {
+		return ends, nil
+	}
+	return nil, model.Errorf(model.CodeNotFound,
+		"namespace %q has no job, JOB.GROUP, service or allocation %q: see steppe job status and steppe service list, or write NAMESPACE/NAME", namespace, name)
+}
+
+func (v *View) byName(namespace, name string, d policy.Direction) []*end {
+	if v.snap.Namespace(namespace) == nil {
+		return nil
+	}
+	if ends := v.byService(namespace, name); len(ends) > 0 && d == policy.Inbound {
+		return ends
+	}
+	if ends := v.selectGroups(namespace, "", func(e *end) bool { return e.job.ID == name || e.name == name }); len(ends) > 0 {
+		return ends
+	}
+	return v.byService(namespace, name)
+}
+
+// byService leaves out stopped jobs and children, unless only those have the service.
+func (v *View) byService(namespace, name string) []*end {
+	all := v.selectGroups(namespace, name, func(e *end) bool {
+		return slices.ContainsFunc(e.self.Services, func(s string) bool { return strings.EqualFold(s, name) })
+	})
+	if current := seq.Select(all, (*end).current); len(current) > 0 {
+		return current
+	}
+	return all
+}
+
+func (e *end) current() bool { return !e.job.Stop && e.job.ParentID == "" }
+
+// selectGroups returns copies of some groups, with addresses.
+func (v *View) selectGroups(namespace, service string, keep func(*end) bool) []*end {
+	return seq.Map(seq.Select(v.groupsOf(namespace), keep), func(e *end) *end {
+		own := *e
+		own.service = service
+		return v.locate(&own)
+	})
+}
+
+// minPrefix keeps a short name from being taken for an allocation's ID.
+const minPrefix = 4
+
+func (v *View) byAlloc(prefix string) ([]*end, error) {
+	if len(prefix) < minPrefix {
+		return nil, nil
+	}
+	var ends []*end
+	for a := range v.snap.Allocs(state.Range{Prefix: prefix}) {
+		if !v.mayRead(a.Namespace) || a.Job.Group(a.TaskGroup) == nil {
+			continue
+		}
+		if len(ends) > 0 {
+			return nil, model.Errorf(model.CodeInvalid, "the IDs of several allocations begin with %q: give more of it", prefix)
+		}
+		ends = append(ends, v.allocEnd(a))
+	}
+	return ends, nil
+}
+
+// byAddress finds the service or the instance that has an address. Any other address stands for itself.
+func (v *View) byAddress(address netip.Addr) ([]*end, error) {
+	text := address.String()
+	denied := rpc.Denied(v.who, "read-job in the namespace that has the address "+text)
+	for s := range v.snap.AllServiceAddresses() {
+		if s.Address != text {
+			continue
+		}
+		if !v.mayRead(s.Namespace) {
+			return nil, denied
+		}
+		if ends := v.byService(s.Namespace, s.Name); len(ends) > 0 {
+			return ends, nil
+		}
+	}
+	inside := v.network().Contains(address) // the addresses of bridges repeat on every node
+	for a := range v.snap.Allocs(state.Range{}) {
+		has := func(own string) bool { return v.inNetwork(a, own) == text }
+		if !inside || a.ClientTerminal() || !slices.ContainsFunc(a.NetworkStatus.OwnAddresses(), has) || a.Job.Group(a.TaskGroup) == nil {
+			continue
+		}
+		if !v.mayRead(a.Namespace) {
+			return nil, denied
+		}
+		e := v.allocEnd(a)
+		e.Address = address
+		return []*end{e}, nil
+	}
+	return []*end{{End: policy.End{Address: address}, name: text}}, nil
+}
+
+// behind returns the port at which instances listen if port is the virtual one of the end's service. It is 0 if that is
+// dynamic, and no instance runs.
+func (e *end) behind(port uint16) (listens uint16, virtual bool) {
+	if e.service == "" {
+		return port, false
+	}
+	if e.alloc != nil {
+		for _, s := range e.alloc.Services {
+			local, err := netip.ParseAddrPort(s.Route.Local)
+			if err == nil && strings.EqualFold(s.Name, e.service) && s.Route.VirtualPort == int(port) {
+				return local.Port(), true
+			}
+		}
+	}
+	for t, s := range e.group.EachService {
+		name, _ := e.job.ServiceName(e.group, t, s)
+		fixed := e.fixedPort(s.PortLabel)
+		if s.PortLabel != "" && strings.EqualFold(name, e.service) && cmp.Or(s.VirtualPort, fixed, defaultVirtualPort) == int(port) {
+			return uint16(fixed), true
+		}
+	}
+	return port, false
+}
+
+// fixedPort returns the number inside the group's network for a port's label or number, or 0 if it is dynamic.
+func (e *end) fixedPort(label string) int {
+	for _, p := range e.ports() {
+		if p.Label == label {
+			return insidePort(p)
+		}
+	}
+	number, _ := strconv.ParseUint(label, 10, 16) // 0 for an unknown label
+	return int(number)
+}
+
+func insidePort(p model.Port) int { return cmp.Or(max(p.To, 0), p.Value) }
+
+func (e *end) ports() []model.Port {
+	if e.group == nil || len(e.group.Networks) == 0 || e.group.Networks[0] == nil {
+		return nil
+	}
+	return slices.Concat(e.group.Networks[0].ReservedPorts, e.group.Networks[0].DynamicPorts)
+}
+
+// declares reports whether the end's job file names a port.
+func (e *end) declares(port uint16) bool {
+	_, virtual := e.behind(port)
+	return virtual || slices.ContainsFunc(e.ports(), func(p model.Port) bool { return insidePort(p) == int(port) })
+}
