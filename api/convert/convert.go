@@ -42,6 +42,8 @@ type Options struct {
 	Plugins func() []*model.CSIPlugin
 	// Stored, if set, looks up the cluster's volumes of a name.
 	Stored func(VolumeQuery) Stored
+	// Network, if set, tells whether the cluster's network is on, which policies need. Otherwise it counts as off.
+	Network func() Network
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
 	Env, EnvFiles, Profiles []string
 	Project                 string
@@ -73,7 +75,10 @@ type Result struct {
 	Namespaces []string
 	Variables  []*model.Variable
 	Jobs       []*Job
+	Policies   []*Policy
 	Notes      []Note
+	// NamespaceLabels has the labels of namespaces by their names, for policies to select them by.
+	NamespaceLabels map[string]map[string]string
 	// NodePortAdvice explains, for each node port that the files do not declare explicitly, where it comes from
 	// and how to change it. It is shown if the servers refuse the port.
 	NodePortAdvice map[int]string

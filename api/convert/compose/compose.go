@@ -7,6 +7,7 @@
 //   - Beside other projects, only the job ids and service names that would collide are changed: see Site.
 //   - Traefik's labels become routes, and a Traefik that reads Docker's socket is left out, unless another service
 //     has port 80 or 443.
+//   - Separate and internal networks become network policies beside the jobs, so that they change no job.
 //   - compose-go merges, interpolates and validates. Only local files are read.
 //   - A field that fields.go does not list is refused, so a newer library drops nothing silently.
 //   - The library warns through logrus' standard logger, which Convert takes over while it runs.
@@ -191,6 +192,7 @@ func (p *project) convert() (*convert.Result, error) {
 	for _, s := range hosts {
 		p.result.Jobs = append(p.result.Jobs, s.finish())
 	}
+	p.isolate(hosts)
 	slices.SortStableFunc(p.result.Notes, func(a, b convert.Note) int {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line), cmp.Compare(a.Text, b.Text))
 	})

@@ -17,7 +17,7 @@ type rule struct {
 }
 
 var rules = []rule{
-	{mapped, `.name .volumes.*.name .volumes.*.external .networks.*.name .networks.*.external .networks.*.attachable .networks.*.driver .volumes.*.driver
+	{mapped, `.name .volumes.*.name .volumes.*.external .networks.*.name .networks.*.external .networks.*.internal .networks.*.attachable .networks.*.driver .volumes.*.driver
 		.secrets.*.name .secrets.*.file .secrets.*.environment .secrets.*.content .secrets.*.Content .secrets.*.external
 		.configs.*.name .configs.*.file .configs.*.environment .configs.*.content .configs.*.external
 		name annotations cap_add cap_drop cgroup command configs container_name cpu_shares cpuset devices dns dns_opt dns_search entrypoint env_file
@@ -54,7 +54,6 @@ var rules = []rule{
 	{dropped, "networks.*.priority networks.*.gw_priority", "a container has one network"},
 
 	{refused, "mac_address networks.*.mac_address networks.*.link_local_ips", "the node chooses addresses: delete it, and use the service's name"},
-	{refused, ".networks.*.internal", "containers can reach the outside: delete it, and use the nodes' firewall"},
 	{refused, "volume_driver", noVolumeDrivers},
 	{refused, "deploy.resources.reservations.generic_resources", "ask for GPUs with gpus, and for other devices with a device block in the job file"},
 	{refused, "pre_start post_start pre_stop", "there are no hooks inside a container: move it to the entrypoint, or to a service that others wait to complete"},

@@ -73,10 +73,13 @@ func (p *project) reviewNetworks() {
 	for _, s := range p.services {
 		maps.Copy(used, s.Networks)
 	}
-	if len(used) > 1 {
-		p.note(p.at("networks"), differs, "networks do not isolate: every service reaches every other by its name")
+	if len(used) > 1 && p.options.NetworkIs(convert.NetworkOff) {
+		p.note(p.at("networks"), differs, "networks do not isolate: every service reaches every other by its name; to keep them apart, %s", convert.EnableNetwork)
 	}
 	for name, n := range p.Networks {
+		if n.Internal && p.options.NetworkIs(convert.NetworkOff) {
+			p.note(p.at("networks", name, "internal"), refused, "internal: containers can reach the outside while the cluster's network is off: %s, or delete it", convert.EnableNetwork)
+		}
 		if !slices.Contains([]string{"", "bridge", "overlay"}, n.Driver) {
 			p.note(p.at("networks", name, "driver"), refused, "driver: containers are on the node's bridge: publish ports, or write network_mode: host")
 		} else if bool(n.External) && p.servesProxy(name) {
@@ -376,7 +379,9 @@ func (s *service) registerNames() {
 	if len(ports) > 0 {
 		what += ", reached as " + strings.Join(names, ", ") + " at port " + strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", ")
 	} else if !s.ends() && s.hasAddress() {
-		s.p.note(s.at(""), differs, `no port is known, so other nodes reach it only if the cluster's network is on: otherwise add expose: ["PORT"]`)
+		if !s.p.options.NetworkIs(convert.NetworkOn) {
+			s.p.note(s.at(""), differs, `no port is known, so other nodes reach it only if the cluster's network is on: otherwise add expose: ["PORT"]`)
+		}
 		if cmp.Or(s.Restart, "no") == "no" && s.Deploy.RestartPolicy == nil {
 			s.note("restart", differs, "even exit code 0 counts as a failure: if it is meant to end, write deploy: {mode: replicated-job}")
 		}

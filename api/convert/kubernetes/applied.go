@@ -113,7 +113,7 @@ func (c *converter) since(before *converter) (*Applied, error) {
 		return false
 	})
 	for _, d := range c.documents {
-		if !d.earlier && d.Kind != "Namespace" {
+		if !d.earlier && d.Kind != "Namespace" && d.Kind != policyKind { // the cluster keeps these itself
 			v, err := d.record()
 			if err != nil {
 				return nil, err

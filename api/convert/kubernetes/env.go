@@ -283,7 +283,9 @@ func (t *task) downward(from downward) value {
 		if t.pod.HostNetwork || strings.Contains(ref.FieldPath, "host") {
 			return value{{node: "attr.unique.network.ip-address"}}
 		}
-		t.note(ref.line("fieldPath"), differs, "%s: other nodes reach this address only if the cluster's network is on", ref.FieldPath)
+		if !t.all.options.NetworkIs(convert.NetworkOn) {
+			t.note(ref.line("fieldPath"), differs, "%s: other nodes reach this address only if the cluster's network is on", ref.FieldPath)
+		}
 		return value{{node: "NOMAD_ALLOC_IP"}}
 	}
 	m := indexed.FindStringSubmatch(ref.FieldPath)

@@ -1,4 +1,4 @@
-// Package kubernetes converts Kubernetes manifests to job files and variables.
+// Package kubernetes converts Kubernetes manifests to job files, variables and network policies.
 //
 // Contract and invariants:
 //
@@ -29,10 +29,10 @@ import (
 // kinds are read in this order, so that an object finds those that it refers to.
 var kinds = strings.Fields(`Namespace ConfigMap Secret PersistentVolume PersistentVolumeClaim
 	Deployment StatefulSet DaemonSet ReplicaSet ReplicationController CronJob Job Pod
-	HorizontalPodAutoscaler Service PodDisruptionBudget Ingress Gateway HTTPRoute`)
+	HorizontalPodAutoscaler Service PodDisruptionBudget Ingress Gateway HTTPRoute NetworkPolicy`)
 
 // kindGroups has the API groups of the kinds that are not in a group of Kubernetes' core.
-var kindGroups = map[string]string{"Ingress": "networking.k8s.io", "Gateway": gatewayGroup, "HTTPRoute": gatewayGroup}
+var kindGroups = map[string]string{"Ingress": networkingGroup, policyKind: networkingGroup, "Gateway": gatewayGroup, "HTTPRoute": gatewayGroup}
 
 type identity struct{ kind, namespace, name string }
 
@@ -128,6 +128,7 @@ func (c *converter) run() error {
 	if c.err == nil {
 		c.noteUnbound()
 		c.placeRoutes()
+		c.convertPolicies()
 	}
 	for _, w := range c.workloads {
 		if c.err == nil {
@@ -150,7 +151,11 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 	d.node, d.Kind = n, cmp.Or(child(n, "kind").Value, kind)
 	d.place = convert.Place{File: file, Line: n.Line, Object: strings.TrimSpace(d.Kind + " " + d.name)}
 	group, _, _ := strings.Cut(child(n, "apiVersion").Value, "/")
-	switch r, others := ruleFor(unmappedKinds, d.Kind); {
+	r, others := ruleFor(unmappedKinds, d.Kind)
+	if d.Kind == policyKind && !c.options.NetworkIs(convert.NetworkOff) {
+		r = nil
+	}
+	switch {
 	case n.Kind == yaml.SequenceNode:
 		for _, item := range n.Content {
 			c.collect(file, item, kind)
@@ -239,8 +244,10 @@ func (d *document) convert() {
 		d.dropMetadata(metadata{origin: d.Metadata.origin, Labels: d.Metadata.Labels}, true)
 	} else if d.Kind == autoscalerKind {
 		d.dropMetadata(withoutOlderFields(d.Metadata), true)
+	} else if d.Kind == "Namespace" {
+		d.dropMetadata(d.Metadata, !d.keepLabels())
 	} else if d.Kind != "Pod" {
-		d.dropMetadata(d.Metadata, hasWord("Namespace ConfigMap Secret PersistentVolumeClaim PodDisruptionBudget Gateway HTTPRoute", d.Kind))
+		d.dropMetadata(d.Metadata, hasWord("NetworkPolicy ConfigMap Secret PersistentVolumeClaim PodDisruptionBudget Gateway HTTPRoute", d.Kind))
 	}
 	switch d.Kind {
 	case "Namespace":
@@ -266,6 +273,7 @@ func (d *document) convert() {
 		d.readGateway()
 	case "HTTPRoute":
 		d.readHTTPRoute()
+	case policyKind: // convertPolicies needs the routes
 	default:
 		d.readWorkload()
 	}

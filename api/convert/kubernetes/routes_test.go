@@ -128,18 +128,18 @@ func TestHTTPRoute(t *testing.T) {
 	})
 }
 
-const policy = "{apiVersion: gateway.envoyproxy.io/v1alpha1, kind: SecurityPolicy, metadata: {name: p}, spec: {targetRefs: [{kind: HTTPRoute, name: r}]}}\n---\n"
+const envoyGuard = "{apiVersion: gateway.envoyproxy.io/v1alpha1, kind: SecurityPolicy, metadata: {name: p}, spec: {targetRefs: [{kind: HTTPRoute, name: r}]}}\n---\n"
 
 func TestGuardsInOtherObjects(t *testing.T) {
 	route := httpRoute("r", "{"+toWeb+"}")
 	wantRoutes(t, [][]string{
 		{strings.Replace(route, "name: front", "name: front, namespace: internal", 1), "refused", "may be private"},
-		{route + policy, "refused", "SecurityPolicy p guarded it"},
-		{route + strings.Replace(policy, "HTTPRoute, name: r", "Gateway, name: front", 1), "refused", "SecurityPolicy p guarded it"},
+		{route + envoyGuard, "refused", "SecurityPolicy p guarded it"},
+		{route + strings.Replace(envoyGuard, "HTTPRoute, name: r", "Gateway, name: front", 1), "refused", "SecurityPolicy p guarded it"},
 		{ingress("i", "", ruleTo("/", "web")) + "{kind: ConfigMap, metadata: {name: c}, data: {global-auth-url: x}}\n---\n", "refused", "ConfigMap c guarded it"},
 	})
 	c := &changing{}
-	for _, text := range []string{route + policy, application("web")} {
+	for _, text := range []string{route + envoyGuard, application("web")} {
 		r, err := Apply([]convert.Source{{Name: "f", Data: []byte(text)}}, convert.Options{}, c)
 		if err != nil || len(r.Jobs) > 0 && strings.Contains(string(r.Jobs[0].HCL), "route {") {
 			t.Fatal("a later file publishes the route", err)

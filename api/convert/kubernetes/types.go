@@ -12,7 +12,7 @@ type object struct {
 	APIVersion string `key:"apiVersion"`
 	Kind       string
 	Metadata   metadata
-	Spec       *yaml.Node        `of:"Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob Pod Service PersistentVolume PersistentVolumeClaim Namespace PodDisruptionBudget HorizontalPodAutoscaler Ingress Gateway HTTPRoute"`
+	Spec       *yaml.Node        `of:"Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob Pod Service PersistentVolume PersistentVolumeClaim Namespace PodDisruptionBudget HorizontalPodAutoscaler Ingress Gateway HTTPRoute NetworkPolicy"`
 	Data       map[string]string `of:"ConfigMap Secret"`
 	BinaryData map[string]string `of:"ConfigMap"`
 	StringData map[string]string `of:"Secret"`

@@ -164,7 +164,7 @@ var unmappedKinds = []rule{
 	{"TCPRoute TLSRoute UDPRoute IngressRouteTCP IngressRouteUDP", refused, "the ingress speaks only HTTP: delete this object, and give the Service type: LoadBalancer"},
 	{"VerticalPodAutoscaler", refused, "resources are not changed automatically: delete this object; steppe job status says when a job asks for too much or too little"},
 	{"ScaledObject ScaledJob", refused, "there is no KEDA: write a HorizontalPodAutoscaler with an External metric, or a query in a job file's scaling block"},
-	{"NetworkPolicy", refused, "every instance can reach every service: delete this object if that is acceptable"},
+	{policyKind, refused, "every instance can reach every service while the cluster's network is off: " + convert.EnableNetwork + ", or delete this object"},
 	{"PersistentVolume", refused, "only those with nfs or csi are converted, and the claim gets a new directory: delete this object; for existing data, give an agent a host_volume of the claim's name"},
 	{"ResourceQuota", refused, "delete this object, and use steppe quota apply"},
 	{"LimitRange", refused, "delete this object, and write resources for each container"},
@@ -178,7 +178,7 @@ func (d *document) harmless() bool {
 	switch dir := cmp.Or(child(spec, "hostPath", "path").Value, child(spec, "local", "path").Value); {
 	case d.Kind == "PersistentVolume" && dir != "":
 		d.note(0, differs, "its claim gets a new directory; to use the files of %s, write client { host_volume \"CLAIM\" { path = %[1]q } } in the agent's file", dir)
-	case d.Kind == "NetworkPolicy" && admitsEveryPeer(spec):
+	case d.Kind == policyKind && admitsEveryPeer(spec):
 		d.note(0, differs, "it admits every peer, and the pods' other ports are open to all too")
 	case d.Kind == "Kustomization" && d.listsTheSources():
 		d.note(0, dropped, "it only lists the files that are read anyway")

@@ -126,11 +126,21 @@ func (w *workload) hasClaims() bool {
 
 func (w *workload) stateful() bool { return w.Kind == "StatefulSet" }
 
-func literals(all ...labels) labels {
+// jobMeta returns the meta of the workload's job, which policies select it by.
+func (w *workload) jobMeta() labels {
+	return merged(w.Metadata.Labels, w.meta.Annotations, w.meta.Labels)
+}
+
+func merged(all ...labels) labels {
 	out := labels{}
 	for _, m := range all {
 		maps.Copy(out, m)
 	}
+	return out
+}
+
+func literals(all ...labels) labels {
+	out := merged(all...)
 	for key, text := range out {
 		out[key] = convert.Literal(text)
 	}
@@ -147,7 +157,7 @@ func (w *workload) write() {
 	} else if w.Kind == "DaemonSet" {
 		job.Set("type", model.JobTypeSystem)
 	}
-	job.Set("meta", literals(w.Metadata.Labels, w.meta.Annotations, w.meta.Labels))
+	job.Set("meta", literals(w.jobMeta()))
 	if w.Kind == "CronJob" {
 		w.periodic(job.Add("periodic"))
 	}
