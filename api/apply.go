@@ -1,6 +1,10 @@
 package api
 
-import "context"
+import (
+	"context"
+
+	"github.com/steppe-project/steppe/model/policy"
+)
 
 // Upload is what the apply routes work on: either Files or Image.
 type Upload struct {
@@ -44,7 +48,9 @@ type ApplyResult struct {
 	Problems, Warnings []FileMessage
 	Report             []ReportLine
 	Jobs               []JobFile
-	Steps              []ApplyStep
+	// Policies are the network policies that belong with the job files.
+	Policies []*policy.Policy `json:",omitempty"`
+	Steps    []ApplyStep
 	// Digest identifies the upload together with the versions of the objects that it changes.
 	Digest  string
 	Applied bool
@@ -74,7 +80,7 @@ type ApplyStep struct {
 	Kind, Namespace, Name string
 	// Note is a remark on the step.
 	Note string
-	// Keys lists the items of a variable that change, one a line, each after +, - or +/-.
+	// Keys lists what changes of a variable, a network policy or a namespace, one a line, each after +, - or +/-.
 	Keys string
 	// Plan is set in a plan, for a job that is registered in a namespace that exists.
 	Plan *JobPlan

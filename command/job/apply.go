@@ -24,8 +24,8 @@ import (
 // Apply is "apply".
 var Apply = &base.Command{
 	Name: "apply", Synopsis: "Run the jobs that the files in a directory describe", Args: "DIR|FILE|- ...", MinArgs: 1, MaxArgs: -1,
-	Long: `Reads job files, variables (*.nv.hcl, *.nv.json), Kubernetes manifests and Compose files, including those in subdirectories. Nothing is written unless all files are valid and all jobs together fit their namespaces' rules and quotas. The command then creates missing namespaces, writes the variables, submits the jobs in the order of their dependencies, and follows the jobs that changed. Applying the same files again changes nothing.
-The jobs and variables form a set, which is named after the Compose project or the directory. Each job records its set in the meta key steppe.set, and the variable steppe/sets/NAME lists the set's variables. -prune lists and then removes the members of the set that are no longer in the files. Volumes and namespaces are never pruned.
+	Long: `Reads job files, variables (*.nv.hcl, *.nv.json), network policies (*.network-policy.json), Kubernetes manifests and Compose files, including those in subdirectories. Nothing is written unless all files are valid and all jobs together fit their namespaces' rules and quotas. The command then creates missing namespaces, writes the network policies and variables, submits the jobs in the order of their dependencies, and follows the jobs that changed. Applying the same files again changes nothing.
+The jobs, variables and network policies form a set, which is named after the Compose project or the directory. Each job records its set in the meta key steppe.set, and the variable steppe/sets/NAME lists the set's variables. -prune lists and then removes the members of the set that are no longer in the files. Volumes and namespaces are never pruned.
 Several Compose projects can run side by side. If a job with a service's name already exists, the new job is called PROJECT-SERVICE, and the project's containers still reach it by the plain name.
 The exit codes are those of job run.`,
 	Example: "steppe apply shop/\nsteppe apply -dry-run -prune shop/\nsteppe apply compose.yaml compose.prod.yaml\nhelm template shop | steppe apply -set shop -",
@@ -48,11 +48,11 @@ func (a *apply) Flags(fs *flag.FlagSet) {
 	a.following.Flags(fs)
 	fs.Lookup("detach").Usage = "Return once everything is registered."
 	a.bundleOptions.register(fs)
-	fs.Lookup("force").Usage += " It also allows three things: taking over jobs of another set (except when applying a Compose project), replacing or removing containers whose data is not in a volume, and, with -prune, removing jobs that may belong to another project."
+	fs.Lookup("force").Usage += " It also allows three things: taking over jobs and network policies of another set (except when applying a Compose project), replacing or removing containers whose data is not in a volume, and, with -prune, removing jobs that may belong to another project."
 	a.file.Register(fs)
 	a.keep.register(fs)
 	fs.StringVar(&a.set, "set", "", "The set's `name`. Default: that of the Compose project, or of the first argument's directory.")
-	fs.BoolVar(&a.prune, "prune", false, "Remove the set's jobs and variables that the files do not have.")
+	fs.BoolVar(&a.prune, "prune", false, "Remove the set's jobs, variables and network policies that the files do not have.")
 	fs.BoolVar(&a.dryRun, "dry-run", false, "Show the difference, and change nothing.")
 	fs.BoolVar(&a.yes, "yes", false, "Prune without asking at a terminal.")
 }

@@ -47,12 +47,13 @@ func (b *bundleOptions) register(fs *flag.FlagSet) {
 	fs.StringVar(&b.project, "project-name", "", "The Compose project's `name`. Default: the file's, else its directory's.")
 }
 
-// bundle holds the jobs and variables read from a set of files, in any format.
+// bundle holds the jobs, variables and network policies read from a set of files, in any format.
 type bundle struct {
 	convert.Result
 	jobs    []*loaded
 	sources map[convert.Format][]convert.Source
 	images  *imageIndex
+	network *networkIndex
 }
 
 func hasEnding(path string, endings ...string) bool {
@@ -112,7 +113,7 @@ func filesIn(o *base.IO, dir string, chosen []string) ([]string, error) {
 		case d.IsDir() && len(composeFiles(path)) > 0:
 			return model.Errorf(model.CodeInvalid, "%s is a Compose project: apply it by itself", path)
 		case d.IsDir() || d.Name()[0] == '.':
-		case hasEnding(path, ".hcl", ".nomad", ".nv.json"), !project && hasEnding(path, ".yaml", ".yml", ".json"):
+		case hasEnding(path, ".hcl", ".nomad", ".nv.json", policyEnding), !project && hasEnding(path, ".yaml", ".yml", ".json"):
 			files = append(files, path)
 		case hasEnding(path, ".yaml", ".yml") && len(chosen) > 0:
 			o.Say("%s: skipped, because COMPOSE_FILE does not name it", base.Clean(path))
@@ -156,8 +157,9 @@ func (b *bundle) addDir(o *base.IO, files *fileOptions, dir string, options *con
 // read reads files and directories, converting any Compose and Kubernetes files.
 func (b *bundleOptions) read(ctx context.Context, o *base.IO, files fileOptions, paths []string) (*bundle, error) {
 	all := &bundle{sources: map[convert.Format][]convert.Source{}, images: &imageIndex{ctx: ctx, o: o, pull: b.pull}}
+	all.network = newNetworkIndex(ctx, o)
 	options := convert.Options{
-		Namespace: namespaceOf(o), Exposed: all.images.ports, Volumes: all.images.volumes,
+		Namespace: namespaceOf(o), Exposed: all.images.ports, Volumes: all.images.volumes, Network: all.network.state,
 		Env: os.Environ(), EnvFiles: b.envFiles, Profiles: b.profiles, Project: b.project,
 	}
 	if b.uploaded {
@@ -193,7 +195,7 @@ func (b *bundleOptions) read(ctx context.Context, o *base.IO, files fileOptions,
 	if err := cmp.Or(all.convert(convert.Kubernetes, manifests, options), storage.failure(b.into != nil), all.parse(o)); err != nil {
 		return nil, err
 	}
-	if len(all.jobs)+len(all.Variables)+len(all.Notes) == 0 {
+	if len(all.jobs)+len(all.Variables)+len(all.Policies)+len(all.Notes) == 0 {
 		return nil, model.Errorf(model.CodeInvalid, "%s holds no job file, Kubernetes manifest or Compose file", strings.Join(paths, ", "))
 	}
 	return all, all.order()
@@ -224,6 +226,8 @@ func (b *bundle) add(o *base.IO, files *fileOptions, path string, named bool) er
 			b.Variables = append(b.Variables, v)
 		}
 		return err
+	case hasEnding(path, policyEnding):
+		return b.addPolicy(o, source)
 	case format != "":
 		b.sources[format] = append(b.sources[format], source)
 		return nil
@@ -255,6 +259,10 @@ func (b *bundle) convert(format convert.Format, by func([]convert.Source, conver
 	if err == nil {
 		b.Namespaces, b.Variables = append(b.Namespaces, r.Namespaces...), append(b.Variables, r.Variables...)
 		b.Jobs, b.Notes = append(b.Jobs, r.Jobs...), append(b.Notes, r.Notes...)
+		b.Policies = append(b.Policies, r.Policies...)
+		if r.NamespaceLabels != nil { // only manifests have them
+			b.NamespaceLabels = r.NamespaceLabels
+		}
 		for port, advice := range r.NodePortAdvice {
 			b.AdviseOnNodePort(port, advice)
 		}

@@ -17,7 +17,7 @@ import (
 var Convert = &base.Command{
 	Name: "convert", Synopsis: "Turn Kubernetes or Compose files into job files", Args: "FILE|DIR|- ...", MinArgs: 1, MaxArgs: -1,
 	Long: `Prints the job files that steppe apply would run. A report on standard error lists, with file and line, what was converted, what works differently and what was left out. The values of ConfigMaps and secrets become variables, which -o writes to files but which are never printed.
-No agent is needed. If one is reachable, it is asked for the ports of the images that it has.
+No agent is needed. If one is reachable, it is asked for the ports of the images that it has, and whether the cluster's network is on.
 Exit codes: 0 nothing was refused, or -force was given; 1 something was refused, or an error occurred.`,
 	Example: "steppe convert app.yaml\nsteppe convert -o jobs docker-compose.yml && steppe apply jobs",
 	New:     func() base.Runner { return &converter{} },
@@ -30,7 +30,7 @@ type converter struct {
 
 func (c *converter) Flags(fs *flag.FlagSet) {
 	c.register(fs)
-	fs.StringVar(&c.dir, "o", "", "Write a file for each job and variable into this `directory`. No file is overwritten.")
+	fs.StringVar(&c.dir, "o", "", "Write a file for each job, variable and network policy into this `directory`. No file is overwritten.")
 }
 
 func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
@@ -40,6 +40,9 @@ func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	if len(b.sources) == 0 {
 		return model.Errorf(model.CodeInvalid, "there is nothing to convert: job files run as they are")
+	}
+	for _, name := range base.Keys(b.NamespaceLabels) {
+		o.Say("No job file holds the labels of namespace %q. If a network policy selects it by them, make them its meta with steppe namespace apply.", base.Clean(name))
 	}
 	if c.dir != "" {
 		if err := b.check(o, c.force); err != nil {
@@ -53,6 +56,9 @@ func (c *converter) Run(ctx context.Context, o *base.IO, args []string) error {
 	err = b.check(o, c.force)
 	if len(b.Jobs) > 1 || len(b.Variables) > 0 {
 		o.Say("A job file holds one job, and no values of variables. -o DIR writes all of them for steppe apply.")
+	}
+	if len(b.Policies) > 0 {
+		o.Say("The network policies are not part of these job files, whose instances are open without them. -o DIR writes them too.")
 	}
 	return err
 }
@@ -78,6 +84,13 @@ func (c *converter) write(o *base.IO, b *bundle) error {
 			return err
 		}
 		put(v.Namespace, v.Path+".nv.json", append(data, '\n'))
+	}
+	for _, p := range b.Policies {
+		data, err := policyFile(p)
+		if err != nil {
+			return err
+		}
+		put(p.Namespace, p.Name+policyEnding, data)
 	}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
 		return err

@@ -128,6 +128,9 @@ func (s *set) compare(ctx context.Context, b *bundle) error {
 	if s.unlisted != nil && len(b.Variables) > 0 { // without variables in the bundle, a token for jobs alone is enough
 		return s.unlisted
 	}
+	if err := s.policies(b); err != nil { // before the jobs, so that none starts unguarded
+		return err
+	}
 	for _, v := range b.Variables {
 		if err := s.variable(ctx, v); err != nil {
 			return err
@@ -145,6 +148,9 @@ func (s *set) compare(ctx context.Context, b *bundle) error {
 	for _, v := range s.records { // after the jobs, so that a retry after a failure still sees the changes
 		s.record(v)
 	}
+	if err := s.leftPolicies(b); err != nil {
+		return err
+	}
 	return s.leftVariables(ctx)
 }
 
@@ -156,15 +162,28 @@ func (s *set) namespaces(ctx context.Context, b *bundle) error {
 	for _, l := range b.jobs {
 		names = append(names, l.job.Namespace)
 	}
+	for _, p := range b.Policies {
+		names = append(names, p.Namespace)
+	}
+	names = append(names, base.Keys(b.NamespaceLabels)...)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if _, _, err := s.o.Client.Namespaces().Get(ctx, name, nil); notFound(err) {
+		labels := b.NamespaceLabels[name]
+		have, _, err := s.o.Client.Namespaces().Get(ctx, name, nil)
+		switch {
+		case notFound(err):
 			s.created = append(s.created, name)
+			meta := map[string]string{setMeta: s.options.set}
+			maps.Copy(meta, labels)
 			s.add(verbCreate, "namespace", "", name, func(ctx context.Context) error {
-				return s.o.Client.Namespaces().Apply(ctx, &tenancy.Namespace{Name: name, Meta: map[string]string{setMeta: s.options.set}})
+				return s.o.Client.Namespaces().Apply(ctx, &tenancy.Namespace{Name: name, Meta: meta})
 			})
-		} else if err != nil && model.CodeOf(err) != model.CodeDenied {
+		case err == nil:
+			s.label(have, labels)
+		case model.CodeOf(err) != model.CodeDenied:
 			return err
+		case labels != nil:
+			warn(s.o, fmt.Sprintf("namespace %q does not get its labels: %v", name, err))
 		}
 	}
 	return nil

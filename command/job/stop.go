@@ -51,6 +51,9 @@ func (s *stop) stop(ctx context.Context, o *base.IO, job *model.Job) (*api.Regis
 		return nil, err
 	}
 	warn(o, out.Warnings)
+	if s.purge {
+		purgeServicePolicy(ctx, o, job)
+	}
 	if job.IsTemplate() {
 		o.Say("Job %q launches nothing any more. Its children go on; stop them one by one: steppe job status %s", base.Clean(job.ID), base.Clean(job.ID))
 		return nil, nil

@@ -120,7 +120,7 @@ func (u *uploadRun) readFiles(ctx context.Context) (*bundle, error) {
 		// A value that is meant for a Compose file may be a password, which must not be stored with a job file.
 		maps.DeleteFunc(l.submission.VariableFlags, func(name, _ string) bool { return !strings.Contains(l.submission.Source, name) })
 	}
-	alone := len(b.sources) == 0 && len(b.jobs) == 1 && len(b.Variables) == 0
+	alone := len(b.sources) == 0 && len(b.jobs) == 1 && len(b.Variables)+len(b.Policies) == 0
 	if a.set == "" && u.set != nil && !alone {
 		a.set = defaultSet(b)
 		u.set.readList(ctx)
@@ -199,7 +199,7 @@ func (u *uploadRun) nameContainer(ctx context.Context, c *container) (string, er
 	return "", errNoNumber
 }
 
-// describe adds the report and the job files to the result.
+// describe adds the report, the job files and the network policies to the result.
 func (u *uploadRun) describe(b *bundle) {
 	b.sortNotes()
 	for _, n := range b.Notes {
@@ -211,6 +211,9 @@ func (u *uploadRun) describe(b *bundle) {
 	}
 	for _, l := range b.jobs {
 		u.result.Jobs = append(u.result.Jobs, api.JobFile{Namespace: l.job.Namespace, ID: l.job.ID, HCL: l.submission.Source})
+	}
+	for _, p := range b.Policies {
+		u.result.Policies = append(u.result.Policies, &p.Policy)
 	}
 }
 

@@ -67,6 +67,7 @@ func serveUpload(in io.Reader) (*api.ApplyResult, error) {
 // withoutDetails drops the large parts of a result, and says so.
 func withoutDetails(r *api.ApplyResult) *api.ApplyResult {
 	r.Jobs, r.Report = r.Jobs[:0], r.Report[:0]
+	r.Policies = nil
 	for i := range r.Steps {
 		r.Steps[i].Plan = nil
 	}

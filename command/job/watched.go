@@ -42,6 +42,12 @@ func convertWatched(run func([]convert.Source, convert.Options) (*convert.Result
 		}
 		o.Exposed = offTheClock(clock, o.Exposed)
 		o.Volumes = offTheClock(clock, o.Volumes)
+		if ask := o.Network; ask != nil {
+			o.Network = func() convert.Network {
+				defer clock.Pause()()
+				return ask()
+			}
+		}
 		return run(sources, storageOffTheClock(clock, o))
 	})
 }
