@@ -28,8 +28,8 @@ type PolicyUpdate struct {
 	Sets [][]netip.Addr
 }
 
-// Guard filters the network with its ID, which has no "_", and those whose IDs continue that with one.
-// A nil filter leaves its direction open.
+// Guard filters the network with its ID, which has no dot, and the networks whose IDs continue it with a dot. A nil filter
+// leaves its direction open.
 type Guard struct {
 	ID                string
 	Inbound, Outbound *Filter

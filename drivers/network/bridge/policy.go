@@ -138,7 +138,7 @@ func (d *Driver) syncTable() error {
 	addresses := map[string][]netip.Addr{}
 	if len(d.policy.update.Guards) > 0 {
 		for id, r := range d.addressed() {
-			guard, _, _ := strings.Cut(id, "_")
+			guard, _, _ := strings.Cut(id, ".")
 			addresses[guard] = append(addresses[guard], r.Address)
 		}
 	}

@@ -75,7 +75,7 @@ func TestInboundGuard(t *testing.T) {
 			wants(t, evil.Path, web.Address+":80", "web "+evil.Address)
 			guards := []plugins.Guard{{ID: "db", Inbound: &plugins.Filter{Rules: []plugins.FilterRule{{Set: 1, Ports: port80}}}}}
 			syncPolicy(t, d, plugins.PolicyUpdate{Guards: guards, Sets: [][]netip.Addr{setOf(web)}})
-			db, sidecar := attach(t, d, "db_main", port(8080, 80)), attach(t, d, "db_side")
+			db, sidecar := attach(t, d, "db.main", port(8080, 80)), attach(t, d, "db.side")
 			suite.Greet(t, db.Path, 80, "db")
 			suite.Greet(t, db.Path, 81, "db")
 			offer(t, d, service(1, db.Address+":80"))
