@@ -75,10 +75,11 @@ accept: accept-hosts test-upgrade ## what takes long: virtual machines, a thousa
 	./compat/suite.sh
 	$(GO) test ./internal/test/faults -run '^TestPackageUpgrade$$' -count=1 -v -timeout 30m -upgrades 20 -upgrade-pause 10s
 
-accept-hosts: build ## run the package on a stock Debian server, also with NFS and with backups, and the arm64 binary on Linux for arm64, all under qemu; needs root
+accept-hosts: build ## run the package on a stock Debian server, also with NFS, backups and WireGuard, and the arm64 binary on Linux for arm64, all under qemu; needs root
 	@./internal/test/vm/server.sh
 	@./internal/test/vm/nfs.sh
 	@./internal/test/vm/backup.sh
+	@./internal/test/vm/network.sh
 	@./internal/test/vm/arm64.sh
 
 test-cgroup2: setup ## run the drivers' tests on cgroup v2, in User-Mode-Linux

@@ -1,0 +1,82 @@
+#!/usr/bin/env bash
+# Runs on the server of network.sh, whose kernel has WireGuard. A second node runs in a network namespace.
+. ./common-guest.sh
+
+second() { nsenter --net=/run/netns/second "$@"; }
+tunnel_of() { "$@" ip -o link | grep -o 'stwg-[0-9a-f]*'; }
+is_kernel() { "$@" ip -d link show "$(tunnel_of "$@")" | grep -q wireguard; }
+fetches() { [ "$(steppe exec client busybox sh -c 'busybox wget -T 20 -qO- web/busybox | busybox md5sum')" = "$(md5sum <layer/bin/busybox)" ]; }
+is_dropped() { ! steppe exec client busybox wget -T 3 -qO /dev/null web/busybox; }
+works() { eventually steppe network status && eventually fetches; }
+
+# run JOB NODE BLOCK ARGUMENTS runs busybox on a node, with a further block in its group.
+run() {
+  steppe job run -detach - >/dev/null <<END
+job "$1" {
+  constraint {
+    attribute = "\${node.unique.name}"
+    value     = "$2"
+  }
+  group "g" {
+    $3
+    service {
+      name = "$1"
+      port = "80"
+    }
+    task "t" {
+      driver = "container"
+      config {
+        image   = "busybox"
+        command = "busybox"
+        args    = [$4]
+      }
+    }
+  }
+}
+END
+}
+web() { run web second "$1" '"httpd", "-f", "-h", "/bin"'; }
+
+step "Linux $(uname -r), at first without its WireGuard"
+dpkg -i steppe_*.deb
+echo 'install wireguard /bin/false' >/etc/modprobe.d/no-wireguard.conf
+ip netns add second
+ip link add second type veth peer name eth0 netns second
+ip addr add 192.0.2.1/24 dev second
+ip link set second up
+second sh -ec 'ip addr add 192.0.2.2/24 dev eth0; ip link set eth0 up; ip link set lo up; ip route add default via 192.0.2.1'
+steppe init -advertise 192.0.2.1 >init.out
+second steppe join -no-start -name second -config-dir /etc/second -data-dir /var/lib/second 192.0.2.1 "$(grep -om 1 'steppe-client-\S*' init.out)"
+second setsid -f steppe agent -config /etc/second >second.log 2>&1
+eventually steppe network status second
+load_busybox
+eventually steppe image load -node second image.tar
+web ''
+run client vm '' '"sleep", "3600"'
+works
+if is_kernel env || is_kernel second; then false; fi
+
+step "the kernel's WireGuard with wireguard-go"
+rm /etc/modprobe.d/no-wireguard.conf
+ip link del "$(tunnel_of env)"
+eventually is_kernel env
+works
+
+step "the kernel's at both ends, and an agent that restarts"
+second ip link del "$(tunnel_of second)"
+eventually is_kernel second
+works
+systemctl restart steppe
+works
+
+step "a policy"
+web $'network_policy {\n inbound {}\n }'
+eventually is_dropped
+web $'network_policy {\n inbound {\n allow { job = "client" }\n }\n }'
+works
+
+step "nothing is left"
+steppe uninstall -yes -force
+if ip route | grep -e blackhole -e stwg; then false; fi
+
+echo "vm: all passed" >/dev/ttyS0

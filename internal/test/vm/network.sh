@@ -1,0 +1,6 @@
+#!/usr/bin/env bash
+# Installs the package on a stock Debian server under qemu, and runs network-guest.sh there.
+set -euo pipefail
+. "$(dirname "$0")/common.sh"
+debian_server network-guest.sh btrfs-progs,busybox-static
+boot_server 1500
