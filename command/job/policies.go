@@ -64,9 +64,12 @@ func (b *bundle) addPolicy(o *base.IO, source convert.Source) error {
 	decoder.DisallowUnknownFields()
 	err := decoder.Decode(&p.Policy)
 	if err == nil && decoder.More() {
-		err = fmt.Errorf("a file holds one network policy: move the rest to another")
+		err = fmt.Errorf("more follows the first object")
 	}
-	if err := cmp.Or(err, p.Validate()); err != nil {
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "%s: %w; it must be the JSON of a network policy, as steppe convert -o writes it", source.Name, err)
+	}
+	if err := p.Validate(); err != nil {
 		return model.Errorf(model.CodeInvalid, "%s: %w", source.Name, err)
 	}
 	p.Namespace = cmp.Or(p.Namespace, namespaceOf(o))
@@ -120,7 +123,7 @@ func (s *set) policy(b *bundle, p *convert.Policy, have *policy.Policy) error {
 	// The policy of a Compose service goes with its job, whose set is checked by itself.
 	foreign := have != nil && have.Owner != p.Owner && !isOfService(&p.Policy)
 	switch {
-	case diff == "" && (foreign || have.Owner == p.Owner):
+	case diff == "" && (foreign && !s.options.force || have.Owner == p.Owner):
 		s.add(verbUnchanged, policyKind, p.Namespace, p.Name, nil)
 		return nil
 	case foreign && !s.options.force && have.Owner == "":
@@ -135,8 +138,8 @@ func (s *set) policy(b *bundle, p *convert.Policy, have *policy.Policy) error {
 			warn(s.o, fmt.Sprintf("%s: the network policy is left out: %v", p.From, err))
 			return nil
 		}
-		if have != nil { // a new policy comes before the jobs that it names, so the servers would miss them
-			warn(s.o, strings.Join(warnings, "\n"))
+		if len(warnings) > 0 {
+			s.doubted = append(s.doubted, &p.Policy)
 		}
 		return err
 	})
@@ -145,6 +148,20 @@ func (s *set) policy(b *bundle, p *convert.Policy, have *policy.Policy) error {
 		st.verb, st.index = verbUpdate, have.ModifyIndex
 	}
 	return nil
+}
+
+// warnOfPolicies prints the servers' warnings. It asks again, because a policy is first written before the jobs that it
+// names. Writing the same policy changes nothing.
+func (s *set) warnOfPolicies(ctx context.Context) {
+	for _, p := range s.doubted {
+		warnings, err := s.o.Client.Network().PutPolicy(ctx, p)
+		if err != nil {
+			warnings = []string{fmt.Sprintf("its rules could not be checked: %v", err)}
+		}
+		for _, text := range warnings {
+			warn(s.o, fmt.Sprintf("%s %s: %s", policyKind, p.Name, text))
+		}
+	}
 }
 
 // policyDiff lists the lines that only one of two policies has, each after - or +. before may be nil.

@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
+	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -81,6 +82,7 @@ type set struct {
 	endangered []string          // paths at which an update would lose data
 	detached   []string          // paths at which an update would detach an anonymous volume
 	rewritten  []*model.Variable // variables whose items change
+	doubted    []*policy.Policy  // written policies that the servers had warnings for
 }
 
 func notFound(err error) bool { return model.CodeOf(err) == model.CodeNotFound }
@@ -411,6 +413,7 @@ func (s *set) carryOut(ctx context.Context) error {
 		}
 		st.done = err == nil
 	}
+	s.warnOfPolicies(ctx)
 	if s.options.prune {
 		return s.list(ctx, s.wanted)
 	}

@@ -283,7 +283,12 @@ func (d *document) portText(p policyPort, listeners []*workload) string {
 			return ""
 		}
 		text = strconv.Itoa(numbers[0])
-		d.note(p.line("port"), mapped, "port: %q is %s, until this file is applied again", p.Port, text)
+		lacks := func(w *workload) bool { return namedPorts(p.Port, protocol, []*workload{w}) == nil }
+		if i := slices.IndexFunc(listeners, lacks); i >= 0 {
+			d.note(p.line("port"), differs, "port: %q becomes %s, also for job %q, which has no port of that name", p.Port, text, listeners[i].id)
+		} else {
+			d.note(p.line("port"), mapped, "port: %q becomes %s", p.Port, text)
+		}
 	}
 	text += "/" + strings.ToLower(protocol)
 	if _, err := policy.ParsePorts(text); err != nil {

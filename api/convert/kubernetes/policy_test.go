@@ -91,6 +91,7 @@ func TestPolicyReport(t *testing.T) {
 		{in("ports: [{port: http}]"), `refused f:1: NetworkPolicy p: port: no selected pod in these files has a TCP port named "http": write its number`},
 		{in("ports: [{port: sql, protocol: UDP}]"), `has a UDP port named "sql"`},
 		{in("ports: [{port: stats}]"), `refused f:1: NetworkPolicy p: port: the selected pods have the numbers [9113 9187]`},
+		{in("ports: [{port: sql}]"), `differs f:1: NetworkPolicy p: port: "sql" becomes 5432, also for job "web"`},
 		{in("ports: [{port: 0}]"), "error f:1: NetworkPolicy p: port must be from 1"},
 		{in("ports: [{port: sql, endPort: 9}]"), "endPort needs a number"},
 		{in("form: []"), `did you mean "from"?`},
