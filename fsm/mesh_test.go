@@ -55,6 +55,9 @@ func addMeshRows(s *state.Snapshot, rows map[row]any) {
 	for p := range s.MeshPeers() {
 		rows[row{state.TableMeshPeers, p.NodeID}] = p
 	}
+	for p := range s.NetworkPolicies(state.Range{}) {
+		rows[row{state.TableNetworkPolicies, p.Key()}] = p
+	}
 }
 
 // checkMesh checks that every peer is a node that may take part, and that no block or key has two owners.

@@ -1,0 +1,141 @@
+package fsm_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+func onlyFrom(job string) model.NetworkPolicy {
+	return model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{{Job: job}}}}
+}
+
+func putPolicy(namespace, name, from string) fsm.Body {
+	return &fsm.PutNetworkPolicy{Policy: policy.Policy{Namespace: namespace, Name: name, Rules: onlyFrom(from)}}
+}
+
+func closeNamespace(name string, closed bool) fsm.Body {
+	return &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: name, Closed: closed}}
+}
+
+func guardedJob(id, from string) *model.Job {
+	job := testJob(id, 1)
+	job.TaskGroups[0].Name = "g"
+	job.TaskGroups[0].NetworkPolicy = new(onlyFrom(from))
+	return job
+}
+
+func (d draw) guarding() fsm.Body {
+	return []fsm.Body{
+		putPolicy(d.namespace(), d.of("a", "b"), d.job()),
+		&fsm.DeleteNetworkPolicy{Namespace: d.namespace(), Name: d.of("a", "b", policy.ClosedName)},
+		closeNamespace(d.namespace(), d.yes()),
+		&fsm.RegisterJob{Job: guardedJob(d.job(), d.job())},
+	}[d.count(3)]
+}
+
+func policyMachine(t *testing.T) *machine {
+	m := newMachine(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Policies}, setMesh(mesh.On, mesh.DefaultRange))
+	return m
+}
+
+// expectPolicies applies commands, and compares the policies, each written as KEY<JOB.
+func (m *machine) expectPolicies(t *testing.T, want string, bodies ...fsm.Body) {
+	t.Helper()
+	m.must(bodies...)
+	var got []string
+	for p := range m.snap().NetworkPolicies(state.Range{}) {
+		got = append(got, p.Key()+"<"+p.Rules.Inbound.Allow[0].Job)
+	}
+	if strings.Join(got, " ") != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func (m *machine) expectRefused(t *testing.T, want string, body fsm.Body) {
+	t.Helper()
+	if err := m.apply(body)[0].Err; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
+	}
+}
+
+func TestPoliciesFollowTheirJob(t *testing.T) {
+	m := policyMachine(t)
+	m.expectPolicies(t, "default/job/db/g<web", &fsm.RegisterJob{Job: guardedJob("db", "web")})
+	m.expectPolicies(t, "default/job/db/g<api", &fsm.RegisterJob{Job: guardedJob("db", "api")})
+	m.expectPolicies(t, "", &fsm.RegisterJob{Job: testJob("db", 1)})
+	m.expectPolicies(t, "default/job/db/g<web", &fsm.RevertJob{Namespace: "default", ID: "db", Version: 0})
+	m.expectRefused(t, "belongs to job", &fsm.DeleteNetworkPolicy{Namespace: "default", Name: "job/db/g"})
+	m.expectRefused(t, "belongs to job", &fsm.PutNetworkPolicy{Policy: *m.snap().NetworkPolicy("default", "job/db/g")})
+	m.expectRefused(t, "not a name", putPolicy("default", "job/db/g", "any"))
+	m.expectPolicies(t, "default/job/db/g<web", &fsm.DeregisterJob{Namespace: "default", ID: "db"})
+	m.expectPolicies(t, "", &fsm.Collect{Jobs: []model.NamespacedID{{Namespace: "default", ID: "db"}}})
+}
+
+func TestAParentsPolicyOutlivesItWhileItHasChildren(t *testing.T) {
+	m := policyMachine(t)
+	parent := guardedJob("p", "web")
+	parent.Type = model.JobTypeBatch
+	parent.ParameterizedJob = &model.ParameterizedJobConfig{}
+	dispatch := func(id string) fsm.Body {
+		return &fsm.DispatchJob{Namespace: "default", ParentID: "p", ID: id, Eval: testEval("of "+id, id)}
+	}
+	purge := func(id string) fsm.Body { return &fsm.DeregisterJob{Namespace: "default", ID: id, Purge: true} }
+	m.expectPolicies(t, "default/job/p/g<web", &fsm.RegisterJob{Job: parent}, dispatch("p/1"), dispatch("p/2"))
+	m.expectPolicies(t, "default/job/p/g<web", purge("p"), purge("p/1"))
+	m.expectPolicies(t, "", purge("p/2"))
+}
+
+func TestUnchangedPoliciesAreNotWritten(t *testing.T) {
+	m := policyMachine(t)
+	job := guardedJob("db", "web")
+	m.must(putPolicy("default", "p", "web"), closeNamespace("default", true), &fsm.RegisterJob{Job: job})
+	m = m.restored()
+	index := m.snap().TableIndex(state.TableNetworkPolicies)
+	job.TaskGroups[0].Count++
+	m.must(putPolicy("default", "p", "web"), closeNamespace("default", true), &fsm.RegisterJob{Job: job})
+	m.expectRefused(t, "does not exist", &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "default", Quota: "none"}})
+	if now := m.snap().TableIndex(state.TableNetworkPolicies); now != index || index == 0 {
+		t.Errorf("the table's index went from %d to %d", index, now)
+	}
+}
+
+func TestPoliciesOfANamespace(t *testing.T) {
+	m := policyMachine(t)
+	m.expectRefused(t, "nonexistent namespace", putPolicy("team", "p", "web"))
+	m.expectPolicies(t, "team/namespace/closed<* team/p<web", closeNamespace("team", true), putPolicy("team", "p", "web"))
+	m.expectRefused(t, "-closed", &fsm.DeleteNetworkPolicy{Namespace: "team", Name: policy.ClosedName})
+	m.expectRefused(t, `network policies, such as "p"`, &fsm.DeleteNamespace{Name: "team"})
+	m.expectPolicies(t, "team/namespace/closed<*", &fsm.DeleteNetworkPolicy{Namespace: "team", Name: "p"})
+	m.expectPolicies(t, "", closeNamespace("team", false))
+	m.expectPolicies(t, "", closeNamespace("team", true), &fsm.DeleteNamespace{Name: "team"})
+}
+
+func TestPoliciesNeedTheLevelAndTheNetwork(t *testing.T) {
+	m := newMachine(t)
+	bodies := []fsm.Body{putPolicy("default", "p", "web"), closeNamespace("team", true), &fsm.RegisterJob{Job: guardedJob("db", "web")}}
+	for _, step := range []struct {
+		first fsm.Body
+		want  string
+	}{
+		{&fsm.FeatureLevel{Level: feature.Mesh}, "needs feature level"},
+		{&fsm.FeatureLevel{Level: feature.Policies}, "run steppe network enable"},
+		{setMesh(mesh.Trial, mesh.DefaultRange), "run steppe network enable"},
+	} {
+		m.must(step.first)
+		for _, body := range bodies {
+			m.expectRefused(t, step.want, body)
+		}
+	}
+	m.must(setMesh(mesh.On, mesh.DefaultRange), bodies[0])
+	m.expectRefused(t, "stays on", setMesh(mesh.Off, mesh.DefaultRange))
+	m.expectRefused(t, "stays on", setMesh(mesh.Trial, mesh.DefaultRange))
+}
