@@ -47,6 +47,8 @@ func declarations() map[string]declaration {
 		"PUT /v1/whatif": {body: "struct{ Add []insight.Addition; Jobs []model.Job; Scale []insight.Scaling; Stop []model.NamespacedID; " +
 			"Drain []insight.Draining; Lose []insight.Selection; Horizon time.Duration }"},
 
+		"PUT /v1/network/policy/{name...}": {body: "policy.Policy"},
+
 		"PUT /v1/apply":         {answer: "api.ApplyResult"},
 		"PUT /v1/apply/convert": {answer: "api.ApplyResult"},
 		"PUT /v1/apply/plan":    {answer: "api.ApplyResult"},
@@ -110,7 +112,7 @@ func declareResources(all map[string]declaration) {
 
 // paged are the lists that take a prefix and a filter, and come in pages.
 var paged = strings.Fields(`/v1/jobs /v1/jobs/statuses /v1/allocations /v1/evaluations /v1/deployments /v1/nodes /v1/node/pools /v1/namespaces /v1/quotas
-	/v1/vars /v1/volumes /v1/plugins /v1/scaling/policies /v1/acl/policies /v1/acl/roles /v1/acl/tokens /v1/acl/auth-methods /v1/acl/binding-rules`)
+	/v1/network/policies /v1/vars /v1/volumes /v1/plugins /v1/scaling/policies /v1/acl/policies /v1/acl/roles /v1/acl/tokens /v1/acl/auth-methods /v1/acl/binding-rules`)
 
 // declare completes what the source says about an operation, such as "GET /v1/jobs".
 func (s *source) declare(h *handler, operation string) (err error) {

@@ -27,6 +27,14 @@ const links = [
   { NodeID: 'b', Via: 'c', Handshake: Date.now() * 1e6, RoundTrip: 250_000, MTU: 1420 },
   { NodeID: 'c', Handshake: 0, RoundTrip: 0, MTU: 0, Problem: 'no answer' },
 ];
+const graph = {
+  Groups: [
+    { JobID: 'db', Group: 'db' },
+    { JobID: 'shop', Group: '<i>web</i>' },
+  ],
+  Omitted: 0,
+  Edges: [{ From: 1, To: 0, Ports: ['5432/tcp'] }],
+};
 
 export function network() {
   it("shows the network's problems, links and gaps", async () => {
@@ -34,6 +42,7 @@ export function network() {
     await page.route('**/v1/network', (route) => route.fulfill({ json: status }));
     await page.route('**/v1/network/links?node_id=a', (route) => route.fulfill({ json: { Links: links } }));
     await page.route('**/v1/network/links?node_id=b', (route) => route.fulfill({ status: 500, body: 'no path to node' }));
+    await page.route('**/v1/network/graph?*', (route) => route.fulfill({ json: graph }));
     await visit(page, '/network');
     for (const text of [
       'A <b>route</b> overlaps',
@@ -41,6 +50,8 @@ export function network() {
       'UDP port 4650',
       'through c',
       '2 instances of exporter',
+      'shop.<i>web</i>',
+      '5432/tcp',
     ]) {
       await see(page, text);
     }

@@ -34,3 +34,16 @@ export interface Links {
   Kernel: boolean;
   Links: Link[];
 }
+
+export interface GraphGroup {
+  JobID: string;
+  Group: string;
+  Unguarded?: string;
+}
+
+/** Graph has an edge for each pair of groups that may connect, by their positions. One without Ports allows all. */
+export interface Graph {
+  Groups: GraphGroup[];
+  Omitted: number;
+  Edges: { From: number; To: number; Ports?: string[] }[];
+}

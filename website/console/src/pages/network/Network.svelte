@@ -16,6 +16,7 @@
   import Status from '../../ui/Status.svelte';
   import Table from '../../ui/Table.svelte';
   import NodeLinks from './NodeLinks.svelte';
+  import Reach from './Reach.svelte';
   import Uncovered from './Uncovered.svelte';
 
   const mostNotices = 5;
@@ -96,7 +97,10 @@
             </Table>
           </Card>
           <NodeLinks {nodes} testable={nodes.filter((node) => node.Status === 'ready' && hasJoined(node))} port={config.Port} />
-          {#if config.Mode === 'on'}<Uncovered {uncovered} />{/if}
+          {#if config.Mode === 'on'}
+            <Reach />
+            <Uncovered {uncovered} />
+          {/if}
         {/if}
       {/snippet}
     </Loaded>
