@@ -19,9 +19,7 @@ func (c *checker) networkPolicy(p model.Path, g *model.TaskGroup) {
 		c.add(p, "network_policy restricts nothing", "add inbound {} or outbound {}, which allow only what their allow blocks name")
 		return
 	}
-	if !g.UsesBridge() && (len(g.Networks) == 0 || g.Networks[0] == nil || !g.Networks[0].Isolated()) {
-		c.add(p, fmt.Sprintf("no task of group %q has a network of its own, so no policy can guard it", g.Name), `give the group network { mode = "bridge" }`)
-	}
+	c.unguarded(p, g)
 	before := len(c.problems)
 	whole := policy.OfGroup(c.job.Namespace, c.job.ID, g)
 	for place, r := range whole.EachRule {
@@ -60,15 +58,18 @@ func (c *checker) networkRule(p model.Path, r *model.NetworkRule) {
 	}
 }
 
-// unguarded warns about tasks that stay on the machine's network beside containers that a policy guards.
+// unguarded rejects a policy for a group that has a task on the machine's network.
 func (c *checker) unguarded(p model.Path, g *model.TaskGroup) {
-	if g.NetworkPolicy == nil || !g.UsesBridge() {
+	if len(g.Networks) > 0 && g.Networks[0] != nil && g.Networks[0].Isolated() {
 		return
 	}
 	for _, t := range g.Tasks {
-		alone := model.TaskGroup{Networks: g.Networks, Tasks: []*model.Task{t}}
-		if !alone.UsesBridge() && t.Config["network_mode"] != model.NetworkNone {
-			c.warn(p.Label("task", t.Name), `network_policy does not guard task %q, which uses the machine's network: give the group network { mode = "bridge" }`, t.Name)
+		if t == nil || t.Config["network_mode"] == model.NetworkNone {
+			continue
+		}
+		if alone := (model.TaskGroup{Tasks: []*model.Task{t}}); !alone.UsesBridge() {
+			c.add(p, fmt.Sprintf("network_policy cannot guard task %q, which uses the machine's network", t.Name), `give the group network { mode = "bridge" }`)
+			return
 		}
 	}
 }

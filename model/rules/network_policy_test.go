@@ -41,9 +41,8 @@ func TestNetworkPolicy(t *testing.T) {
 		{rule(`ports = []`), "ports is empty"},
 		{rule(`ports = range(1, 130)`), "ports: 129 are too many"},
 		{"network_policy {;outbound {;" + strings.Repeat("allow {};", 1025) + "};}", "more than 1024 rules"},
-		{rule("") + `;task "plain" { driver = "exec" }`, `does not guard task "plain"`},
+		{rule("") + `;task "plain" { driver = "exec" }`, `cannot guard task "plain"`},
 		{rule("") + `;task "plain" { driver = "exec" };network { mode = "bridge" }`, ""},
-		{rule("") + `;task "plain" { driver = "exec" };};group "h" {`, "no policy can guard it"},
 	} {
 		file, err := guarded(c[0])
 		if err == nil {

@@ -28,7 +28,6 @@ func Cautions(j *model.Job) []model.Problem {
 		c.stalls(p, g)
 		c.weakVolumes(p, g)
 		c.idleLosses(p, g)
-		c.unguarded(p, g)
 	}
 	c.noMesh()
 	c.templates()
