@@ -14,6 +14,7 @@
 //	receiver FILE PASSWORD_FILE       append to FILE what is posted to $RECEIVER on loopback with that password
 //	nowhere NAME TEXT                 no file of an agent has the text
 //	agent NAME [-dev] [-unit] [FILE]  start an agent (again) with a configuration, in a control group as a service manager would; it answers at $STEPPE_ADDR
+//	agent NAME -no-node FILE          start a server without waiting for a node
 //	end NAME | crash NAME              end an agent by SIGINT | by SIGKILL
 //	terminate NAME                    end it, and all that is left in its unit, by SIGTERM
 //	killplugins NAME                  kill the processes of its plugins

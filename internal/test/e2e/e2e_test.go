@@ -200,13 +200,14 @@ func cmdSet(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 func cmdAgent(ts *testscript.TestScript, neg bool, args []string) {
-	usage(ts, neg, args, 1, "agent NAME [-dev] [-unit] [FILE]")
+	usage(ts, neg, args, 1, "agent NAME [-dev] [-unit] [-no-node] [FILE]")
 	all := ts.Value(agentsKey{}).(agents)
 	name, rest := args[0], args[1:]
 	a := all[name]
 	if a == nil {
 		dev := false
 		inUnit := false
+		serverOnly := false
 		conf := ""
 		for _, x := range rest {
 			switch x {
@@ -214,6 +215,8 @@ func cmdAgent(ts *testscript.TestScript, neg bool, args []string) {
 				dev = true
 			case "-unit":
 				inUnit = true
+			case "-no-node":
+				serverOnly = true
 			default:
 				conf = ts.MkAbs(x)
 			}
@@ -221,6 +224,7 @@ func cmdAgent(ts *testscript.TestScript, neg bool, args []string) {
 		var err error
 		a, err = newAgent(filepath.Join(ts.Getenv("AGENTS"), name), dev, conf)
 		ts.Check(err)
+		a.serverOnly = serverOnly
 		if inUnit {
 			a.unit, err = newUnit(fmt.Sprintf("steppe-e2e-%d-%s", os.Getpid(), name))
 			ts.Check(err)
