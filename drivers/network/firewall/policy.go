@@ -155,9 +155,11 @@ func (p *Policy) Reconcile() (repaired bool, err error) {
 		return false, err
 	}
 	// A dump can miss elements while the kernel resizes a set, so a difference must be seen twice.
-	if p.installed && (p.withConn(p.compare) == nil || p.withConn(p.compare) == nil) {
-		p.verified = now
-		return false, nil
+	for range 2 {
+		if p.installed && p.withConn(p.compare) == nil {
+			p.verified = now
+			return false, nil
+		}
 	}
 	return p.installed, p.replace()
 }
