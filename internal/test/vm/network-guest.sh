@@ -5,9 +5,12 @@
 second() { nsenter --net=/run/netns/second "$@"; }
 tunnel_of() { "$@" ip -o link | grep -o 'stwg-[0-9a-f]*'; }
 is_kernel() { "$@" ip -d link show "$(tunnel_of "$@")" | grep -q wireguard; }
-fetches() { [ "$(steppe exec client busybox sh -c 'busybox wget -T 20 -qO- web/busybox | busybox md5sum')" = "$(md5sum <layer/bin/busybox)" ]; }
-is_dropped() { ! steppe exec client busybox wget -T 3 -qO /dev/null web/busybox; }
-works() { eventually steppe network status && eventually fetches; }
+fetches() { [ "$(steppe exec client busybox sh -c 'busybox timeout 20 busybox wget -qO- web/busybox | busybox md5sum')" = "$(md5sum <layer/bin/busybox)" ]; }
+is_dropped() { ! steppe exec client busybox timeout 3 busybox wget -qO /dev/null web/busybox; }
+works() {
+  eventually steppe network status || steppe network status
+  eventually fetches || fetches
+}
 
 # run JOB NODE BLOCK ARGUMENTS runs busybox on a node, with a further block in its group.
 run() {
