@@ -151,6 +151,15 @@ var parts = []part{
 		{name: "machine off, promote → first commit, worst", unit: " ms", most: 10_000, find: metric("Promotion", "ms/up")},
 		{name: "commits lost with a standby every 10 s, worst", unit: " ms", most: 15_000, find: metric("Promotion", "ms/lost")},
 	}},
+	{name: "network", root: true, commands: []string{
+		goBench("internal/test/faults", "Tunnel$", "{10x,2x}"),
+	}, rows: []row{
+		{name: "download between two machines, from a published port", unit: " Gbit/s", find: metric("Tunnel", "Gbit/direct")},
+		{name: "the same through the tunnel", unit: " Gbit/s", least: 1, find: metric("Tunnel", "Gbit/tunnel")},
+		{name: "round trip that the tunnel adds, median", unit: " ms", most: 0.5, find: metric("Tunnel", "ms/added")},
+		{name: "download within a machine, against the network off", unit: "×", least: 0.9, find: metric("Tunnel", "Gbit/routed"), per: metric("Tunnel", "Gbit/bridged")},
+		{name: "stall when the tunnel's process is killed, worst of four", unit: " ms", most: 2000, find: metric("Tunnel", "ms/stall")},
+	}},
 	{name: "access", commands: []string{
 		goBench("agent", "Access$", "{20s,3s}"),
 	}, rows: []row{
