@@ -42,7 +42,7 @@ func TestBackupsAreGuarded(t *testing.T) {
 	now := g.srv.store.Snapshot()
 	deleted := func(name, namespace string, created uint64) backup.Volume {
 		record := &model.HostVolume{ID: "id-" + name, Name: name, Namespace: namespace, PluginID: model.VolumePlugin, CreateIndex: created}
-		return backup.Volume{ID: record.ID, Name: name, Namespace: namespace, Record: record, Points: []backup.Point{{ID: "p", At: 1}}, Damage: "torn"}
+		return backup.Volume{ID: record.ID, Name: name, Namespace: namespace, Record: record, Points: []backup.Point{{ID: "p", At: 1, Damaged: true}}}
 	}
 	must(g.srv.host.Propose(t.Context(), must(fsm.NewCommand(&fsm.RecordBackups{ConfigIndex: now.BackupConfig().CreateIndex, Volumes: []backup.Volume{
 		deleted("of-team", "team", now.Index()), deleted("of-default", "default", now.Index()), deleted("of-earlier-team", "team", 1),

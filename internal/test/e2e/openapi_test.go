@@ -93,7 +93,9 @@ func (d *described) call(request, body string) ([]byte, error) {
 
 // fill gives the cluster one object of most kinds.
 func (d *described) fill(a *agent) {
+	// Its deployment takes four minutes, so that it can still be paused on a slow machine.
 	const job = `{"ID":"web","TaskGroups":[{"Name":"g","Count":1,"Scaling":{"Min":1,"Max":2},"Services":[{"Name":"web","PortLabel":"p","Provider":"nomad"}],
+		"Update":{"MinHealthyTime":240000000000},
 		"Networks":[{"DynamicPorts":[{"Label":"p"}]}],"Tasks":[{"Name":"t","Driver":"raw_exec","Config":{"command":"/bin/sleep","args":["600"]}}]}]}`
 	const upload = `{"Files":[{"Name":"compose.yaml","Content":"services: {db: {image: x, environment: {PASSWORD: x}}}"}]}`
 	var root struct{ AccessorID, SecretID string }
