@@ -47,13 +47,23 @@ func (s *shop) mateAddress(a *Agent) (address string) {
 	return address
 }
 
-// sees waits until the mate on a machine is told what address it has at some destination.
-func (s *shop) sees(from *Agent, to, want string) {
+// isKnown waits until the mate on a machine reaches another's, or else the service web, under its own address. The
+// addresses are read anew each time, because a node that was too slow gets a new instance.
+func (s *shop) isKnown(from, to *Agent) {
 	s.t.Helper()
-	s.Await(from.Name+" reaches "+to, Patience, func() error {
+	s.Await("the mate on "+from.Name+" is known by its address", 2*Patience, func() error {
+		own, target := "", "web:80"
+		err := s.get(mate(from)+"/address", &own)
+		if to != nil {
+			err = errors.Join(err, s.get(mate(to)+"/address", &target))
+			target += ":8003"
+		}
 		var got map[string]int
-		if err := s.get(mate(from)+"/ask?n=8&patience=1s&net=tcp&to="+to+"/caller", &got); err != nil || len(got) != 1 || got[want] == 0 {
-			return errors.Join(err, fmt.Errorf("it is seen as %v, not as %s", got, want))
+		if err == nil {
+			err = s.get(mate(from)+"/ask?n=8&patience=2s&net=tcp&to="+target+"/caller", &got)
+		}
+		if err != nil || len(got) != 1 || got[own] == 0 {
+			return errors.Join(err, fmt.Errorf("%s sees it as %v, not as %s", target, got, own))
 		}
 		return nil
 	})
@@ -150,6 +160,9 @@ func TestNetwork(t *testing.T) {
 	s := newShop(t)
 	n1, n2, n3 := s.nodes[0], s.nodes[1], s.nodes[2]
 	s.deployed()
+	for _, a := range s.nodes { // the agents' own connections must outlast the switch with the small MTU
+		s.must(s.ip("-n", s.space(a.Name), "route", "replace", subnet+"0/24", "dev", "eth0", "advmss", "1300"))
+	}
 
 	t.Log("a range that hides the machines is refused")
 	out, err := n1.CLI("network", "enable")
@@ -174,8 +187,8 @@ func TestNetwork(t *testing.T) {
 	s.agreed(s.nodes, 2)
 	s.nodePorts()
 	for _, a := range s.nodes {
-		s.sees(a, "web:80", s.mateAddress(a))
-		s.sees(a, s.mateAddress(n3)+":8003", s.mateAddress(a))
+		s.isKnown(a, nil)
+		s.isKnown(a, n3)
 	}
 
 	t.Log("a download is encrypted, and outlives both agents and the tunnel's process")
@@ -200,6 +213,7 @@ func TestNetwork(t *testing.T) {
 	s.status("1328")
 	download(s.mateAddress(n3) + ":8003")()
 	s.pull(n1, "", "")
+	s.must(s.ip("-n", s.space("hub"), "link", "set", "v"+n3.Name, "mtu", "1500"))
 
 	s.behindNAT()
 }
@@ -228,12 +242,14 @@ func (s *shop) behindNAT() {
 	for _, a := range hidden {
 		a.Start()
 	}
-	s.Await("the machines have the image", Patience, func() error {
-		_, err := s.nodes[0].CLI("image", "load", "-node", "h1", "-node", "h2", s.program+".tar")
-		return err
+	s.Await("the machines have the image", 2*Patience, func() error {
+		if out, err := s.nodes[0].CLI("image", "load", "-node", "h1", "-node", "h2", s.program+".tar"); err != nil {
+			return errors.New(out)
+		}
+		return nil
 	})
 	for _, from := range []*Agent{s.nodes[1], hidden[0]} {
-		s.sees(from, s.mateAddress(hidden[1])+":8003", s.mateAddress(from))
+		s.isKnown(from, hidden[1])
 	}
 
 	s.t.Log("a purged machine is out, although its tunnel goes on")
