@@ -61,14 +61,6 @@ func translate(kind expr.NATType, to netip.Addr) []expr.Any {
 	return []expr.Any{&expr.Immediate{Register: 1, Data: to.AsSlice()}, &expr.NAT{Type: kind, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}}
 }
 
-// keepSource is "snat to ip saddr", after which no other chain translates the source.
-func keepSource() []expr.Any {
-	return []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: sourceAddr, Len: 4},
-		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1},
-	}
-}
-
 // icmpType is "icmp type KIND".
 func icmpType(kind byte) []expr.Any {
 	return append(protocol(unix.IPPROTO_ICMP),
@@ -154,5 +146,6 @@ func addTunnelRules(c *nftables.Conn, t *nftables.Table, r Config) (sources []ru
 		rule{from, isNewConnection(), {&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: prohibited}}})
 	chain("mesh-segments", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityMangle, rule{to, clampSegments()})
 	sources = append(sources, rule{to, sentBy(plugins.IngressUser), translate(expr.NATTypeSourceNAT, m.Ingress)})
-	return append(sources, rule{to, address(sourceAddr, m.Range), keepSource()}, rule{to, {&expr.Masq{}}})
+	// A source that is translated to itself is left alone by later chains.
+	return append(sources, rule{to, address(sourceAddr, m.Range), snatTo(sourceAddr)}, rule{to, {&expr.Masq{}}})
 }

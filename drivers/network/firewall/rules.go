@@ -154,6 +154,14 @@ func dnat(to netip.AddrPort) []expr.Any {
 	}
 }
 
+// snatTo is "snat to ip saddr" or "snat to ip daddr".
+func snatTo(offset uint32) []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
+		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1},
+	}
+}
+
 // isOneOf is "ip saddr @SET" or "ip daddr @SET".
 func isOneOf(offset uint32, set *nftables.Set) []expr.Any {
 	return []expr.Any{

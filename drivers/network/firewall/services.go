@@ -268,10 +268,7 @@ func (s *Services) addSources(c *nftables.Conn) {
 	if !s.config.Range.IsValid() {
 		return
 	}
-	fromTarget := []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: destAddr, Len: 4},
-		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1},
-	}
+	fromTarget := snatTo(destAddr)
 	balanced := address(destAddr, s.config.Range)
 	balanced[0] = &expr.Ct{Register: 1, Key: expr.CtKeyDST} // "ct original daddr"
 	chain := chainsOf(c, s.table)
