@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/join"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 	"github.com/tinylib/msgp/msgp"
@@ -5333,6 +5334,90 @@ func (z NodeStatusUpdate) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *ObjectsResult) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Stale"
+	o = append(o, 0x82, 0xa5, 0x53, 0x74, 0x61, 0x6c, 0x65)
+	o = msgp.AppendBool(o, z.Stale)
+	// string "Jobs"
+	o = append(o, 0xa4, 0x4a, 0x6f, 0x62, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Jobs)))
+	for za0001 := range z.Jobs {
+		o, err = z.Jobs[za0001].MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Jobs", za0001)
+			return
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ObjectsResult) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Stale":
+			z.Stale, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stale")
+				return
+			}
+		case "Jobs":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Jobs")
+				return
+			}
+			if cap(z.Jobs) >= int(zb0002) {
+				z.Jobs = (z.Jobs)[:zb0002]
+			} else {
+				z.Jobs = make([]JobResult, zb0002)
+			}
+			for za0001 := range z.Jobs {
+				bts, err = z.Jobs[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Jobs", za0001)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ObjectsResult) Msgsize() (s int) {
+	s = 1 + 6 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
+	for za0001 := range z.Jobs {
+		s += z.Jobs[za0001].Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *PromoteDeployment) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 3
@@ -8024,6 +8109,67 @@ func (z *Skipped) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *Step) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 2
+	// string "Kind"
+	o = append(o, 0x82, 0xa4, 0x4b, 0x69, 0x6e, 0x64)
+	o = msgp.AppendUint16(o, z.Kind)
+	// string "Body"
+	o = append(o, 0xa4, 0x42, 0x6f, 0x64, 0x79)
+	o = msgp.AppendBytes(o, z.Body)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Step) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Kind":
+			z.Kind, bts, err = msgp.ReadUint16Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Kind")
+				return
+			}
+		case "Body":
+			z.Body, bts, err = msgp.ReadBytesBytes(bts, z.Body)
+			if err != nil {
+				err = msgp.WrapError(err, "Body")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Step) Msgsize() (s int) {
+	s = 1 + 5 + msgp.Uint16Size + 5 + msgp.BytesPrefixSize + len(z.Body)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *SwitchVolumes) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 6
@@ -9524,5 +9670,210 @@ func (z *WithdrawJoinToken) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z WithdrawJoinToken) Msgsize() (s int) {
 	s = 1 + 7 + msgp.StringPrefixSize + len(z.Digest)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *WriteObjects) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 4
+	// string "Bases"
+	o = append(o, 0x84, 0xa5, 0x42, 0x61, 0x73, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Bases)))
+	for za0001 := range z.Bases {
+		o, err = z.Bases[za0001].MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Bases", za0001)
+			return
+		}
+	}
+	// string "Steps"
+	o = append(o, 0xa5, 0x53, 0x74, 0x65, 0x70, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Steps)))
+	for za0002 := range z.Steps {
+		// map header, size 2
+		// string "Kind"
+		o = append(o, 0x82, 0xa4, 0x4b, 0x69, 0x6e, 0x64)
+		o = msgp.AppendUint16(o, z.Steps[za0002].Kind)
+		// string "Body"
+		o = append(o, 0xa4, 0x42, 0x6f, 0x64, 0x79)
+		o = msgp.AppendBytes(o, z.Steps[za0002].Body)
+	}
+	// string "Put"
+	o = append(o, 0xa3, 0x50, 0x75, 0x74)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Put)))
+	for za0003 := range z.Put {
+		o, err = z.Put[za0003].MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Put", za0003)
+			return
+		}
+	}
+	// string "Delete"
+	o = append(o, 0xa6, 0x44, 0x65, 0x6c, 0x65, 0x74, 0x65)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Delete)))
+	for za0004 := range z.Delete {
+		o, err = z.Delete[za0004].MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Delete", za0004)
+			return
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *WriteObjects) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Bases":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Bases")
+				return
+			}
+			if cap(z.Bases) >= int(zb0002) {
+				z.Bases = (z.Bases)[:zb0002]
+			} else {
+				z.Bases = make([]kube.Basis, zb0002)
+			}
+			for za0001 := range z.Bases {
+				bts, err = z.Bases[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Bases", za0001)
+					return
+				}
+			}
+		case "Steps":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Steps")
+				return
+			}
+			if cap(z.Steps) >= int(zb0003) {
+				z.Steps = (z.Steps)[:zb0003]
+			} else {
+				z.Steps = make([]Step, zb0003)
+			}
+			for za0002 := range z.Steps {
+				var zb0004 uint32
+				zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Steps", za0002)
+					return
+				}
+				for zb0004 > 0 {
+					zb0004--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Steps", za0002)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Kind":
+						z.Steps[za0002].Kind, bts, err = msgp.ReadUint16Bytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Steps", za0002, "Kind")
+							return
+						}
+					case "Body":
+						z.Steps[za0002].Body, bts, err = msgp.ReadBytesBytes(bts, z.Steps[za0002].Body)
+						if err != nil {
+							err = msgp.WrapError(err, "Steps", za0002, "Body")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Steps", za0002)
+							return
+						}
+					}
+				}
+			}
+		case "Put":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Put")
+				return
+			}
+			if cap(z.Put) >= int(zb0005) {
+				z.Put = (z.Put)[:zb0005]
+			} else {
+				z.Put = make([]kube.Object, zb0005)
+			}
+			for za0003 := range z.Put {
+				bts, err = z.Put[za0003].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Put", za0003)
+					return
+				}
+			}
+		case "Delete":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Delete")
+				return
+			}
+			if cap(z.Delete) >= int(zb0006) {
+				z.Delete = (z.Delete)[:zb0006]
+			} else {
+				z.Delete = make([]kube.Ref, zb0006)
+			}
+			for za0004 := range z.Delete {
+				bts, err = z.Delete[za0004].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Delete", za0004)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *WriteObjects) Msgsize() (s int) {
+	s = 1 + 6 + msgp.ArrayHeaderSize
+	for za0001 := range z.Bases {
+		s += z.Bases[za0001].Msgsize()
+	}
+	s += 6 + msgp.ArrayHeaderSize
+	for za0002 := range z.Steps {
+		s += 1 + 5 + msgp.Uint16Size + 5 + msgp.BytesPrefixSize + len(z.Steps[za0002].Body)
+	}
+	s += 4 + msgp.ArrayHeaderSize
+	for za0003 := range z.Put {
+		s += z.Put[za0003].Msgsize()
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0004 := range z.Delete {
+		s += z.Delete[za0004].Msgsize()
+	}
 	return
 }

@@ -86,6 +86,9 @@ var levels = map[Kind]feature.Level{
 
 	KindPutNetworkPolicy:    feature.Policies,
 	KindDeleteNetworkPolicy: feature.Policies,
+
+	KindWriteObjects:  feature.Objects,
+	KindDeleteObjects: feature.Objects,
 }
 
 // levelRequirer is implemented by commands whose required feature level depends on their content.

@@ -164,6 +164,9 @@ var kinds = map[Kind]kind{
 
 	KindPutNetworkPolicy:    {func() command { return new(PutNetworkPolicy) }, nil},
 	KindDeleteNetworkPolicy: {func() command { return new(DeleteNetworkPolicy) }, nil},
+
+	KindWriteObjects:  {func() command { return new(WriteObjects) }, objectsResult},
+	KindDeleteObjects: {func() command { return new(WriteObjects) }, objectsResult},
 }
 
 // Apply applies an entry and returns the outcomes in the order of its commands. Each command is atomic, and all

@@ -229,6 +229,7 @@ func (x *tx) purgeJob(job *model.Job) {
 	x.Delete(job)
 	x.updateRoutes(job)
 	x.releasePolicies(job)
+	x.deleteObject(x.ObjectOfJob(job.Namespace, job.ID))
 }
 
 // copySubmission copies the source text of the job version last to the version next, which was derived from it.

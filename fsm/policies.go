@@ -7,6 +7,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -57,6 +58,7 @@ func (c *DeleteNetworkPolicy) apply(x *tx) (result, error) {
 		return nil, derivedError(now)
 	}
 	x.Delete(now)
+	x.deleteObject(x.Object(kube.Key{Namespace: c.Namespace, Group: kube.Networking, Kind: "NetworkPolicy", Name: c.Name}))
 	return nil, nil
 }
 

@@ -113,6 +113,9 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	if err := x.dropNamespacePolicies(c.Name); err != nil {
 		return nil, err
 	}
+	if err := x.dropNamespaceObjects(c.Name); err != nil {
+		return nil, err
+	}
 	x.Delete(now)
 	return nil, nil
 }

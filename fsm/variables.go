@@ -4,6 +4,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // Command kinds for variables.
@@ -99,6 +100,9 @@ func (c *DeleteVariable) apply(x *tx) (result, error) {
 			x.Delete(lock)
 		}
 		x.announceUsers(c.Namespace, c.Path, 0)
+		if key, ok := kube.KeyOfVariable(c.Namespace, c.Path); ok {
+			x.deleteObject(x.Object(key))
+		}
 	}
 	return out, nil
 }

@@ -34352,42 +34352,60 @@ func (z WaitConfig) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *WorkloadIdentity) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 10
-	// string "Name"
-	o = append(o, 0x8a, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
-	// string "Audience"
-	o = append(o, 0xa8, 0x41, 0x75, 0x64, 0x69, 0x65, 0x6e, 0x63, 0x65)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Audience)))
-	for za0001 := range z.Audience {
-		o = msgp.AppendString(o, z.Audience[za0001])
+	// check for omitted fields
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
+	_ = zb0001Mask
+	if z.Kubernetes == false {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
-	// string "ChangeMode"
-	o = append(o, 0xaa, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x4d, 0x6f, 0x64, 0x65)
-	o = msgp.AppendString(o, z.ChangeMode)
-	// string "ChangeSignal"
-	o = append(o, 0xac, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x53, 0x69, 0x67, 0x6e, 0x61, 0x6c)
-	o = msgp.AppendString(o, z.ChangeSignal)
-	// string "Env"
-	o = append(o, 0xa3, 0x45, 0x6e, 0x76)
-	o = msgp.AppendBool(o, z.Env)
-	// string "File"
-	o = append(o, 0xa4, 0x46, 0x69, 0x6c, 0x65)
-	o = msgp.AppendBool(o, z.File)
-	// string "Filepath"
-	o = append(o, 0xa8, 0x46, 0x69, 0x6c, 0x65, 0x70, 0x61, 0x74, 0x68)
-	o = msgp.AppendString(o, z.Filepath)
-	// string "ServiceName"
-	o = append(o, 0xab, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.ServiceName)
-	// string "TTL"
-	o = append(o, 0xa3, 0x54, 0x54, 0x4c)
-	o = msgp.AppendDuration(o, z.TTL)
-	// string "ExtraClaims"
-	o = append(o, 0xab, 0x45, 0x78, 0x74, 0x72, 0x61, 0x43, 0x6c, 0x61, 0x69, 0x6d, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.ExtraClaims)))
-	for za0002 := range z.ExtraClaims {
-		o = msgp.AppendString(o, z.ExtraClaims[za0002])
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		// string "Audience"
+		o = append(o, 0xa8, 0x41, 0x75, 0x64, 0x69, 0x65, 0x6e, 0x63, 0x65)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Audience)))
+		for za0001 := range z.Audience {
+			o = msgp.AppendString(o, z.Audience[za0001])
+		}
+		// string "ChangeMode"
+		o = append(o, 0xaa, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x4d, 0x6f, 0x64, 0x65)
+		o = msgp.AppendString(o, z.ChangeMode)
+		// string "ChangeSignal"
+		o = append(o, 0xac, 0x43, 0x68, 0x61, 0x6e, 0x67, 0x65, 0x53, 0x69, 0x67, 0x6e, 0x61, 0x6c)
+		o = msgp.AppendString(o, z.ChangeSignal)
+		// string "Env"
+		o = append(o, 0xa3, 0x45, 0x6e, 0x76)
+		o = msgp.AppendBool(o, z.Env)
+		// string "File"
+		o = append(o, 0xa4, 0x46, 0x69, 0x6c, 0x65)
+		o = msgp.AppendBool(o, z.File)
+		// string "Filepath"
+		o = append(o, 0xa8, 0x46, 0x69, 0x6c, 0x65, 0x70, 0x61, 0x74, 0x68)
+		o = msgp.AppendString(o, z.Filepath)
+		// string "ServiceName"
+		o = append(o, 0xab, 0x53, 0x65, 0x72, 0x76, 0x69, 0x63, 0x65, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.ServiceName)
+		// string "TTL"
+		o = append(o, 0xa3, 0x54, 0x54, 0x4c)
+		o = msgp.AppendDuration(o, z.TTL)
+		// string "ExtraClaims"
+		o = append(o, 0xab, 0x45, 0x78, 0x74, 0x72, 0x61, 0x43, 0x6c, 0x61, 0x69, 0x6d, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.ExtraClaims)))
+		for za0002 := range z.ExtraClaims {
+			o = msgp.AppendString(o, z.ExtraClaims[za0002])
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Kubernetes"
+			o = append(o, 0xaa, 0x4b, 0x75, 0x62, 0x65, 0x72, 0x6e, 0x65, 0x74, 0x65, 0x73)
+			o = msgp.AppendBool(o, z.Kubernetes)
+		}
 	}
 	return
 }
@@ -34496,6 +34514,12 @@ func (z *WorkloadIdentity) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Kubernetes":
+			z.Kubernetes, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Kubernetes")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -34518,5 +34542,6 @@ func (z *WorkloadIdentity) Msgsize() (s int) {
 	for za0002 := range z.ExtraClaims {
 		s += msgp.StringPrefixSize + len(z.ExtraClaims[za0002])
 	}
+	s += 11 + msgp.BoolSize
 	return
 }

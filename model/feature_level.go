@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksServiceAccount):
+		return feature.Objects
 	case slices.ContainsFunc(j.TaskGroups, asksNetworkPolicy):
 		return feature.Policies
 	case slices.ContainsFunc(j.TaskGroups, asksCopies):
@@ -67,6 +69,8 @@ const AttrLevel = "steppe.feature_level"
 // NodeLevel returns the lowest AttrLevel that an agent needs to run the group correctly, or 0 if any agent can.
 func (g *TaskGroup) NodeLevel() feature.Level {
 	switch {
+	case asksServiceAccount(g):
+		return feature.Objects
 	case asksNetworkPolicy(g):
 		return feature.Policies
 	case asksCopies(g):
@@ -100,6 +104,11 @@ func asksFiles(g *TaskGroup) bool {
 // asksIdentity reports whether a task of the group gets a token.
 func asksIdentity(g *TaskGroup) bool {
 	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return len(t.ExposedIdentities()) > 0 })
+}
+
+// asksServiceAccount reports whether a task of the group gets the files of a Kubernetes service account.
+func asksServiceAccount(g *TaskGroup) bool {
+	return g != nil && slices.ContainsFunc(g.Tasks, func(t *Task) bool { return t != nil && t.Identity != nil && t.Identity.Kubernetes })
 }
 
 // asksCatalog reports whether a service of the group uses a setting that older servers reject or drop.

@@ -20,7 +20,7 @@ func (t *Task) ExposedIdentities() []*WorkloadIdentity {
 		return nil
 	}
 	var out []*WorkloadIdentity
-	if w := t.Identity; w != nil && (w.Env || w.File) {
+	if w := t.Identity; w != nil && (w.Env || w.File || w.Kubernetes) {
 		named := *w
 		named.Name = DefaultIdentity
 		out = append(out, &named)

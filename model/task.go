@@ -154,6 +154,8 @@ type WorkloadIdentity struct {
 	ServiceName  string
 	TTL          time.Duration
 	ExtraClaims  []string
+	// Kubernetes gives the task the files and the environment with which clients in a pod find the Kubernetes API.
+	Kubernetes bool `msg:",omitempty" json:",omitempty"`
 }
 
 // Action is a command that can be run in a task on demand.

@@ -142,10 +142,13 @@ const (
 	// Policies allows network policies and closed namespaces, and stores all addresses of an allocation: older servers
 	// would leave everything open.
 	Policies Level = 42
+	// Objects keeps Kubernetes objects in a table, and gives tasks the files of a service account: older servers have
+	// no such table, and would drop the setting.
+	Objects Level = 43
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Policies
+const Newest = Objects
 
 // Description says what a level brings.
 type Description struct {
@@ -199,6 +202,7 @@ func All() []Description {
 		{Copies, "copies", "The cluster makes backups, and volumes can move and have a standby or a size."},
 		{Mesh, "cluster network", "Allocations have addresses that work on all nodes, and traffic between nodes is encrypted."},
 		{Policies, "network policies", "Groups and namespaces say who may connect to their instances, and where those may connect to."},
+		{Objects, "kubernetes objects", "kubectl and Helm can change the cluster, and share their objects with steppe apply."},
 	}
 }
 

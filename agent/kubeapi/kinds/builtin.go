@@ -1,0 +1,140 @@
+package kinds
+
+import (
+	"slices"
+	"strings"
+	"sync"
+
+	appsv1 "k8s.io/api/apps/v1"
+	authenticationv1 "k8s.io/api/authentication/v1"
+	authorizationv1 "k8s.io/api/authorization/v1"
+	autoscalingv1 "k8s.io/api/autoscaling/v1"
+	autoscalingv2 "k8s.io/api/autoscaling/v2"
+	batchv1 "k8s.io/api/batch/v1"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+)
+
+// Groups that the front treats specially.
+const (
+	Extensions = "apiextensions.k8s.io"
+	Metrics    = "metrics.k8s.io"
+)
+
+// Builtin returns the resources that every cluster has. Of several versions of a kind, the preferred one is first.
+var Builtin = sync.OnceValue(func() []*Resource {
+	return slices.Concat(coreResources(), workloadResources(), otherResources())
+})
+
+// Lookup returns the preferred version of a built-in kind, or nil.
+func Lookup(group, kind string) *Resource {
+	for _, r := range Builtin() {
+		if r.Group == group && r.Kind == kind {
+			return r
+		}
+	}
+	return nil
+}
+
+// typed declares a namespaced resource with a Go type. names are its plural and its short names.
+func typed[T any, P interface {
+	*T
+	Object
+}](apiVersion, kind, names string, role Role) *Resource {
+	r := untyped(apiVersion, kind, names, role)
+	r.empty = func() Object { return P(new(T)) }
+	return r
+}
+
+func untyped(apiVersion, kind, names string, role Role) *Resource {
+	gvk, words := schema.FromAPIVersionAndKind(apiVersion, kind), strings.Fields(names)
+	return &Resource{
+		Group: gvk.Group, Version: gvk.Version, Kind: kind, Plural: words[0], Singular: strings.ToLower(kind), ShortNames: words[1:],
+		Namespaced: true, Role: role,
+	}
+}
+
+func (r *Resource) clusterWide() *Resource {
+	r.Namespaced = false
+	return r
+}
+
+// inAll puts the resource into the category of kubectl get all.
+func (r *Resource) inAll() *Resource {
+	r.Categories = []string{"all"}
+	return r
+}
+
+func (r *Resource) with(subresources ...string) *Resource {
+	r.Subresources = subresources
+	return r
+}
+
+func (r *Resource) because(noEffect string) *Resource {
+	r.NoEffect = noEffect
+	return r
+}
+
+func coreResources() []*Resource {
+	return []*Resource{
+		typed[corev1.ConfigMap]("v1", "ConfigMap", "configmaps cm", Converted),
+		typed[corev1.Endpoints]("v1", "Endpoints", "endpoints ep", Derived),
+		typed[corev1.Event]("v1", "Event", "events ev", Stored),
+		typed[corev1.Namespace]("v1", "Namespace", "namespaces ns", Converted).clusterWide(),
+		typed[corev1.Node]("v1", "Node", "nodes no", Derived).clusterWide(),
+		typed[corev1.PersistentVolume]("v1", "PersistentVolume", "persistentvolumes pv", Converted).clusterWide(),
+		typed[corev1.PersistentVolumeClaim]("v1", "PersistentVolumeClaim", "persistentvolumeclaims pvc", Converted),
+		typed[corev1.Pod]("v1", "Pod", "pods po", Converted).inAll().with("attach", "eviction", "exec", "log", "portforward"),
+		typed[corev1.ReplicationController]("v1", "ReplicationController", "replicationcontrollers rc", Converted).inAll().with("scale"),
+		typed[corev1.Secret]("v1", "Secret", "secrets", Converted),
+		typed[corev1.Service]("v1", "Service", "services svc", Converted).inAll(),
+		typed[corev1.ServiceAccount]("v1", "ServiceAccount", "serviceaccounts sa", Converted),
+	}
+}
+
+func workloadResources() []*Resource {
+	return []*Resource{
+		typed[appsv1.ControllerRevision]("apps/v1", "ControllerRevision", "controllerrevisions", Derived),
+		typed[appsv1.DaemonSet]("apps/v1", "DaemonSet", "daemonsets ds", Converted).inAll(),
+		typed[appsv1.Deployment]("apps/v1", "Deployment", "deployments deploy", Converted).inAll().with("scale"),
+		typed[appsv1.ReplicaSet]("apps/v1", "ReplicaSet", "replicasets rs", Converted).inAll().with("scale"),
+		typed[appsv1.StatefulSet]("apps/v1", "StatefulSet", "statefulsets sts", Converted).inAll().with("scale"),
+		typed[autoscalingv2.HorizontalPodAutoscaler]("autoscaling/v2", "HorizontalPodAutoscaler", "horizontalpodautoscalers hpa", Converted).inAll(),
+		typed[autoscalingv1.HorizontalPodAutoscaler]("autoscaling/v1", "HorizontalPodAutoscaler", "horizontalpodautoscalers hpa", Converted).inAll(),
+		typed[batchv1.CronJob]("batch/v1", "CronJob", "cronjobs cj", Converted).inAll(),
+		typed[batchv1.Job]("batch/v1", "Job", "jobs", Converted).inAll(),
+	}
+}
+
+func otherResources() []*Resource {
+	const (
+		rbac    = "rbac.authorization.k8s.io/v1"
+		noRoles = "roles and their bindings are stored without effect: Steppe's policies give permissions (steppe acl policy apply)"
+	)
+	return []*Resource{
+		untyped(Extensions+"/v1", "CustomResourceDefinition", "customresourcedefinitions crd crds", Stored).clusterWide(),
+		typed[authenticationv1.SelfSubjectReview]("authentication.k8s.io/v1", "SelfSubjectReview", "selfsubjectreviews", Review).clusterWide(),
+		typed[authorizationv1.SelfSubjectAccessReview]("authorization.k8s.io/v1", "SelfSubjectAccessReview", "selfsubjectaccessreviews", Review).clusterWide(),
+		typed[authorizationv1.SelfSubjectRulesReview]("authorization.k8s.io/v1", "SelfSubjectRulesReview", "selfsubjectrulesreviews", Review).clusterWide(),
+		typed[coordinationv1.Lease]("coordination.k8s.io/v1", "Lease", "leases", Stored),
+		typed[discoveryv1.EndpointSlice]("discovery.k8s.io/v1", "EndpointSlice", "endpointslices", Derived),
+		untyped("gateway.networking.k8s.io/v1", "Gateway", "gateways gtw", Converted),
+		untyped("gateway.networking.k8s.io/v1", "HTTPRoute", "httproutes", Converted),
+		untyped(Metrics+"/v1beta1", "NodeMetrics", "nodes", Derived).clusterWide(),
+		untyped(Metrics+"/v1beta1", "PodMetrics", "pods", Derived),
+		typed[networkingv1.Ingress]("networking.k8s.io/v1", "Ingress", "ingresses ing", Converted),
+		typed[networkingv1.IngressClass]("networking.k8s.io/v1", "IngressClass", "ingressclasses", Inert).clusterWide().
+			because("the ingress of every node serves the routes, and needs no class"),
+		typed[networkingv1.NetworkPolicy]("networking.k8s.io/v1", "NetworkPolicy", "networkpolicies netpol", Converted),
+		typed[policyv1.PodDisruptionBudget]("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets pdb", Converted),
+		typed[rbacv1.ClusterRole](rbac, "ClusterRole", "clusterroles", Inert).clusterWide().because(noRoles),
+		typed[rbacv1.ClusterRoleBinding](rbac, "ClusterRoleBinding", "clusterrolebindings", Inert).clusterWide().because(noRoles),
+		typed[rbacv1.Role](rbac, "Role", "roles", Inert).because(noRoles),
+		typed[rbacv1.RoleBinding](rbac, "RoleBinding", "rolebindings", Inert).because(noRoles),
+	}
+}

@@ -1,0 +1,96 @@
+// Package kinds knows the form of Kubernetes objects: which resources there are, and how their objects are decoded,
+// patched, validated and stored. It knows nothing of jobs or of the cluster's state.
+package kinds
+
+import (
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// Object is a pointer to a type of k8s.io/api, or an *unstructured.Unstructured for a kind that has none.
+type Object interface {
+	metav1.Object
+	runtime.Object
+}
+
+// Role says what becomes of a resource's objects.
+type Role uint8
+
+// The roles.
+const (
+	// Converted objects are stored, and become jobs, variables, policies or namespaces. Their status is derived.
+	Converted Role = iota
+	// Stored objects are kept for other programs to read.
+	Stored
+	// Inert objects would have an effect in Kubernetes, and are only stored here.
+	Inert
+	// Derived objects are views of the cluster's state, and cannot be created.
+	Derived
+	// Review objects are questions: creating one answers it.
+	Review
+)
+
+// Resource is one version of a kind, as the API serves it.
+type Resource struct {
+	Group, Version, Kind   string
+	Plural, Singular       string
+	ShortNames, Categories []string
+	Namespaced             bool
+	Role                   Role
+	// NoEffect is the warning for an Inert object.
+	NoEffect string
+	// Subresources are the last parts of paths such as deployments/NAME/scale.
+	Subresources []string
+	// Custom is set if a CustomResourceDefinition defines the resource.
+	Custom *Custom
+
+	empty func() Object // nil for a kind without a Go type
+}
+
+// Custom has what a CustomResourceDefinition says about one version.
+type Custom struct {
+	ListKind string
+	Columns  []Column
+	// SelectableFields are further fields for field selectors, such as spec.color.
+	SelectableFields []string
+}
+
+// Column is an additional printer column.
+type Column struct {
+	Name, Type, Format, Description, JSONPath string
+	Priority                                  int32
+}
+
+// GroupVersionKind returns what an object's apiVersion and kind say.
+func (r *Resource) GroupVersionKind() schema.GroupVersionKind {
+	return schema.GroupVersionKind{Group: r.Group, Version: r.Version, Kind: r.Kind}
+}
+
+// GroupResource returns the resource as errors name it.
+func (r *Resource) GroupResource() schema.GroupResource {
+	return schema.GroupResource{Group: r.Group, Resource: r.Plural}
+}
+
+// APIVersion returns the apiVersion of the resource's objects.
+func (r *Resource) APIVersion() string { return strings.TrimPrefix(r.Group+"/"+r.Version, "/") }
+
+// Key returns the key of the row of one of the resource's objects.
+func (r *Resource) Key(namespace, name string) kube.Key {
+	return kube.Key{Namespace: namespace, Group: r.Group, Kind: r.Kind, Name: name}
+}
+
+// New returns an object that has only its apiVersion and kind.
+func (r *Resource) New() Object {
+	var o Object = &unstructured.Unstructured{Object: map[string]any{}}
+	if r.empty != nil {
+		o = r.empty()
+	}
+	o.GetObjectKind().SetGroupVersionKind(r.GroupVersionKind())
+	return o
+}

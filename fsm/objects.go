@@ -1,0 +1,155 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// Both kinds are WriteObjects. The second stores no object, so a server with a full disk still takes it.
+const (
+	KindWriteObjects  Kind = 220
+	KindDeleteObjects Kind = 221
+)
+
+// WriteObjects changes Kubernetes objects together with the jobs, variables, policies and namespaces that stand for
+// them: all of it, or nothing. It fails as any of its steps does. Value: *ObjectsResult.
+type WriteObjects struct {
+	// Bases are those that the steps' jobs were converted from.
+	Bases []kube.Basis
+	Steps []Step
+	// Put has, in each object's ModifyIndex, that of the row that it replaces, or 0 if there must be none.
+	Put    []kube.Object
+	Delete []kube.Ref
+}
+
+// Step is a command within WriteObjects.
+type Step struct {
+	Kind uint16
+	Body []byte
+}
+
+// ObjectsResult is the result of WriteObjects.
+type ObjectsResult struct {
+	// Stale is set if nothing was written, because a basis or an object has changed.
+	Stale bool
+	// Jobs has the results of the steps that change a job, in their order.
+	Jobs []JobResult
+}
+
+func objectsResult() result { return new(ObjectsResult) }
+
+// stepKinds are the commands that can be a Step.
+var stepKinds = map[Kind]func() command{
+	KindRegisterJob:         func() command { return new(RegisterJob) },
+	KindDeregisterJob:       func() command { return new(DeregisterJob) },
+	KindScaleJob:            func() command { return new(ScaleJob) },
+	KindPutVariable:         func() command { return new(PutVariable) },
+	KindDeleteVariable:      func() command { return new(DeleteVariable) },
+	KindPutNetworkPolicy:    func() command { return new(PutNetworkPolicy) },
+	KindDeleteNetworkPolicy: func() command { return new(DeleteNetworkPolicy) },
+	KindUpsertNamespace:     func() command { return new(UpsertNamespace) },
+}
+
+// Kind is KindWriteObjects or KindDeleteObjects.
+func (c *WriteObjects) Kind() Kind {
+	if len(c.Put) == 0 {
+		return KindDeleteObjects
+	}
+	return KindWriteObjects
+}
+
+// apart gives each write an index of its own, which clients of the Kubernetes API take for its version.
+func (*WriteObjects) apart() string { return "objects" }
+
+func (c *WriteObjects) apply(x *tx) (result, error) {
+	out := &ObjectsResult{Stale: c.stale(x)}
+	if out.Stale {
+		return out, nil
+	}
+	for _, step := range c.Steps {
+		res, err := x.step(step)
+		if err != nil {
+			return nil, err
+		}
+		if job, ok := res.(*JobResult); ok {
+			out.Jobs = append(out.Jobs, *job)
+		}
+	}
+	for _, ref := range c.Delete {
+		x.deleteObject(x.Object(ref.Key))
+	}
+	for i := range c.Put {
+		if err := x.putObject(&c.Put[i]); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+func (c *WriteObjects) stale(x *tx) bool {
+	changed := func(key kube.Key, index uint64) bool {
+		now := x.Object(key)
+		return now == nil && index != 0 || now != nil && now.ModifyIndex != index
+	}
+	return slices.ContainsFunc(c.Bases, func(b kube.Basis) bool { return x.ObjectBasis(b.Namespace) != b }) ||
+		slices.ContainsFunc(c.Put, func(o kube.Object) bool { return changed(o.Key, o.ModifyIndex) }) ||
+		slices.ContainsFunc(c.Delete, func(r kube.Ref) bool { return changed(r.Key, r.ModifyIndex) })
+}
+
+func (x *tx) step(s Step) (result, error) {
+	newCommand := stepKinds[Kind(s.Kind)]
+	if newCommand == nil {
+		return nil, model.Errorf(model.CodeInternal, "a command of kind %d cannot be written with objects", s.Kind)
+	}
+	cmd := newCommand()
+	if err := decodeBody(cmd, s.Body); err != nil {
+		return nil, err
+	}
+	if err := x.gate(Kind(s.Kind), cmd); err != nil {
+		return nil, err
+	}
+	res, err := cmd.apply(x)
+	if v, ok := res.(*VariableResult); ok && v.Conflict {
+		return nil, model.Errorf(model.CodeConflict, "the variable %q is locked, or has changed meanwhile", v.Variable.Path)
+	}
+	return res, err
+}
+
+func (x *tx) putObject(next *kube.Object) error {
+	key := next.Key
+	if key.Namespace != "" && x.Namespace(key.Namespace) == nil {
+		return model.Errorf(model.CodeNotFound, "%s %q is in nonexistent namespace %q", key.Kind, key.Name, key.Namespace)
+	}
+	if other := x.ObjectOfJob(key.Namespace, next.Job); other != nil && other.Key != key {
+		x.Delete(other) // steppe apply has replaced its job with one of another kind
+	}
+	next.ModifyIndex = x.index
+	if now := x.Object(key); now != nil {
+		next.UID, next.CreateIndex, next.CreateTime = now.UID, now.CreateIndex, now.CreateTime
+	} else if next.CreateIndex == 0 { // a migrated record keeps its place, which decides who gets a contested port
+		next.CreateIndex, next.CreateTime = x.index, x.time
+	}
+	if n := len(next.Revisions); n > 0 && next.Revisions[n-1].Index == 0 {
+		next.Revisions[n-1].Index, next.Revisions[n-1].Time = x.index, x.time
+	}
+	x.Put(next)
+	return nil
+}
+
+// deleteObject deletes an object, which may be nil.
+func (x *tx) deleteObject(o *kube.Object) {
+	if o != nil {
+		x.Delete(o)
+	}
+}
+
+// dropNamespaceObjects deletes the object of a namespace, and refuses if there are others in it.
+func (x *tx) dropNamespaceObjects(name string) error {
+	for o := range x.ObjectsIn(name) {
+		return model.Errorf(model.CodeConflict, "namespace %q has Kubernetes objects, such as the %s %q: kubectl delete namespace %[1]s deletes them too", name, o.Key.Kind, o.Key.Name)
+	}
+	x.deleteObject(x.Object(kube.Key{Kind: "Namespace", Name: name}))
+	return nil
+}

@@ -1,0 +1,82 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// TableObjects holds the Kubernetes objects that were applied.
+const TableObjects Table = "objects"
+
+const (
+	objectsByKind = 1
+	objectsByJob  = 2
+	objectsOwned  = 3
+)
+
+var objectSchema = declare(schema[kube.Object]{
+	name: TableObjects, section: 73,
+	key: func(o *kube.Object) string { return o.Key.String() },
+	indexes: []index[kube.Object]{
+		{order: compareObjects},
+		{order: func(a, b *kube.Object) int {
+			return cmp.Or(comparePair(a.Key.Group, a.Key.Kind, b.Key.Group, b.Key.Kind), compareObjects(a, b))
+		}},
+		{
+			order: func(a, b *kube.Object) int {
+				return cmp.Or(comparePair(a.Key.Namespace, a.Job, b.Key.Namespace, b.Job), compareObjects(a, b))
+			},
+			has: func(o *kube.Object) bool { return o.Job != "" },
+		},
+		{order: compareObjects, has: func(o *kube.Object) bool { return len(o.Owners) > 0 }},
+	},
+})
+
+func compareObjects(a, b *kube.Object) int { return a.Key.Compare(b.Key) }
+
+// Object returns an object, or nil.
+func (s *Snapshot) Object(key kube.Key) *kube.Object {
+	return objectSchema.tree(s, byKey).Get(func(o *kube.Object) int { return o.Key.Compare(key) })
+}
+
+// ObjectsIn yields the objects of a namespace by group, kind and name. Those of the whole cluster are in "".
+func (s *Snapshot) ObjectsIn(namespace string) iter.Seq[*kube.Object] {
+	return objectSchema.tree(s, byKey).Scan(func(o *kube.Object) int { return strings.Compare(o.Key.Namespace, namespace) }, nil, false)
+}
+
+// ObjectsOfKind yields the objects of a kind by namespace and name. The namespaces "" and "*" mean all.
+func (s *Snapshot) ObjectsOfKind(group, kind, namespace string) iter.Seq[*kube.Object] {
+	return objectSchema.tree(s, objectsByKind).Scan(func(o *kube.Object) int {
+		c := comparePair(o.Key.Group, o.Key.Kind, group, kind)
+		if c != 0 || namespace == "" || namespace == model.AllNamespaces {
+			return c
+		}
+		return strings.Compare(o.Key.Namespace, namespace)
+	}, nil, false)
+}
+
+// ObjectOfJob returns the workload that a job was converted from, or nil.
+func (s *Snapshot) ObjectOfJob(namespace, id string) *kube.Object {
+	return objectSchema.tree(s, objectsByJob).Get(func(o *kube.Object) int { return comparePair(o.Key.Namespace, o.Job, namespace, id) })
+}
+
+// OwnedObjects yields the objects that have owners.
+func (s *Snapshot) OwnedObjects() iter.Seq[*kube.Object] {
+	return objectSchema.tree(s, objectsOwned).All()
+}
+
+// ObjectBasis returns the basis of a conversion of the namespace's objects.
+func (s *Snapshot) ObjectBasis(namespace string) kube.Basis {
+	b := kube.Basis{Namespace: namespace}
+	for o := range s.ObjectsIn(namespace) {
+		if o.Key.Converted() {
+			b.Count++
+			b.Index = max(b.Index, o.ModifyIndex)
+		}
+	}
+	return b
+}

@@ -1,0 +1,48 @@
+package kube
+
+import "strings"
+
+// The API groups that have converted kinds, apart from the core group.
+const (
+	Apps        = "apps"
+	Batch       = "batch"
+	Autoscaling = "autoscaling"
+	Policy      = "policy"
+	Networking  = "networking.k8s.io"
+	Gateway     = "gateway.networking.k8s.io"
+)
+
+// convertedKinds has the group of each kind that jobs, variables and network policies are made of.
+var convertedKinds = map[string]string{
+	"ConfigMap": "", "Secret": "", "PersistentVolume": "", "PersistentVolumeClaim": "", "Service": "", "Pod": "", "ReplicationController": "",
+	"ServiceAccount": "", "Deployment": Apps, "StatefulSet": Apps, "DaemonSet": Apps, "ReplicaSet": Apps, "Job": Batch, "CronJob": Batch,
+	"HorizontalPodAutoscaler": Autoscaling, "PodDisruptionBudget": Policy, "Ingress": Networking, "NetworkPolicy": Networking,
+	"Gateway": Gateway, "HTTPRoute": Gateway,
+}
+
+// KeyOf returns the key of an object of a converted kind. ok is false for other kinds.
+func KeyOf(namespace, kind, name string) (key Key, ok bool) {
+	group, ok := convertedKinds[kind]
+	return Key{namespace, group, kind, name}, ok
+}
+
+// Converted reports whether the object takes part in the conversion of its namespace to jobs.
+func (k Key) Converted() bool {
+	group, ok := convertedKinds[k.Kind]
+	return ok && group == k.Group
+}
+
+// VariablePath returns the path of the variable that has the values of a ConfigMap or Secret, and "" for other kinds.
+func (k Key) VariablePath() string {
+	if k.Group == "" && (k.Kind == "ConfigMap" || k.Kind == "Secret") {
+		return strings.ToLower(k.Kind) + "s/" + k.Name
+	}
+	return ""
+}
+
+// KeyOfVariable is the inverse of VariablePath.
+func KeyOfVariable(namespace, path string) (key Key, ok bool) {
+	dir, name, _ := strings.Cut(path, "/")
+	kind := map[string]string{"configmaps": "ConfigMap", "secrets": "Secret"}[dir]
+	return Key{Namespace: namespace, Kind: kind, Name: name}, kind != "" && name != "" && !strings.Contains(name, "/")
+}

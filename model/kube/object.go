@@ -1,0 +1,106 @@
+// Package kube has the stored form of Kubernetes objects, which kubectl and steppe apply share.
+//
+// Contract and invariants:
+//
+//   - An object is what was applied. Whatever the cluster observes of it, such as a Deployment's status, is derived
+//     from its job and is not stored.
+//   - The values of a ConfigMap or Secret are in its variable, never in its manifest.
+package kube
+
+import (
+	"slices"
+	"strings"
+)
+
+//go:generate go tool msgp -file object.go -o codec_gen.go -tests=false -io=false
+
+// MaxObjectBytes is the largest manifest, and also Kubernetes' limit.
+const MaxObjectBytes = 3 << 19
+
+// Key names an object. Namespace is empty for one of the whole cluster, and Group for Kubernetes' core group.
+type Key struct{ Namespace, Group, Kind, Name string }
+
+// String is the key of the object's row.
+func (k Key) String() string { return k.Namespace + "/" + k.Group + "/" + k.Kind + "/" + k.Name }
+
+// Compare orders keys by namespace, group, kind and name.
+func (k Key) Compare(other Key) int {
+	a, b := [...]string{k.Namespace, k.Group, k.Kind, k.Name}, [...]string{other.Namespace, other.Group, other.Kind, other.Name}
+	return slices.CompareFunc(a[:], b[:], strings.Compare)
+}
+
+// Object is an applied object.
+type Object struct {
+	Key Key
+	UID string
+	// Manifest is the object's JSON. Of the metadata it has only the name, generateName, labels and annotations. In a
+	// manifest from steppe apply, numbers and booleans may be strings, and the apiVersion may be missing.
+	Manifest []byte
+	// Managers is the JSON of metadata.managedFields.
+	Managers   []byte   `msg:",omitempty"`
+	Owners     []Owner  `msg:",omitempty"`
+	Finalizers []string `msg:",omitempty"`
+	// Sealed is the encrypted annotation in which kubectl keeps a copy of a ConfigMap or Secret.
+	Sealed string `msg:",omitempty"`
+
+	// Job is the ID of a workload's job.
+	Job string `msg:",omitempty"`
+	// Memo has what the converter found out for the object, such as the ports of its images.
+	Memo map[string]string `msg:",omitempty"`
+	// Waiting says why a workload's job has not been written from this manifest yet, or is empty.
+	Waiting string `msg:",omitempty"`
+	// Revisions are the pod templates that a workload has had, oldest first. The last is the current one.
+	Revisions []Revision `msg:",omitempty"`
+
+	// Generation counts the changes of everything but metadata and status.
+	Generation int64
+	// CreateTime and DeleteTime are in Unix nanoseconds. An object with a DeleteTime waits for its finalizers.
+	CreateTime  int64
+	DeleteTime  int64 `msg:",omitempty"`
+	CreateIndex uint64
+	ModifyIndex uint64
+}
+
+// Owner is an entry of metadata.ownerReferences.
+type Owner struct {
+	APIVersion, Kind, Name, UID string
+	Controller                  *bool `msg:",omitempty"`
+	BlockDeletion               *bool `msg:",omitempty"`
+}
+
+// Revision is one pod template of a workload.
+type Revision struct {
+	Number int64
+	// Hash identifies the template. After a rollback, two revisions have the same.
+	Hash     string
+	Template []byte
+	// Cause is the workload's annotation kubernetes.io/change-cause.
+	Cause string `msg:",omitempty"`
+	// Time and Index are those of the log entry that wrote the revision.
+	Time  int64
+	Index uint64
+}
+
+// Basis stands for the objects of a namespace that jobs were converted from. It differs after any change to them.
+type Basis struct {
+	Namespace string
+	Count     int
+	Index     uint64
+}
+
+// Ref names one version of an object.
+type Ref struct {
+	Key         Key
+	ModifyIndex uint64
+}
+
+// RevisionAt returns the revision of a job version that was written at index, or nil if there are no revisions.
+// Versions from before the oldest revision count as that one.
+func (o *Object) RevisionAt(index uint64) *Revision {
+	for i := len(o.Revisions) - 1; i >= 0; i-- {
+		if i == 0 || o.Revisions[i].Index <= index {
+			return &o.Revisions[i]
+		}
+	}
+	return nil
+}

@@ -1,0 +1,146 @@
+package kube
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strconv"
+)
+
+const (
+	// defaultHistory is Kubernetes' default for revisionHistoryLimit.
+	defaultHistory = 10
+	// maxHistoryBytes bounds the templates that an object keeps beside its current one.
+	maxHistoryBytes = 1 << 20
+)
+
+// Follow sets the Generation and Revisions of an object that replaces old, which may be nil. A new revision has
+// neither time nor index yet.
+func (o *Object) Follow(old *Object) error {
+	next, err := plainManifest(o.Manifest)
+	if err != nil {
+		return err
+	}
+	o.Generation, o.Revisions = 1, nil
+	if old != nil {
+		last, err := plainManifest(old.Manifest)
+		if err != nil {
+			return err
+		}
+		o.Generation, o.Revisions = old.Generation, slices.Clone(old.Revisions)
+		if hashOf(content(next)) != hashOf(content(last)) || old.DeleteTime == 0 && o.DeleteTime != 0 {
+			o.Generation++
+		}
+	}
+	if o.Key.Group == Apps && o.Key.Kind != "ReplicaSet" {
+		return o.revise(next)
+	}
+	return nil
+}
+
+// revise adds a revision if the pod template has changed.
+func (o *Object) revise(plain map[string]any) error {
+	var manifest struct{ Spec struct{ Template json.RawMessage } }
+	if err := json.Unmarshal(o.Manifest, &manifest); err != nil {
+		return err
+	}
+	next := Revision{Number: 1, Hash: hashOf(at(plain, "spec", "template")), Template: manifest.Spec.Template}
+	next.Cause, _ = at(plain, "metadata", "annotations", "kubernetes.io/change-cause").(string)
+	if n := len(o.Revisions); n > 0 && o.Revisions[n-1].Hash == next.Hash {
+		o.Revisions[n-1].Cause = next.Cause
+		return nil
+	} else if n > 0 {
+		next.Number = o.Revisions[n-1].Number + 1
+	}
+	text, _ := at(plain, "spec", "revisionHistoryLimit").(string)
+	limit, err := strconv.Atoi(text)
+	if err != nil {
+		limit = defaultHistory
+	}
+	// One always stays, because its pods are still running.
+	limit = max(limit, 1)
+	size := 0
+	for _, r := range o.Revisions {
+		size += len(r.Template)
+	}
+	for len(o.Revisions) > limit || len(o.Revisions) > 1 && size > maxHistoryBytes {
+		size -= len(o.Revisions[0].Template)
+		o.Revisions = o.Revisions[1:]
+	}
+	o.Revisions = append(o.Revisions, next)
+	return nil
+}
+
+// SameManifest reports whether two manifests differ only in how they are written.
+func SameManifest(a, b []byte) bool {
+	first, errFirst := plainManifest(a)
+	second, errSecond := plainManifest(b)
+	delete(first, "apiVersion")
+	delete(second, "apiVersion")
+	return errFirst == nil && errSecond == nil && bytes.Equal(encode(first), encode(second))
+}
+
+// plainManifest decodes a manifest into a form that is the same whether kubectl or steppe apply wrote it.
+func plainManifest(manifest []byte) (map[string]any, error) {
+	decoder := json.NewDecoder(bytes.NewReader(manifest))
+	decoder.UseNumber()
+	var object map[string]any
+	if err := decoder.Decode(&object); err != nil {
+		return nil, fmt.Errorf("the manifest is no JSON object: %w", err)
+	}
+	plain(object)
+	return object, nil
+}
+
+// plain turns scalars into strings, and removes null fields, in place.
+func plain(value any) any {
+	switch v := value.(type) {
+	case map[string]any:
+		for key, field := range v {
+			if field == nil {
+				delete(v, key)
+			} else {
+				v[key] = plain(field)
+			}
+		}
+	case []any:
+		for i := range v {
+			v[i] = plain(v[i])
+		}
+	case json.Number, bool:
+		return fmt.Sprint(v)
+	}
+	return value
+}
+
+// content returns the fields of a manifest that its generation counts.
+func content(manifest map[string]any) map[string]any {
+	out := map[string]any{}
+	for key, value := range manifest {
+		if key != "apiVersion" && key != "kind" && key != "metadata" && key != "status" {
+			out[key] = value
+		}
+	}
+	return out
+}
+
+func at(value any, path ...string) any {
+	for _, key := range path {
+		object, _ := value.(map[string]any)
+		value = object[key]
+	}
+	return value
+}
+
+func encode(value any) []byte {
+	data, _ := json.Marshal(value) // it was decoded from JSON
+	return data
+}
+
+func hashOf(value any) string {
+	h := fnv.New64a()
+	h.Write(encode(value))
+	return fmt.Sprintf("%016x", h.Sum64())[:10]
+}
