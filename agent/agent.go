@@ -263,6 +263,7 @@ func (a *Agent) httpPart() *part {
 			Servers: a.servers(), Agent: (*httpAgent)(a), ID: a.id, Region: a.cfg.Region, Gatherer: a.registry, Guard: a.guard,
 			Logger: a.log.With("component", "http"), Headers: a.cfg.HTTPHeaders, Debug: a.cfg.EnableDebug,
 			TLS: a.httpTLSConf, OwnTLS: a.ownTLS, MaxConnsPerIP: conns, Issuer: a.cfg.Server.OIDCIssuer, Doctor: a.doctor,
+			Kubernetes: a.kubernetes(),
 		}
 		if a.cl != nil {
 			conf.Local, conf.TaskConns = a.cl, a.cl.conns

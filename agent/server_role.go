@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"io"
+	"net/http"
 	"path/filepath"
 	"time"
 
@@ -34,6 +35,7 @@ type serverRole struct {
 	rpc      *rpc.Server
 	server   *server.Server
 	auth     *auth.Server
+	front    http.Handler // the Kubernetes API
 }
 
 // router tells the transport who leads.
@@ -110,6 +112,7 @@ func (a *Agent) newServer() error {
 	rpc.Handle(s.rpc, msg.AgentKeyring, a.keyring)
 	rpc.Handle(s.rpc, msg.AgentClock, tellTime)
 	rpc.Handle(s.rpc, msg.AgentTrust, a.moveTrust)
+	rpc.HandleStream(s.rpc, msg.KubernetesRelay, a.serveRelayed)
 	for _, c := range append(rpcFigures(s.rpc), diskFigures(s.host)...) {
 		if err := a.registry.Register(c); err != nil {
 			return err

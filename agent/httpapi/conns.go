@@ -76,7 +76,7 @@ func (t *connTable) Refuse(next http.Handler) http.Handler {
 			return
 		}
 		w.Header().Set("Connection", "close")
-		http.Error(w, fmt.Sprintf("your address has %d connections to this agent, all at work, and gets no more: "+
+		turnAway(w, r, fmt.Sprintf("your address has %d connections to this agent, all at work, and gets no more: "+
 			"end some, or raise limits.http_max_conns_per_client of the agent", t.max), http.StatusTooManyRequests)
 	})
 }

@@ -4,7 +4,7 @@
 // go through a Caller, which answers in process, or reaches a server.
 //
 // Invariants:
-//   - every route is in Server.table, with its methods and its documentation line;
+//   - every route is in Server.table, with its methods and its documentation line, but for those of Kubernetes;
 //   - an error's code becomes a status and a header in one place (writeError);
 //   - a web page of another origin writes nothing (checkOrigin);
 //   - a body is bounded before it is read, a slow reader by a write deadline.
@@ -69,6 +69,9 @@ type Config struct {
 	Doctor func(context.Context, msg.WriteOptions) []api.Finding
 	// Guard is access control; nil checks nothing here.
 	Guard Guard
+	// Kubernetes answers the paths of the Kubernetes API, and checks their permissions itself. A request's context
+	// has the caller's rpc.Credential. It may be nil.
+	Kubernetes http.Handler
 	// Issuer is the OIDC issuer of workload identities; "" turns discovery off.
 	Issuer string
 	// Gatherer has the metrics of /v1/metrics.
@@ -124,11 +127,14 @@ func New(cfg Config) *Server {
 	})
 	jobs := newJobPaths(s.routes)
 	s.handler = s.headers(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, poolPrefix) {
+		switch {
+		case isKubernetes(r):
+			s.serveKubernetes(w, r)
+		case strings.HasPrefix(r.URL.Path, poolPrefix):
 			pools.ServeHTTP(w, r)
-			return
+		default:
+			mux.ServeHTTP(w, jobs.escape(r))
 		}
-		mux.ServeHTTP(w, jobs.escape(r))
 	}))
 	return s
 }

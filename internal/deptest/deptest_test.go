@@ -75,6 +75,7 @@ var rules = []rule{
 	{pkgs: "agent/client/...", only: []string{"model", "plugins", "drivers", "agent/rpc", "agent/render", "agent/client", "agent/ingress", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "agent/ingress", only: []string{"model", "plugins", "agent/ingress/proxy", "drivers/shim/cgroup", "internal"}, why: "the proxy's process knows only the table that it is given"},
 	{pkgs: "agent/ingress/proxy", only: []string{"model", "internal"}, ban: []string{"os/exec"}, why: "it faces the internet, and knows nothing of agents or processes"},
+	{pkgs: "agent/kubeapi/relay", only: []string{"model", "agent/rpc", "internal/kubestatus"}, ban: []string{"k8s.io"}, why: "it passes bytes on, and understands none of them"},
 	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "agent/jobcheck", "api", "website", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "command/cluster", only: []string{"model", "api", "command", "internal", "packaging", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
 		why: "init, join and reset work on an agent's files"},

@@ -1,0 +1,89 @@
+package httpapi
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/internal/kubestatus"
+	"github.com/steppe-project/steppe/model"
+)
+
+// isKubernetes reports whether a request is for the Kubernetes API.
+func isKubernetes(r *http.Request) bool {
+	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	switch first {
+	case "api", "apis", "version", "openapi", "healthz", "livez", "readyz":
+		return true
+	}
+	return false
+}
+
+// serveKubernetes applies the limits of every route, and leaves permissions to Config.Kubernetes.
+func (s *Server) serveKubernetes(w http.ResponseWriter, r *http.Request) {
+	if s.cfg.Kubernetes == nil {
+		kubestatus.Write(w, http.StatusNotFound, "this agent does not offer the Kubernetes API")
+		return
+	}
+	q := &request{s: s, w: w, r: r}
+	defer q.releaseLargeBody()
+	q.r = r.WithContext(q.credit(r.Context(), q.token()))
+	if err := q.admitKubernetes(); err != nil {
+		kubestatus.Write(w, refusalStatus(err), err.Error())
+		return
+	}
+	s.cfg.Logger.Debug("request", "method", r.Method, "path", r.URL.Path)
+	s.cfg.Kubernetes.ServeHTTP(w, q.r)
+}
+
+// admitKubernetes checks a request's origin and rate, and reads its body into memory.
+func (q *request) admitKubernetes() error {
+	reads := q.r.Method == http.MethodGet || q.r.Method == http.MethodHead
+	upgrades := q.r.Header.Get("Upgrade") != ""
+	if !reads || upgrades {
+		if err := q.checkOrigin(); err != nil {
+			return err
+		}
+	}
+	if g, ctx := q.s.cfg.Guard, q.r.Context(); g != nil {
+		if err := q.limit(g.Throttle(ctx, rpc.CredentialOf(ctx))); err != nil {
+			return err
+		}
+	}
+	var body []byte
+	if !reads && !upgrades { // the others may last for days, and must not hold a slot for large bodies
+		var err error
+		if body, err = q.rawBody(MaxBodyBytes); err != nil {
+			return err
+		}
+	}
+	q.r.Body = io.NopCloser(bytes.NewReader(body))
+	q.r.ContentLength = int64(len(body))
+	q.r.TransferEncoding = nil
+	return nil
+}
+
+func refusalStatus(err error) int {
+	var own *statusError
+	switch {
+	case errors.As(err, &own):
+		return own.status
+	case model.CodeOf(err) == model.CodeDenied:
+		return http.StatusForbidden
+	case model.CodeOf(err) == model.CodeInvalid:
+		return http.StatusBadRequest
+	}
+	return http.StatusServiceUnavailable
+}
+
+// turnAway refuses a request before it is routed, in the form that its sender prints.
+func turnAway(w http.ResponseWriter, r *http.Request, text string, status int) {
+	if isKubernetes(r) {
+		kubestatus.Write(w, status, text)
+		return
+	}
+	http.Error(w, text, status)
+}

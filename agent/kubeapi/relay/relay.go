@@ -1,0 +1,115 @@
+// Package relay passes requests for the Kubernetes API from a client agent to a server.
+//
+// Each request has an RPC stream of its own, which carries HTTP/1.1. So watches and upgraded connections need no
+// special treatment. The server goes by the stream's credential alone: the client agent adds no rights.
+package relay
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httputil"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/kubestatus"
+)
+
+// New returns a handler that has one of the servers answer. A request's context must have the caller's
+// rpc.Credential, and its body must be of a bounded size.
+func New(servers rpc.Caller, log *slog.Logger) http.Handler {
+	return &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.RawQuery = r.In.URL.RawQuery // the server judges what does not parse
+			r.Out.Header.Del("Expect")             // the body is sent at once
+		},
+		Transport:    transport{servers},
+		ErrorLog:     slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+		ErrorHandler: fail,
+	}
+}
+
+func fail(w http.ResponseWriter, r *http.Request, err error) {
+	text := "no server answered: " + err.Error()
+	switch {
+	case rpc.IsUnknownMethod(err):
+		text = "the server that was asked is too old for the Kubernetes API: upgrade the servers"
+	case r.Method != http.MethodGet && !errors.Is(err, rpc.ErrNotSent):
+		text += "; the change may yet be applied"
+	}
+	kubestatus.Write(w, http.StatusServiceUnavailable, text)
+}
+
+type transport struct{ servers rpc.Caller }
+
+// RoundTrip implements http.RoundTripper.
+func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	var request bytes.Buffer
+	if err := r.Write(&request); err != nil {
+		return nil, err
+	}
+	st, err := msg.KubernetesRelay.Open(r.Context(), t.servers)
+	if err != nil {
+		return nil, err
+	}
+	_ = st.Send(&msg.RelayData{Data: request.Bytes()}) // if the stream has ended, Recv tells why
+	c := &conn{stream: st}
+	in := bufio.NewReader(c)
+	var resp *http.Response
+	if _, err = in.Peek(1); err == nil { // ReadResponse would hide some of the stream's errors
+		resp, err = http.ReadResponse(in, r)
+	}
+	if err != nil {
+		st.Close()
+		return nil, err
+	}
+	if resp.StatusCode == http.StatusSwitchingProtocols {
+		resp.Body = body{in, c}
+	} else {
+		resp.Body = body{resp.Body, c}
+	}
+	return resp, nil
+}
+
+// body is an answer's body. After an upgrade it is written to as well.
+type body struct {
+	io.Reader
+	io.WriteCloser
+}
+
+// conn is either end of a stream as bytes.
+type conn struct {
+	stream *rpc.Stream[msg.RelayData, msg.RelayData]
+	unread []byte
+}
+
+// Read implements io.Reader.
+func (c *conn) Read(p []byte) (int, error) {
+	for len(c.unread) == 0 {
+		m, err := c.stream.Recv()
+		if err != nil {
+			return 0, err
+		}
+		c.unread = m.Data
+	}
+	n := copy(p, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
+}
+
+// Write implements io.Writer. It copies, because a stream within one process shares memory.
+func (c *conn) Write(p []byte) (int, error) {
+	if err := c.stream.Send(&msg.RelayData{Data: bytes.Clone(p)}); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// Close implements io.Closer.
+func (c *conn) Close() error {
+	c.stream.Close()
+	return nil
+}

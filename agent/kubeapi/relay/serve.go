@@ -1,0 +1,75 @@
+package relay
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+// headerTimeout ends a stream whose first message was only a part of a request.
+const headerTimeout = 10 * time.Second
+
+// Serve is the server's end of msg.KubernetesRelay. It has front answer the stream's request.
+func Serve(ctx context.Context, st *rpc.Stream[msg.RelayData, msg.RelayData], front http.Handler, log *slog.Logger) error {
+	first, err := st.Recv()
+	switch {
+	case err != nil:
+		return err
+	case len(first.Data) == 0:
+		return model.Errorf(model.CodeInvalid, "the first message has no request")
+	case front == nil:
+		return model.Errorf(model.CodeUnavailable, "this server does not offer the Kubernetes API")
+	}
+	// Of all that ctx says about the caller, only the credential may reach the front.
+	credential := rpc.CredentialOf(ctx)
+	base, cancel := context.WithCancel(rpc.WithCredential(context.Background(), credential))
+	defer cancel()
+	srv := &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r.RemoteAddr = credential.From
+			front.ServeHTTP(w, r)
+		}),
+		BaseContext:       func(net.Listener) context.Context { return base },
+		ReadHeaderTimeout: headerTimeout,
+		IdleTimeout:       headerTimeout,
+		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelError), // only a handler's panic gets here
+	}
+	// net/http needs deadlines, which a pipe has and a stream has not.
+	near, far := net.Pipe()
+	defer near.Close()
+	defer context.AfterFunc(ctx, func() { _ = near.Close() })()
+	_ = srv.Serve(&listener{conn: far}) // it returns at once, and the connection is served on
+	c := &conn{stream: st, unread: first.Data}
+	go func() { // ends with the stream
+		_, _ = io.Copy(near, c)
+		_ = near.Close()
+	}()
+	_, _ = io.Copy(c, near) // a caller that is still there sees from HTTP whether the answer is whole
+	return ctx.Err()
+}
+
+// listener has one connection.
+type listener struct{ conn net.Conn }
+
+// Accept implements net.Listener.
+func (l *listener) Accept() (net.Conn, error) {
+	c := l.conn
+	if c == nil {
+		return nil, net.ErrClosed
+	}
+	l.conn = nil
+	return c, nil
+}
+
+// Close implements net.Listener.
+func (*listener) Close() error { return nil }
+
+// Addr implements net.Listener.
+func (*listener) Addr() net.Addr { return &net.UnixAddr{Net: "unix", Name: "relay"} }

@@ -1,0 +1,39 @@
+// Package kubestatus refuses a request in the form that Kubernetes clients print. It is for code that runs before
+// the Kubernetes API is reached, and needs none of its libraries.
+package kubestatus
+
+import (
+	"encoding/json"
+	"net/http"
+)
+
+// Write answers with a Status object.
+func Write(w http.ResponseWriter, code int, message string) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(code)
+	_ = json.NewEncoder(w).Encode(map[string]any{ // a reader that is gone needs no answer
+		"kind": "Status", "apiVersion": "v1", "metadata": struct{}{},
+		"status": "Failure", "reason": reason(code), "code": code, "message": message,
+	})
+}
+
+func reason(code int) string {
+	switch code {
+	case http.StatusBadRequest:
+		return "BadRequest"
+	case http.StatusUnauthorized:
+		return "Unauthorized"
+	case http.StatusForbidden:
+		return "Forbidden"
+	case http.StatusNotFound:
+		return "NotFound"
+	case http.StatusRequestEntityTooLarge:
+		return "RequestEntityTooLarge"
+	case http.StatusTooManyRequests:
+		return "TooManyRequests"
+	case http.StatusServiceUnavailable:
+		return "ServiceUnavailable"
+	}
+	return "InternalError"
+}
