@@ -18,6 +18,8 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // Groups that the front treats specially.
@@ -26,9 +28,25 @@ const (
 	Metrics    = "metrics.k8s.io"
 )
 
+const (
+	autoscalerKind = "HorizontalPodAutoscaler"
+	definitionKind = "CustomResourceDefinition"
+)
+
+// Scale and Eviction are the bodies of subresources, and are not in Builtin.
+var (
+	Scale    = sync.OnceValue(func() *Resource { return typed[autoscalingv1.Scale]("autoscaling/v1", "Scale", "scales", Derived) })
+	Eviction = sync.OnceValue(func() *Resource { return typed[policyv1.Eviction]("policy/v1", "Eviction", "evictions", Review) })
+)
+
 // Builtin returns the resources that every cluster has. Of several versions of a kind, the preferred one is first.
 var Builtin = sync.OnceValue(func() []*Resource {
-	return slices.Concat(coreResources(), workloadResources(), otherResources())
+	all := slices.Concat(coreResources(), workloadResources(), otherResources())
+	autoscalers := seq.Select(all, func(r *Resource) bool { return r.is(autoscalerKind) })
+	for _, r := range autoscalers {
+		r.versions = autoscalers
+	}
+	return all
 })
 
 // Lookup returns the preferred version of a built-in kind, or nil.
@@ -53,10 +71,13 @@ func typed[T any, P interface {
 
 func untyped(apiVersion, kind, names string, role Role) *Resource {
 	gvk, words := schema.FromAPIVersionAndKind(apiVersion, kind), strings.Fields(names)
-	return &Resource{
+	r := &Resource{
 		Group: gvk.Group, Version: gvk.Version, Kind: kind, Plural: words[0], Singular: strings.ToLower(kind), ShortNames: words[1:],
 		Namespaced: true, Role: role,
 	}
+	r.schema = sync.OnceValue(r.builtinSchema)
+	r.merger = sync.OnceValues(r.newMerger)
+	return r
 }
 
 func (r *Resource) clusterWide() *Resource {

@@ -3,13 +3,17 @@
 package kinds
 
 import (
+	"reflect"
+	"slices"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/managedfields"
 
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/custom"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -50,7 +54,10 @@ type Resource struct {
 	// Custom is set if a CustomResourceDefinition defines the resource.
 	Custom *Custom
 
-	empty func() Object // nil for a kind without a Go type
+	empty    func() Object         // nil for a kind without a Go type
+	schema   func() *custom.Schema // of no use for a kind with a Go type
+	merger   func() (managedfields.TypeConverter, error)
+	versions []*Resource // all that are served of the kind, if there are several
 }
 
 // Custom has what a CustomResourceDefinition says about one version.
@@ -59,13 +66,12 @@ type Custom struct {
 	Columns  []Column
 	// SelectableFields are further fields for field selectors, such as spec.color.
 	SelectableFields []string
+
+	deprecation string // the warning for a write
 }
 
 // Column is an additional printer column.
-type Column struct {
-	Name, Type, Format, Description, JSONPath string
-	Priority                                  int32
-}
+type Column = custom.Column
 
 // GroupVersionKind returns what an object's apiVersion and kind say.
 func (r *Resource) GroupVersionKind() schema.GroupVersionKind {
@@ -93,4 +99,23 @@ func (r *Resource) New() Object {
 	}
 	o.GetObjectKind().SetGroupVersionKind(r.GroupVersionKind())
 	return o
+}
+
+// goType returns the type of a pointer to an object, or nil for a kind without one.
+func (r *Resource) goType() reflect.Type {
+	if r.empty == nil {
+		return nil
+	}
+	return reflect.TypeOf(r.empty())
+}
+
+// is reports whether the resource is a built-in kind.
+func (r *Resource) is(kind string) bool { return r.Custom == nil && r.Kind == kind }
+
+// writesStatus reports whether a write to a subresource, or to the object itself if that is "", sets the status.
+func (r *Resource) writesStatus(subresource string) bool {
+	if r.Role != Stored && r.Role != Inert || r.is(definitionKind) {
+		return false
+	}
+	return slices.Contains(r.Subresources, "status") == (subresource == "status")
 }

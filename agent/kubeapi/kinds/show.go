@@ -1,14 +1,22 @@
 package kinds
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"time"
 
+	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
+	kjson "sigs.k8s.io/json"
 
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/defaults"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/older"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -16,10 +24,15 @@ import (
 // Show returns a stored object as clients see it, with its metadata and defaults, but without a derived status. The
 // caller owns the result.
 func (r *Resource) Show(row *kube.Object) (Object, error) {
-	o := r.New()
-	if err := json.Unmarshal(row.Manifest, o); err != nil {
+	o, err := r.read(row.Manifest)
+	var managers []metav1.ManagedFieldsEntry
+	if err == nil && len(row.Managers) > 0 {
+		err = json.Unmarshal(row.Managers, &managers)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("reading the stored %s %q: %w", r.Kind, row.Key.Name, err)
 	}
+	o.SetManagedFields(managers)
 	o.GetObjectKind().SetGroupVersionKind(r.GroupVersionKind())
 	o.SetNamespace(row.Key.Namespace)
 	o.SetName(row.Key.Name)
@@ -34,7 +47,117 @@ func (r *Resource) Show(row *kube.Object) (Object, error) {
 	if len(row.Owners) > 0 {
 		o.SetOwnerReferences(seq.Map(row.Owners, ownerReference))
 	}
+	r.fill(o) // Prepare refuses an object that is too large for its defaults
 	return o, nil
+}
+
+// fill sets an object's defaults, and reports whether they all fit.
+func (r *Resource) fill(o Object) bool {
+	if u, ok := o.(*unstructured.Unstructured); ok {
+		return r.Custom == nil || r.schema().Fill(u.Object)
+	}
+	defaults.Fill(o)
+	return true
+}
+
+// read decodes a manifest of any version, whose scalars may be strings.
+func (r *Resource) read(manifest []byte) (Object, error) {
+	if r.empty != nil && r.upgrade() == nil {
+		if o := r.empty(); readExact(manifest, o) {
+			return o, nil
+		}
+	}
+	object, err := tree.Stored(manifest)
+	if err != nil {
+		return nil, err
+	}
+	return r.from(object)
+}
+
+// readExact is the quick way to read. It fails for a manifest that needs any of its values changed.
+func readExact(manifest []byte, into any) bool {
+	// These take numbers and names, so a number in quotes would pass for a name.
+	for _, key := range []string{`ort":"`, `Surge":"`, `vailable":"`} {
+		for _, rest, found := bytes.Cut(manifest, []byte(key)); found; _, rest, found = bytes.Cut(rest, []byte(key)) {
+			if after := bytes.TrimLeft(rest, "0123456789"); len(after) < len(rest) && bytes.HasPrefix(after, []byte(`"`)) {
+				return false
+			}
+		}
+	}
+	return kjson.UnmarshalCaseSensitivePreserveInts(manifest, into) == nil
+}
+
+// upgrade returns the function that rewrites the kind's older forms, or nil.
+func (r *Resource) upgrade() func(tree.Map) {
+	switch {
+	case r.is(autoscalerKind):
+		return older.UpgradeAutoscaler
+	case r.is("Ingress"):
+		return older.UpgradeIngress
+	}
+	return nil
+}
+
+// from makes an object in r's version of a tree in any version, which it uses up.
+func (r *Resource) from(object tree.Map) (Object, error) {
+	if upgrade := r.upgrade(); upgrade != nil {
+		upgrade(object)
+	}
+	if r.is(autoscalerKind) && r.Version == "v1" {
+		// The annotations must not get the strings of a loose manifest.
+		newest := new(autoscalingv2.HorizontalPodAutoscaler)
+		if err := tree.Into(object, newest); err != nil {
+			return nil, err
+		}
+		object = tree.Of(newest)
+		older.DowngradeAutoscaler(object)
+	}
+	object["apiVersion"], object["kind"] = r.APIVersion(), r.Kind
+	if r.empty != nil {
+		o := r.empty()
+		return o, tree.Into(object, o)
+	}
+	if r.Custom != nil {
+		r.schema().Prune(object)
+	} else if r.Group == kube.Gateway {
+		var meta metav1.ObjectMeta
+		if err := tree.Into(tree.At(object, "metadata"), &meta); err != nil {
+			return nil, err
+		}
+		object["metadata"] = tree.Of(&meta)
+		tightenGateway(object["spec"])
+	}
+	return &unstructured.Unstructured{Object: object}, nil
+}
+
+// tightenGateway restores the numbers of the Gateway API, which has no Go types here, and removes nulls.
+func tightenGateway(value any) {
+	for _, item := range tree.Items(value) {
+		tightenGateway(item)
+	}
+	object := tree.At(value)
+	for key, field := range object {
+		text, _ := field.(string)
+		if n, ok := tree.Integer(text); ok && (key == "port" || key == "weight" || key == "statusCode" || key == "attempts") {
+			object[key] = n
+		} else if field == nil {
+			delete(object, key)
+		}
+		tightenGateway(field)
+	}
+}
+
+// Convert returns a copy of an object of another version of the kind in r's version, with its status.
+func (r *Resource) Convert(o Object) (Object, error) { return r.from(treeOf(o)) }
+
+// treeOf returns the tree of an object, which shares no memory with it.
+func treeOf(o Object) tree.Map {
+	if u, ok := o.(*unstructured.Unstructured); ok {
+		// Unlike DeepCopy, this copes with values such as an int or a []string.
+		object, _ := tree.Stored(tree.Encode(u.Object))
+		return object
+	}
+	return tree.Of(o)
 }
 
 func ownerReference(o kube.Owner) metav1.OwnerReference {
@@ -46,5 +169,13 @@ func ownerReference(o kube.Owner) metav1.OwnerReference {
 // Template returns the pod template of a revision, with the same defaults as Show gives its workload.
 func Template(revision *kube.Revision) (*corev1.PodTemplateSpec, error) {
 	t := new(corev1.PodTemplateSpec)
-	return t, json.Unmarshal(revision.Template, t)
+	if !readExact(revision.Template, t) {
+		*t = corev1.PodTemplateSpec{}
+		object, err := tree.Stored(revision.Template)
+		if err = cmp.Or(err, tree.Into(object, t)); err != nil {
+			return nil, fmt.Errorf("reading the template of revision %d: %w", revision.Number, err)
+		}
+	}
+	defaults.Fill(t)
+	return t, nil
 }

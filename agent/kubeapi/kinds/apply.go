@@ -1,0 +1,174 @@
+package kinds
+
+import (
+	"errors"
+	"reflect"
+	"slices"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	metav1validation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+)
+
+// firstManager is the name under which the library gives away the fields of an object without managers.
+const firstManager = "before-first-apply"
+
+// Manager is whoever writes an object.
+type Manager struct {
+	Name, Subresource string
+	// Force takes the fields that other managers own.
+	Force bool
+}
+
+// Apply merges a configuration into current, which is nil for a new object, as server-side apply does. It sets the
+// managedFields of the result, and does not change current.
+func (r *Resource) Apply(current Object, body []byte, m Manager) (Object, error) {
+	applied, err := r.readConfiguration(body, m)
+	if err != nil {
+		return nil, err
+	}
+	if current == nil {
+		current = r.New()
+	}
+	manager, err := r.fieldManager(m.Subresource)
+	if err != nil {
+		return nil, err
+	}
+	// Nobody owns the fields of an object from steppe apply, so they cause no conflict, now or later.
+	unmanaged := len(current.GetManagedFields()) == 0
+	out, err := manager.Apply(r.ownable(treeOf(current), m.Subresource), applied, m.Name, m.Force || unmanaged)
+	if _, isStatus := errors.AsType[*apierrors.StatusError](err); isStatus {
+		return nil, err
+	} else if err != nil {
+		return nil, badRequest("the configuration cannot be applied: %s", r.withoutValues(err))
+	}
+	object := out.(*unstructured.Unstructured).Object
+	if !r.writesStatus(m.Subresource) {
+		copyStatus(object, treeOf(current))
+	}
+	o, _, err := r.decodeJSON(tree.Encode(object))
+	if err != nil {
+		return nil, badRequest("the configuration cannot be applied: %v", err)
+	}
+	if unmanaged {
+		o.SetManagedFields(slices.DeleteFunc(o.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Manager == firstManager && m.Name != firstManager }))
+	}
+	if r.sameButForTimes(current, o) {
+		o.SetManagedFields(slices.Clone(current.GetManagedFields()))
+	}
+	return o, nil
+}
+
+func (r *Resource) withoutValues(err error) string {
+	if r.is("Secret") {
+		return "a field has the wrong type, or a list has an item twice"
+	}
+	return err.Error()
+}
+
+// readConfiguration checks the body of an apply, and returns the part that m can own.
+func (r *Resource) readConfiguration(body []byte, m Manager) (*unstructured.Unstructured, error) {
+	path := field.NewPath("fieldManager")
+	errs := metav1validation.ValidateFieldManager(m.Name, path)
+	if m.Name == "" {
+		errs = append(errs, field.Required(path, "server-side apply needs it"))
+	}
+	if len(errs) > 0 {
+		return nil, apierrors.NewInvalid(metav1.SchemeGroupVersion.WithKind("PatchOptions").GroupKind(), "", errs)
+	}
+	_, strict, err := r.Decode("", body)
+	if err != nil {
+		return nil, err
+	}
+	if len(strict) > 0 {
+		return nil, badRequest("the configuration of the %s cannot be applied: %s", r.Kind, strings.Join(strict, ", "))
+	}
+	object, err := tree.Stored(body)
+	if err != nil {
+		return nil, err
+	}
+	if object["apiVersion"] != r.APIVersion() || object["kind"] != r.Kind {
+		return nil, badRequest("the configuration needs the apiVersion %s and the kind %s", r.APIVersion(), r.Kind)
+	}
+	if m.Subresource == "status" {
+		object["metadata"] = only(tree.At(object, "metadata"), "name", "namespace", "uid", "resourceVersion")
+		object = only(object, "apiVersion", "kind", "metadata", "status")
+	}
+	return r.ownable(object, m.Subresource), nil
+}
+
+// ownable returns a tree without a status that the write cannot set.
+func (r *Resource) ownable(object tree.Map, subresource string) *unstructured.Unstructured {
+	if !r.writesStatus(subresource) {
+		delete(object, "status")
+	}
+	object["apiVersion"], object["kind"] = r.APIVersion(), r.Kind
+	return &unstructured.Unstructured{Object: object}
+}
+
+func copyStatus(to, from tree.Map) {
+	delete(to, "status")
+	if status, ok := from["status"]; ok {
+		to["status"] = status
+	}
+}
+
+// effective returns a copy of an object as clients would see it once it is stored.
+func (r *Resource) effective(o Object) Object {
+	if _, ok := o.(*unstructured.Unstructured); ok {
+		o = &unstructured.Unstructured{Object: treeOf(o)}
+	} else {
+		o = o.DeepCopyObject().(Object)
+	}
+	mergeStringData(o)
+	r.fill(o)
+	return o
+}
+
+// sameButForTimes finds an apply that only spells a value differently, as in 0.5 for 500m, and so must not be a write.
+func (r *Resource) sameButForTimes(a, b Object) bool {
+	timeless := func(o Object) tree.Map {
+		object := treeOf(r.effective(o))
+		managers := tree.Map{}
+		// The entries are sorted by time.
+		for _, entry := range tree.Items(tree.At(object, "metadata")["managedFields"]) {
+			delete(entry, "time")
+			managers[string(tree.Encode(entry))] = true
+		}
+		tree.Ensure(object, "metadata")["managedFields"] = managers
+		return object
+	}
+	return reflect.DeepEqual(timeless(a), timeless(b))
+}
+
+// Track sets the managedFields of next after a write that is no apply, and returns next. current may be nil.
+func (r *Resource) Track(current, next Object, m Manager) Object {
+	if current == nil {
+		current = r.New()
+	}
+	// Defaults may depend on the UID, which a client need not send.
+	seen := r.effective(next)
+	seen.SetUID(current.GetUID())
+	r.fill(seen)
+	before, after := treeOf(current), treeOf(seen)
+	if m.Subresource == "status" {
+		status := after
+		after = treeOf(current)
+		copyStatus(after, status)
+	}
+	next.SetManagedFields(slices.Clone(current.GetManagedFields()))
+	manager, err := r.fieldManager(m.Subresource)
+	if err != nil {
+		return next
+	}
+	// An object that does not fit its schema keeps its managers. Prepare says what is wrong with it.
+	if out, err := manager.Update(r.ownable(before, m.Subresource), r.ownable(after, m.Subresource), m.Name); err == nil {
+		next.SetManagedFields(out.(Object).GetManagedFields())
+	}
+	return next
+}

@@ -1,0 +1,190 @@
+package kinds
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"mime"
+	"net/http"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	kjson "sigs.k8s.io/json"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/internal/seq"
+)
+
+// maxFindings bounds the unknown fields and the causes that one answer names.
+const maxFindings = 100
+
+func badRequest(format string, args ...any) error {
+	return apierrors.NewBadRequest(fmt.Sprintf(format, args...))
+}
+
+func failure(code int32, reason metav1.StatusReason, format string, args ...any) error {
+	return &apierrors.StatusError{ErrStatus: metav1.Status{Status: metav1.StatusFailure, Code: code, Reason: reason, Message: fmt.Sprintf(format, args...)}}
+}
+
+func unsupported(format string, args ...any) error {
+	return failure(http.StatusUnsupportedMediaType, metav1.StatusReasonUnsupportedMediaType, format, args...)
+}
+
+// isProtobuf tells the two encodings of a body apart, and refuses any other.
+func isProtobuf(contentType string) (bool, error) {
+	media, _, _ := mime.ParseMediaType(contentType)
+	if contentType == "" || media == runtime.ContentTypeJSON || media == runtime.ContentTypeProtobuf {
+		return media == runtime.ContentTypeProtobuf, nil
+	}
+	return false, unsupported("the body is of the type %q: send %s or %s", contentType, runtime.ContentTypeJSON, runtime.ContentTypeProtobuf)
+}
+
+// Decode reads a JSON or protobuf body, and sets no defaults. strict has a text for each unknown or repeated field.
+// Unknown fields are dropped.
+func (r *Resource) Decode(contentType string, body []byte) (o Object, strict []string, err error) {
+	switch protobuf, refusal := isProtobuf(contentType); {
+	case refusal != nil:
+		return nil, nil, refusal
+	case protobuf && r.empty == nil:
+		return nil, nil, unsupported("a %s has no form in protobuf: send %s", r.Kind, runtime.ContentTypeJSON)
+	case protobuf:
+		o, err = r.decodeProtobuf(body)
+	default:
+		o, strict, err = r.decodeJSON(body)
+	}
+	if err != nil {
+		return nil, nil, badRequest("the body cannot be read as a %s: %v", r.Kind, err)
+	}
+	return o, strict, nil
+}
+
+// checkKind accepts an object that does not say what it is.
+func (r *Resource) checkKind(t metav1.TypeMeta) error {
+	if t.Kind != "" && t.Kind != r.Kind {
+		return fmt.Errorf("its kind is %q", t.Kind)
+	}
+	if t.APIVersion != "" && t.APIVersion != r.APIVersion() {
+		return fmt.Errorf("its apiVersion is %q, and that of the request is %q", t.APIVersion, r.APIVersion())
+	}
+	return nil
+}
+
+func (r *Resource) decodeJSON(body []byte) (o Object, strict []string, err error) {
+	object, found, err := tree.ParseMap(body)
+	if err != nil {
+		return nil, nil, err
+	}
+	var head metav1.PartialObjectMetadata
+	unknown, err := kjson.UnmarshalStrict(tree.Encode(only(object, "apiVersion", "kind", "metadata")), &head)
+	if err == nil {
+		err = errors.Join(r.checkKind(head.TypeMeta), tree.Measure(object, r.goType()))
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if r.empty != nil {
+		o = r.empty()
+		if found, err = kjson.UnmarshalStrict(body, o); err != nil {
+			return nil, nil, err
+		}
+	} else {
+		found = append(found, unknown...)
+		object["metadata"] = tree.Of(&head.ObjectMeta)
+		for _, path := range r.schema().Prune(object) {
+			found = append(found, fmt.Errorf("unknown field %q", path))
+		}
+		o = &unstructured.Unstructured{Object: object}
+	}
+	o.GetObjectKind().SetGroupVersionKind(r.GroupVersionKind())
+	return o, texts(found), nil
+}
+
+func texts(errs []error) []string {
+	if len(errs) == 0 {
+		return nil
+	}
+	return seq.Map(errs[:min(len(errs), maxFindings)], error.Error)
+}
+
+// only returns some fields of an object.
+func only(object tree.Map, keys ...string) tree.Map {
+	out := tree.Map{}
+	for _, key := range keys {
+		if value, ok := object[key]; ok {
+			out[key] = value
+		}
+	}
+	return out
+}
+
+// unwrap opens Kubernetes' envelope of a protobuf message.
+func unwrap(body []byte) (*runtime.Unknown, error) {
+	message, ok := bytes.CutPrefix(body, []byte("k8s\x00"))
+	if !ok {
+		return nil, errors.New("it lacks the prefix of Kubernetes' protobuf")
+	}
+	envelope := new(runtime.Unknown)
+	return envelope, envelope.Unmarshal(message)
+}
+
+func (r *Resource) decodeProtobuf(body []byte) (Object, error) {
+	envelope, err := unwrap(body)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.checkKind(metav1.TypeMeta{APIVersion: envelope.APIVersion, Kind: envelope.Kind}); err != nil {
+		return nil, err
+	}
+	if !r.is("ConfigMap") && !r.is("Secret") && hasHugeQuantity(envelope.Raw) {
+		return nil, errors.New("a quantity has too many digits; if that is no quantity, send JSON")
+	}
+	o := r.New()
+	if err := o.(interface{ Unmarshal([]byte) error }).Unmarshal(envelope.Raw); err != nil {
+		return nil, err
+	}
+	return o, tree.Measure(tree.Of(o), r.goType())
+}
+
+// hasHugeQuantity looks at everything that could be a quantity, which is a message whose only field is a string.
+func hasHugeQuantity(message []byte) bool {
+	const firstString, enough = 0x0a, 200
+	for i, c := range message {
+		if c != firstString {
+			continue
+		}
+		size, n := binary.Uvarint(message[i+1:])
+		if n > 0 && size <= uint64(len(message)-i-1-n) && tree.HugeNumber(string(message[i+1+n:][:min(size, enough)])) {
+			return true
+		}
+	}
+	return false
+}
+
+// DecodeDeleteOptions reads the body of a deletion, which may be empty.
+func DecodeDeleteOptions(contentType string, body []byte) (*metav1.DeleteOptions, error) {
+	options := new(metav1.DeleteOptions)
+	if len(bytes.TrimSpace(body)) == 0 {
+		return options, nil
+	}
+	protobuf, err := isProtobuf(contentType)
+	if err != nil {
+		return nil, err
+	}
+	var envelope *runtime.Unknown
+	if !protobuf {
+		err = kjson.UnmarshalCaseSensitivePreserveInts(body, options)
+	} else if envelope, err = unwrap(body); err == nil {
+		options.Kind = envelope.Kind
+		err = options.Unmarshal(envelope.Raw)
+	}
+	if err == nil && options.Kind != "" && options.Kind != "DeleteOptions" {
+		err = fmt.Errorf("its kind is %q", options.Kind)
+	}
+	if err != nil {
+		return nil, badRequest("the body cannot be read as DeleteOptions: %v", err)
+	}
+	return options, nil
+}

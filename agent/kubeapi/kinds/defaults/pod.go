@@ -1,0 +1,80 @@
+package defaults
+
+import corev1 "k8s.io/api/core/v1"
+
+const fileMode = 0o644
+
+func (d direction) pod(s *corev1.PodSpec, restart corev1.RestartPolicy) {
+	value(d, &s.RestartPolicy, restart)
+	value(d, &s.DNSPolicy, corev1.DNSClusterFirst)
+	value(d, &s.SchedulerName, corev1.DefaultSchedulerName)
+	pointer(d, &s.TerminationGracePeriodSeconds, corev1.DefaultTerminationGracePeriodSeconds)
+	nested(d, &s.SecurityContext, true, func(*corev1.PodSecurityContext) {})
+	for i := range s.InitContainers {
+		d.container(&s.InitContainers[i])
+	}
+	for i := range s.Containers {
+		d.container(&s.Containers[i])
+	}
+	for i := range s.Volumes {
+		d.volume(&s.Volumes[i].VolumeSource)
+	}
+}
+
+func (d direction) container(c *corev1.Container) {
+	value(d, &c.ImagePullPolicy, corev1.PullIfNotPresent)
+	value(d, &c.TerminationMessagePath, corev1.TerminationMessagePathDefault)
+	value(d, &c.TerminationMessagePolicy, corev1.TerminationMessageReadFile)
+	for i := range c.Ports {
+		value(d, &c.Ports[i].Protocol, corev1.ProtocolTCP)
+	}
+	for _, e := range c.Env {
+		if e.ValueFrom != nil {
+			d.fieldRef(e.ValueFrom.FieldRef)
+		}
+	}
+	d.probe(c.LivenessProbe)
+	d.probe(c.ReadinessProbe)
+	d.probe(c.StartupProbe)
+}
+
+func (d direction) fieldRef(f *corev1.ObjectFieldSelector) {
+	if f != nil {
+		value(d, &f.APIVersion, "v1")
+	}
+}
+
+func (d direction) probe(p *corev1.Probe) {
+	if p == nil {
+		return
+	}
+	value(d, &p.TimeoutSeconds, 1)
+	value(d, &p.PeriodSeconds, 10)
+	value(d, &p.SuccessThreshold, 1)
+	value(d, &p.FailureThreshold, 3)
+	if p.HTTPGet != nil {
+		value(d, &p.HTTPGet.Path, "/")
+		value(d, &p.HTTPGet.Scheme, corev1.URISchemeHTTP)
+	}
+	if p.GRPC != nil {
+		pointer(d, &p.GRPC.Service, "")
+	}
+}
+
+func (d direction) volume(v *corev1.VolumeSource) {
+	switch {
+	case v.ConfigMap != nil:
+		pointer(d, &v.ConfigMap.DefaultMode, fileMode)
+	case v.Secret != nil:
+		pointer(d, &v.Secret.DefaultMode, fileMode)
+	case v.Projected != nil:
+		pointer(d, &v.Projected.DefaultMode, fileMode)
+	case v.DownwardAPI != nil:
+		pointer(d, &v.DownwardAPI.DefaultMode, fileMode)
+		for _, item := range v.DownwardAPI.Items {
+			d.fieldRef(item.FieldRef)
+		}
+	case v.HostPath != nil:
+		pointer(d, &v.HostPath.Type, corev1.HostPathUnset)
+	}
+}

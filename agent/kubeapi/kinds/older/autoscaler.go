@@ -1,0 +1,102 @@
+package older
+
+import (
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+)
+
+// carried begins the annotations in which autoscaling/v1 keeps the fields of later versions.
+const carried = "autoscaling.alpha.kubernetes.io/"
+
+// UpgradeAutoscaler gives a HorizontalPodAutoscaler the form of autoscaling/v2.
+func UpgradeAutoscaler(object tree.Map) {
+	spec := tree.At(object, "spec")
+	if spec == nil {
+		return
+	}
+	annotations := tree.At(object, "metadata", "annotations")
+	for _, key := range []string{"metrics", "behavior"} {
+		text, _ := annotations[carried+key].(string)
+		// One that cannot be read stays, and the converter refuses it.
+		if value, _, err := tree.Parse([]byte(text)); err == nil {
+			spec[key] = value
+			delete(annotations, carried+key)
+		}
+	}
+	lowerKeys(spec["behavior"])
+	put(spec, take(spec, "scaleRef"), "scaleTargetRef")
+	for _, metric := range tree.Items(spec["metrics"]) {
+		put(metric, "Resource", "type")
+		for _, source := range metric {
+			upgradeMetric(tree.At(source))
+		}
+	}
+	percent := take(spec, "targetCPUUtilizationPercentage")
+	put(spec, percent, "cpuUtilization", "targetPercentage")
+	if percent := tree.At(take(spec, "cpuUtilization"))["targetPercentage"]; percent != nil {
+		cpu := tree.Map{"name": "cpu", "target": tree.Map{"type": "Utilization", "averageUtilization": percent}}
+		others, _ := spec["metrics"].([]any)
+		spec["metrics"] = append([]any{tree.Map{"type": "Resource", "resource": cpu}}, others...)
+	}
+}
+
+// lowerKeys gives keys a small first letter, which those in Kubernetes' annotation of the behavior lack.
+func lowerKeys(value any) {
+	for _, item := range tree.Items(value) {
+		lowerKeys(item)
+	}
+	object := tree.At(value)
+	for key, field := range object {
+		lowerKeys(field)
+		if key != "" && key[0] >= 'A' && key[0] <= 'Z' {
+			put(object, take(object, key), strings.ToLower(key[:1])+key[1:])
+		}
+	}
+}
+
+// upgradeMetric rewrites a metric's source of autoscaling/v2beta1.
+func upgradeMetric(source tree.Map) {
+	if tree.At(source, "target")["kind"] != nil {
+		put(source, take(source, "target"), "describedObject")
+	}
+	put(source, take(source, "metricName"), "metric", "name")
+	put(source, take(source, "selector"), "metric", "selector")
+	put(source, take(source, "metricSelector"), "metric", "selector")
+	// Of several targets, the first counts.
+	for _, t := range []struct{ old, key, kind string }{
+		{"targetAverageValue", "averageValue", "AverageValue"}, {"averageValue", "averageValue", "AverageValue"},
+		{"targetAverageUtilization", "averageUtilization", "Utilization"}, {"targetValue", "value", "Value"},
+	} {
+		if value := take(source, t.old); value != nil {
+			put(source, tree.Map{"type": t.kind, t.key: value}, "target")
+		}
+	}
+}
+
+// DowngradeAutoscaler gives an autoscaler of autoscaling/v2 the form of v1. UpgradeAutoscaler restores its spec.
+func DowngradeAutoscaler(object tree.Map) {
+	spec, status := tree.At(object, "spec"), tree.At(object, "status")
+	metrics, _ := take(spec, "metrics").([]any)
+	// Only the first metric can leave the list without changing its order.
+	if len(metrics) > 0 && cpuPercent(metrics[0], "target") != nil {
+		spec["targetCPUUtilizationPercentage"] = cpuPercent(metrics[0], "target")
+		metrics = metrics[1:]
+	}
+	if len(metrics) > 0 {
+		put(object, string(tree.Encode(metrics)), "metadata", "annotations", carried+"metrics")
+	}
+	if behavior := take(spec, "behavior"); behavior != nil {
+		put(object, string(tree.Encode(behavior)), "metadata", "annotations", carried+"behavior")
+	}
+	for _, metric := range tree.Items(take(status, "currentMetrics")) {
+		put(status, cpuPercent(metric, "current"), "currentCPUUtilizationPercentage")
+	}
+}
+
+func cpuPercent(metric any, key string) any {
+	if resource := tree.At(metric, "resource"); resource["name"] == "cpu" && tree.At(resource, "target")["averageValue"] == nil {
+		return tree.At(resource, key)["averageUtilization"]
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+// Package older rewrites the trees of objects between API versions, in place. It goes by the fields that it finds,
+// because a manifest from steppe apply may not say its version, and it accepts strings for numbers.
+package older
+
+import (
+	"fmt"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+)
+
+// take removes a field, and returns its value.
+func take(object tree.Map, key string) any {
+	value := object[key]
+	delete(object, key)
+	return value
+}
+
+// put sets the field at the end of a path, unless it is set already or value is nil.
+func put(object tree.Map, value any, path ...string) {
+	if object == nil || value == nil {
+		return
+	}
+	last := len(path) - 1
+	if parent := tree.Ensure(object, path[:last]...); parent[path[last]] == nil {
+		parent[path[last]] = value
+	}
+}
+
+// UpgradeIngress gives an Ingress the form of networking.k8s.io/v1.
+func UpgradeIngress(object tree.Map) {
+	spec := tree.At(object, "spec")
+	put(spec, take(spec, "backend"), "defaultBackend")
+	upgradeBackend(tree.At(spec, "defaultBackend"))
+	for _, rule := range tree.Items(spec["rules"]) {
+		for _, path := range tree.Items(tree.At(rule, "http")["paths"]) {
+			upgradeBackend(tree.At(path, "backend"))
+		}
+	}
+}
+
+func upgradeBackend(backend tree.Map) {
+	put(backend, take(backend, "serviceName"), "service", "name")
+	port := take(backend, "servicePort")
+	if _, isNumber := tree.Integer(fmt.Sprint(port)); isNumber {
+		put(backend, port, "service", "port", "number")
+	} else {
+		put(backend, port, "service", "port", "name")
+	}
+}

@@ -1,0 +1,114 @@
+package kinds
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	jsonpatch "github.com/evanphx/json-patch/v5"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/strategicpatch"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+const maxPatchOperations = 1000
+
+// patchTypes are the types of patch that the resource takes.
+func (r *Resource) patchTypes() []types.PatchType {
+	all := []types.PatchType{types.JSONPatchType, types.MergePatchType, types.ApplyYAMLPatchType}
+	if r.empty != nil {
+		all = append(all, types.StrategicMergePatchType)
+	}
+	return all
+}
+
+func tooLarge(format string, args ...any) error {
+	return apierrors.NewRequestEntityTooLargeError(fmt.Sprintf(format, args...))
+}
+
+// Patch returns current with a JSON, merge or strategic patch, and does not change it. strict is as for Decode.
+func (r *Resource) Patch(current Object, kind types.PatchType, body []byte) (o Object, strict []string, err error) {
+	if !slices.Contains(r.patchTypes(), kind) || kind == types.ApplyYAMLPatchType {
+		return nil, nil, unsupported("a %s takes no patch of the type %q: send %s (kubectl patch --type merge)", r.Kind, kind, types.MergePatchType)
+	}
+	patch, repeated, err := tree.Parse(body)
+	if err == nil && kind != types.JSONPatchType && tree.At(patch) == nil {
+		err = errors.New("it is not a JSON object")
+	}
+	if err != nil {
+		return nil, nil, badRequest("the patch cannot be read: %v", err)
+	}
+	data, err := json.Marshal(current)
+	if err != nil {
+		return nil, nil, err
+	}
+	switch kind {
+	case types.JSONPatchType:
+		data, err = applyOperations(data, body)
+	case types.MergePatchType:
+		data, err = jsonpatch.MergePatch(data, body)
+	default:
+		data, err = r.mergeStrategically(data, tree.At(patch))
+	}
+	if err == nil {
+		o, strict, err = r.decodeJSON(data)
+	}
+	if _, isStatus := errors.AsType[*apierrors.StatusError](err); err != nil && !isStatus {
+		err = failure(http.StatusUnprocessableEntity, metav1.StatusReasonInvalid, "the patch does not fit the %s %q: %v", r.Kind, current.GetName(), err)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return o, append(texts(repeated), strict...), nil
+}
+
+func applyOperations(original, body []byte) ([]byte, error) {
+	var operations []json.RawMessage
+	if json.Unmarshal(body, &operations) != nil {
+		return nil, badRequest("a JSON patch must be a list of operations")
+	}
+	if len(operations) > maxPatchOperations {
+		return nil, tooLarge("the patch has %d operations, and the limit is %d", len(operations), maxPatchOperations)
+	}
+	patch, err := jsonpatch.DecodePatch(body)
+	if err != nil {
+		// The library's text quotes the operation, which may hold a secret.
+		return nil, badRequest("each operation of a JSON patch needs a known op, a path, and the value or from that its op takes")
+	}
+	options := jsonpatch.NewApplyOptions()
+	options.AccumulatedCopySizeLimit = kube.MaxObjectBytes
+	data, err := patch.ApplyWithOptions(original, options)
+	if _, ok := errors.AsType[*jsonpatch.AccumulatedCopySizeError](err); ok {
+		return nil, tooLarge("the patch copies more than %d bytes", kube.MaxObjectBytes)
+	}
+	return data, err
+}
+
+func (r *Resource) mergeStrategically(original []byte, patch tree.Map) (data []byte, err error) {
+	if tree.LongestList(patch) > tree.MaxMergedItems {
+		return nil, tooLarge("a list of the patch has more than %d items", tree.MaxMergedItems)
+	}
+	object, err := tree.Stored(original)
+	if err != nil {
+		return nil, err
+	}
+	// The library compares merge keys without looking at their types.
+	defer func() {
+		if recover() != nil {
+			err = badRequest("the strategic patch is malformed: check its directives and the keys of its lists")
+		}
+	}()
+	merged, err := strategicpatch.StrategicMergeMapPatch(object, patch, r.empty())
+	if err != nil && r.is("Secret") {
+		return nil, badRequest("the strategic patch is malformed") // the library's text may quote values
+	} else if err != nil {
+		return nil, badRequest("the strategic patch is malformed: %v", err)
+	}
+	return tree.Encode(merged), nil
+}

@@ -1,0 +1,161 @@
+package kinds
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/validate/content"
+	"k8s.io/apimachinery/pkg/api/validation"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/rand"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/custom"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// Prepare makes next ready to be stored, in place, and validates it. current is what clients saw before, or nil.
+// subresource is "" or "status".
+//
+// It gives next a name for its generateName, and the metadata of current that only the server writes. A fault that
+// current has too is let through, so that an object from steppe apply or from an earlier schema can still be changed.
+func (r *Resource) Prepare(next, current Object, subresource string) (warnings []string, err error) {
+	errs := r.inherit(next, current)
+	r.confine(next, current, subresource)
+	mergeStringData(next)
+	moveToBinary(next, current)
+	if u, ok := next.(*unstructured.Unstructured); ok && r.Custom != nil {
+		r.schema().Prune(u.Object)
+		if !r.fill(next) {
+			return nil, tooLarge("with its defaults, the %s %q has more than %d bytes", r.Kind, next.GetName(), kube.MaxObjectBytes)
+		}
+		if r.Custom.deprecation != "" {
+			warnings = append(warnings, r.Custom.deprecation)
+		}
+	}
+	faults := r.faults(next)
+	if current != nil && len(faults) > 0 {
+		known := map[string]bool{}
+		for _, fault := range r.faults(current) {
+			known[fault.Error()] = true
+		}
+		faults = slices.DeleteFunc(faults, func(fault *field.Error) bool { return known[fault.Error()] })
+	}
+	errs = append(errs, faults...)
+	if current != nil && r.empty != nil {
+		errs = append(errs, forbiddenChanges(r.effective(next), r.effective(current))...)
+	}
+	if r.is(definitionKind) && len(errs) == 0 {
+		warnings, errs = prepareDefinition(next, current)
+	}
+	if len(errs) > 0 {
+		return nil, apierrors.NewInvalid(r.GroupVersionKind().GroupKind(), next.GetName(), errs[:min(len(errs), maxFindings)])
+	}
+	return warnings, nil
+}
+
+// inherit settles the metadata that a client cannot choose.
+func (r *Resource) inherit(next, current Object) (errs field.ErrorList) {
+	const suffix, maxPrefix = 5, 58
+	next.GetObjectKind().SetGroupVersionKind(r.GroupVersionKind())
+	if !r.Namespaced {
+		next.SetNamespace("")
+	}
+	if current == nil {
+		if prefix := next.GetGenerateName(); next.GetName() == "" && prefix != "" {
+			next.SetName(prefix[:min(len(prefix), maxPrefix)] + rand.String(suffix))
+		}
+		next.SetDeletionTimestamp(nil)
+		return nil
+	}
+	path := field.NewPath("metadata")
+	next.SetUID(cmp.Or(next.GetUID(), current.GetUID()))
+	errs = slices.Concat(
+		validation.ValidateImmutableField(next.GetUID(), current.GetUID(), path.Child("uid")),
+		validation.ValidateImmutableField(next.GetName(), current.GetName(), path.Child("name")),
+	)
+	if current.GetDeletionTimestamp() != nil {
+		errs = append(errs, validation.ValidateNoNewFinalizers(next.GetFinalizers(), current.GetFinalizers(), path.Child("finalizers"))...)
+	}
+	next.SetGeneration(current.GetGeneration())
+	next.SetCreationTimestamp(current.GetCreationTimestamp())
+	next.SetDeletionTimestamp(current.GetDeletionTimestamp().DeepCopy())
+	return errs
+}
+
+// confine undoes what a write may not change: all but the status through that subresource, and otherwise the status.
+func (r *Resource) confine(next, current Object, subresource string) {
+	u, isUnstructured := next.(*unstructured.Unstructured)
+	switch {
+	case subresource == "status" && current != nil:
+		managers, version := next.GetManagedFields(), next.GetResourceVersion()
+		if isUnstructured {
+			object := treeOf(current)
+			copyStatus(object, u.Object)
+			u.Object = object
+		} else {
+			object, target := reflect.ValueOf(current.DeepCopyObject()).Elem(), reflect.ValueOf(next).Elem()
+			if status := object.FieldByName("Status"); status.IsValid() {
+				status.Set(target.FieldByName("Status"))
+			}
+			target.Set(object)
+		}
+		next.SetManagedFields(managers)
+		next.SetResourceVersion(version)
+	case !isUnstructured || r.writesStatus(subresource):
+	case current == nil:
+		delete(u.Object, "status")
+	default:
+		copyStatus(u.Object, treeOf(current))
+	}
+}
+
+// faults returns what is wrong with an object by itself.
+func (r *Resource) faults(o Object) field.ErrorList {
+	// Steppe has its own rule for the names of namespaces, and Track mends the managers.
+	meta := &metav1.ObjectMeta{
+		Name: o.GetName(), Labels: o.GetLabels(), Annotations: o.GetAnnotations(), OwnerReferences: o.GetOwnerReferences(), Finalizers: o.GetFinalizers(),
+	}
+	errs := validation.ValidateObjectMeta(meta, false, r.nameRule(), field.NewPath("metadata"))
+	if u, ok := o.(*unstructured.Unstructured); ok {
+		return append(errs, r.schema().Validate(u.Object)...)
+	}
+	return append(errs, faultsOf(o)...)
+}
+
+func (r *Resource) nameRule() validation.ValidateNameFunc {
+	switch {
+	case r.is("Namespace"), r.is("Service"):
+		return validation.NameIsDNSLabel
+	case r.Group == "rbac.authorization.k8s.io", r.is("Event"):
+		return func(name string, _ bool) []string {
+			if len(name) > content.DNS1123SubdomainMaxLength {
+				return []string{content.MaxLenError(content.DNS1123SubdomainMaxLength)}
+			}
+			return content.IsPathSegmentName(name)
+		}
+	}
+	return validation.NameIsDNSSubdomain
+}
+
+func prepareDefinition(next, current Object) (warnings []string, errs field.ErrorList) {
+	object := next.(*unstructured.Unstructured).Object
+	d, err := custom.Read(tree.Encode(object))
+	var old *custom.Definition
+	if err == nil && current != nil {
+		old, err = custom.Read(tree.Encode(current))
+	}
+	if err != nil {
+		return nil, field.ErrorList{field.Invalid(field.NewPath("spec"), field.OmitValueType{}, err.Error())}
+	}
+	warnings, errs = d.Check(next.GetName(), old)
+	if len(errs) == 0 {
+		d.Establish(object, old, time.Now())
+	}
+	return warnings, errs
+}

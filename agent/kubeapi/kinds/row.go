@@ -1,0 +1,172 @@
+package kinds
+
+import (
+	"encoding/json"
+	"reflect"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/defaults"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// revisionAnnotation is derived from a Deployment's revisions.
+const revisionAnnotation = "deployment.kubernetes.io/revision"
+
+// Record is what is kept of an object.
+type Record struct {
+	// Row has its Key, Manifest, Managers, Owners and Finalizers.
+	Row kube.Object
+	// Values are the items of the variable of a ConfigMap or Secret, and LastApplied is its annotation from kubectl
+	// apply. The manifest has neither.
+	Values      map[string]string
+	LastApplied string
+}
+
+// Row returns what is to be stored of a prepared object, and does not change that. old is the stored row, or nil.
+//
+// It is the inverse of Show. The manifest keeps its form wherever next has not changed what Show made of it, and
+// gains no field that equals its default. A new object keeps the defaults that it spells out.
+func (r *Resource) Row(next Object, old *kube.Object) (s Record, err error) {
+	s.Row = kube.Object{Key: r.Key(next.GetNamespace(), next.GetName()), Finalizers: slices.Clone(next.GetFinalizers())}
+	if owners := next.GetOwnerReferences(); len(owners) > 0 {
+		s.Row.Owners = seq.Map(owners, owner)
+	}
+	if managers := next.GetManagedFields(); len(managers) > 0 {
+		if s.Row.Managers, err = json.Marshal(managers); err != nil {
+			return Record{}, err
+		}
+	}
+	manifest, err := r.newest().manifest(next, old)
+	if err != nil {
+		return Record{}, err
+	}
+	if s.Row.Key.VariablePath() != "" {
+		s.LastApplied = next.GetAnnotations()[corev1.LastAppliedConfigAnnotation]
+		s.Values = r.markValues(manifest, next)
+	}
+	s.Row.Manifest = tree.Encode(manifest)
+	if size := max(len(s.Row.Manifest), len(s.Row.Managers)); size > kube.MaxObjectBytes {
+		return Record{}, tooLarge("the %s %q has %d bytes, and the limit is %d", r.Kind, next.GetName(), size, kube.MaxObjectBytes)
+	}
+	return s, nil
+}
+
+func owner(o metav1.OwnerReference) kube.Owner {
+	return kube.Owner{APIVersion: o.APIVersion, Kind: o.Kind, Name: o.Name, UID: string(o.UID), Controller: o.Controller, BlockDeletion: o.BlockOwnerDeletion}
+}
+
+// newest returns the version in which a built-in kind is stored.
+func (r *Resource) newest() *Resource {
+	if r.Custom == nil && len(r.versions) > 0 {
+		return r.versions[0]
+	}
+	return r
+}
+
+// markValues puts the keys of a ConfigMap or Secret into its manifest, and returns the variable's items.
+func (r *Resource) markValues(manifest tree.Map, o Object) map[string]string {
+	key := "data"
+	if r.is("ConfigMap") {
+		key = "binaryData"
+	}
+	items, marks := splitValues(o)
+	if len(marks) > 0 || manifest[key] != nil {
+		manifest[key] = marks
+	}
+	return items
+}
+
+// content returns the part of an object's tree that belongs in its manifest.
+func (r *Resource) content(o Object) tree.Map {
+	object := treeOf(o)
+	meta := only(tree.At(object, "metadata"), "name", "generateName", "labels", "annotations")
+	object["metadata"] = meta
+	if r.Role != Stored && r.Role != Inert {
+		delete(object, "status")
+	}
+	switch {
+	case r.is("Deployment"):
+		delete(tree.At(meta, "annotations"), revisionAnnotation)
+	case r.is("Namespace"):
+		delete(tree.At(meta, "labels"), corev1.LabelMetadataName)
+	case r.is("ConfigMap"), r.is("Secret"):
+		delete(tree.At(meta, "annotations"), corev1.LastAppliedConfigAnnotation)
+		object = only(object, "apiVersion", "kind", "metadata", "type", "immutable")
+	}
+	for _, key := range []string{"labels", "annotations"} {
+		if len(tree.At(meta, key)) == 0 {
+			delete(meta, key)
+		}
+	}
+	return object
+}
+
+func (r *Resource) manifest(next Object, old *kube.Object) (tree.Map, error) {
+	if _, ok := next.(*unstructured.Unstructured); !ok {
+		next = next.DeepCopyObject().(Object)
+	}
+	var err error
+	if r.is(autoscalerKind) {
+		if next, err = r.Convert(next); err != nil {
+			return nil, err
+		}
+	}
+	if old == nil || r.Role != Converted {
+		return r.content(next), nil
+	}
+	shown, err := r.Show(old)
+	if err != nil {
+		return nil, err
+	}
+	written, err := tree.Stored(old.Manifest)
+	if err != nil {
+		return nil, err
+	}
+	keepFixedSpec(next, shown)
+	before, after := r.content(shown), r.content(next)
+	// Annotations may hold fields of an older form, so that form cannot outlast them.
+	lostAnnotations := tree.At(before, "metadata", "annotations") != nil && tree.At(after, "metadata", "annotations") == nil
+	if upgrade := r.upgrade(); upgrade != nil && (lostAnnotations || !reflect.DeepEqual(before["spec"], after["spec"])) {
+		upgrade(written)
+	}
+	if r.empty != nil {
+		next.SetUID(shown.GetUID())
+		defaults.Strip(next)
+	}
+	manifest := tree.At(tree.Edit{Written: written, Shown: before, Next: after, Bare: r.content(next)}.Result(r.goType()))
+	if template := tree.At(after, "spec", "template"); !reflect.DeepEqual(template, tree.At(before, "spec", "template")) {
+		restoreTemplate(manifest, template, old.Revisions)
+	}
+	return manifest, nil
+}
+
+// keepFixedSpec takes from the stored object what Prepare lets nobody change. Views add to those fields, such as a
+// pod's node, and that must not reach the manifest.
+func keepFixedSpec(next, stored Object) {
+	switch o := next.(type) {
+	case *corev1.Pod:
+		spec := stored.(*corev1.Pod).Spec.DeepCopy()
+		takeImages(spec, &o.Spec)
+		o.Spec = *spec
+	case *corev1.PersistentVolumeClaim:
+		spec := stored.(*corev1.PersistentVolumeClaim).Spec.DeepCopy()
+		spec.Resources.Requests = o.Spec.Resources.Requests
+		o.Spec = *spec
+	}
+}
+
+// restoreTemplate gives a rollback the template as it was written, so that it has the hash of its earlier revision.
+func restoreTemplate(manifest, template tree.Map, revisions []kube.Revision) {
+	for _, revision := range slices.Backward(revisions) {
+		if shown, err := Template(&revision); err == nil && reflect.DeepEqual(tree.Of(shown), template) {
+			tree.Ensure(manifest, "spec")["template"] = json.RawMessage(revision.Template)
+			return
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package tree
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/api/resource"
+)
+
+const (
+	// MaxMergedItems bounds the lists that strategic patches merge, which takes more than linear time.
+	MaxMergedItems = 2000
+	// The time to parse a quantity grows with the number of digits that it stands for.
+	maxNumberLength   = 100
+	maxExponentLength = 3
+)
+
+func quantityType() reflect.Type { return reflect.TypeFor[resource.Quantity]() }
+
+// HugeNumber reports whether a text would take long to parse as a quantity.
+func HugeNumber(text string) bool {
+	text = strings.TrimSpace(text)
+	rest := strings.TrimLeft(text, "+-.0123456789")
+	if len(text)-len(rest) > maxNumberLength {
+		return true
+	}
+	if rest == "" || rest[0] != 'e' && rest[0] != 'E' {
+		return false
+	}
+	exponent := strings.TrimLeft(rest[1:], "+-0")
+	return len(exponent) > maxExponentLength && strings.TrimLeft(exponent, "0123456789") == ""
+}
+
+// Measure refuses a tree of the type t that would take too long to decode or to patch.
+func Measure(value any, t reflect.Type) error { return measure(value, Field{Type: t}, "") }
+
+func measure(value any, f Field, name string) error {
+	if f.Type == nil {
+		return nil
+	}
+	switch v := value.(type) {
+	case Map:
+		for key, field := range v {
+			if err := measure(field, child(f.Type, key), key); err != nil {
+				return err
+			}
+		}
+	case []any:
+		if f.Strategy != "" && len(v) > MaxMergedItems {
+			return fmt.Errorf("%s has more than %d items", name, MaxMergedItems)
+		}
+		for _, item := range v {
+			if err := measure(item, Field{Type: element(f.Type)}, name); err != nil {
+				return err
+			}
+		}
+	case string:
+		if Base(f.Type) == quantityType() && HugeNumber(v) {
+			return fmt.Errorf("the quantity %s has too many digits", name)
+		}
+	}
+	return nil
+}
+
+// LongestList returns the length of the longest list in a tree.
+func LongestList(value any) (n int) {
+	switch v := value.(type) {
+	case Map:
+		for _, field := range v {
+			n = max(n, LongestList(field))
+		}
+	case []any:
+		n = len(v)
+		for _, item := range v {
+			n = max(n, LongestList(item))
+		}
+	}
+	return n
+}
