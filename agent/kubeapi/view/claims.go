@@ -1,0 +1,114 @@
+package view
+
+import (
+	"bytes"
+	"cmp"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+const claimKind = "PersistentVolumeClaim"
+
+func claimSource() source {
+	own := completed((*Reader).claim)
+	return source{
+		tables: []state.Table{state.TableVolumes, state.TableCSIVolumes},
+		get: func(r *Reader, res *kinds.Resource, name Name) (kinds.Object, error) {
+			if o, err := own(r, res, name); o != nil || err != nil {
+				return o, err
+			}
+			return r.instanceClaim(res, name), nil
+		},
+		derived: func(r *Reader, q Query, names *nameSet) {
+			for v := range r.snap.Volumes(state.Range{Namespace: q.Namespace}) {
+				names.addInstanceClaim(v.Namespace, v.Name)
+			}
+			for v := range r.snap.CSIVolumes(state.Range{Namespace: q.Namespace}) {
+				names.addInstanceClaim(v.Namespace, v.ID)
+			}
+		},
+		touched: func(e *entry, names *nameSet) {
+			for v := range changed[model.HostVolume](e, state.TableVolumes) {
+				names.addInstanceClaim(v.Namespace, v.Name)
+			}
+			for v := range changed[model.CSIVolume](e, state.TableCSIVolumes) {
+				names.addInstanceClaim(v.Namespace, v.ID)
+			}
+		},
+	}
+}
+
+// claim is always bound: its volume is made on first use, and Helm waits for claims that nothing uses yet.
+func (*Reader) claim(c *corev1.PersistentVolumeClaim) {
+	c.Spec.VolumeName = cmp.Or(c.Spec.VolumeName, c.Name)
+	c.Status = corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound, AccessModes: c.Spec.AccessModes, Capacity: c.Spec.Resources.Requests}
+}
+
+// addInstanceClaim adds the claim data-web-0 for the volume data-web[0], and nothing for a volume without an index.
+func (s *nameSet) addInstanceClaim(namespace, volume string) {
+	if i := model.AllocIndex(volume); i >= 0 {
+		s.add(namespace, volume[:strings.LastIndexByte(volume, '[')]+"-"+strconv.Itoa(i))
+	}
+}
+
+// instanceClaim returns the claim for the volume of one instance, as a StatefulSet's templates make them, or nil.
+func (r *Reader) instanceClaim(res *kinds.Resource, name Name) kinds.Object {
+	source, index, _ := cutLast(name.Name, "-")
+	volume := source + "[" + index + "]"
+	if strconv.Itoa(model.AllocIndex(volume)) != index || len(validation.IsDNS1123Subdomain(name.Name)) > 0 {
+		return nil
+	}
+	var c *corev1.PersistentVolumeClaim
+	var size int64
+	if hosted := r.snap.VolumesNamed(name.Namespace, volume); len(hosted) > 0 {
+		v := hosted[0]
+		c = made(res, name, uidOf(res.Kind, v.ID), v.CreateTime, v.ModifyIndex).(*corev1.PersistentVolumeClaim)
+		size = cmp.Or(int64(v.SizeMB)*mebibyte, v.CapacityBytes)
+	} else if v := r.snap.CSIVolume(name.Namespace, volume); v != nil {
+		c = made(res, name, uidOf(res.Kind, name, v.CreateIndex), v.CreateTime, v.ModifyIndex).(*corev1.PersistentVolumeClaim)
+		c.Spec.StorageClassName = new(v.PluginID)
+		size = v.Capacity
+	} else {
+		return nil
+	}
+	c.Spec.VolumeName = volume
+	c.Spec.VolumeMode = new(corev1.PersistentVolumeFilesystem)
+	c.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}
+	if size > 0 {
+		c.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI)}
+	}
+	r.claim(c)
+	return c
+}
+
+func volumeSource() source {
+	return source{
+		get: completed((*Reader).volume),
+		touched: func(e *entry, names *nameSet) {
+			for range e.rows("", claimKind) {
+				names.addRows(e.after.snap, "", "PersistentVolume", "")
+				return
+			}
+		},
+	}
+}
+
+// volume is bound if it names a claim, or a claim names it.
+func (r *Reader) volume(v *corev1.PersistentVolume) {
+	bound := v.Spec.ClaimRef != nil
+	for row := range r.snap.ObjectsOfKind("", claimKind, "") {
+		if bytes.Contains(row.Manifest, []byte(v.Name)) && r.manifest(row).(*corev1.PersistentVolumeClaim).Spec.VolumeName == v.Name {
+			bound = true
+			dependsOn(v, row.ModifyIndex)
+		}
+	}
+	v.Status = corev1.PersistentVolumeStatus{Phase: choose(bound, corev1.VolumeBound, corev1.VolumeAvailable)}
+}

@@ -1,0 +1,109 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+// usageQuery asks for the newest figures of a job, or of all nodes, with the shortest history.
+func usageQuery(id Name) *msg.UsageQuery {
+	return &msg.UsageQuery{QueryOptions: msg.QueryOptions{Namespace: id.Namespace}, ID: id.Name, Window: usage.Window{Since: usage.Step, Points: 1}}
+}
+
+// measurement returns NodeMetrics or PodMetrics without their figures.
+func measurement(res *kinds.Resource, name Name, labels map[string]string, taken time.Time) *unstructured.Unstructured {
+	o := made(res, name, "", nanos(taken), 0).(*unstructured.Unstructured)
+	o.SetResourceVersion("")
+	o.SetLabels(labels)
+	o.Object["timestamp"] = taken.UTC().Format(time.RFC3339)
+	o.Object["window"] = usage.Step.String()
+	return o
+}
+
+// usageOf counts a millicore for each MHz, as the converter does.
+func usageOf(f usage.Figures) map[string]any {
+	return map[string]any{
+		"cpu":    fmt.Sprintf("%.0fm", math.Ceil(f[usage.CPU.String()])),
+		"memory": fmt.Sprintf("%.0fKi", f[usage.Memory.String()]/1024),
+	}
+}
+
+func (r *Reader) nodeMetrics(res *kinds.Resource, name Name) (kinds.Object, error) {
+	n := r.Node(name.Name)
+	if n == nil || r.cfg.Servers == nil {
+		return nil, nil
+	}
+	if r.nodeUsage == nil {
+		out, err := msg.UsageNodes.Call(r.cfg.Context, r.cfg.Servers, usageQuery(Name{}))
+		if err != nil {
+			return nil, err
+		}
+		r.nodeUsage = map[string]*usage.Node{}
+		for _, used := range out.Nodes {
+			r.nodeUsage[used.ID] = used
+		}
+	}
+	used := r.nodeUsage[n.ID]
+	if used == nil || len(used.Now) == 0 {
+		return nil, nil
+	}
+	o := measurement(res, name, nodeLabels(n), used.History.Start)
+	o.Object["usage"] = usageOf(used.Now)
+	return o, nil
+}
+
+func (r *Reader) podMetrics(res *kinds.Resource, name Name) (kinds.Object, error) {
+	a := r.Alloc(name)
+	if a == nil || a.ClientStatus != model.ClientRunning || r.cfg.Servers == nil {
+		return nil, nil
+	}
+	job := r.origin(a).present
+	if job == nil {
+		return nil, nil
+	}
+	instances, err := r.instances(Name{job.Namespace, cmp.Or(job.ParentID, job.ID)})
+	in := instances[a.ID]
+	if in == nil || len(in.Tasks) == 0 {
+		return nil, err
+	}
+	o := measurement(res, name, r.podNamed(name).Labels, in.Time)
+	var containers []any
+	for _, task := range slices.Sorted(maps.Keys(in.Tasks)) {
+		containers = append(containers, map[string]any{"name": containerName(task), "usage": usageOf(in.Tasks[task])})
+	}
+	o.Object["containers"] = containers
+	return o, nil
+}
+
+// instances returns the newest samples of a job and its launches, by allocation.
+func (r *Reader) instances(job Name) (map[string]*usage.Instance, error) {
+	if known, ok := r.podUsage[job]; ok {
+		return known, nil
+	}
+	out, err := msg.UsageGroups.Call(r.cfg.Context, r.cfg.Servers, usageQuery(job))
+	if model.CodeOf(err) == model.CodeNotFound { // it has just been purged
+		out, err = &msg.UsageResponse{}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	byAlloc := map[string]*usage.Instance{}
+	for _, g := range out.Groups {
+		for _, in := range g.Instances {
+			byAlloc[in.AllocID] = in
+		}
+	}
+	put(&r.podUsage, job, byAlloc)
+	return byAlloc, nil
+}

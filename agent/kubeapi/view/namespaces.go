@@ -1,0 +1,61 @@
+package view
+
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// defaultAccount is the ServiceAccount that every namespace has.
+const defaultAccount = "default"
+
+// perNamespace is the source of a kind of which each namespace has one object, which nameOf names.
+func perNamespace(get getter, nameOf func(namespace string) Name) source {
+	return source{
+		tables: []state.Table{state.TableNamespaces},
+		get:    get,
+		derived: func(r *Reader, q Query, names *nameSet) {
+			for ns := range r.snap.Namespaces(state.Range{Prefix: q.Namespace}) {
+				*names = append(*names, nameOf(ns.Name))
+			}
+		},
+		touched: func(e *entry, names *nameSet) {
+			for ns := range changed[tenancy.Namespace](e, state.TableNamespaces) {
+				*names = append(*names, nameOf(ns.Name))
+			}
+		},
+	}
+}
+
+func namespaceSource() source {
+	return perNamespace((*Reader).namespace, func(namespace string) Name { return Name{Name: namespace} })
+}
+
+func (r *Reader) namespace(res *kinds.Resource, name Name) (kinds.Object, error) {
+	ns := r.snap.Namespace(name.Name)
+	if ns == nil {
+		return nil, nil
+	}
+	o, err := r.stored(res, name)
+	if o == nil {
+		o = made(res, name, uidOf(res.Kind, ns.Name, ns.CreateIndex), 0, ns.ModifyIndex)
+	}
+	dependsOn(o, ns.ModifyIndex)
+	o.SetLabels(with(validLabels(ns.Meta), corev1.LabelMetadataName, ns.Name))
+	o.(*corev1.Namespace).Status = corev1.NamespaceStatus{Phase: choose(o.GetDeletionTimestamp() == nil, corev1.NamespaceActive, corev1.NamespaceTerminating)}
+	return o, err
+}
+
+func accountSource() source {
+	return perNamespace((*Reader).account, func(namespace string) Name { return Name{namespace, defaultAccount} })
+}
+
+func (r *Reader) account(res *kinds.Resource, name Name) (kinds.Object, error) {
+	o, err := r.stored(res, name)
+	if ns := r.snap.Namespace(name.Namespace); o == nil && ns != nil && name.Name == defaultAccount {
+		o = made(res, name, uidOf(res.Kind, ns.Name, ns.CreateIndex), 0, ns.CreateIndex)
+	}
+	return o, err
+}

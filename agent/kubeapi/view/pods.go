@@ -1,0 +1,283 @@
+package view
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/rollout"
+)
+
+const (
+	// shortID is how much of an allocation's ID is in its pod's name.
+	shortID = 8
+	// maxPrefix leaves room for that in a host name. The converter cuts at the same place.
+	maxPrefix = 54
+	maxLabel  = 63
+)
+
+// origin is what the allocations of one group of one job version have in common.
+type origin struct {
+	job   *model.Job
+	group *model.TaskGroup
+	// present is the job's newest version, or nil if it was purged. owner is nil for the job of a job file.
+	present  *model.Job
+	owner    *workload
+	revision *kube.Revision // nil if the owner has none
+	// prefix begins the pods' names, which end with their index if ordinal is set.
+	prefix  string
+	ordinal bool
+	// checks has the task of each check that decides on readiness, or "" if it is the group's.
+	checks map[string]string
+	base   *corev1.Pod // see basePod
+}
+
+type originKey struct {
+	job   *model.Job
+	group string
+}
+
+func (r *Reader) origin(a *model.Allocation) *origin {
+	job := a.Job
+	if job == nil {
+		job = &model.Job{Namespace: a.Namespace, ID: a.JobID}
+	}
+	return remember(&r.origins, originKey{job, a.TaskGroup}, func() *origin {
+		o := &origin{job: job, group: cmp.Or(job.Group(a.TaskGroup), &model.TaskGroup{Name: a.TaskGroup})}
+		if now := r.snap.Job(job.Namespace, job.ID); now != nil && now.CreateIndex == job.CreateIndex {
+			o.present = now
+			o.owner = r.workloadOfJob(Name{job.Namespace, job.ID})
+		}
+		if w := o.owner; w != nil && len(w.row.Revisions) > 0 {
+			// A revision that changes nothing in the job is newer than the job's version.
+			o.revision = choose(w.current(job), w.revision(), w.row.RevisionAt(job.JobModifyIndex))
+		}
+		o.checks = checksOf(o.group)
+		o.setPrefix()
+		return o
+	})
+}
+
+func (o *origin) setPrefix() {
+	if o.is("StatefulSet") {
+		o.prefix, o.ordinal = o.owner.name.Name, true
+		return
+	}
+	text := strings.Replace(o.job.ID, launchInfix, "-", 1)
+	if len(o.job.TaskGroups) > 1 && o.group.Name != o.job.ID {
+		text += "-" + o.group.Name
+	}
+	o.prefix = sanitize(text, ".", maxPrefix)
+	// So the pods of a deleted StatefulSet keep their names while they stop.
+	o.ordinal = o.group.Stateful != nil && len(o.job.TaskGroups) == 1 && o.prefix == o.job.ID
+}
+
+// is reports whether the pods belong to a workload of a kind.
+func (o *origin) is(kind string) bool { return o.owner != nil && o.owner.kind == kind }
+
+func (o *origin) podName(a *model.Allocation) string {
+	switch {
+	case o.is("Pod"):
+		return o.owner.name.Name
+	case o.ordinal:
+		return o.prefix + "-" + strconv.Itoa(a.Index())
+	}
+	return o.prefix + "-" + a.ID[:min(len(a.ID), shortID)]
+}
+
+func (o *origin) podUID(a *model.Allocation) types.UID {
+	if o.is("Pod") {
+		return o.owner.uid
+	}
+	return types.UID(a.ID)
+}
+
+// shows reports whether an allocation is a pod, unless a newer one has its name.
+func (o *origin) shows(a *model.Allocation) bool {
+	failed := a.ClientStatus == model.ClientFailed
+	switch {
+	case !a.ClientTerminal():
+		return true
+	case o.present == nil || a.Migrating() && !o.is("Pod"):
+		return false
+	case rollout.IsBatch(o.job):
+		return failed || succeeded(a)
+	case !failed || a.ServerTerminal() || a.NextAllocation != "" || o.present.Stop:
+		return false
+	case o.job.Type == model.JobTypeSystem:
+		return a.JobVersion == o.present.Version // a new version does not note what it replaces
+	}
+	g := o.present.Group(a.TaskGroup)
+	return g != nil && a.Index() < g.Count
+}
+
+// newer returns the newer of two allocations. The first may be nil.
+func newer(a, b *model.Allocation) *model.Allocation {
+	if a == nil || cmp.Or(cmp.Compare(b.CreateIndex, a.CreateIndex), strings.Compare(b.ID, a.ID)) > 0 {
+		return b
+	}
+	return a
+}
+
+// Alloc returns the allocation of a pod, or nil if it has none.
+func (r *Reader) Alloc(pod Name) *model.Allocation {
+	_, a := r.findPod(pod)
+	return a
+}
+
+// findPod returns the bare Pod of a name, if there is one, and the pod's allocation, if it has one.
+func (r *Reader) findPod(name Name) (bare *workload, found *model.Allocation) {
+	if bare = r.workload("Pod", name); bare != nil {
+		return bare, r.podsOfJob(Name{name.Namespace, bare.row.Job})[name.Name]
+	}
+	prefix, suffix, _ := cutLast(name.Name, "-")
+	if len(suffix) == shortID {
+		for a := range r.snap.Allocs(state.Range{Namespace: name.Namespace, Prefix: suffix}) {
+			if o := r.origin(a); !o.ordinal && !o.is("Pod") && o.prefix == prefix && o.shows(a) {
+				found = newer(found, a)
+			}
+		}
+	}
+	if suffix == "" || strings.Trim(suffix, "0123456789") != "" {
+		return nil, found
+	}
+	jobs := []string{prefix}
+	if w := r.workload("StatefulSet", Name{name.Namespace, prefix}); w != nil {
+		jobs = append(jobs, w.row.Job)
+	}
+	for _, id := range jobs {
+		if a := r.podsOfJob(Name{name.Namespace, id})[name.Name]; a != nil {
+			found = newer(found, a)
+		}
+	}
+	return nil, found
+}
+
+// podsOfJob returns those pods of a job whose names do not tell their allocations.
+func (r *Reader) podsOfJob(id Name) map[string]*model.Allocation {
+	return remember(&r.ordinals, id, func() map[string]*model.Allocation {
+		out := map[string]*model.Allocation{}
+		for a := range r.snap.AllocsByJob(id.Namespace, id.Name) {
+			if o := r.origin(a); (o.ordinal || o.is("Pod")) && o.shows(a) {
+				name := o.podName(a)
+				out[name] = newer(out[name], a)
+			}
+		}
+		return out
+	})
+}
+
+// TaskOf returns the task that a pod's container stands for, or nil.
+func TaskOf(alloc *model.Allocation, container string) *model.Task {
+	if alloc == nil {
+		return nil
+	}
+	return taskOf(alloc.Job.Group(alloc.TaskGroup), container)
+}
+
+func taskOf(g *model.TaskGroup, container string) (found *model.Task) {
+	if g == nil {
+		return nil
+	}
+	for _, t := range g.Tasks {
+		if t.Name == container {
+			return t
+		}
+	}
+	for _, t := range g.Tasks {
+		if containerName(t.Name) == container {
+			return t
+		}
+	}
+	return nil
+}
+
+// containerName also drops the underscore that the converter adds to reserved names.
+func containerName(task string) string { return sanitize(task, "", maxLabel) }
+
+func podSource() source {
+	return source{
+		tables:  []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableNodes},
+		get:     (*Reader).pod,
+		derived: (*Reader).listPods,
+		touched: touchedPods,
+	}
+}
+
+func (r *Reader) listPods(q Query, names *nameSet) {
+	allocs := r.snap.Allocs(state.Range{Namespace: q.Namespace})
+	if node := r.Node(q.exact("spec.nodeName")); node != nil {
+		allocs = r.snap.AllocsByNode(node.ID)
+	}
+	for a := range allocs {
+		if o := r.origin(a); o.shows(a) {
+			names.add(a.Namespace, o.podName(a))
+		}
+	}
+}
+
+func touchedPods(e *entry, names *nameSet) {
+	e.allocs(func(r *Reader, a *model.Allocation) { names.add(a.Namespace, r.origin(a).podName(a)) })
+	for id := range e.jobs() {
+		if row := e.after.snap.ObjectOfJob(id.Namespace, id.Name); row != nil && row.Key.Kind == "Pod" {
+			names.add(id.Namespace, row.Key.Name)
+		}
+	}
+}
+
+func (r *Reader) pod(_ *kinds.Resource, name Name) (kinds.Object, error) {
+	if pod := r.podNamed(name); pod != nil {
+		return pod, nil
+	}
+	return nil, nil
+}
+
+// podNamed returns a pod, or nil.
+func (r *Reader) podNamed(name Name) *corev1.Pod {
+	bare, a := r.findPod(name)
+	switch {
+	case bare != nil:
+		return r.barePod(bare, a)
+	case a == nil:
+		return nil
+	}
+	o := r.origin(a)
+	pod := new(*r.basePod(o))
+	pod.Name = name.Name
+	pod.UID = o.podUID(a)
+	pod.ResourceVersion = kinds.Version(a.ModifyIndex)
+	pod.CreationTimestamp = at(a.CreateTime)
+	if a.ServerTerminal() && !a.ClientTerminal() {
+		pod.DeletionTimestamp = new(at(a.ModifyTime))
+		pod.DeletionGracePeriodSeconds = pod.Spec.TerminationGracePeriodSeconds
+	}
+	r.individualize(pod, o, a)
+	r.setPodStatus(pod, o, a)
+	return pod
+}
+
+// barePod returns a Pod that was applied as such. a is nil if it has no allocation.
+func (r *Reader) barePod(w *workload, a *model.Allocation) *corev1.Pod {
+	pod := new(*r.manifest(w.row).(*corev1.Pod))
+	pod.Status = corev1.PodStatus{Phase: corev1.PodPending, QOSClass: qosClass(&pod.Spec)}
+	if a != nil {
+		r.setPodStatus(pod, r.origin(a), a)
+		dependsOn(pod, a.ModifyIndex)
+		return pod
+	}
+	if o := r.obstacle(w); o != nil {
+		pod.Status.Conditions = []corev1.PodCondition{{
+			Type: corev1.PodScheduled, Status: corev1.ConditionFalse, LastTransitionTime: at(o.since), Message: o.message,
+			Reason: choose(o.reason == reasonUnplaced, corev1.PodReasonUnschedulable, o.reason),
+		}}
+		dependsOn(pod, o.index)
+	}
+	return pod
+}

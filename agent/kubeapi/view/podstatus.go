@@ -1,0 +1,216 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// Exit codes that Kubernetes makes up.
+const (
+	exitNotStarted = 128
+	exitSignal     = 128 // plus the signal's number
+	exitUnknown    = 137
+)
+
+// setPodStatus gives a pod, which has its QoS class, its node and the rest of its status.
+func (r *Reader) setPodStatus(pod *corev1.Pod, o *origin, a *model.Allocation) {
+	node := r.hostOf(a)
+	pod.Spec.NodeName = node.name
+	s := &pod.Status
+	s.StartTime = new(at(a.CreateTime))
+	if s.HostIP = node.address; s.HostIP != "" {
+		s.HostIPs = []corev1.HostIP{{IP: s.HostIP}}
+	}
+	if s.PodIP = r.podIP(a); s.PodIP != "" {
+		s.PodIPs = []corev1.PodIP{{IP: s.PodIP}}
+	}
+	s.InitContainerStatuses = o.containerStatuses(a, pod.Spec.InitContainers)
+	s.ContainerStatuses = o.containerStatuses(a, pod.Spec.Containers)
+	initialized := initialize(pod)
+	started := !slices.ContainsFunc(s.ContainerStatuses, func(c corev1.ContainerStatus) bool { return !hasRun(&c) })
+	switch a.ClientStatus {
+	case model.ClientComplete:
+		s.Phase = corev1.PodSucceeded
+	case model.ClientFailed, model.ClientLost:
+		s.Phase = corev1.PodFailed
+		s.Message = standing.OfAlloc(standing.Stub(a)).Cause
+		s.Reason = choose(a.Overran(), "DeadlineExceeded", "")
+	case model.ClientUnknown:
+		s.Phase, s.Reason = corev1.PodUnknown, "NodeLost"
+		s.Message = standing.OfAlloc(standing.Stub(a)).Cause
+	default:
+		s.Phase = choose(started, corev1.PodRunning, corev1.PodPending)
+	}
+	s.Conditions = o.podConditions(a, initialized)
+}
+
+// podIP returns the address of an allocation's own network, or its node's once it runs without one.
+func (r *Reader) podIP(a *model.Allocation) string {
+	if own := a.NetworkStatus.OwnAddresses(); len(own) > 0 {
+		return own[0]
+	}
+	return choose(a.ClientStatus == model.ClientPending, "", r.hostOf(a).address)
+}
+
+func hasRun(c *corev1.ContainerStatus) bool {
+	return c.State.Waiting == nil || c.LastTerminationState.Terminated != nil
+}
+
+// initialize reports whether a pod's init containers are done, and otherwise says that the others wait for them.
+func initialize(pod *corev1.Pod) bool {
+	done := true
+	for i := range pod.Status.InitContainerStatuses {
+		c := &pod.Status.InitContainerStatuses[i]
+		if pod.Spec.InitContainers[i].RestartPolicy == nil {
+			c.Ready = c.State.Terminated != nil && c.State.Terminated.ExitCode == 0
+			done = done && c.Ready
+		} else {
+			done = done && hasRun(c)
+		}
+	}
+	for _, c := range pod.Status.ContainerStatuses {
+		if !done && c.State.Waiting != nil && c.State.Waiting.Reason == reasonCreating {
+			c.State.Waiting.Reason = "PodInitializing"
+		}
+	}
+	return done
+}
+
+func (o *origin) podConditions(a *model.Allocation, initialized bool) []corev1.PodCondition {
+	created := at(a.CreateTime)
+	ready := corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionFalse, LastTransitionTime: created}
+	switch ok, since := o.ready(a); {
+	case ok:
+		ready.Status, ready.LastTransitionTime = corev1.ConditionTrue, at(cmp.Or(since, a.CreateTime))
+	case a.ClientTerminal():
+		ready.Reason = choose(a.ClientStatus == model.ClientComplete, "PodCompleted", "PodFailed")
+		ready.LastTransitionTime = at(endOf(a))
+	default:
+		ready.Reason, ready.Message = "ContainersNotReady", a.FailingCheck()
+	}
+	containers := ready
+	containers.Type = corev1.ContainersReady
+	return []corev1.PodCondition{
+		{Type: corev1.PodInitialized, Status: truth(initialized), LastTransitionTime: created, Reason: choose(initialized, "", "ContainersNotInitialized")},
+		ready,
+		containers,
+		{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: created},
+	}
+}
+
+func truth(is bool) corev1.ConditionStatus {
+	return choose(is, corev1.ConditionTrue, corev1.ConditionFalse)
+}
+
+const reasonCreating = "ContainerCreating"
+
+func (o *origin) containerStatuses(a *model.Allocation, containers []corev1.Container) []corev1.ContainerStatus {
+	if len(containers) == 0 {
+		return nil
+	}
+	out := make([]corev1.ContainerStatus, len(containers))
+	for i := range containers {
+		c := &out[i]
+		c.Name, c.Image = containers[i].Name, containers[i].Image
+		task := c.Name
+		if t := taskOf(o.group, c.Name); t != nil {
+			task = t.Name
+		}
+		st := a.TaskStates[task]
+		if st == nil {
+			st = &model.TaskState{State: model.TaskPending}
+		}
+		c.State, c.LastTerminationState = containerStates(st, a.ClientTerminal())
+		c.Ready, _ = o.taskReady(a, task)
+		c.Started = new(c.State.Running != nil)
+		c.RestartCount = int32(st.Restarts)
+		c.ImageID = st.Image
+		if hasRun(c) {
+			c.ContainerID = "steppe://" + a.ID + "/" + task
+		}
+	}
+	return out
+}
+
+// containerStates returns a task's state, and how its run before that has ended. over is set if its allocation has ended.
+func containerStates(st *model.TaskState, over bool) (now, last corev1.ContainerState) {
+	var ends []*corev1.ContainerStateTerminated
+	var cause *model.TaskEvent // the last exit or failure to start, unless the task has started since
+	var started int64
+	for _, e := range st.Events {
+		switch e.Type {
+		case model.EventStarted:
+			started, cause = e.Time, nil
+		case model.EventTerminated:
+			ends = append(ends, exitOf(e, started))
+			cause = e
+		case model.EventDriverFailure, model.EventSetupFailure, model.EventFailedValidation:
+			cause = e
+		}
+	}
+	switch {
+	case st.State == model.TaskRunning && !over:
+		now.Running = &corev1.ContainerStateRunning{StartedAt: at(nanos(st.StartedAt))}
+	case st.State != model.TaskDead && !over:
+		now.Waiting = waitingFor(st, cause)
+	case cause != nil && cause.Type == model.EventTerminated:
+		now.Terminated, ends = ends[len(ends)-1], ends[:len(ends)-1]
+	default:
+		now.Terminated = &corev1.ContainerStateTerminated{
+			ExitCode: exitUnknown, Reason: "ContainerStatusUnknown", StartedAt: at(nanos(st.StartedAt)), FinishedAt: at(nanos(st.FinishedAt)),
+		}
+		if t := now.Terminated; cause != nil {
+			t.ExitCode, t.Reason, t.Message = exitNotStarted, "StartError", cause.DisplayMessage
+		} else if st.Successful() && !st.StartedAt.IsZero() {
+			t.ExitCode, t.Reason = 0, "Completed"
+		}
+	}
+	if len(ends) > 0 {
+		last.Terminated = ends[len(ends)-1]
+	}
+	return now, last
+}
+
+func exitOf(e *model.TaskEvent, started int64) *corev1.ContainerStateTerminated {
+	t := &corev1.ContainerStateTerminated{
+		ExitCode: int32(e.ExitCode), Signal: int32(e.Signal), Message: e.Message, StartedAt: at(started), FinishedAt: at(e.Time),
+	}
+	if t.ExitCode == 0 && t.Signal != 0 {
+		t.ExitCode = exitSignal + t.Signal
+	}
+	t.Reason = choose(t.ExitCode == 0, "Completed", "Error")
+	if e.Details["oom_killed"] == "true" {
+		t.Reason = "OOMKilled"
+	}
+	return t
+}
+
+// waitingFor says why a pending task does not run. cause is its last exit or failure to start, or nil.
+func waitingFor(st *model.TaskState, cause *model.TaskEvent) *corev1.ContainerStateWaiting {
+	w := &corev1.ContainerStateWaiting{Reason: reasonCreating}
+	if n := len(st.Events); n > 0 && st.Events[n-1].Type != model.EventReceived {
+		w.Message = st.Events[n-1].DisplayMessage
+	}
+	switch {
+	case cause == nil:
+	case cause.Type == model.EventTerminated:
+		w.Reason = "CrashLoopBackOff"
+	case isPullFailure(cause):
+		w.Reason, w.Message = "ErrImagePull", cause.DisplayMessage
+	default:
+		w.Reason = choose(cause.Type == model.EventDriverFailure, "RunContainerError", "CreateContainerConfigError")
+		w.Message = cause.DisplayMessage
+	}
+	return w
+}
+
+// isPullFailure goes by the text, because nodes report a failed pull like any other failure to start.
+func isPullFailure(e *model.TaskEvent) bool {
+	return strings.Contains(strings.ToLower(e.DisplayMessage), "pull")
+}

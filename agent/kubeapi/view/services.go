@@ -1,0 +1,110 @@
+package view
+
+import (
+	"bytes"
+	"cmp"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+// apiService is the name of the Service that stands for this API, in the default namespace.
+const apiService = "kubernetes"
+
+func serviceSource() source {
+	own := completed((*Reader).service)
+	return source{
+		tables: []state.Table{state.TableServiceAddresses, state.TableJobs, state.TableNodes},
+		get: func(r *Reader, res *kinds.Resource, name Name) (kinds.Object, error) {
+			o, err := own(r, res, name)
+			if o == nil && name == (Name{model.DefaultNamespace, apiService}) {
+				o = r.apiService(res, name)
+			}
+			return o, err
+		},
+		derived: func(_ *Reader, _ Query, names *nameSet) { names.add(model.DefaultNamespace, apiService) },
+		touched: touchedServices,
+	}
+}
+
+func touchedServices(e *entry, names *nameSet) {
+	for a := range changed[model.ServiceAddress](e, state.TableServiceAddresses) {
+		names.add(a.Namespace, a.Name)
+	}
+	for job := range changed[model.Job](e, state.TableJobs) {
+		for name := range state.NodePortsOf(job) {
+			names.add(job.Namespace, name)
+		}
+	}
+	if !e.addressesChanged() {
+		return
+	}
+	for row := range e.after.snap.ObjectsOfKind("", "Service", "") {
+		if bytes.Contains(row.Manifest, []byte(corev1.ServiceTypeLoadBalancer)) {
+			names.add(row.Key.Namespace, row.Key.Name)
+		}
+	}
+}
+
+// apiService returns the Service of this API, or nil if its address is not known.
+func (r *Reader) apiService(res *kinds.Resource, name Name) kinds.Object {
+	address, err := netip.ParseAddrPort(strings.TrimPrefix(strings.TrimPrefix(r.cfg.Address, "https://"), "http://"))
+	if err != nil {
+		return nil
+	}
+	s := made(res, name, uidOf(res.Kind, name), 0, 1).(*corev1.Service)
+	port := int32(address.Port())
+	s.Spec = corev1.ServiceSpec{
+		Type: corev1.ServiceTypeClusterIP, SessionAffinity: corev1.ServiceAffinityNone,
+		ClusterIP: address.Addr().String(), ClusterIPs: []string{address.Addr().String()},
+		Ports: []corev1.ServicePort{{Name: "https", Protocol: corev1.ProtocolTCP, Port: port, TargetPort: intstr.FromInt32(port)}},
+	}
+	return s
+}
+
+// service has no address until a job has named it.
+func (r *Reader) service(s *corev1.Service) {
+	s.Status = corev1.ServiceStatus{}
+	if a := r.snap.ServiceAddress(s.Namespace, s.Name, ""); a != nil && s.Spec.ClusterIP != corev1.ClusterIPNone {
+		s.Spec.ClusterIP, s.Spec.ClusterIPs = a.Address, []string{a.Address}
+		dependsOn(s, a.CreateIndex)
+	}
+	if s.Spec.Type != corev1.ServiceTypeNodePort && s.Spec.Type != corev1.ServiceTypeLoadBalancer {
+		return
+	}
+	for job := range r.snap.JobsWithNodePorts() {
+		if job.Namespace == s.Namespace {
+			setNodePorts(s, job)
+		}
+	}
+	if s.Spec.Type == corev1.ServiceTypeLoadBalancer {
+		for _, address := range r.nodeAddresses() {
+			s.Status.LoadBalancer.Ingress = append(s.Status.LoadBalancer.Ingress, corev1.LoadBalancerIngress{IP: address})
+		}
+	}
+}
+
+// setNodePorts gives those ports of a Service that name no node port the one that a job has for them.
+func setNodePorts(s *corev1.Service, job *model.Job) {
+	for _, g := range job.TaskGroups {
+		for t, block := range g.EachService {
+			if name, _ := job.ServiceName(g, t, block); name != s.Name || block.NodePort == 0 {
+				continue
+			}
+			dependsOn(s, job.JobModifyIndex)
+			target, _ := strconv.Atoi(block.PortLabel)
+			for i := range s.Spec.Ports {
+				if p := &s.Spec.Ports[i]; int(p.Port) == cmp.Or(block.VirtualPort, target) {
+					p.NodePort = cmp.Or(p.NodePort, int32(block.NodePort))
+				}
+			}
+		}
+	}
+}

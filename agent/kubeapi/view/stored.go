@@ -1,0 +1,161 @@
+package view
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// problemAnnotation is on an object whose manifest cannot be shown, and says why.
+const problemAnnotation = "steppe.io/problem"
+
+// show returns a stored object, which the caller may change. One whose manifest cannot be read has only its
+// metadata, so that it is still listed, and can be replaced or deleted.
+func show(res *kinds.Resource, row *kube.Object) kinds.Object {
+	o, problem := res.Show(row)
+	if problem == nil {
+		return o
+	}
+	bare := *row
+	bare.Manifest = fmt.Appendf(nil, `{"apiVersion":%q,"kind":%q}`, res.APIVersion(), res.Kind)
+	bare.Managers = nil
+	o, err := res.Show(&bare)
+	if err != nil {
+		o = made(res, Name{row.Key.Namespace, row.Key.Name}, types.UID(row.UID), row.CreateTime, row.ModifyIndex)
+	}
+	annotate(o, problemAnnotation, problem.Error())
+	return o
+}
+
+// manifest returns a stored object of a built-in kind, which the caller must not change.
+func (r *Reader) manifest(row *kube.Object) kinds.Object {
+	return remember(&r.manifests, row, func() kinds.Object { return show(kinds.Lookup(row.Key.Group, row.Key.Kind), row) })
+}
+
+// stored gets an object that is only its manifest.
+func (r *Reader) stored(res *kinds.Resource, name Name) (kinds.Object, error) {
+	row := r.snap.Object(res.Key(name.Namespace, name.Name))
+	if row == nil {
+		return nil, nil
+	}
+	return show(res, row), nil
+}
+
+// completed returns a getter of stored objects, to which complete adds what the cluster knows.
+func completed[T kinds.Object](complete func(r *Reader, o T)) getter {
+	return func(r *Reader, res *kinds.Resource, name Name) (kinds.Object, error) {
+		o, err := r.stored(res, name)
+		if o != nil {
+			complete(r, o.(T))
+		}
+		return o, err
+	}
+}
+
+// made returns a derived object that has only its identity. created is in Unix nanoseconds, or 0.
+func made(res *kinds.Resource, name Name, uid types.UID, created int64, index uint64) kinds.Object {
+	o := res.New()
+	o.SetNamespace(name.Namespace)
+	o.SetName(name.Name)
+	o.SetUID(uid)
+	o.SetCreationTimestamp(at(created))
+	o.SetResourceVersion(kinds.Version(index))
+	return o
+}
+
+// dependsOn raises an object's resourceVersion to that of a row that it is also made of.
+func dependsOn(o kinds.Object, index uint64) {
+	if own, _, _ := kinds.ParseVersion(o.GetResourceVersion()); index > own {
+		o.SetResourceVersion(kinds.Version(index))
+	}
+}
+
+// uidOf returns the UID of a derived object from what identifies it.
+func uidOf(parts ...any) types.UID {
+	h := sha256.Sum256(fmt.Appendln(nil, parts...))
+	return types.UID(fmt.Sprintf("%x-%x-%x-%x-%x", h[:4], h[4:6], h[6:8], h[8:10], h[10:16]))
+}
+
+// at converts Unix nanoseconds to the whole seconds that clients see. 0 is no time.
+func at(nanos int64) metav1.Time {
+	if nanos == 0 {
+		return metav1.Time{}
+	}
+	return metav1.Unix(nanos/int64(time.Second), 0)
+}
+
+// nanos is the inverse of at.
+func nanos(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return t.UnixNano()
+}
+
+// with returns a copy of labels or annotations that also has the given keys and values.
+func with(m map[string]string, keysAndValues ...string) map[string]string {
+	out := make(map[string]string, len(m)+len(keysAndValues)/2)
+	maps.Copy(out, m)
+	for i := 0; i < len(keysAndValues); i += 2 {
+		out[keysAndValues[i]] = keysAndValues[i+1]
+	}
+	return out
+}
+
+func annotate(o kinds.Object, key, value string) {
+	o.SetAnnotations(with(o.GetAnnotations(), key, value))
+}
+
+// validLabels returns those entries of Steppe's meta that Kubernetes allows as labels.
+func validLabels(metas ...map[string]string) map[string]string {
+	out := map[string]string{}
+	for _, meta := range metas {
+		for key, value := range meta {
+			if len(validation.IsQualifiedName(key)) == 0 && len(validation.IsValidLabelValue(value)) == 0 {
+				out[key] = value
+			}
+		}
+	}
+	return out
+}
+
+// sanitize turns a text into a name of at most limit bytes that Kubernetes allows. Dots stay if keep has one.
+func sanitize(text, keep string, limit int) string {
+	name := strings.Map(func(c rune) rune {
+		if c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || strings.ContainsRune(keep, c) {
+			return c
+		}
+		return '-'
+	}, strings.ToLower(text))
+	name = strings.TrimLeft(name, "-.")
+	if name = strings.TrimRight(name[:min(len(name), limit)], "-."); name == "" {
+		return "x"
+	}
+	return name
+}
+
+// cutLast splits a text around the last separator.
+func cutLast(text, separator string) (before, after string, found bool) {
+	i := strings.LastIndex(text, separator)
+	if i < 0 {
+		return text, "", false
+	}
+	return text[:i], text[i+len(separator):], true
+}
+
+// choose returns yes or no.
+func choose[T any](condition bool, yes, no T) T {
+	if condition {
+		return yes
+	}
+	return no
+}

@@ -1,0 +1,120 @@
+package view
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// storeSource is the source of ConfigMaps or of Secrets.
+func storeSource(kind string) source {
+	add := func(names *nameSet, v *model.SealedVariable) {
+		if key, ok := kube.KeyOfVariable(v.Namespace, v.Path); ok && key.Kind == kind {
+			names.add(key.Namespace, key.Name)
+		}
+	}
+	return source{
+		tables: []state.Table{state.TableVariables},
+		get:    (*Reader).store,
+		derived: func(r *Reader, q Query, names *nameSet) {
+			for v := range r.snap.Variables(state.Range{Namespace: q.Namespace, Prefix: kube.Key{Kind: kind}.VariablePath()}) {
+				add(names, v)
+			}
+		},
+		touched: func(e *entry, names *nameSet) {
+			for v := range changed[model.SealedVariable](e, state.TableVariables) {
+				add(names, v)
+			}
+		},
+	}
+}
+
+// store returns a ConfigMap or Secret. Values that cannot be decrypted are an error, because a client that took the
+// object for empty might write that back.
+func (r *Reader) store(res *kinds.Resource, name Name) (kinds.Object, error) {
+	key := res.Key(name.Namespace, name.Name)
+	row, sealed := r.snap.Object(key), r.snap.Variable(name.Namespace, key.VariablePath())
+	var o kinds.Object
+	switch _, named := kube.KeyOfVariable(name.Namespace, key.VariablePath()); {
+	case row != nil:
+		o = show(res, row)
+	case sealed != nil && named:
+		o = made(res, name, uidOf(key, sealed.CreateIndex), sealed.CreateTime, sealed.ModifyIndex)
+	default:
+		return nil, nil
+	}
+	var items map[string]string
+	if sealed != nil {
+		v, err := r.cfg.Open(sealed)
+		if err != nil {
+			return nil, fmt.Errorf("decrypting the values of the %s %q: %w", res.Kind, name.Name, err)
+		}
+		items = v.Items
+		dependsOn(o, sealed.ModifyIndex)
+	}
+	if row != nil && row.Sealed != "" {
+		text, err := r.cfg.OpenText(key.String(), row.Sealed)
+		if err != nil {
+			return nil, fmt.Errorf("decrypting an annotation of the %s %q: %w", res.Kind, name.Name, err)
+		}
+		annotate(o, corev1.LastAppliedConfigAnnotation, text)
+	}
+	setValues(o, items, binaryKeys(row))
+	return o, nil
+}
+
+// binaryKeys returns the keys whose values are base64 in the variable. row may be nil.
+func binaryKeys(row *kube.Object) map[string]bool {
+	var manifest struct{ Data, BinaryData map[string]string }
+	if row == nil || json.Unmarshal(row.Manifest, &manifest) != nil {
+		return nil // show has noted the problem
+	}
+	out := map[string]bool{}
+	for key, mark := range choose(row.Key.Kind == "Secret", manifest.Data, manifest.BinaryData) {
+		out[key] = mark != ""
+	}
+	return out
+}
+
+func setValues(o kinds.Object, items map[string]string, binary map[string]bool) {
+	var texts map[string]string
+	var blobs map[string][]byte
+	secret, isSecret := o.(*corev1.Secret)
+	for key, text := range items {
+		if binary[key] {
+			// It is text if steppe var put has replaced it with that.
+			if data, err := base64.StdEncoding.DecodeString(text); err == nil {
+				put(&blobs, key, data)
+				continue
+			}
+		}
+		if isSecret {
+			put(&blobs, key, []byte(text))
+		} else {
+			put(&texts, key, text)
+		}
+	}
+	if isSecret {
+		secret.Data, secret.StringData = blobs, nil
+		secret.Type = cmp.Or(secret.Type, corev1.SecretTypeOpaque)
+		return
+	}
+	config := o.(*corev1.ConfigMap)
+	config.Data, config.BinaryData = texts, blobs
+}
+
+// put sets a key of a map that may be nil.
+func put[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = map[K]V{}
+	}
+	(*m)[key] = value
+}

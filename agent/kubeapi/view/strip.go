@@ -1,0 +1,79 @@
+package view
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+)
+
+// Strip removes from next, an object that a client writes back, what Get has added to its spec or metadata and the
+// client has left unchanged. shown is Get's result, or nil for a new object. stored is the result of Show, or nil if
+// there is no row. The number of replicas stays, and so do the values of a ConfigMap or Secret.
+func Strip(res *kinds.Resource, next, shown, stored kinds.Object) {
+	if shown == nil {
+		return
+	}
+	if stored == nil {
+		stored = res.New()
+	}
+	added := []string{problemAnnotation}
+	switch o := next.(type) {
+	case *appsv1.Deployment:
+		added = append(added, revisionAnnotation)
+	case *corev1.Namespace:
+		o.Labels = restoreKeys(o.Labels, shown.GetLabels(), nil, corev1.LabelMetadataName)
+	case *corev1.Pod:
+		restore(&o.Spec.NodeName, shown.(*corev1.Pod).Spec.NodeName, stored.(*corev1.Pod).Spec.NodeName)
+	case *corev1.PersistentVolumeClaim:
+		restore(&o.Spec.VolumeName, shown.(*corev1.PersistentVolumeClaim).Spec.VolumeName, stored.(*corev1.PersistentVolumeClaim).Spec.VolumeName)
+	case *corev1.Service:
+		stripService(&o.Spec, &shown.(*corev1.Service).Spec, &stored.(*corev1.Service).Spec)
+	case *batchv1.Job:
+		was, written := &shown.(*batchv1.Job).Spec, &stored.(*batchv1.Job).Spec
+		restore(&o.Spec.Selector, was.Selector, written.Selector)
+		o.Spec.Template.Labels = restoreKeys(o.Spec.Template.Labels, was.Template.Labels, written.Template.Labels, jobLabels[:]...)
+	}
+	next.SetAnnotations(restoreKeys(next.GetAnnotations(), shown.GetAnnotations(), stored.GetAnnotations(), added...))
+}
+
+// restore gives a field its stored value if it is as it was shown.
+func restore[T any](field *T, shown, stored T) {
+	if reflect.DeepEqual(*field, shown) {
+		*field = stored
+	}
+}
+
+// restoreKeys does the same for some labels or annotations. It changes no map, because they may be shared.
+func restoreKeys(next, shown, stored map[string]string, keys ...string) map[string]string {
+	for _, key := range keys {
+		if value, ok := next[key]; !ok || value != shown[key] {
+			continue
+		}
+		next = maps.Clone(next)
+		delete(next, key)
+		if value, ok := stored[key]; ok {
+			next[key] = value
+		} else if len(next) == 0 {
+			next = nil
+		}
+	}
+	return next
+}
+
+func stripService(next, shown, stored *corev1.ServiceSpec) {
+	restore(&next.ClusterIP, shown.ClusterIP, stored.ClusterIP)
+	restore(&next.ClusterIPs, shown.ClusterIPs, stored.ClusterIPs)
+	// A node port goes by its number, because the client may have changed the port or the order around it.
+	for i := range next.Ports {
+		same := func(p corev1.ServicePort) bool { return p.NodePort == next.Ports[i].NodePort }
+		if slices.ContainsFunc(shown.Ports, same) && !slices.ContainsFunc(stored.Ports, same) {
+			next.Ports[i].NodePort = 0
+		}
+	}
+}

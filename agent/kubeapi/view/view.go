@@ -1,0 +1,234 @@
+// Package view shows the cluster's state as Kubernetes objects: the stored ones with their status, and those that are
+// derived, such as pods and nodes.
+//
+// Contract and invariants:
+//
+//   - An object is a function of the tables that Tables names. No clock is read. Only metrics, and the readings in an
+//     autoscaler's status, come from elsewhere.
+//   - List returns what Get would return for each name.
+//   - An object that a log entry changes is among those that Touched names.
+//   - Nothing here checks permissions, apart from the servers that are asked for usage.
+//
+// Example:
+//
+//	r := view.Config{}.At(store.Snapshot())
+//	pods, err := r.List(kinds.Lookup("", "Pod"), view.Query{Namespace: "default"})
+package view
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/fields"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+// Name names an object of a resource. Namespace is empty if the resource has none.
+type Name struct{ Namespace, Name string }
+
+func (n Name) compare(other Name) int {
+	if n.Namespace != other.Namespace {
+		return strings.Compare(n.Namespace, other.Namespace)
+	}
+	return strings.Compare(n.Name, other.Name)
+}
+
+// Config is what a Reader needs beside the state.
+type Config struct {
+	// Open and OpenText decrypt the values and the sealed annotation of ConfigMaps and Secrets.
+	Open     func(*model.SealedVariable) (*model.Variable, error)
+	OpenText func(owner, text string) (string, error)
+	// Servers are asked for usage, with the caller's credential in Context. Both are nil while watching.
+	Context context.Context
+	Servers rpc.Caller
+	// Address is the IP address and port at which clients reach this API, for the Service "kubernetes". It may be empty.
+	Address string
+}
+
+// Reader shows one snapshot. It remembers what it has decoded, so only one goroutine may use it.
+type Reader struct {
+	cfg  Config
+	snap *state.Snapshot
+
+	manifests map[*kube.Object]kinds.Object
+	templates map[*kube.Revision]*corev1.PodTemplateSpec
+	origins   map[originKey]*origin
+	ordinals  map[Name]map[string]*model.Allocation // by job, then by the pod's name
+	censuses  map[Name]*census                      // by job
+	events    map[Name][]*corev1.Event              // by the name of their subject
+	hosts     map[string]host                       // by node ID
+	nodeNames *nodeNames
+	addresses []string                            // see nodeAddresses
+	podUsage  map[Name]map[string]*usage.Instance // by job, then by allocation ID
+	nodeUsage map[string]*usage.Node              // by node ID
+	// leaderProblem is why the autoscaler could not be asked. It is not asked again then.
+	leaderProblem error
+}
+
+// At returns a Reader of a snapshot.
+func (c Config) At(snap *state.Snapshot) *Reader { return &Reader{cfg: c, snap: snap} }
+
+// remember returns the value of a key, which it computes at the first use.
+func remember[K comparable, V any](cache *map[K]V, key K, compute func() V) V {
+	v, ok := (*cache)[key]
+	if !ok {
+		v = compute()
+		put(cache, key, v)
+	}
+	return v
+}
+
+// source says how the objects of a kind are made. The rows of the kind itself are always listed and watched.
+type source struct {
+	// tables are those that get reads, beside the objects.
+	tables []state.Table
+	// get returns an object that may share memory with others, or nil.
+	get getter
+	// derived adds the names of objects without a row. It may add too many, and may be nil.
+	derived func(r *Reader, q Query, names *nameSet)
+	// touched adds the names of objects that an entry may have changed through other rows. It may be nil.
+	touched func(e *entry, names *nameSet)
+}
+
+type getter func(r *Reader, res *kinds.Resource, name Name) (kinds.Object, error)
+
+// sources has the built-in kinds that are more than their manifests, by group and kind.
+var sources = sync.OnceValue(func() map[[2]string]source {
+	return map[[2]string]source{
+		{"", "ConfigMap"}:                             storeSource("ConfigMap"),
+		{"", "Endpoints"}:                             endpointSource((*Reader).endpoints),
+		{"", "Event"}:                                 eventSource(),
+		{"", "Namespace"}:                             namespaceSource(),
+		{"", "Node"}:                                  nodeSource(),
+		{"", "PersistentVolume"}:                      volumeSource(),
+		{"", "PersistentVolumeClaim"}:                 claimSource(),
+		{"", "Pod"}:                                   podSource(),
+		{"", "ReplicationController"}:                 workloadSource("ReplicationController", (*Reader).replicationController),
+		{"", "Secret"}:                                storeSource("Secret"),
+		{"", "Service"}:                               serviceSource(),
+		{"", "ServiceAccount"}:                        accountSource(),
+		{kube.Apps, "ControllerRevision"}:             controllerRevisionSource(),
+		{kube.Apps, "DaemonSet"}:                      workloadSource("DaemonSet", (*Reader).daemonSet),
+		{kube.Apps, "Deployment"}:                     workloadSource("Deployment", (*Reader).deployment),
+		{kube.Apps, "ReplicaSet"}:                     replicaSetSource(),
+		{kube.Apps, "StatefulSet"}:                    workloadSource("StatefulSet", (*Reader).statefulSet),
+		{kube.Autoscaling, "HorizontalPodAutoscaler"}: autoscalerSource(),
+		{kube.Batch, "CronJob"}:                       workloadSource("CronJob", (*Reader).cronJob),
+		{kube.Batch, "Job"}:                           jobSource(),
+		{"discovery.k8s.io", "EndpointSlice"}:         endpointSource((*Reader).endpointSlice),
+		{kube.Gateway, "Gateway"}:                     addressedSource("Gateway", (*Reader).gateway),
+		{kube.Gateway, "HTTPRoute"}:                   routeSource(),
+		{kinds.Metrics, "NodeMetrics"}:                {get: (*Reader).nodeMetrics, derived: (*Reader).listNodes},
+		{kinds.Metrics, "PodMetrics"}:                 {get: (*Reader).podMetrics, derived: (*Reader).listPods},
+		{kube.Networking, "Ingress"}:                  addressedSource("Ingress", (*Reader).ingress),
+		{kube.Policy, "PodDisruptionBudget"}:          budgetSource(),
+	}
+})
+
+func sourceOf(res *kinds.Resource) source {
+	if s, ok := sources()[[2]string{res.Group, res.Kind}]; ok && res.Custom == nil {
+		return s
+	}
+	return source{get: (*Reader).stored}
+}
+
+// Get returns an object, or nil if there is none. The caller owns the result.
+func (r *Reader) Get(res *kinds.Resource, name Name) (kinds.Object, error) {
+	if !res.Namespaced {
+		name.Namespace = ""
+	} else if name.Namespace == "" || name.Namespace == model.AllNamespaces {
+		return nil, nil
+	}
+	o, err := sourceOf(res).get(r, res, name)
+	if o == nil || err != nil {
+		return nil, err
+	}
+	return o.DeepCopyObject().(kinds.Object), nil
+}
+
+// Query selects objects.
+type Query struct {
+	// Namespace is "" for all.
+	Namespace string
+	// Fields is only a hint that saves work: the caller must still apply it. It may be nil.
+	Fields fields.Selector
+	// Visible is asked before an object is made. It may be nil.
+	Visible func(Name) bool
+}
+
+// exact returns the value that the query requires of a field, or "".
+func (q Query) exact(field string) string {
+	if q.Fields == nil {
+		return ""
+	}
+	value, _ := q.Fields.RequiresExactMatch(field)
+	return value
+}
+
+// List returns objects by namespace and name. They may share memory, and callers must not change them.
+func (r *Reader) List(res *kinds.Resource, q Query) ([]kinds.Object, error) {
+	s := sourceOf(res)
+	if !res.Namespaced {
+		q.Namespace = ""
+	}
+	var names nameSet
+	if name := q.exact("metadata.name"); name != "" && (q.Namespace != "" || !res.Namespaced) {
+		names.add(q.Namespace, name)
+	} else {
+		names.addRows(r.snap, res.Group, res.Kind, q.Namespace)
+		if s.derived != nil {
+			s.derived(r, q, &names)
+		}
+	}
+	out := make([]kinds.Object, 0, len(names))
+	for _, name := range names.sorted(res) {
+		if cmp.Or(q.Namespace, name.Namespace) != name.Namespace || q.Visible != nil && !q.Visible(name) {
+			continue
+		}
+		o, err := s.get(r, res, name)
+		if err != nil {
+			return nil, err
+		}
+		if o != nil {
+			out = append(out, o)
+		}
+	}
+	return out, nil
+}
+
+// Tables returns every table that Get reads for a resource, or nil if the resource cannot be watched.
+func Tables(res *kinds.Resource) []state.Table {
+	if res.Group == kinds.Metrics || res.Role == kinds.Review {
+		return nil
+	}
+	return append([]state.Table{state.TableObjects}, sourceOf(res).tables...)
+}
+
+// nameSet collects names, with repeats.
+type nameSet []Name
+
+func (s *nameSet) add(namespace, name string) { *s = append(*s, Name{namespace, name}) }
+
+// addRows adds the stored objects of a kind. The namespace "" means all.
+func (s *nameSet) addRows(snap *state.Snapshot, group, kind, namespace string) {
+	for row := range snap.ObjectsOfKind(group, kind, namespace) {
+		s.add(row.Key.Namespace, row.Key.Name)
+	}
+}
+
+// sorted returns each name once. It leaves out the PersistentVolumes that steppe apply keeps in a namespace.
+func (s nameSet) sorted(res *kinds.Resource) []Name {
+	s = slices.DeleteFunc(s, func(n Name) bool { return res.Namespaced == (n.Namespace == "") })
+	slices.SortFunc(s, Name.compare)
+	return slices.Compact(s)
+}

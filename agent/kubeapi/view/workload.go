@@ -1,0 +1,283 @@
+package view
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/standing"
+)
+
+// workloadKinds are the kinds that have a job.
+var workloadKinds = [...]string{"CronJob", "DaemonSet", "Deployment", "Job", "Pod", "ReplicaSet", "ReplicationController", "StatefulSet"}
+
+// workload is an object with its job: a stored one, or the Job that stands for a launch of a CronJob.
+type workload struct {
+	kind string
+	name Name
+	uid  types.UID
+	row  *kube.Object // for a launch, that of its CronJob
+	job  *model.Job   // nil if it has not been written yet
+}
+
+func workloadTables() []state.Table {
+	return []state.Table{state.TableJobs, state.TableAllocs, state.TableEvals, state.TableDeployments}
+}
+
+// workloadSource is the source of a kind whose objects are stored workloads.
+func workloadSource[T kinds.Object](kind string, complete func(r *Reader, w *workload, o T)) source {
+	return source{
+		tables: workloadTables(),
+		get: completed(func(r *Reader, o T) {
+			w := r.workload(kind, Name{o.GetNamespace(), o.GetName()})
+			complete(r, w, o)
+			dependsOn(o, r.census(w).index)
+		}),
+		touched: func(e *entry, names *nameSet) {
+			for _, w := range e.workloads() {
+				if w.kind == kind {
+					*names = append(*names, w.name)
+				}
+			}
+		},
+	}
+}
+
+func (r *Reader) workloadOf(row *kube.Object) *workload {
+	return &workload{
+		kind: row.Key.Kind, name: Name{row.Key.Namespace, row.Key.Name}, uid: types.UID(row.UID),
+		row: row, job: r.snap.Job(row.Key.Namespace, row.Job),
+	}
+}
+
+// workload returns the workload of a kind and name, or nil.
+func (r *Reader) workload(kind string, name Name) *workload {
+	for _, known := range workloadKinds {
+		if kind != known {
+			continue
+		}
+		key, _ := kube.KeyOf(name.Namespace, kind, name.Name)
+		if row := r.snap.Object(key); row != nil {
+			return r.workloadOf(row)
+		}
+	}
+	if kind != "Job" {
+		return nil
+	}
+	parent, slot, _ := cutLast(name.Name, "-")
+	cron := r.workload("CronJob", Name{name.Namespace, parent})
+	if cron == nil {
+		return nil
+	}
+	return launchOf(cron.row, r.snap.Job(name.Namespace, cron.row.Job+launchInfix+slot))
+}
+
+// workloadOfJob returns the workload that a job stands for, or nil if it is from a job file.
+func (r *Reader) workloadOfJob(id Name) *workload {
+	if job := r.snap.Job(id.Namespace, id.Name); job != nil && job.ParentID != "" {
+		return launchOf(r.snap.ObjectOfJob(id.Namespace, job.ParentID), job)
+	}
+	if row := r.snap.ObjectOfJob(id.Namespace, id.Name); row != nil {
+		return r.workloadOf(row)
+	}
+	return nil
+}
+
+// launchInfix is between the parent and the time in a model.PeriodicID.
+const launchInfix = "/periodic-"
+
+// slotOf returns the time of a launch in Unix seconds, or 0 for another job.
+func slotOf(job *model.Job) int64 {
+	slot, _ := strconv.ParseInt(strings.TrimPrefix(job.ID, job.ParentID+launchInfix), 10, 64)
+	return choose(job.ID == model.PeriodicID(job.ParentID, slot), slot, 0)
+}
+
+// launchOf returns the Job for a launch of a CronJob, or nil if the two, which may be nil, are no such pair.
+func launchOf(row *kube.Object, job *model.Job) *workload {
+	if row == nil || job == nil || row.Key.Kind != "CronJob" || job.ParentID != row.Job || slotOf(job) <= 0 {
+		return nil
+	}
+	name := Name{job.Namespace, row.Key.Name + "-" + strconv.FormatInt(slotOf(job), 10)}
+	return &workload{kind: "Job", name: name, uid: uidOf(row.UID, job.ID, job.CreateIndex), row: row, job: job}
+}
+
+// launches returns the Jobs of a CronJob, oldest first, and nothing for another workload.
+func (r *Reader) launches(w *workload) []*workload {
+	if w.kind != "CronJob" || w.row.Job == "" {
+		return nil
+	}
+	var out []*workload
+	for job := range r.snap.JobsByParent(w.name.Namespace, w.row.Job) {
+		if launch := launchOf(w.row, job); launch != nil {
+			out = append(out, launch)
+		}
+	}
+	return out
+}
+
+func (w *workload) isLaunch() bool { return w.kind != w.row.Key.Kind }
+
+// waiting says why the job has not been written from the manifest yet, or is empty.
+func (w *workload) waiting() string {
+	if w.isLaunch() {
+		return ""
+	}
+	return w.row.Waiting
+}
+
+// group returns the job's only group, or nil.
+func (w *workload) group() *model.TaskGroup {
+	if w.job == nil || len(w.job.TaskGroups) == 0 {
+		return nil
+	}
+	return cmp.Or(w.job.Group(w.job.ID), w.job.TaskGroups[0])
+}
+
+// replicas returns the count that clients see. written is the manifest's, and may be nil.
+func (w *workload) replicas(written *int32) *int32 {
+	if g := w.group(); g != nil && w.waiting() == "" {
+		return new(int32(g.Count))
+	}
+	return cmp.Or(written, new(int32(1)))
+}
+
+// observed returns the generation that the job stands for.
+func (w *workload) observed() int64 {
+	return choose(w.waiting() == "" && w.job != nil, w.row.Generation, w.row.Generation-1)
+}
+
+// revision returns the revision of the manifest, which is empty for a kind that has none.
+func (w *workload) revision() *kube.Revision {
+	if n := len(w.row.Revisions); n > 0 {
+		return &w.row.Revisions[n-1]
+	}
+	return &kube.Revision{}
+}
+
+// current reports whether a version of the job stands for the manifest as it is now.
+func (w *workload) current(version *model.Job) bool {
+	return w.waiting() == "" && version.Version == w.job.Version
+}
+
+func (w *workload) apiVersion() string { return kinds.Lookup(w.row.Key.Group, w.kind).APIVersion() }
+
+func (w *workload) reference() corev1.ObjectReference {
+	return corev1.ObjectReference{APIVersion: w.apiVersion(), Kind: w.kind, Namespace: w.name.Namespace, Name: w.name.Name, UID: w.uid}
+}
+
+// asOwner returns the ownerReferences of what the workload controls.
+func (w *workload) asOwner() []metav1.OwnerReference {
+	return controlledBy(w.apiVersion(), w.kind, w.name.Name, w.uid)
+}
+
+func controlledBy(apiVersion, kind, name string, uid types.UID) []metav1.OwnerReference {
+	return []metav1.OwnerReference{{APIVersion: apiVersion, Kind: kind, Name: name, UID: uid, Controller: new(true), BlockOwnerDeletion: new(true)}}
+}
+
+// template returns the pod template of the manifest, which the caller must not change.
+func (r *Reader) template(w *workload) *corev1.PodTemplateSpec {
+	switch o := r.manifest(w.row).(type) {
+	case *appsv1.Deployment:
+		return &o.Spec.Template
+	case *appsv1.StatefulSet:
+		return &o.Spec.Template
+	case *appsv1.DaemonSet:
+		return &o.Spec.Template
+	case *appsv1.ReplicaSet:
+		return &o.Spec.Template
+	case *corev1.ReplicationController:
+		return cmp.Or(o.Spec.Template, &corev1.PodTemplateSpec{})
+	case *corev1.Pod:
+		return &corev1.PodTemplateSpec{ObjectMeta: o.ObjectMeta, Spec: o.Spec}
+	case *batchv1.Job:
+		return new(withSelector(w, o.Spec).Template)
+	case *batchv1.CronJob:
+		return new(withSelector(w, o.Spec.JobTemplate.Spec).Template)
+	}
+	return &corev1.PodTemplateSpec{}
+}
+
+// templateOf returns the pod template of a revision, which the caller must not change. If that cannot be read, it has
+// only the manifest's labels, so that the workload's selector still finds its pods.
+func (r *Reader) templateOf(w *workload, revision *kube.Revision) *corev1.PodTemplateSpec {
+	return remember(&r.templates, revision, func() *corev1.PodTemplateSpec {
+		t, err := kinds.Template(revision)
+		if err != nil {
+			t = &corev1.PodTemplateSpec{}
+			t.Labels = r.template(w).Labels
+			t.Annotations = with(nil, problemAnnotation, err.Error())
+		}
+		return t
+	})
+}
+
+// obstacle is what keeps a workload from getting its pods.
+type obstacle struct {
+	reason, message string
+	// since is in Unix nanoseconds, and index is that of the row that tells of it.
+	since int64
+	index uint64
+}
+
+// Reasons of obstacles.
+const (
+	reasonWaiting  = "Waiting"
+	reasonStopped  = "JobStopped"
+	reasonUnplaced = "FailedScheduling"
+)
+
+// obstacle returns nil if there is none.
+func (r *Reader) obstacle(w *workload) *obstacle {
+	switch {
+	case w.waiting() != "":
+		return &obstacle{reasonWaiting, w.waiting(), max(w.row.CreateTime, w.revision().Time), w.row.ModifyIndex}
+	case w.job == nil:
+		return nil
+	case w.job.Stop:
+		message := "The job " + strconv.Quote(w.job.ID) + " was stopped: steppe job start runs it again."
+		return &obstacle{reasonStopped, message, w.job.SubmitTime, w.job.JobModifyIndex}
+	}
+	eval, m := r.unplaced(w)
+	if m == nil {
+		return nil
+	}
+	n := m.CoalescedFailures + 1
+	sentences := append([]string{strconv.Itoa(n) + choose(n == 1, " pod", " pods") + " cannot be placed."}, standing.PlacementReasons(m)...)
+	if len(m.Remedies) > 0 {
+		sentences = append(sentences, "It would help: "+strings.Join(m.Remedies, "; or "))
+	}
+	return &obstacle{reasonUnplaced, strings.Join(sentences, " "), eval.CreateTime, eval.ModifyIndex}
+}
+
+// unplaced returns the evaluation that waits to place some of a workload's pods, and why it does. Both may be nil.
+func (r *Reader) unplaced(w *workload) (*model.Evaluation, *model.AllocationMetric) {
+	if g := w.group(); g != nil {
+		for e := range r.snap.BlockedEvals(w.job.Namespace, w.job.ID) {
+			if m := e.FailedTGAllocs[g.Name]; m != nil {
+				return e, m
+			}
+		}
+	}
+	return nil, nil
+}
+
+// rollout returns the deployment of the job's current version, or nil.
+func (r *Reader) rollout(w *workload) *model.Deployment {
+	if w.job == nil || w.waiting() != "" {
+		return nil
+	}
+	for d := range r.snap.DeploymentsByJob(w.job.Namespace, w.job.ID) {
+		return choose(d.IsOf(w.job), d, nil)
+	}
+	return nil
+}
