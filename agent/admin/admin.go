@@ -27,6 +27,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/peercred"
 )
 
 // File is the socket's name in the data directory.
@@ -120,15 +121,8 @@ func (l *listener) Close() error {
 }
 
 func admits(conn *net.UnixConn) bool {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return false
-	}
-	var peer *unix.Ucred
-	controlErr := raw.Control(func(fd uintptr) {
-		peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-	})
-	if controlErr != nil || err != nil || peer.Uid != 0 && int(peer.Uid) != os.Geteuid() {
+	peer, err := peercred.Of(conn)
+	if err != nil || peer.Uid != 0 && int(peer.Uid) != os.Geteuid() {
 		return false
 	}
 	return outsideTasks(fmt.Sprintf("/proc/%d", peer.Pid), "/proc/self")

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -98,7 +99,7 @@ func routeBlocks(b bridge, blocks []netip.Prefix) error {
 			change = netlink.RouteDel
 		}
 		err := change(&netlink.Route{
-			LinkIndex: b.index, Dst: ipNet(block.Addr(), block.Bits()), Src: b.gateway().AsSlice(), Scope: netlink.SCOPE_LINK, Protocol: blockProtocol,
+			LinkIndex: b.index, Dst: ipnet.Of(block), Src: b.gateway().AsSlice(), Scope: netlink.SCOPE_LINK, Protocol: blockProtocol,
 		})
 		if err != nil {
 			return fmt.Errorf("route to %s over bridge %s: %w", block, b.Bridge, err)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/host"
@@ -239,7 +240,7 @@ func TestForeignLoopback(t *testing.T) {
 	}
 }
 
-func loopbackNet() *net.IPNet { return ipNet(netip.MustParseAddr("127.0.0.0"), 8) }
+func loopbackNet() *net.IPNet { return ipnet.From(netip.MustParseAddr("127.0.0.0"), 8) }
 
 // run runs an external program, which the tests may depend on although the plugin does not.
 func run(t *testing.T, args ...string) string {
@@ -296,10 +297,10 @@ func TestRepair(t *testing.T) {
 		"localnet":     func() error { return sysctl("net/ipv4/conf/steppe0/route_localnet", "0") },
 		"its own port": func() error { d.networks["web"].releasePortsExcept(nil); return nil },
 		"address": with("steppe0", func(l netlink.Link) error {
-			return netlink.AddrDel(l, &netlink.Addr{IPNet: ipNet(d.shared.gateway(), 20)})
+			return netlink.AddrDel(l, &netlink.Addr{IPNet: ipnet.From(d.shared.gateway(), 20)})
 		}),
 		"route": with("steppe0", func(l netlink.Link) error {
-			return netlink.RouteDel(&netlink.Route{LinkIndex: l.Attrs().Index, Dst: ipNet(d.shared.Subnet.Addr(), 20), Scope: netlink.SCOPE_LINK})
+			return netlink.RouteDel(&netlink.Route{LinkIndex: l.Attrs().Index, Dst: ipnet.From(d.shared.Subnet.Addr(), 20), Scope: netlink.SCOPE_LINK})
 		}),
 	}
 	for name, breaks := range cases {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/internal/netns"
 )
 
@@ -39,10 +40,6 @@ func hostLinkName(addr netip.Addr) string { return fmt.Sprintf("st%x", addr.As4(
 func macAddress(addr netip.Addr) net.HardwareAddr {
 	b := addr.As4()
 	return net.HardwareAddr{0x02, 0x53, b[0], b[1], b[2], b[3]}
-}
-
-func ipNet(addr netip.Addr, bits int) *net.IPNet {
-	return &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(bits, addr.BitLen())}
 }
 
 // setLoopbackUp brings up the loopback interface in the calling thread's namespace. Its index is always 1, and it
@@ -115,16 +112,16 @@ func (h *hostNamespace) join(id string, addr netip.Addr, b bridge, strict bool) 
 // neighbours, so that replies pass the machine, which has translated the address of a service.
 func configureLink(link netlink.Link, addr netip.Addr, b bridge, strict bool) error {
 	index, gateway := link.Attrs().Index, b.gateway().AsSlice()
-	toGateway := &netlink.Route{LinkIndex: index, Dst: ipNet(b.gateway(), addr.BitLen()), Scope: netlink.SCOPE_LINK}
+	toGateway := &netlink.Route{LinkIndex: index, Dst: ipnet.From(b.gateway(), addr.BitLen()), Scope: netlink.SCOPE_LINK}
 	bits := b.Subnet.Bits()
 	var routes []*netlink.Route
 	if !b.Subnet.Contains(addr) {
 		bits = addr.BitLen()
 		routes = append(routes, toGateway)
 	} else if strict {
-		routes = append(routes, toGateway, &netlink.Route{LinkIndex: index, Dst: ipNet(b.Subnet.Addr(), bits), Gw: gateway})
+		routes = append(routes, toGateway, &netlink.Route{LinkIndex: index, Dst: ipnet.From(b.Subnet.Addr(), bits), Gw: gateway})
 	}
-	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(addr, bits)}); err != nil {
+	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipnet.From(addr, bits)}); err != nil {
 		return fmt.Errorf("address: %w", err)
 	}
 	if err := netlink.LinkSetUp(link); err != nil {
@@ -227,7 +224,7 @@ func ensureBridge(c sharedState, owner string) (index, mtu int, err error) {
 			return 0, 0, err
 		}
 	}
-	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(c.gateway(), c.Subnet.Bits())}); err != nil {
+	if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipnet.From(c.gateway(), c.Subnet.Bits())}); err != nil {
 		return 0, 0, fmt.Errorf("address %s of bridge %s: %w", c.gateway(), c.Bridge, err)
 	}
 	if err := netlink.LinkSetUp(link); err != nil {
@@ -235,7 +232,7 @@ func ensureBridge(c sharedState, owner string) (index, mtu int, err error) {
 	}
 	// The kernel adds this route along with the address, but does not restore it if it is deleted.
 	err = netlink.RouteReplace(&netlink.Route{
-		LinkIndex: link.Attrs().Index, Dst: ipNet(c.Subnet.Addr(), c.Subnet.Bits()), Src: c.gateway().AsSlice(),
+		LinkIndex: link.Attrs().Index, Dst: ipnet.Of(c.Subnet), Src: c.gateway().AsSlice(),
 		Scope: netlink.SCOPE_LINK, Protocol: unix.RTPROT_KERNEL,
 	})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 	"github.com/steppe-project/steppe/plugins/suite"
@@ -134,7 +135,7 @@ func addNeighbour(addr netip.Addr) error {
 	}
 	index := link.Attrs().Index
 	return errors.Join(
-		netlink.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipNet(addr, 32), Scope: netlink.SCOPE_LINK}),
+		netlink.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipnet.From(addr, 32), Scope: netlink.SCOPE_LINK}),
 		netlink.NeighSet(&netlink.Neigh{LinkIndex: index, IP: addr.AsSlice(), HardwareAddr: macAddress(addr), State: netlink.NUD_PERMANENT}))
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -68,12 +69,8 @@ func routeMTU(endpoint netip.AddrPort) int {
 	return max(outer-overhead, leastMTU)
 }
 
-func ipNet(p netip.Prefix) *net.IPNet {
-	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
-}
-
 func blackHole(addresses netip.Prefix) *netlink.Route {
-	return &netlink.Route{Dst: ipNet(addresses), Type: unix.RTN_BLACKHOLE, Priority: blackHoleMetric}
+	return &netlink.Route{Dst: ipnet.Of(addresses), Type: unix.RTN_BLACKHOLE, Priority: blackHoleMetric}
 }
 
 // ensureLink creates the link, its address and its routes if they are missing, and describes what was missing.
@@ -103,8 +100,8 @@ func ensureLink(name string, s plugins.MeshSettings) (_ link, made []string, err
 		return link{}, nil, fmt.Errorf("link %s for the cluster's network: %w", name, failure)
 	}
 	own, index := NodeAddress(s.Blocks), l.Attrs().Index
-	added("the address of link "+name, netlink.AddrAdd(l, &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(own, own.BitLen()))}))
-	added("the route to "+s.Range.String(), netlink.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipNet(s.Range), Src: own.AsSlice(), Scope: netlink.SCOPE_LINK}))
+	added("the address of link "+name, netlink.AddrAdd(l, &netlink.Addr{IPNet: ipnet.From(own, own.BitLen())}))
+	added("the route to "+s.Range.String(), netlink.RouteAdd(&netlink.Route{LinkIndex: index, Dst: ipnet.Of(s.Range), Src: own.AsSlice(), Scope: netlink.SCOPE_LINK}))
 	return link{index: index, mtu: mtu, kernel: l.Type() == "wireguard"}, made, err
 }
 
@@ -179,7 +176,7 @@ func (l link) limitedBlocks() (map[netip.Prefix]int, error) {
 
 // limit gives a block a route with a smaller MTU than the link's. With an MTU of 0 it removes that route.
 func (l link) limit(block netip.Prefix, source netip.Addr, mtu int) error {
-	route := &netlink.Route{LinkIndex: l.index, Dst: ipNet(block), Src: source.AsSlice(), Scope: netlink.SCOPE_LINK, MTU: mtu}
+	route := &netlink.Route{LinkIndex: l.index, Dst: ipnet.Of(block), Src: source.AsSlice(), Scope: netlink.SCOPE_LINK, MTU: mtu}
 	change := netlink.RouteReplace
 	if mtu == 0 {
 		change = netlink.RouteDel

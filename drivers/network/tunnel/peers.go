@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
+	"github.com/steppe-project/steppe/internal/ipnet"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -132,7 +133,7 @@ func (t *Tunnel) peerConfig(p *peer) wgtypes.PeerConfig {
 		}
 	}
 	for _, block := range blocks {
-		c.AllowedIPs = append(c.AllowedIPs, *ipNet(block))
+		c.AllowedIPs = append(c.AllowedIPs, *ipnet.Of(block))
 	}
 	return c
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/internal/peercred"
 )
 
 const (
@@ -133,16 +135,8 @@ func (t *Tunnel) attach() error {
 }
 
 func peerPID(conn *net.UnixConn) (int, error) {
-	raw, err := conn.SyscallConn()
+	credentials, err := peercred.Of(conn)
 	if err != nil {
-		return 0, err
-	}
-	var credentials *unix.Ucred
-	var failure error
-	err = raw.Control(func(fd uintptr) {
-		credentials, failure = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-	})
-	if err := errors.Join(err, failure); err != nil {
 		return 0, err
 	}
 	if credentials.Pid <= 0 {

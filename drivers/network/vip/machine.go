@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/ipnet"
 )
 
 // IsLink reports whether a link is that of some agent's balancer.
@@ -32,10 +33,6 @@ func (b *Balancer) Prepare(mtu int) error {
 	b.mtu = mtu
 	_, err := b.ensureLink()
 	return err
-}
-
-func ipNet(p netip.Prefix) *net.IPNet {
-	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), 32)}
 }
 
 // ensureLink creates the link, its address and its route if they are missing, and describes what was missing. The
@@ -61,12 +58,12 @@ func (b *Balancer) ensureLink() (made []string, err error) {
 			err = errors.Join(err, fmt.Errorf("%s: %w", what, failure))
 		}
 	}
-	added("the name server's address", netlink.AddrAdd(link, &netlink.Addr{IPNet: ipNet(netip.PrefixFrom(firewall.Resolver, 32)), Scope: unix.RT_SCOPE_LINK}))
+	added("the name server's address", netlink.AddrAdd(link, &netlink.Addr{IPNet: ipnet.From(firewall.Resolver, 32), Scope: unix.RT_SCOPE_LINK}))
 	index := link.Attrs().Index
 	if b.config.Range.IsValid() {
 		// The metric keeps the routes of several agents apart.
 		added("the route to services", netlink.RouteAdd(&netlink.Route{
-			LinkIndex: index, Priority: index, Dst: ipNet(b.config.Range), Src: firewall.Resolver.AsSlice(), Scope: netlink.SCOPE_LINK,
+			LinkIndex: index, Priority: index, Dst: ipnet.Of(b.config.Range), Src: firewall.Resolver.AsSlice(), Scope: netlink.SCOPE_LINK,
 		}))
 	}
 	return made, err
