@@ -212,6 +212,7 @@ func (x *tx) run(c *Command) Outcome {
 		}
 		if err == nil {
 			x.deriveRegistrations(x.Changes()[mark:])
+			x.dropOutlivedPolicies(x.Changes()[mark:])
 		}
 		return err
 	})

@@ -43,7 +43,8 @@ func (c *PutNetworkPolicy) apply(x *tx) (result, error) {
 	return nil, nil
 }
 
-// DeleteNetworkPolicy removes a network policy. It fails with not_found, and with invalid for a derived one. No value.
+// DeleteNetworkPolicy removes a network policy. It fails with not_found, and with invalid for a derived one, unless that
+// only waits for instances to end, which those on a lost machine may never report. No value.
 type DeleteNetworkPolicy struct{ Namespace, Name string }
 
 // Kind is KindDeleteNetworkPolicy.
@@ -54,7 +55,7 @@ func (c *DeleteNetworkPolicy) apply(x *tx) (result, error) {
 	if now == nil {
 		return nil, model.Errorf(model.CodeNotFound, "network policy %q not found in namespace %q", c.Name, c.Namespace)
 	}
-	if now.Derived() {
+	if now.Derived() && !x.outlived(now) {
 		return nil, derivedError(now)
 	}
 	x.Delete(now)
@@ -133,15 +134,57 @@ func (x *tx) derivePolicies(job *model.Job) {
 	x.dropPolicies(job.Namespace, job.ID, names)
 }
 
-// dropPolicies removes the policies of a job's groups, except the named ones.
+// dropPolicies removes the policies of a job's groups, except the named ones. That of a group which is gone stays
+// while its instances shut down.
 func (x *tx) dropPolicies(namespace, id string, keep []string) {
 	if !x.HasNetworkPolicies() {
 		return
 	}
 	for _, p := range slices.Collect(x.NetworkPolicies(state.Range{Namespace: namespace, Prefix: policy.JobPrefix(id)})) {
-		if p.Subject.Job == id && !slices.Contains(keep, p.Name) {
+		if p.Subject.Job == id && !slices.Contains(keep, p.Name) && !(x.outlived(p) && x.stillRuns(namespace, id, p.Subject.Group)) {
 			x.Delete(p)
 		}
+	}
+}
+
+// outlived reports whether a derived policy is that of a group which is gone, and guards no children.
+func (x *tx) outlived(p *policy.Policy) bool {
+	if p.Subject.Job == "" {
+		return false
+	}
+	if job := x.Job(p.Namespace, p.Subject.Job); job != nil {
+		return job.Group(p.Subject.Group) == nil
+	}
+	return !x.hasChildren(p.Namespace, p.Subject.Job)
+}
+
+func (x *tx) hasChildren(namespace, id string) bool {
+	return seq.Any(x.JobsByParent(namespace, id), func(*model.Job) bool { return true })
+}
+
+func (x *tx) stillRuns(namespace, id, group string) bool {
+	return seq.Any(x.AllocsByJob(namespace, id), func(a *model.Allocation) bool { return a.TaskGroup == group && !a.ClientTerminal() })
+}
+
+// dropOutlivedPolicies removes the policies that have waited for the allocations which some changes have ended.
+func (x *tx) dropOutlivedPolicies(changes []state.Change) {
+	if !x.HasNetworkPolicies() {
+		return
+	}
+	seen := map[*policy.Policy]bool{}
+	for i := range changes {
+		if changes[i].Table != state.TableAllocs {
+			continue
+		}
+		before, after := state.Rows[model.Allocation](&changes[i])
+		if before == nil || before.ClientTerminal() || after != nil && !after.ClientTerminal() {
+			continue
+		}
+		p := x.NetworkPolicy(before.Namespace, policy.GroupName(before.JobID, before.TaskGroup))
+		if p != nil && !seen[p] && x.outlived(p) && !x.stillRuns(p.Namespace, before.JobID, before.TaskGroup) {
+			x.Delete(p)
+		}
+		seen[p] = true
 	}
 }
 
@@ -150,8 +193,13 @@ func (x *tx) releasePolicies(job *model.Job) {
 	if !x.HasNetworkPolicies() {
 		return
 	}
+	for _, g := range job.TaskGroups { // a child's instances may outlast the parent's policy
+		if p := policy.OfGroup(job.Namespace, job.ID, g); p != nil && x.stillRuns(job.Namespace, job.ID, g.Name) {
+			x.putPolicy(p)
+		}
+	}
 	for _, id := range []string{job.ID, job.ParentID} {
-		if id != "" && x.Job(job.Namespace, id) == nil && !seq.Any(x.JobsByParent(job.Namespace, id), func(*model.Job) bool { return true }) {
+		if id != "" && x.Job(job.Namespace, id) == nil && !x.hasChildren(job.Namespace, id) {
 			x.dropPolicies(job.Namespace, id, nil)
 		}
 	}
@@ -176,11 +224,8 @@ func (x *tx) dropNamespacePolicies(name string) error {
 	return nil
 }
 
-// PoliciesError is the refusal to stop using the network while there are policies, of which it names some.
+// PoliciesError is the refusal to stop using the network while there are policies. It has a line for some of them.
 func PoliciesError(some []string) error {
-	such := ""
-	if len(some) > 0 {
-		such = ", such as " + strings.Join(some, ", ")
-	}
-	return model.Errorf(model.CodeConflict, "the network stays on while there are network policies%s: remove them first (steppe network policy list -namespace '*')", such)
+	const text = "the network stays on while there are network policies: remove them first (steppe network policy list -namespace '*')"
+	return model.Errorf(model.CodeConflict, "%s", strings.Join(append([]string{text}, some...), "\n  "))
 }

@@ -94,6 +94,85 @@ func TestAParentsPolicyOutlivesItWhileItHasChildren(t *testing.T) {
 	m.expectPolicies(t, "", purge("p/2"))
 }
 
+// placeGuarded puts an allocation of a job's group g on a node, and returns the command that ends it.
+func (m *machine) placeGuarded(id, job string) (end fsm.Body) {
+	group := &model.PlanGroup{TaskGroup: "g", Resources: &model.AllocatedResources{}, Placements: []*model.Placement{{ID: id, NodeID: testNode(1).ID}}}
+	m.must(&fsm.RegisterNode{Node: testNode(1)}, &fsm.UpsertEvals{Evals: []*model.Evaluation{testEval("e"+id, job)}})
+	m.must(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: "e" + id, Namespace: "default", JobID: job, JobVersion: m.snap().Job("default", job).Version, Groups: []*model.PlanGroup{group}}})
+	return &fsm.UpdateAllocs{Updates: []*model.AllocUpdate{{ID: id, ClientStatus: model.ClientComplete}}}
+}
+
+func TestAPolicyStaysWhileItsInstancesShutDown(t *testing.T) {
+	const kept = "default/job/db/g<web"
+	purge := func(id string) fsm.Body { return &fsm.DeregisterJob{Namespace: "default", ID: id, Purge: true} }
+	for name, gone := range map[string]fsm.Body{"purged job": purge("db"), "removed group": &fsm.RegisterJob{Job: testJob("db", 1)}} {
+		t.Run(name, func(t *testing.T) {
+			m := policyMachine(t)
+			m.must(&fsm.RegisterJob{Job: guardedJob("db", "web")})
+			m.expectPolicies(t, kept, m.placeGuarded("a0", "db"))
+			first, second := m.placeGuarded("a1", "db"), m.placeGuarded("a2", "db")
+			m.expectPolicies(t, kept, gone, first)
+			m.restored().expectPolicies(t, "", &fsm.DeleteNetworkPolicy{Namespace: "default", Name: "job/db/g"})
+			m.expectPolicies(t, "", second)
+		})
+	}
+	t.Run("removed block", func(t *testing.T) {
+		m, job := policyMachine(t), guardedJob("db", "web")
+		m.must(&fsm.RegisterJob{Job: job})
+		m.placeGuarded("a1", "db")
+		job.TaskGroups[0].NetworkPolicy = nil
+		m.expectPolicies(t, "", &fsm.RegisterJob{Job: job})
+	})
+	t.Run("purged child", func(t *testing.T) {
+		m, parent := policyMachine(t), guardedJob("p", "web")
+		parent.Type = model.JobTypeBatch
+		parent.ParameterizedJob = &model.ParameterizedJobConfig{}
+		m.must(&fsm.RegisterJob{Job: parent}, &fsm.DispatchJob{Namespace: "default", ParentID: "p", ID: "p/1", Eval: testEval("e", "p/1")})
+		end := m.placeGuarded("a1", "p/1")
+		m.expectPolicies(t, "default/job/p/1/g<web", purge("p/1"), purge("p"))
+		m.expectPolicies(t, "", end)
+	})
+}
+
+func TestNoRollbackToAPolicyWhileTheNetworkIsOff(t *testing.T) {
+	m := policyMachine(t)
+	for i, status := range []string{model.DeploymentSuccessful, model.DeploymentFailed} {
+		job := guardedJob("db", "web")
+		job.TaskGroups[0].Update = &model.UpdateStrategy{MaxParallel: 1, AutoRevert: true}
+		if status == model.DeploymentFailed {
+			job.TaskGroups[0].NetworkPolicy = nil
+		}
+		d := &model.Deployment{
+			ID: status, Namespace: "default", JobID: "db", JobVersion: uint64(i), Status: model.DeploymentRunning,
+			TaskGroups: map[string]*model.DeploymentState{"g": {AutoRevert: true}},
+		}
+		m.must(&fsm.RegisterJob{Job: job, Eval: testEval(status, "db")})
+		d.JobCreateIndex = m.snap().Job("default", "db").CreateIndex
+		m.must(&fsm.ApplyPlan{Plan: &model.Plan{EvalID: status, Namespace: "default", JobID: "db", JobVersion: d.JobVersion, Deployment: d}})
+		if status == model.DeploymentFailed {
+			m.must(setMesh(mesh.Off, mesh.DefaultRange))
+		}
+		m.must(&fsm.DeploymentStatus{ID: d.ID, Status: status, RevertID: "back"})
+	}
+	if got := m.snap().Deployment(model.DeploymentFailed).StatusDescription; m.snap().HasNetworkPolicies() || !strings.Contains(got, "does not go back to version 0: a network_policy block needs") {
+		t.Error(got)
+	}
+}
+
+func TestAddressesOfTasksNeedTheLevel(t *testing.T) {
+	for level, want := range map[feature.Level]int{feature.Mesh: 0, feature.Policies: 2} {
+		m, job := newMachine(t), testJob("db", 1)
+		job.TaskGroups[0].Name = "g"
+		m.must(&fsm.FeatureLevel{Level: level}, &fsm.RegisterJob{Job: job})
+		m.placeGuarded("a1", "db")
+		status := &model.AllocNetworkStatus{Addresses: []string{"10.208.0.2", "10.208.0.3"}}
+		m.must(&fsm.UpdateAllocs{Updates: []*model.AllocUpdate{{ID: "a1", ClientStatus: model.ClientRunning, NetworkStatus: status}}})
+		if got := m.snap().Alloc("a1").NetworkStatus; len(got.Addresses) != want {
+			t.Errorf("level %d: %+v", level, got)
+		}
+	}
+}
+
 func TestUnchangedPoliciesAreNotWritten(t *testing.T) {
 	m := policyMachine(t)
 	job := guardedJob("db", "web")

@@ -17,14 +17,14 @@ func (p *Policy) ACLScope() string { return p.Namespace }
 
 // Derived reports whether the policy comes from a group or a namespace, and changes only with that.
 func (p *Policy) Derived() bool {
-	return p.Name == ClosedName || p.Subject.Job != "" && p.Name == groupName(p.Subject.Job, p.Subject.Group)
+	return p.Name == ClosedName || p.Subject.Job != "" && p.Name == GroupName(p.Subject.Job, p.Subject.Group)
 }
 
 // JobPrefix is how the names of a job's policies begin.
 func JobPrefix(jobID string) string { return "job/" + jobID + "/" }
 
-// groupName escapes slashes in the group's name, because a job's may have them too.
-func groupName(jobID, group string) string {
+// GroupName is the name of a group's policy. It escapes slashes in the group's name, because a job's may have them too.
+func GroupName(jobID, group string) string {
 	return JobPrefix(jobID) + strings.ReplaceAll(strings.ReplaceAll(group, "%", "%25"), "/", "%2F")
 }
 
@@ -33,7 +33,7 @@ func OfGroup(namespace, jobID string, g *model.TaskGroup) *Policy {
 	if g == nil || g.NetworkPolicy == nil {
 		return nil
 	}
-	return &Policy{Namespace: namespace, Name: groupName(jobID, g.Name), Subject: Subject{Job: jobID, Group: g.Name}, Rules: *g.NetworkPolicy}
+	return &Policy{Namespace: namespace, Name: GroupName(jobID, g.Name), Subject: Subject{Job: jobID, Group: g.Name}, Rules: *g.NetworkPolicy}
 }
 
 // Closed returns the policy of a closed namespace.

@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/netpolicy"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/policy"
@@ -66,8 +67,24 @@ func keepNetwork(ctx context.Context, snap *state.Snapshot) error {
 	var some []string
 	for p := range snap.NetworkPolicies(state.Range{}) {
 		if len(some) < namedPolicies && rpc.PrincipalOf(ctx).May(acl.Namespace, p.Namespace, acl.ReadJob) {
-			some = append(some, fmt.Sprintf("%q in namespace %q", p.Name, p.Namespace))
+			some = append(some, fmt.Sprintf("%q in namespace %q: %s", p.Name, p.Namespace, removal(snap, p)))
 		}
 	}
 	return fsm.PoliciesError(some)
+}
+
+// removal says how to remove a policy.
+func removal(snap *state.Snapshot, p *policy.Policy) string {
+	job := snap.Job(p.Namespace, p.Subject.Job)
+	switch {
+	case p.Name == policy.ClosedName:
+		return "steppe namespace apply -closed=false " + p.Namespace
+	case p.Derived() && job == nil && seq.Any(snap.JobsByParent(p.Namespace, p.Subject.Job), func(*model.Job) bool { return true }):
+		return "it goes when the children of its job are purged"
+	case !p.Derived() || job.Group(p.Subject.Group) == nil:
+		return fmt.Sprintf("steppe network policy delete -namespace %s %s", p.Namespace, p.Name)
+	case job.Stop:
+		return fmt.Sprintf("its job is stopped, and keeps it for the next start: steppe job stop -purge -namespace %s %s", p.Namespace, job.ID)
+	}
+	return "run its job without the network_policy block"
 }

@@ -32,5 +32,9 @@ func TestAdmissionOfPolicies(t *testing.T) {
 	if err != nil || !strings.Contains(resp.Warnings, `inbound rule 1, allow { job = "nobody" }, allows nothing now`) {
 		t.Fatalf("%+v, %v", resp, err)
 	}
-	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.Off}), `such as "job/web/g" in namespace "default"`)
+	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.Off}), `"job/web/g" in namespace "default": run its job without`)
+	s.Must(&fsm.DeregisterJob{Namespace: "default", ID: "web"})
+	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.Off}), "steppe job stop -purge -namespace default web")
+	s.Must(&fsm.DeregisterJob{Namespace: "default", ID: "web", Purge: true})
+	expectRefusal(t, s.setMesh(t, mesh.Config{Mode: mesh.Off}), "")
 }
