@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -65,4 +66,13 @@ func uncoveredJobs(ctx context.Context, snap *state.Snapshot, joined map[string]
 		return cmp.Or(cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.JobID, b.JobID), cmp.Compare(a.Reason, b.Reason))
 	})
 	return jobs
+}
+
+// reachedFromOthers reports whether other nodes have a way to an instance: a published port, or the cluster's network.
+func reachedFromOthers(snap *state.Snapshot, r *model.ServiceRegistration) bool {
+	if r.Route.Remote != "" {
+		return true
+	}
+	local, _ := netip.ParseAddrPort(r.Route.Local)
+	return snap.MeshConfig().InUse() && snap.MeshPeer(r.NodeID).Reach(local.Addr()).IsValid()
 }

@@ -82,3 +82,21 @@ func TestMeshNamesWhatIsNotCovered(t *testing.T) {
 		}
 	}
 }
+
+func TestWhichInstancesOtherNodesReach(t *testing.T) {
+	for _, c := range []struct {
+		mode, node, local, remote string
+		want                      bool
+	}{
+		{mesh.On, "joined", "10.208.0.2:80", "", true},
+		{mesh.Trial, "joined", "10.208.0.2:80", "", false},
+		{mesh.On, "joined", "127.0.0.1:80", "", false},
+		{mesh.On, "old", "172.26.64.2:80", "", false},
+		{mesh.Off, "old", "172.26.64.2:80", "192.0.2.1:20000", true},
+	} {
+		r := &model.ServiceRegistration{NodeID: c.node, Route: model.ServiceRoute{Local: c.local, Remote: c.remote}}
+		if got := reachedFromOthers(meshState(c.mode), r); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}

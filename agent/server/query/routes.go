@@ -19,7 +19,10 @@ import (
 const shownProblems = 5
 
 func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteListResponse, error) {
-	tables := []state.Table{state.TableRoutes, state.TableIngressSettings, state.TableCertificates, state.TableRegistrations, state.TableNodes, state.TableJobs}
+	tables := []state.Table{
+		state.TableRoutes, state.TableIngressSettings, state.TableCertificates, state.TableRegistrations, state.TableNodes, state.TableJobs,
+		state.TableMeshConfig, state.TableMeshPeers,
+	}
 	return run(ctx, q, &r.QueryOptions, table(tables...),
 		func(snap *state.Snapshot) (res result[msg.RouteListResponse], err error) {
 			list := &routing.List{
@@ -55,7 +58,7 @@ func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes) *
 			if r.Ready() && (r.Route.Local != "" || r.Route.Remote != "") {
 				s.Ready++
 			}
-			if r.Ready() && r.Route.Local != "" && r.Route.Remote == "" {
+			if r.Ready() && r.Route.Local != "" && !reachedFromOthers(snap, r) {
 				s.Local++
 			}
 		}
