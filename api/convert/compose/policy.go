@@ -11,6 +11,9 @@ import (
 	"github.com/steppe-project/steppe/model/policy"
 )
 
+// loopbackRange holds the addresses from which a machine's own programs connect to a port at 127.0.0.1.
+const loopbackRange = "127.0.0.0/8"
+
 // PolicyName returns the name of the policy that stands for the networks of a job's service.
 func PolicyName(jobID string) string { return "compose." + jobID }
 
@@ -79,8 +82,10 @@ func (s *service) guard(jobsOn map[string][]string, optional bool) {
 	out := &convert.Policy{From: s.at("networks"), Optional: optional}
 	out.Namespace, out.Name, out.Subject.Job = s.p.options.Namespace, PolicyName(s.id), s.id
 	out.Rules.Inbound = &model.NetworkRules{Allow: slices.Clone(rules)}
-	for ports := range slices.Chunk(s.publishedTargets(), policy.MaxPorts) {
-		out.Rules.Inbound.Allow = append(out.Rules.Inbound.Allow, &model.NetworkRule{Ports: ports})
+	for _, clients := range []string{"", loopbackRange} {
+		for ports := range slices.Chunk(s.publishedTargets(clients == loopbackRange), policy.MaxPorts) {
+			out.Rules.Inbound.Allow = append(out.Rules.Inbound.Allow, &model.NetworkRule{CIDR: clients, Ports: ports})
+		}
 	}
 	if confined {
 		out.Rules.Outbound = &model.NetworkRules{Allow: rules}
@@ -93,10 +98,14 @@ func (s *service) guard(jobsOn map[string][]string, optional bool) {
 	s.p.result.Policies = append(s.p.result.Policies, out)
 }
 
-// publishedTargets returns the container's ports that are published, with neighbouring numbers as a range.
-func (s *service) publishedTargets() (texts []string) {
+// publishedTargets returns the container's ports that are published at the loopback address, or else the others, with
+// neighbouring numbers as a range.
+func (s *service) publishedTargets(loopback bool) (texts []string) {
 	byProtocol := map[string][]uint32{}
 	for _, port := range s.Ports {
+		if (hostNetworks[port.HostIP] != "") != loopback {
+			continue
+		}
 		protocol := strings.ToLower(cmp.Or(port.Protocol, policy.TCP))
 		if _, err := policy.ParsePorts(fmt.Sprint(port.Target, "/", protocol)); err == nil { // publish has refused the others
 			byProtocol[protocol] = append(byProtocol[protocol], port.Target)

@@ -17,7 +17,7 @@ services:
   proxy: {image: i, networks: [front], ports: ["8080:80", "81-83:81-83", "53:53/udp"]}
   app: {image: i, networks: [front, back, vault]}
   helper: {image: i, network_mode: "service:app"}
-  db: {image: i, networks: [back]}
+  db: {image: i, networks: [back], ports: ["127.0.0.1:5433:5432"]}
   keys: {image: i, networks: [vault]}
   shared: {image: i, networks: [edge]}
   named: {image: i, networks: [common]}
@@ -44,7 +44,8 @@ func TestNetworksIsolate(t *testing.T) {
 	converttest.Check(t, r, `proxy>app:1 app>proxy:1 app>db:1/udp db>app:1 db>db:1 !proxy>db:1 !db>proxy:1 !db>keys:1
 		192.0.2.1>proxy:80 db>proxy:80 192.0.2.1>proxy:82 192.0.2.1>proxy:53/udp !192.0.2.1>proxy:53 !192.0.2.1>proxy:8080 !192.0.2.1>app:80
 		app>keys:1 keys>app:1 !keys>192.0.2.1:443 !keys>proxy:80 !keys>shared:1 app>192.0.2.1:443 db>192.0.2.1:443
-		db>shared:1 db>named:1 !192.0.2.1>shared:1 !shared>db:1`)
+		db>shared:1 db>named:1 !192.0.2.1>shared:1 !shared>db:1
+		127.0.0.1>db:5432 app>db:5432 !proxy>db:5432 !192.0.2.1>db:5432 !127.0.0.1>db:1`)
 	if r.Count(convert.Refused) > 0 || !strings.Contains(report, "network_mode: no policy guards it") || strings.Contains(report, "no port is known") {
 		t.Error(report)
 	}
@@ -63,7 +64,7 @@ func TestNetworksIsolate(t *testing.T) {
 func TestPoliciesFollowJobs(t *testing.T) {
 	r, _ := convertIn(t, convert.NetworkOn, tiers, Site{Own: []*model.Job{{ID: "tools"}}, Others: []*model.Job{{ID: "db"}}})
 	converttest.Check(t, r, "app>shop-db:1 !proxy>shop-db:1")
-	want := []*model.NetworkRule{{Job: "app"}, {Job: "shop-db"}, {Job: "tools"}}
+	want := []*model.NetworkRule{{Job: "app"}, {Job: "shop-db"}, {Job: "tools"}, {CIDR: "127.0.0.0/8", Ports: []string{"5432/tcp"}}}
 	if p := r.Policies[1]; p.Name != "compose.shop-db" || !reflect.DeepEqual(p.Rules.Inbound.Allow, want) {
 		t.Errorf("%+v", p)
 	}
