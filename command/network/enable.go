@@ -108,15 +108,12 @@ func set(ctx context.Context, api cluster, c mesh.Config) (*mesh.Config, error) 
 
 // goBack turns the network off, or returns to the previous settings if it was on. It returns the command's error.
 func goBack(ctx context.Context, o *base.IO, api cluster, before, tried mesh.Config, cause error) error {
-	back := before
-	back.ModifyIndex = tried.ModifyIndex
 	outcome := "The network stays on, with its previous settings."
 	if !before.InUse() {
-		back = tried // the range cannot change in the same step
-		back.Mode = mesh.Off
-		outcome = "The network is off, and tasks go on as before."
+		before.Mode = mesh.Off
+		outcome = "The network is off, with its previous settings, and tasks go on as before."
 	}
-	if _, err := set(ctx, api, back); err != nil {
+	if err := restore(ctx, api, before, tried); err != nil {
 		outcome = fmt.Sprintf("The settings could not be put back: %v\nsteppe network status shows them, and steppe network disable turns the network off.", err)
 	}
 	o.Say("%s", outcome)
@@ -124,6 +121,18 @@ func goBack(ctx context.Context, o *base.IO, api cluster, before, tried mesh.Con
 		return &base.Exit{Code: base.ExitError, Text: "Remove the cause and run this command again, or give -force."}
 	}
 	return cause
+}
+
+// restore replaces the tried settings. The range changes in a step of its own, once the network is off.
+func restore(ctx context.Context, api cluster, before, tried mesh.Config) error {
+	first := before
+	first.Range, first.ModifyIndex = tried.Range, tried.ModifyIndex
+	now, err := set(ctx, api, first)
+	if err == nil && now.Range != before.Range {
+		now.Range = before.Range
+		_, err = set(ctx, api, *now)
+	}
+	return err
 }
 
 var errFailed = errors.New("the network's test has failed")
