@@ -6,6 +6,7 @@ import (
 	"log"
 	"log/slog"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/internal/ratelog"
 )
@@ -14,6 +15,8 @@ import (
 type sink struct {
 	log   *slog.Logger
 	lines ratelog.Lines // rate-limited, because a foreign agent sends several packets a second
+	// oneWayUntil is when the next answer by TCP alone is worth a warning. The log package serializes Write.
+	oneWayUntil time.Time
 }
 
 // newLogger makes the logger that memberlist wants.
@@ -60,6 +63,17 @@ const (
 	suspected = "Refuting a suspect message"
 )
 
+// Prefixes of memberlist log lines that never stop if an agent is behind a NAT. The others write the first two about
+// it, and it writes the last about each of them.
+const (
+	unanswered = "Suspect "
+	marked     = "Marking "
+	onlyTCP    = "Was able to connect to "
+)
+
+// oneWayPause is the time between two warnings about onlyTCP.
+const oneWayPause = 24 * time.Hour
+
 // Write implements io.Writer; the log package calls it once per line.
 func (s *sink) Write(p []byte) (int, error) {
 	line := strings.TrimPrefix(string(bytes.TrimSpace(p)), "memberlist: ")
@@ -79,8 +93,24 @@ func (s *sink) Write(p []byte) (int, error) {
 	if strings.HasPrefix(line, conflict) || strings.HasSuffix(line, refused) || s.stranger(line) {
 		return len(p), nil
 	}
-	s.log.Log(context.Background(), level, line)
+	switch {
+	case strings.HasPrefix(line, onlyTCP):
+		s.oneWay(line)
+	case strings.HasPrefix(line, unanswered), strings.HasPrefix(line, marked):
+		s.lines.Log(s.log, level, line, line)
+	default:
+		s.log.Log(context.Background(), level, line)
+	}
 	return len(p), nil
+}
+
+func (s *sink) oneWay(line string) {
+	if time.Now().Before(s.oneWayUntil) {
+		s.log.Debug(line)
+		return
+	}
+	s.oneWayUntil = time.Now().Add(oneWayPause)
+	s.log.Warn("another agent answers by TCP but not by UDP, which is usual behind a NAT; otherwise, open the gossip port for UDP. This is said once a day", "detail", line)
 }
 
 // stranger logs an explanation if the line is about an agent of another cluster or region, and reports whether it

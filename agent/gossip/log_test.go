@@ -21,3 +21,16 @@ func TestRefutationsAreUsual(t *testing.T) {
 		}
 	}
 }
+
+func TestLinesAboutANATAreNotRepeated(t *testing.T) {
+	var out bytes.Buffer
+	l := newLogger(slog.New(slog.NewTextHandler(&out, nil)))
+	for _, peer := range []string{"a", "b", "a", "b"} {
+		l.Printf("[WARN] memberlist: Was able to connect to %s over TCP but UDP probes failed, network may be misconfigured", peer)
+		l.Printf("[INFO] memberlist: Suspect %s has failed, no acks received", peer)
+		l.Printf("[INFO] memberlist: Marking %s as failed, suspect timeout reached (0 peer confirmations)", peer)
+	}
+	if text := out.String(); strings.Count(text, "level=WARN") != 1 || strings.Count(text, "level=INFO") != 4 || !strings.Contains(text, "behind a NAT") {
+		t.Error(text)
+	}
+}
