@@ -108,6 +108,13 @@ type shop struct {
 
 // newEmptyShop starts the machines, and gives them the image.
 func newEmptyShop(t testing.TB) *shop {
+	s := newClosedShop(t)
+	s.open()
+	return s
+}
+
+// newClosedShop configures the machines, and starts none.
+func newClosedShop(t testing.TB) *shop {
 	s := &shop{Site: NewSite(t, Namespaces)}
 	s.http = &http.Client{Transport: &http.Transport{DialContext: s.dial, DisableKeepAlives: true}}
 	s.program = filepath.Join(t.TempDir(), "web")
@@ -119,17 +126,20 @@ func newEmptyShop(t testing.TB) *shop {
 	for i := range 3 {
 		conf := fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q]\n}\nclient {\n enabled = true\n%s}\n", subnet+"11", options)
 		s.nodes = append(s.nodes, s.Agent(fmt.Sprintf("n%d", i+1), conf))
-		s.nodes[i].Start()
+	}
+	return s
+}
+
+func (s *shop) open() {
+	for _, a := range s.nodes {
+		a.Start()
 	}
 	s.complete()
-	if err := WriteImage(s.program+".tar", webImage, s.program); err != nil {
-		t.Fatal(err)
-	}
+	s.must(WriteImage(s.program+".tar", webImage, s.program))
 	s.Await("all nodes have the image", Patience, func() error { // a node is ready a moment before its tunnel
 		_, err := s.nodes[0].CLI("image", "load", s.program+".tar")
 		return err
 	})
-	return s
 }
 
 func newShop(t testing.TB) *shop {
@@ -142,7 +152,7 @@ func newShop(t testing.TB) *shop {
 
 func (s *shop) complete() {
 	for _, a := range s.nodes {
-		s.Await("the cluster is complete", 2*Patience, func() error { return a.Nodes(3) })
+		s.Await("the cluster is complete", 2*Patience, func() error { return a.Nodes(len(s.nodes)) })
 	}
 }
 
