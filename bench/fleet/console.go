@@ -87,12 +87,10 @@ func (v *viewing) address() string { return v.agent.api.Config().Address }
 
 // grow starts nodes until there are so many, and fills them with jobs.
 func (v *viewing) grow(ctx context.Context, nodes int) error {
-	for _, n := range v.fleet.nodes[v.started:nodes] {
-		v.fleet.run(n)
-		v.fleet.wg.Go(func() { n.reportUsage(v.fleet.ctx) })
-	}
+	v.fleet.Start(v.fleet.Nodes[v.started:nodes]...)
+	v.fleet.ReportUsage(instanceMB, v.fleet.Nodes[v.started:nodes]...)
 	err := await(ctx, "the nodes register", func() error {
-		if n := v.fleet.fresh(time.Unix(0, 0)); n < nodes {
+		if n := v.fleet.Fresh(time.Unix(0, 0)); n < nodes {
 			return fmt.Errorf("%d of %d have", n, nodes)
 		}
 		return nil
@@ -124,7 +122,7 @@ func (v *viewing) change(ctx context.Context) error {
 	tick := time.NewTicker(changePause)
 	defer tick.Stop()
 	for i := 0; ctx.Err() == nil; i++ {
-		id := v.fleet.instanceOf(fmt.Sprintf("app-%d", i%2*i%(v.nodes/nodesForJob)))
+		id := v.fleet.InstanceOf(fmt.Sprintf("app-%d", i%2*i%(v.nodes/nodesForJob)))
 		if _, err := v.agent.api.Allocations().Stop(ctx, id, false); err != nil {
 			return fmt.Errorf("replacing an instance: %w", err)
 		}

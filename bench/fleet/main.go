@@ -7,7 +7,8 @@
 //
 //	go run ./bench/fleet -steppe bin/steppe [-nodes 10000] [-rounds 3] [-steady 60s]
 //
-// With -console it measures the console and steppe top on such a cluster instead.
+// With -console it measures the console and steppe top on such a cluster instead, and
+// with -joins what it costs that a node joins the cluster's network.
 //
 // All of it shares the machine's cores: the nodes' half of the handshakes, too.
 package main
@@ -17,6 +18,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/signal"
 	"runtime"
@@ -24,6 +26,9 @@ import (
 	"runtime/pprof"
 	"syscall"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/test/simnode"
 )
 
 // Performance targets.
@@ -39,6 +44,7 @@ type options struct {
 	steppe string
 	nodes  int
 	rounds int
+	joins  int
 	steady time.Duration
 	idle   bool
 
@@ -81,6 +87,7 @@ func run(ctx context.Context) (err error) {
 	flag.BoolVar(&o.idle, "idle", false, "run no tasks on the nodes")
 	flag.BoolVar(&o.console, "console", false, "measure the console and top, with ten instances for each node")
 	flag.BoolVar(&o.keep, "keep", false, "with -console: keep the large cluster running to look at, in place of measuring it")
+	flag.IntVar(&o.joins, "joins", 0, "turn the cluster's network on, and measure how so many more nodes join it")
 	profile := flag.String("cpuprofile", "", "write the simulated nodes' processor profile to this `file`")
 	flag.Parse()
 	if o.console && (o.nodes < smallCluster || o.rounds < 1) {
@@ -97,7 +104,7 @@ func run(ctx context.Context) (err error) {
 		}
 		defer pprof.StopCPUProfile()
 	}
-	if o.console {
+	if o.console || o.joins > 0 {
 		return measure(ctx, o)
 	}
 	// All nodes share this process, so a garbage collection would stall them all for seconds, unlike real
@@ -119,16 +126,23 @@ func measure(ctx context.Context, o options) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.stop()) }()
-	f, err := newFleet(c, o.nodes)
+	ended := &reasons{counts: map[string]int{}}
+	f, err := simnode.New(simnode.Config{
+		Servers: seq.Map(c.servers, func(s *server) string { return s.addr + ":4647" }), Key: c.key,
+		Nodes: o.nodes + o.joins, Network: o.joins > 0, Logger: slog.New(ended),
+	})
 	if err != nil {
 		return err
 	}
-	defer f.stop()
-	m := &measurer{options: o, cluster: c, fleet: f}
+	defer f.Stop()
+	m := &measurer{options: o, cluster: c, fleet: f, ended: ended}
 	fmt.Println("| figure | measured | target | |")
 	fmt.Println("|---|---|---|---|")
 	if o.console {
 		return m.viewers(ctx)
+	}
+	if o.joins > 0 {
+		return m.joining(ctx)
 	}
 	for _, part := range []struct {
 		name string

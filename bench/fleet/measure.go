@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/test/simnode"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -21,14 +22,13 @@ const (
 	writeLimit = 10 * time.Second
 	// progress is the interval between progress messages on stderr.
 	progress = time.Second
-	// taskName is that of the one task of every job.
-	taskName = "t"
 )
 
 type measurer struct {
 	options
 	cluster *cluster
-	fleet   *fleet
+	fleet   *simnode.Fleet
+	ended   *reasons
 }
 
 // register connects all nodes at once, and measures their registration.
@@ -38,7 +38,7 @@ func (m *measurer) register(ctx context.Context) error {
 		return err
 	}
 	start := time.Now()
-	m.fleet.start()
+	m.fleet.Start(m.fleet.Nodes...)
 	if err := m.allFresh(ctx, start); err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (m *measurer) register(ctx context.Context) error {
 	}
 	row("processor time of the servers for it", (after - before).Seconds(), 0, "s")
 	row("memory of the servers then, PSS", mb, 0, "MB")
-	fmt.Printf("| nodes by server | %v | | |\n", m.fleet.on())
+	fmt.Printf("| nodes by server | %v | | |\n", m.fleet.On())
 	return nil
 }
 
@@ -58,11 +58,11 @@ func (m *measurer) register(ctx context.Context) error {
 func (m *measurer) allFresh(ctx context.Context, at time.Time) error {
 	told := time.Now()
 	return await(ctx, "all nodes renew their leases", func() error {
-		n := m.fleet.fresh(at)
+		n := m.fleet.Fresh(at)
 		if time.Since(told) > progress {
 			told = time.Now()
 			fmt.Fprintf(os.Stderr, "%.0f s: %d of %d nodes have renewed, sessions %v\n%s\n",
-				time.Since(at).Seconds(), n, m.nodes, m.fleet.on(), m.fleet.ended.take())
+				time.Since(at).Seconds(), n, m.nodes, m.fleet.On(), m.ended.take())
 		}
 		if n < m.nodes {
 			return fmt.Errorf("%d of %d have", n, m.nodes)
@@ -80,7 +80,7 @@ func job(id, kind string, count int) *model.Job {
 	group := model.NewTaskGroup(job)
 	group.Name, group.Count = "g", count
 	task := model.NewTask(group)
-	task.Name, task.Driver = taskName, "raw_exec"
+	task.Name, task.Driver = simnode.TaskName, "raw_exec"
 	task.Config = map[string]any{"command": "/bin/sleep", "args": []string{"3600"}}
 	group.Tasks = append(group.Tasks, task)
 	job.TaskGroups = append(job.TaskGroups, group)
@@ -100,7 +100,7 @@ func (m *measurer) place(ctx context.Context) error {
 		if err == nil && time.Since(told) > progress {
 			told = time.Now()
 			fmt.Fprintf(os.Stderr, "%.0f s: %+v, %d nodes fresh\n%s\n", time.Since(start).Seconds(), sum.Summary["g"],
-				m.fleet.fresh(time.Now().Add(-model.LeaseTTL)), m.fleet.ended.take())
+				m.fleet.Fresh(time.Now().Add(-model.LeaseTTL)), m.ended.take())
 		}
 		if err == nil && sum.Summary["g"].Running != m.nodes {
 			err = fmt.Errorf("%+v", sum.Summary["g"])
@@ -122,8 +122,8 @@ func (m *measurer) rest(ctx context.Context) error {
 	for tick := time.NewTicker(progress); time.Since(start) < m.steady; {
 		select {
 		case <-tick.C:
-			if lost := m.fleet.ended.take(); lost != "" {
-				fmt.Fprintf(os.Stderr, "at rest, %.0f s: sessions %v\n%s\n", time.Since(start).Seconds(), m.fleet.on(), lost)
+			if lost := m.ended.take(); lost != "" {
+				fmt.Fprintf(os.Stderr, "at rest, %.0f s: sessions %v\n%s\n", time.Since(start).Seconds(), m.fleet.On(), lost)
 			}
 		case <-ctx.Done():
 			return ctx.Err()
@@ -210,7 +210,7 @@ func (m *measurer) storm(ctx context.Context, name string) error {
 	if l == nil {
 		return errors.New("no server leads")
 	}
-	moved := m.fleet.on()[l.addr+":4647"]
+	moved := m.fleet.On()[l.addr+":4647"]
 	p := m.probe(ctx, slices.DeleteFunc(slices.Clone(m.cluster.servers), func(s *server) bool { return s == l }))
 	time.Sleep(time.Second)
 	at := time.Now()
@@ -254,7 +254,7 @@ func (m *measurer) storm(ctx context.Context, name string) error {
 
 // even checks that no server has many more nodes than its share.
 func (m *measurer) even() error {
-	on := m.fleet.on()
+	on := m.fleet.On()
 	for _, n := range on {
 		if share := m.nodes / len(m.cluster.servers); n > share+share/6 {
 			return fmt.Errorf("nodes by server: %v", on)

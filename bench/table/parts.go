@@ -160,6 +160,20 @@ var parts = []part{
 		{name: "download within a machine, against the network off", unit: "×", least: 0.9, find: metric("Tunnel", "Gbit/routed"), per: metric("Tunnel", "Gbit/bridged")},
 		{name: "stall when the tunnel's process is killed, worst of four", unit: " ms", most: 2000, find: metric("Tunnel", "ms/stall")},
 	}},
+	{name: "policy", root: true, commands: []string{
+		goBench("internal/test/faults", "PolicyChange$", "{10x,2x}"),
+		"go run ./bench/fleet -nodes 100 -joins {50,10} -steady {10s,2s}",
+		"go run ./bench/fleet -nodes 1000 -joins {50,10} -steady {10s,2s}",
+	}, rows: []row{
+		{name: "a changed rule in force, 1,000 allocations, worst", unit: " ms", most: 1000, find: metric("PolicyChange", "ms/job")},
+		{name: "the same with a label that no rule has read before", unit: " ms", most: 1000, find: metric("PolicyChange", "ms/label")},
+		{name: "a node joins 100 others, sent", unit: " kB", find: cell("joining 100, sent", "kB")},
+		{name: "a node joins 1,000 others, sent", unit: " kB", find: cell("joining 1000, sent", "kB")},
+		{name: "the larger against the smaller, by node", unit: "×", most: 1.1, find: cell("joining 1000, sent by node", "B"), per: cell("joining 100, sent by node", "B")},
+		{name: "a node joins 100 others, CPU of three servers", unit: " ms", find: cell("joining 100, processor time", "ms")},
+		{name: "a node joins 1,000 others, CPU of three servers", unit: " ms", find: cell("joining 1000, processor time", "ms")},
+		{name: "the larger against the smaller", unit: "×", most: 10, find: cell("joining 1000, processor time", "ms"), per: cell("joining 100, processor time", "ms")},
+	}},
 	{name: "access", commands: []string{
 		goBench("agent", "Access$", "{20s,3s}"),
 	}, rows: []row{

@@ -1,4 +1,4 @@
-package main
+package simnode
 
 import (
 	"context"
@@ -9,16 +9,22 @@ import (
 	"github.com/steppe-project/steppe/model/usage"
 )
 
-// reportUsage sends made-up figures of the node and its tasks, as often as a real node does.
-func (n *node) reportUsage(ctx context.Context) {
+// ReportUsage has some nodes send made-up figures of themselves and their tasks, as often as real ones do.
+func (f *Fleet) ReportUsage(taskMB float32, nodes ...*Node) {
+	for _, n := range nodes {
+		f.wg.Go(func() { n.reportUsage(f.ctx, taskMB) })
+	}
+}
+
+func (n *Node) reportUsage(ctx context.Context, taskMB float32) {
 	for pause := rand.N(usage.Step); wake.Sleep(ctx, pause); pause = usage.Step {
 		r := &msg.UsageReportRequest{NodeProof: msg.NodeProof{NodeID: n.desc.ID, SecretID: n.desc.SecretID}}
-		r.Report.Node = sample()
+		r.Report.Node = sample(taskMB)
 		n.mu.Lock()
 		for id := range n.running {
-			values := sample()
+			values := sample(taskMB)
 			r.Report.Node.Add(values)
-			r.Report.Tasks = append(r.Report.Tasks, usage.TaskSample{AllocID: id, Task: taskName, Values: values})
+			r.Report.Tasks = append(r.Report.Tasks, usage.TaskSample{AllocID: id, Task: TaskName, Values: values})
 		}
 		n.mu.Unlock()
 		if server := n.session.Server(); server != "" {
@@ -27,11 +33,11 @@ func (n *node) reportUsage(ctx context.Context) {
 	}
 }
 
-func sample() usage.Values {
+func sample(taskMB float32) usage.Values {
 	values := usage.NewSample()
 	for metric := range usage.Instances {
 		values[metric] = 100 * rand.Float32()
 	}
-	values[usage.Memory] = instanceMB << 20 * rand.Float32()
+	values[usage.Memory] = taskMB * (1 << 20) * rand.Float32()
 	return values
 }

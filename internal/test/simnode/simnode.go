@@ -1,4 +1,12 @@
-package main
+// Package simnode simulates the nodes of real servers, for benchmarks. Each is production's session on a connection
+// of its own, and its tasks run as soon as they are assigned. They are no members of gossip.
+//
+// Example:
+//
+//	f, err := simnode.New(simnode.Config{Servers: addrs, Key: key, Nodes: 1000, Logger: log})
+//	defer f.Stop()
+//	f.Start(f.Nodes...)
+package simnode
 
 import (
 	"context"
@@ -21,25 +29,36 @@ import (
 // attributes is the number of filler attributes that make a node as large as a real one.
 const attributes = 60
 
-// fleet is all simulated nodes.
-type fleet struct {
-	nodes  []*node
-	ended  reasons
+// TaskName is the name that the one task of every job must have for ReportUsage.
+const TaskName = "t"
+
+// Config describes a Fleet.
+type Config struct {
+	// Servers are RPC addresses, and Key is the region's.
+	Servers []string
+	Key     []byte
+	Nodes   int
+	// Network has the nodes follow the catalogue, and join the cluster's network, which must be on.
+	Network bool
+	Logger  *slog.Logger
+}
+
+// Fleet is all simulated nodes.
+type Fleet struct {
+	Nodes  []*Node
 	cancel context.CancelFunc
 	ctx    context.Context
 	wg     sync.WaitGroup
 }
 
-// node is one simulated machine: a session with a connection of its own, and
-// tasks that run as soon as they are assigned.
-type node struct {
-	desc     *model.Node
-	pool     *rpc.Pool
-	session  *session.Session
-	reports  *report.Queue
-	renewed  atomic.Int64 // when the newest confirmed renewal was sent, Unix nanoseconds
-	assigned atomic.Int64
-	begun    atomic.Int64 // sessions that were established
+// Node is one simulated machine.
+type Node struct {
+	peer    *peer // nil without Config.Network
+	desc    *model.Node
+	pool    *rpc.Pool
+	session *session.Session
+	reports *report.Queue
+	renewed atomic.Int64 // when the newest confirmed renewal was sent, Unix nanoseconds
 
 	mu      sync.Mutex
 	running map[string]string // the job of each allocation
@@ -79,32 +98,34 @@ func (r reach) Addrs() []string { return r.addrs }
 // At implements session.Servers.
 func (r reach) At(addr string) rpc.Caller { return paced{r.pool.At(addr), r.gate} }
 
-func newFleet(c *cluster, count int) (*fleet, error) {
-	f := &fleet{ended: reasons{counts: map[string]int{}}}
+// New makes nodes, and starts none.
+func New(c Config) (*Fleet, error) {
+	f := &Fleet{}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
-	var addrs []string
-	for _, s := range c.servers {
-		addrs = append(addrs, s.addr+":4647")
-	}
-	log := slog.New(&f.ended)
+	log := c.Logger
 	// One certificate for all: a real node makes its own once, not per connection.
-	security, err := port.FromKey(c.key, uuid.NewString(), model.DefaultRegion)
+	security, err := port.FromKey(c.Key, uuid.NewString(), model.DefaultRegion)
 	if err != nil {
 		return nil, err
 	}
 	gate := make(chan struct{}, machines)
-	for i := range count {
+	for i := range c.Nodes {
 		reports := report.New()
-		n := &node{desc: describe(i), pool: rpc.NewPool(security, log), reports: reports, running: map[string]string{}}
+		n := &Node{desc: describe(i), pool: rpc.NewPool(security, log), reports: reports, running: map[string]string{}}
 		n.desc.ReportsFrom = reports.From()
-		n.session = session.New(session.Config{
-			Servers: reach{addrs, n.pool, gate}, Node: func() (*model.Node, <-chan struct{}) { return n.desc, nil },
+		config := session.Config{
+			Servers: reach{c.Servers, n.pool, gate}, Node: func() (*model.Node, <-chan struct{}) { return n.desc, nil },
 			Reports: n.reports, Apply: n.apply, Confirmed: func([]*model.AllocUpdate) {},
-			Handlers:   rpc.NewServer(rpc.Config{Logger: log}),
-			Lease:      session.NewLease(time.Time{}, 0, time.Now, func(from time.Time, _ time.Duration) { n.renewed.Store(from.UnixNano()) }),
-			Registered: func() { n.begun.Add(1) }, Logger: log,
-		})
-		f.nodes = append(f.nodes, n)
+			Handlers: rpc.NewServer(rpc.Config{Logger: log}),
+			Lease:    session.NewLease(time.Time{}, 0, time.Now, func(from time.Time, _ time.Duration) { n.renewed.Store(from.UnixNano()) }),
+			Logger:   log,
+		}
+		if c.Network {
+			n.peer = newPeer(n.desc, i)
+			config.Catalog = n.peer
+		}
+		n.session = session.New(config)
+		f.Nodes = append(f.Nodes, n)
 	}
 	return f, nil
 }
@@ -125,34 +146,30 @@ func describe(i int) *model.Node {
 	}
 }
 
-// start opens all sessions at once.
-func (f *fleet) start() {
-	for _, n := range f.nodes {
-		f.run(n)
+// Start opens the sessions of some nodes at once.
+func (f *Fleet) Start(nodes ...*Node) {
+	for _, n := range nodes {
+		f.wg.Go(func() { _ = n.session.Run(f.ctx) }) // it ends with ctx only
+		if n.peer != nil {
+			f.wg.Go(func() { n.join(f.ctx) })
+		}
 	}
 }
 
-func (f *fleet) run(n *node) {
-	f.wg.Go(func() { _ = n.session.Run(f.ctx) }) // it ends with ctx only
-}
-
-func (f *fleet) stop() {
+// Stop ends all sessions.
+func (f *Fleet) Stop() {
 	f.cancel()
 	f.wg.Wait()
-	for _, n := range f.nodes {
+	for _, n := range f.Nodes {
 		n.pool.Close()
 	}
 }
 
 // apply runs what is assigned.
-func (n *node) apply(_ context.Context, a *msg.NodeAssign) error {
+func (n *Node) apply(_ context.Context, a *msg.NodeAssign) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if a.Full {
-		n.assigned.Store(0)
-	}
 	for _, x := range a.Allocs {
-		n.assigned.Add(1)
 		if x.Alloc.ServerTerminal() {
 			delete(n.running, x.Alloc.ID)
 			if !x.Alloc.ClientTerminal() {
@@ -171,6 +188,9 @@ func (n *node) apply(_ context.Context, a *msg.NodeAssign) error {
 			}
 		}
 		update := &model.AllocUpdate{ID: x.Alloc.ID, ClientStatus: model.ClientRunning, TaskStates: states}
+		if n.peer != nil {
+			update.NetworkStatus = &model.AllocNetworkStatus{Address: n.peer.nextAddress()}
+		}
 		if x.Alloc.DeploymentID != "" {
 			update.DeploymentStatus = &model.AllocDeploymentStatus{Healthy: new(true), Timestamp: time.Now()}
 		}
@@ -179,9 +199,9 @@ func (n *node) apply(_ context.Context, a *msg.NodeAssign) error {
 	return nil
 }
 
-// instanceOf returns the id of some running allocation of a job.
-func (f *fleet) instanceOf(job string) (id string) {
-	for _, n := range f.nodes {
+// InstanceOf returns the id of some running allocation of a job.
+func (f *Fleet) InstanceOf(job string) (id string) {
+	for _, n := range f.Nodes {
 		n.mu.Lock()
 		for alloc, of := range n.running {
 			if of == job {
@@ -193,10 +213,10 @@ func (f *fleet) instanceOf(job string) (id string) {
 	return id
 }
 
-// fresh counts nodes whose lease was renewed after at.
-func (f *fleet) fresh(at time.Time) int {
+// Fresh counts nodes whose lease was renewed after at.
+func (f *Fleet) Fresh(at time.Time) int {
 	n := 0
-	for _, x := range f.nodes {
+	for _, x := range f.Nodes {
 		if x.renewed.Load() > at.UnixNano() {
 			n++
 		}
@@ -204,10 +224,10 @@ func (f *fleet) fresh(at time.Time) int {
 	return n
 }
 
-// on counts nodes by the server of their session.
-func (f *fleet) on() map[string]int {
+// On counts nodes by the server of their session.
+func (f *Fleet) On() map[string]int {
 	out := map[string]int{}
-	for _, x := range f.nodes {
+	for _, x := range f.Nodes {
 		out[x.session.Server()]++
 	}
 	return out

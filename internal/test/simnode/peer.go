@@ -1,0 +1,110 @@
+package simnode
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"net/netip"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/mesh"
+)
+
+const (
+	// joinPause is between two attempts to join.
+	joinPause = 10 * time.Millisecond
+	tunnelMTU = 1420
+)
+
+// Seen is what a node has got of the catalogue.
+type Seen struct {
+	// Peers counts the nodes in the cluster's network, as long as none changes or leaves.
+	Peers int
+	// PolicyIndex is that of the last change to a network policy.
+	PolicyIndex uint64
+	// Bytes is the size of all updates so far.
+	Bytes int
+}
+
+// peer is a node's end of the cluster's network. It follows the catalogue, and has no tunnel.
+type peer struct {
+	row mesh.Peer
+
+	mu       sync.Mutex
+	seen     Seen
+	last     netip.Addr // the address that was last given out
+	index    uint64
+	advanced chan struct{}
+}
+
+// newPeer also adds to the node's description what a real agent says of its abilities.
+func newPeer(n *model.Node, i int) *peer {
+	n.Attributes[model.AttrServices] = "1"
+	n.Attributes[model.AttrLevel] = strconv.Itoa(int(feature.Newest))
+	n.Attributes[mesh.AttrSupported] = "1"
+	key := sha256.Sum256([]byte(n.ID))
+	address := netip.AddrFrom4([4]byte{198, 18, byte(i >> 8), byte(i)}) // RFC 2544 reserves it for benchmarks
+	row := mesh.Peer{NodeID: n.ID, PublicKey: base64.StdEncoding.EncodeToString(key[:]), Address: address.String(), MTU: tunnelMTU}
+	return &peer{row: row, advanced: make(chan struct{})}
+}
+
+// join asks for a block until that succeeds.
+func (n *Node) join(ctx context.Context) {
+	r := &msg.MeshJoinRequest{NodeProof: msg.NodeProof{NodeID: n.desc.ID, SecretID: n.desc.SecretID}, Peer: n.peer.row, Blocks: 1}
+	for wake.Sleep(ctx, joinPause) {
+		if server := n.session.Server(); server != "" {
+			if _, err := msg.MeshJoin.Call(ctx, n.pool.At(server), r); err == nil {
+				return
+			}
+		}
+	}
+}
+
+// Apply implements session.Catalog.
+func (p *peer) Apply(u *msg.CatalogUpdate) {
+	encoded, _ := u.MarshalMsg(nil) // it has just been decoded
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if u.Full {
+		p.seen.Peers = 0
+	}
+	p.seen.Peers += len(u.Peers)
+	p.seen.PolicyIndex = max(p.seen.PolicyIndex, u.PolicyIndex)
+	p.seen.Bytes += len(encoded)
+	for _, row := range u.Peers {
+		if row.NodeID == p.row.NodeID && len(row.Blocks) > 0 && !p.last.IsValid() {
+			p.last = netip.MustParsePrefix(row.Blocks[0]).Addr().Next()
+		}
+	}
+	p.index = u.Index
+	close(p.advanced)
+	p.advanced = make(chan struct{})
+}
+
+// Synced implements session.Catalog.
+func (p *peer) Synced() (index uint64, draining []string, advanced <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.index, nil, p.advanced
+}
+
+// nextAddress returns an address of the node's block. None is used again.
+func (p *peer) nextAddress() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.last = p.last.Next()
+	return p.last.String()
+}
+
+// Seen needs Config.Network.
+func (n *Node) Seen() Seen {
+	n.peer.mu.Lock()
+	defer n.peer.mu.Unlock()
+	return n.peer.seen
+}
