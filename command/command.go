@@ -24,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/command/explain"
 	"github.com/steppe-project/steppe/command/image"
 	"github.com/steppe-project/steppe/command/job"
+	"github.com/steppe-project/steppe/command/kubeconfig"
 	"github.com/steppe-project/steppe/command/namespace"
 	"github.com/steppe-project/steppe/command/network"
 	"github.com/steppe-project/steppe/command/node"
@@ -70,7 +71,7 @@ func Tree() []*base.Command {
 		operator.SnapshotInspect, operator.SnapshotVerify, operator.SnapshotRelease, operator.SchedulerGet, operator.SchedulerSet, operator.Rebalance, operator.BrakeStatus, operator.BrakeRelease, operator.AutopilotGet, operator.AutopilotSet,
 		operator.AutopilotHealth, operator.FeatureList, operator.FeatureActivate, operator.API, operator.KeyGenerate, operator.KeyList, operator.KeyInstall, operator.KeyUse, operator.KeyRemove,
 		operator.SigningKeyList, operator.SigningKeyRotate, operator.SigningKeyRemove,
-		ui.UI, system.GC, system.Monitor, system.EventStream, system.Version, system.Status, stats.Stats, top.Top,
+		ui.UI, kubeconfig.Command, system.GC, system.Monitor, system.EventStream, system.Version, system.Status, stats.Stats, top.Top,
 		job.RunAny, job.Apply, job.Convert, job.PS, short("plan", job.Plan), short("stop", job.Stop), short("start", job.Start), short("validate", job.Validate),
 		short("logs", alloc.Logs), short("exec", alloc.Exec), short("action", alloc.Action),
 	}

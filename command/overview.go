@@ -49,6 +49,7 @@ var firstScreen = []helpSection{
 		{"doctor", "Check this machine and its connections"},
 		{"node, server", "List, drain and remove machines"},
 		{"acl, login", "Tokens, policies and single sign-on"},
+		{"kubeconfig", "Configure kubectl, Helm and k9s for this cluster"},
 		{"namespace, quota", "Share a cluster between teams"},
 		{"backup, operator", "Back up and restore; keys, Raft and scheduler settings"},
 	}},

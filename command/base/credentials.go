@@ -154,24 +154,32 @@ func save(change func(dir string, c *credentials) error) (dir string, err error)
 	if dir, err = UserDir(); err != nil {
 		return "", err
 	}
+	named := os.Getenv("XDG_CONFIG_HOME") != ""
+	return AlsoForSudoCaller(dir, filepath.Join(".config", "steppe"), named, func(dir string) error { return saveIn(dir, change) })
+}
+
+// AlsoForSudoCaller calls write for a path of the user's. Under sudo it also does so for inHome, in the home directory
+// of the user who called sudo, unless the user has named the path. In that home directory, write has that user's
+// rights. It returns the last path.
+func AlsoForSudoCaller(path, inHome string, named bool, write func(path string) error) (string, error) {
 	caller, err := user.LookupId(os.Getenv("SUDO_UID"))
 	if err != nil || !savesForSudoCaller || os.Geteuid() != 0 || caller.Uid == "0" {
-		return dir, saveIn(dir, change)
+		return path, write(path)
 	}
-	if !subpath.Below(dir, caller.HomeDir) {
-		if err := saveIn(dir, change); err != nil || os.Getenv("XDG_CONFIG_HOME") != "" {
-			return dir, err
+	if !subpath.Below(path, caller.HomeDir) {
+		if err := write(path); err != nil || named {
+			return path, err
 		}
-		dir = filepath.Join(caller.HomeDir, ".config", "steppe")
+		path = filepath.Join(caller.HomeDir, inHome)
 	}
-	return dir, asUser(caller, func() error { return saveIn(dir, change) })
+	return path, asUser(caller, func() error { return write(path) })
 }
 
 func saveIn(dir string, change func(dir string, c *credentials) error) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	unlock, err := lockDir(dir)
+	unlock, err := LockDir(dir)
 	if err != nil {
 		return err
 	}

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockDir keeps other commands from changing the files of dir at the same time.
-func lockDir(dir string) (unlock func() error, err error) {
+// LockDir keeps other commands from changing the files of dir at the same time.
+func LockDir(dir string) (unlock func() error, err error) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil, err

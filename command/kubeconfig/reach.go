@@ -1,0 +1,150 @@
+package kubeconfig
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+)
+
+// probeTimeout bounds the request that tries an address.
+const probeTimeout = 10 * time.Second
+
+var errNoAPI = errors.New("the agent does not offer the Kubernetes API: upgrade it")
+
+// reach finds out how kubectl gets to the agent that the command line talks to.
+func reach(ctx context.Context, o *base.IO) (*cluster, *user, error) {
+	cfg := o.Client.Config()
+	if strings.HasPrefix(cfg.Address, "unix:") {
+		return nil, nil, model.Errorf(model.CodeInvalid, "kubectl cannot use a Unix socket: name the agent's HTTP address with -address")
+	}
+	may, err := o.Client.WithRegion("").ACL().Permissions(ctx, "", nil)
+	switch {
+	case model.CodeOf(err) == model.CodeNotFound:
+		return nil, nil, errNoAPI
+	case err != nil:
+		return nil, nil, err
+	case may.Anonymous && !may.Management && len(may.Namespaces)+len(may.Node) == 0:
+		return nil, nil, model.Errorf(model.CodeDenied, "the cluster needs a token, and you have none: run steppe login, set STEPPE_TOKEN, or use sudo on the cluster's first machine")
+	}
+	address := strings.TrimSuffix(cfg.Address, "/")
+	rest, plain := strings.CutPrefix(address, "http://")
+	if plain { // an agent with a certificate of its cluster speaks both on one port
+		cfg.Address = "https://" + rest
+		cfg.TLS = o.WithSaved(cfg).TLS
+	}
+	to, err := secureCluster(ctx, strings.TrimSuffix(cfg.Address, "/"), cfg.TLS)
+	switch {
+	case err == nil:
+		as, err := secureUser(cfg)
+		return to, as, err
+	case !plain || errors.Is(err, errNoAPI):
+		return nil, nil, err
+	case may.Enabled && cfg.Token != "":
+		return nil, nil, explainPlain(address, err)
+	}
+	if _, err := probe(ctx, address, nil); err != nil {
+		return nil, nil, err
+	}
+	return &cluster{Server: address}, &user{}, nil
+}
+
+// explainPlain says why there is no https for a token to go over.
+func explainPlain(address string, cause error) error {
+	const needs = "kubectl sends a token only over https, "
+	switch {
+	case errors.As(cause, new(x509.UnknownAuthorityError)):
+		return errors.New(needs + "and the agent's certificate is of an unknown authority: name cluster-ca.pem of an agent's data directory with -ca-cert")
+	case errors.Is(cause, http.ErrSchemeMismatch):
+		return fmt.Errorf(needs+"and the agent at %s has no certificate: run steppe operator secure, or give the agent a tls block", address)
+	}
+	return fmt.Errorf(needs+"which fails: %w", cause)
+}
+
+// probe asks an address for the Kubernetes API, without a token. The result is nil for plain HTTP.
+func probe(ctx context.Context, address string, conf *tls.Config) (*tls.ConnectionState, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/version", nil)
+	if err != nil {
+		return nil, err
+	}
+	client := &http.Client{
+		Timeout:       probeTimeout,
+		Transport:     &http.Transport{TLSClientConfig: conf, Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusNotFound {
+		return nil, errNoAPI
+	}
+	return resp.TLS, nil
+}
+
+// secureCluster describes an https address, with the authority that vouches for it.
+func secureCluster(ctx context.Context, address string, t api.TLSConfig) (*cluster, error) {
+	conf, err := t.Load()
+	if err != nil {
+		return nil, err
+	}
+	state, err := probe(ctx, address, conf)
+	if err != nil {
+		return nil, err
+	}
+	to := &cluster{Server: address, ServerName: t.ServerName, SkipVerify: t.SkipVerify}
+	if t.SkipVerify {
+		return to, nil
+	}
+	chain := state.VerifiedChains[0]
+	root := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chain[len(chain)-1].Raw})
+	switch {
+	case t.CACert != "": // all of it, because the file may have the next authority already
+		all, err := os.ReadFile(t.CACert)
+		if err != nil {
+			return nil, err
+		}
+		to.Authority = base64.StdEncoding.EncodeToString(certificates(all))
+	case t.CAPath != "" || strings.Contains(string(certificates([]byte(t.MoreCAs))), string(root)):
+		to.Authority = base64.StdEncoding.EncodeToString(root)
+	}
+	return to, nil // without an authority, kubectl trusts the system's
+}
+
+// certificates returns the certificates of a PEM file, and nothing else of it, such as a key.
+func certificates(file []byte) (out []byte) {
+	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			out = append(out, pem.EncodeToMemory(block)...)
+		}
+	}
+	return out
+}
+
+// secureUser returns the credentials for an https address.
+func secureUser(cfg api.Config) (*user, error) {
+	if cfg.Token == "" && cfg.TLS.ClientCert == "" {
+		return &user{Username: "anonymous", Password: "none"}, nil // agents ignore these, but kubectl would ask for some
+	}
+	as := &user{Token: cfg.Token}
+	if cfg.TLS.ClientCert == "" {
+		return as, nil
+	}
+	cert, certErr := os.ReadFile(cfg.TLS.ClientCert)
+	key, keyErr := os.ReadFile(cfg.TLS.ClientKey)
+	as.Cert = base64.StdEncoding.EncodeToString(cert)
+	as.Key = base64.StdEncoding.EncodeToString(key)
+	return as, errors.Join(certErr, keyErr)
+}
