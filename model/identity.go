@@ -2,6 +2,7 @@ package model
 
 import (
 	"path"
+	"slices"
 	"strings"
 	"time"
 )
@@ -53,8 +54,11 @@ func (w *WorkloadIdentity) Path() string {
 }
 
 func (v *validator) identities(p Path, t *Task) {
-	if t.Identity != nil {
-		v.identity(p.Attr("identity"), t.Identity)
+	if w := t.Identity; w != nil {
+		v.identity(p.Attr("identity"), w)
+		if w.Kubernetes && len(w.Audience) > 0 && !slices.Contains(w.Audience, APIAudience) {
+			v.add(p.Attr("identity").Attr("aud"), `add "`+APIAudience+`"`, "the Kubernetes API would refuse a token for this audience")
+		}
 	}
 	seen := map[string]bool{}
 	for i, w := range t.Identities {
@@ -65,6 +69,9 @@ func (v *validator) identities(p Path, t *Task) {
 		seen[w.Name] = true
 		if len(w.Audience) == 0 {
 			v.add(wp.Attr("aud"), `name who accepts it: aud = ["example.org"]`, "the identity %q has no audience", shorten(w.Name))
+		}
+		if w.Kubernetes {
+			v.add(wp.Attr("kubernetes"), "move it to an identity block without a name", "only the default identity can be a service account")
 		}
 		v.identity(wp, w)
 	}

@@ -64,7 +64,7 @@ var supported = map[string]string{
 	"WaitConfig":       "Min Max",
 	"Vault":            "Policies Role Namespace Cluster Env DisableFile ChangeMode ChangeSignal AllowTokenExpiration",
 	"TaskArtifact":     "GetterSource GetterOptions GetterHeaders GetterMode GetterInsecure RelativeDest Chown",
-	"WorkloadIdentity": "Name Audience ChangeMode ChangeSignal Env File Filepath TTL",
+	"WorkloadIdentity": "Name Audience ChangeMode ChangeSignal Env File Filepath TTL Kubernetes",
 	"TaskLifecycle":    "Hook Sidecar",
 	"Resources":        "CPU Cores MemoryMB DiskMB Devices NUMA Networks IOPS SecretsMB",
 	"NUMAResource":     "Affinity",

@@ -39,7 +39,7 @@ func (s *Server) serveKubernetes(w http.ResponseWriter, r *http.Request) {
 	s.cfg.Kubernetes.ServeHTTP(w, q.r)
 }
 
-// admitKubernetes checks a request's origin and rate, and reads its body into memory.
+// admitKubernetes checks a request's origin, its rate and a task's token, and reads its body into memory.
 func (q *request) admitKubernetes() error {
 	reads := q.r.Method == http.MethodGet || q.r.Method == http.MethodHead
 	upgrades := q.r.Header.Get("Upgrade") != ""
@@ -52,6 +52,12 @@ func (q *request) admitKubernetes() error {
 		if err := q.limit(g.Throttle(ctx, rpc.CredentialOf(ctx))); err != nil {
 			return err
 		}
+	}
+	q.query.AuthToken = q.token()
+	if err := q.checkTask(q.r.Context()); model.CodeOf(err) == model.CodeDenied {
+		return &statusError{http.StatusUnauthorized, err.Error()}
+	} else if err != nil {
+		return err
 	}
 	var body []byte
 	if !reads && !upgrades { // the others may last for days, and must not hold a slot for large bodies

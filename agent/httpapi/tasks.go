@@ -39,12 +39,14 @@ type fromTask struct{}
 // serveTask answers a request from a task's socket. It serves only the API routes, because other paths do not check
 // tokens.
 func (s *Server) serveTask(w http.ResponseWriter, r *http.Request) {
-	switch {
-	case (&request{r: r}).token() == "":
+	switch token := (&request{r: r}).token(); {
+	case token == "" && isKubernetes(r):
+		turnAway(w, r, "a task always needs a token: send that of its service account", http.StatusUnauthorized)
+	case token == "":
 		w.Header().Set(api.CodeHeader, string(model.CodeDenied))
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		http.Error(w, "api.sock always needs a token: send the task's NOMAD_TOKEN or secrets/nomad_token as X-Nomad-Token", http.StatusUnauthorized)
-	case strings.HasPrefix(r.URL.Path, "/v1/") || strings.HasPrefix(r.URL.Path, "/.well-known/"):
+	case strings.HasPrefix(r.URL.Path, "/v1/") || strings.HasPrefix(r.URL.Path, "/.well-known/") || isKubernetes(r):
 		s.handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), fromTask{}, true)))
 	default:
 		http.NotFound(w, r)

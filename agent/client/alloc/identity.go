@@ -3,6 +3,7 @@ package alloc
 import (
 	"context"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/task"
@@ -109,12 +110,16 @@ func (ids *identities) saved(name string) (t token) {
 	return t
 }
 
-// savedEnv returns the environment variables that hold tokens, from the agent's copies.
+// savedEnv returns the environment variables of the identities, from the agent's copies.
 func (ids *identities) savedEnv() map[string]string {
 	env := map[string]string{}
 	for _, w := range ids.task.ExposedIdentities() {
 		if w.Env {
 			env[w.Variable()] = ids.saved(w.Name).Text
+		}
+		var port accountPort
+		if w.Kubernetes && ids.r.dir.Unseal(ids.task.Name, accountRecord, &port) {
+			maps.Copy(env, port.env())
 		}
 	}
 	return env
@@ -135,10 +140,15 @@ func (ids *identities) sign(ctx context.Context, name string) (token, error) {
 	return token{Text: resp.Token, Renew: asked.Add(resp.TTL / 2), Expires: asked.Add(resp.TTL)}, nil
 }
 
-// save writes the task's file and the agent's copy.
+// save writes the task's files and the agent's copy.
 func (ids *identities) save(w *model.WorkloadIdentity, t token) error {
 	if w.File {
 		if err := ids.r.dir.WriteSecret(ids.task.Name, w.Path(), []byte(t.Text)); err != nil {
+			return err
+		}
+	}
+	if w.Kubernetes {
+		if err := writeAccountFile(ids.r, ids.task.Name, "token", []byte(t.Text)); err != nil {
 			return err
 		}
 	}

@@ -46,6 +46,9 @@ func (r *Runner) preparersFor(t *taskRun) []preparer {
 		t.identities = &identities{r: r, task: t.task}
 		list = append(list, t.identities)
 	}
+	if w := t.task.Identity; w != nil && w.Kubernetes && r.deps.TaskConns != nil { // it adds to the variables of identities
+		list = append(list, &serviceAccount{r: r, task: t.task.Name})
+	}
 	if len(t.task.Artifacts) > 0 {
 		list = append(list, artifacts{})
 	}

@@ -20,7 +20,7 @@ type apiSocket struct {
 // taskConn is a connection to the HTTP API from a task's socket. Its remote address names the task, for the API's
 // rate limits and the audit log.
 type taskConn struct {
-	*net.UnixConn
+	net.Conn
 	from net.Addr
 }
 
@@ -40,13 +40,15 @@ func (s *apiSocket) open(r *Runner, taskName string) (failure *model.TaskEvent) 
 		return task.SetupEvent(time.Now(), "Cannot make secrets/api.sock: "+err.Error())
 	}
 	s.listener = l
-	s.accepting.Go(func() { acceptAPI(r, l, &net.UnixAddr{Net: "unix", Name: "task " + r.id + "/" + taskName}) })
+	s.accepting.Go(func() { acceptAPI(r, l, taskName, func(c net.Conn) net.Conn { return c }) })
 	return nil
 }
 
-func acceptAPI(r *Runner, l *net.UnixListener, from net.Addr) {
+// acceptAPI hands a task's connections to the HTTP API until l is closed. wrap may add TLS.
+func acceptAPI(r *Runner, l net.Listener, taskName string, wrap func(net.Conn) net.Conn) {
+	from := &net.UnixAddr{Net: "unix", Name: "task " + r.id + "/" + taskName}
 	for {
-		c, err := l.AcceptUnix()
+		c, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		} else if err != nil { // out of descriptors
@@ -54,7 +56,7 @@ func acceptAPI(r *Runner, l *net.UnixListener, from net.Addr) {
 			continue
 		}
 		select {
-		case r.deps.TaskConns <- taskConn{c, from}:
+		case r.deps.TaskConns <- wrap(taskConn{c, from}):
 		case <-r.quit:
 			_ = c.Close()
 		}

@@ -63,6 +63,7 @@ var mappedFields = map[string][]fieldCase{
 		{inContainer("lifecycle: {preStop: {sleep: {seconds: 5}}}"), `shutdown_delay = "5s" kill_timeout = "25s"`},
 		{inPod("initContainers: [{name: i, image: i}]"), `lifecycle { hook = "prestart" }`},
 		{inPod("initContainers: [{name: i, image: i, restartPolicy: Always}]"), `lifecycle { hook = "prestart" sidecar = true }`},
+		{inPod("automountServiceAccountToken: true"), `identity { kubernetes = true }`},
 		{inPod("hostname: www"), `hostname = "www"`},
 		{inPod("hostAliases: [{ip: 192.0.2.1, hostnames: [a, b]}]"), `extra_hosts = ["a:192.0.2.1", "b:192.0.2.1"]`},
 	},

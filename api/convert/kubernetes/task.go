@@ -76,6 +76,7 @@ func (t *task) write(index int, mounts []mount) {
 	t.names()
 	t.user()
 	t.privileges()
+	t.accountFiles()
 	t.writeEnv()
 	t.mount(mounts)
 	t.resources()

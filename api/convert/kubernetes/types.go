@@ -79,6 +79,7 @@ type podSpec struct {
 	ServiceAccountName, ServiceAccount           string
 	TerminationGracePeriodSeconds                *int
 	ActiveDeadlineSeconds                        int
+	AutomountServiceAccountToken                 *bool
 	HostNetwork, HostPID, HostIPC                bool
 	SecurityContext                              podSecurity
 	NodeSelector                                 labels

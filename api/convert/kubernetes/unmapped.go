@@ -51,7 +51,6 @@ var unmappedFields = map[string][]rule{
 	"podSpec": {
 		{"tolerations", differs, "nodes have no taints, so the pod may run on any node of its pool; node pools set nodes aside"},
 		{"imagePullSecrets", differs, "nodes pull with the cluster's logins: steppe registry login REGISTRY"},
-		{"automountServiceAccountToken=false", dropped, noAPI},
 		{"enableServiceLinks=false", differs, "NAME_SERVICE_HOST and NAME_SERVICE_PORT are set only where the manifest names them"},
 		{"priority=0 priorityClassName preemptionPolicy=PreemptLowerPriority", differs, "the job has the default priority; a job file can set priority = 1 to 100"},
 		{"schedulerName=default-scheduler os overhead", dropped, "Steppe's scheduler places the pod on a Linux node"},

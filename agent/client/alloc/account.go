@@ -1,0 +1,199 @@
+package alloc
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"path"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/client/allocdir"
+	"github.com/steppe-project/steppe/agent/client/hook"
+	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/internal/netns"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// accountMount is where the clients of Kubernetes look for a service account's files.
+	accountMount = "/var/run/secrets/kubernetes.io/serviceaccount"
+	// accountDir has those files, in the task's directory.
+	accountDir = allocdir.Secrets + "/serviceaccount"
+	// accountHost is on loopback. It is not 127.0.0.1, where an outgoing connection could take the port while the
+	// agent restarts.
+	accountHost   = "127.96.0.1"
+	accountRecord = "serviceaccount"
+)
+
+// accountPort is where a task reaches the Kubernetes API. The agent keeps an encrypted copy, to listen again after
+// its restart.
+type accountPort struct {
+	Netns, Address string
+	// Cert and Key are PEM. The certificate signs itself, and only this run of the task trusts it.
+	Cert, Key []byte
+}
+
+// env returns the variables that name the port; none for the zero value.
+func (a accountPort) env() map[string]string {
+	host, port, err := net.SplitHostPort(a.Address)
+	if err != nil {
+		return nil
+	}
+	return map[string]string{"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
+}
+
+// serviceAccount is the preparer of identity { kubernetes = true }, but for the token, which identities writes.
+//
+// The agent listens on the loopback of the task's own network. So no route, firewall, network policy or certificate
+// of the cluster is involved, and the task's way to the API does not depend on any one server.
+type serviceAccount struct {
+	r    *Runner
+	task string
+	port accountPort // from Fetch to Install
+
+	mu      sync.Mutex
+	stop    context.CancelFunc // closes the listener; guarded by mu
+	serving sync.WaitGroup
+}
+
+// Fetch implements preparer. It listens already, because the task's environment has the port.
+func (s *serviceAccount) Fetch(_ context.Context, p *startPlan) (err error) {
+	s.port = accountPort{Address: net.JoinHostPort(accountHost, "0")}
+	if n := p.attached.Task(s.task).Network; n != nil {
+		if s.port.Netns = n.Path; n.Path == "" && n.Mode == plugins.NetNone {
+			return errors.New("identity: kubernetes = true needs a network that the node has made: use the group's network { mode = \"bridge\" }")
+		}
+	}
+	if s.port.Cert, s.port.Key, err = selfSigned(); err != nil {
+		return err
+	}
+	l, conf, err := s.port.listen()
+	if err != nil {
+		return plugins.Recoverable(fmt.Errorf("identity: cannot listen for the Kubernetes API: %w", err))
+	}
+	s.port.Address = l.Addr().String()
+	maps.Copy(p.tokenEnv, s.port.env())
+	s.replace(func(ctx context.Context) { s.accept(ctx, l, conf) })
+	return nil
+}
+
+// Install implements preparer.
+func (s *serviceAccount) Install(_ context.Context, p *startPlan) error {
+	// The writes follow no link, and the task does not run. So it cannot have redirected the mount's source.
+	err := errors.Join(
+		writeAccountFile(s.r, s.task, "ca.crt", s.port.Cert),
+		writeAccountFile(s.r, s.task, "namespace", []byte(p.assigned.alloc.Namespace)),
+		s.r.dir.Seal(s.task, accountRecord, s.port))
+	if err != nil {
+		return plugins.Recoverable(fmt.Errorf("identity: %w", err))
+	}
+	if caps := p.driver.Caps; caps.NoMounts || !hook.Isolated(caps) {
+		if !p.ran {
+			p.note(task.SetupEvent(time.Now(), "The driver cannot mount the service account's files, so they are in "+accountDir))
+		}
+		return nil
+	}
+	source := filepath.Join(s.r.dir.TaskPath(s.task), accountDir)
+	p.config.Mounts = append(p.config.Mounts, &plugins.Mount{HostPath: source, TaskPath: accountMount, ReadOnly: true})
+	return nil
+}
+
+// writeAccountFile replaces a file that every user of the task may read. On the node, secrets/ keeps others out.
+func writeAccountFile(r *Runner, taskName, name string, data []byte) error {
+	return r.dir.Write(taskName, allocdir.File{Path: path.Join(taskName, accountDir, name), Data: data, Mode: 0o644, UID: -1, GID: -1})
+}
+
+// Follow implements preparer. After the agent's restart, it listens where the task expects it.
+func (s *serviceAccount) Follow(in *instance) {
+	var port accountPort
+	if !in.restored || !s.r.dir.Unseal(s.task, accountRecord, &port) { // a reboot ends both the copy and the task
+		return
+	}
+	s.replace(func(ctx context.Context) {
+		for told := false; ctx.Err() == nil; told = true {
+			l, conf, err := port.listen()
+			if err == nil {
+				s.accept(ctx, l, conf)
+				return
+			}
+			if !told {
+				s.r.noteFor(s.task, task.SetupEvent(time.Now(), "Cannot listen for the Kubernetes API; trying again: "+err.Error()))
+			}
+			wake.Sleep(ctx, retryPause)
+		}
+	})
+}
+
+// Undo implements preparer. A listener would keep the allocation's network namespace alive.
+func (s *serviceAccount) Undo() { s.replace(func(context.Context) {}) }
+
+// Close implements preparer.
+func (s *serviceAccount) Close() {
+	s.Undo()
+	s.serving.Wait()
+}
+
+// replace ends the goroutine that serves the port, and starts another.
+func (s *serviceAccount) replace(serve func(context.Context)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stop != nil {
+		s.stop()
+	}
+	ctx, stop := context.WithCancel(s.r.ctx)
+	s.stop = stop
+	s.serving.Go(func() {
+		defer stop()
+		serve(ctx)
+	})
+}
+
+// accept hands the port's connections to the HTTP API until ctx ends.
+func (s *serviceAccount) accept(ctx context.Context, l net.Listener, conf *tls.Config) {
+	context.AfterFunc(ctx, func() { _ = l.Close() })
+	acceptAPI(s.r, l, s.task, func(c net.Conn) net.Conn { return tls.Server(c, conf) })
+}
+
+func (a accountPort) listen() (l net.Listener, conf *tls.Config, err error) {
+	pair, err := tls.X509KeyPair(a.Cert, a.Key)
+	if err != nil {
+		return nil, nil, err
+	}
+	err = netns.Within(a.Netns, func() error {
+		l, err = net.Listen("tcp4", a.Address)
+		return err
+	})
+	return l, &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, err
+}
+
+// selfSigned makes a certificate for accountHost that outlasts any task, because clients read ca.crt only once.
+func selfSigned() (cert, key []byte, err error) {
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return nil, nil, err
+	}
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: "kubernetes"}, IPAddresses: []net.IP{net.ParseIP(accountHost)},
+		NotBefore: time.Unix(0, 0), NotAfter: time.Now().AddDate(100, 0, 0), IsCA: true, BasicConstraintsValid: true,
+		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}
+	if cert, err = x509.CreateCertificate(rand.Reader, template, template, private.Public(), private); err != nil {
+		return nil, nil, err
+	}
+	if key, err = x509.MarshalPKCS8PrivateKey(private); err != nil {
+		return nil, nil, err
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), nil
+}
