@@ -1,0 +1,4 @@
+FROM scratch
+COPY controller /controller
+USER 65534
+ENTRYPOINT ["/controller"]
