@@ -95,9 +95,10 @@ func (r *Resource) readConfiguration(body []byte, m Manager) (*unstructured.Unst
 	if object["apiVersion"] != r.APIVersion() || object["kind"] != r.Kind {
 		return nil, badRequest("the configuration needs the apiVersion %s and the kind %s", r.APIVersion(), r.Kind)
 	}
+	tree.Respell(object, r.goType())
 	if m.Subresource == "status" {
-		object["metadata"] = only(tree.At(object, "metadata"), "name", "namespace", "uid", "resourceVersion")
-		object = only(object, "apiVersion", "kind", "metadata", "status")
+		object["metadata"] = tree.Only(tree.At(object, "metadata"), "name", "namespace", "uid", "resourceVersion")
+		object = tree.Only(object, "apiVersion", "kind", "metadata", "status")
 	}
 	return r.ownable(object, m.Subresource), nil
 }
@@ -130,7 +131,8 @@ func (r *Resource) effective(o Object) Object {
 	return o
 }
 
-// sameButForTimes finds an apply that only spells a value differently, as in 0.5 for 500m, and so must not be a write.
+// sameButForTimes finds an apply that only repeats what is stored in another form, such as stringData, and so must not
+// be a write.
 func (r *Resource) sameButForTimes(a, b Object) bool {
 	timeless := func(o Object) tree.Map {
 		object := treeOf(r.effective(o))

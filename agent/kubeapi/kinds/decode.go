@@ -78,7 +78,7 @@ func (r *Resource) decodeJSON(body []byte) (o Object, strict []string, err error
 		return nil, nil, err
 	}
 	var head metav1.PartialObjectMetadata
-	unknown, err := kjson.UnmarshalStrict(tree.Encode(only(object, "apiVersion", "kind", "metadata")), &head)
+	unknown, err := kjson.UnmarshalStrict(tree.Encode(tree.Only(object, "apiVersion", "kind", "metadata")), &head)
 	if err == nil {
 		err = errors.Join(r.checkKind(head.TypeMeta), tree.Measure(object, r.goType()))
 	}
@@ -93,7 +93,8 @@ func (r *Resource) decodeJSON(body []byte) (o Object, strict []string, err error
 	} else {
 		found = append(found, unknown...)
 		object["metadata"] = tree.Of(&head.ObjectMeta)
-		for _, path := range r.schema().Prune(object) {
+		pruned := r.schema().Prune(object)
+		for _, path := range pruned[:min(len(pruned), maxFindings)] {
 			found = append(found, fmt.Errorf("unknown field %q", path))
 		}
 		o = &unstructured.Unstructured{Object: object}
@@ -107,17 +108,6 @@ func texts(errs []error) []string {
 		return nil
 	}
 	return seq.Map(errs[:min(len(errs), maxFindings)], error.Error)
-}
-
-// only returns some fields of an object.
-func only(object tree.Map, keys ...string) tree.Map {
-	out := tree.Map{}
-	for _, key := range keys {
-		if value, ok := object[key]; ok {
-			out[key] = value
-		}
-	}
-	return out
 }
 
 // unwrap opens Kubernetes' envelope of a protobuf message.

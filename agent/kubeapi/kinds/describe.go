@@ -32,7 +32,7 @@ func (r *Resource) describe(schemas openapi.Schemas) string {
 	if r.empty != nil {
 		return schemas.AddType(r.GroupVersionKind(), r.empty())
 	}
-	return schemas.AddSchema(r.GroupVersionKind(), r.schema().Root)
+	return schemas.AddSchema(r.GroupVersionKind(), *r.schema().Written)
 }
 
 // builtinSchema returns the schema of a built-in kind without a Go type.

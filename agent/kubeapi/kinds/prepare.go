@@ -39,7 +39,8 @@ func (r *Resource) Prepare(next, current Object, subresource string) (warnings [
 		}
 	}
 	faults := r.faults(next)
-	if current != nil && len(faults) > 0 {
+	// A list that was cut short may hide a new fault behind the old ones.
+	if current != nil && len(faults) > 0 && len(faults) < custom.MaxFaults {
 		known := map[string]bool{}
 		for _, fault := range r.faults(current) {
 			known[fault.Error()] = true

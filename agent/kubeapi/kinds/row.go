@@ -85,7 +85,7 @@ func (r *Resource) markValues(manifest tree.Map, o Object) map[string]string {
 // content returns the part of an object's tree that belongs in its manifest.
 func (r *Resource) content(o Object) tree.Map {
 	object := treeOf(o)
-	meta := only(tree.At(object, "metadata"), "name", "generateName", "labels", "annotations")
+	meta := tree.Only(tree.At(object, "metadata"), "name", "generateName", "labels", "annotations")
 	object["metadata"] = meta
 	if r.Role != Stored && r.Role != Inert {
 		delete(object, "status")
@@ -97,7 +97,7 @@ func (r *Resource) content(o Object) tree.Map {
 		delete(tree.At(meta, "labels"), corev1.LabelMetadataName)
 	case r.is("ConfigMap"), r.is("Secret"):
 		delete(tree.At(meta, "annotations"), corev1.LastAppliedConfigAnnotation)
-		object = only(object, "apiVersion", "kind", "metadata", "type", "immutable")
+		object = tree.Only(object, "apiVersion", "kind", "metadata", "type", "immutable")
 	}
 	for _, key := range []string{"labels", "annotations"} {
 		if len(tree.At(meta, key)) == 0 {
@@ -120,13 +120,10 @@ func (r *Resource) manifest(next Object, old *kube.Object) (tree.Map, error) {
 	if old == nil || r.Role != Converted {
 		return r.content(next), nil
 	}
-	shown, err := r.Show(old)
-	if err != nil {
-		return nil, err
-	}
-	written, err := tree.Stored(old.Manifest)
-	if err != nil {
-		return nil, err
+	shown, unshown := r.Show(old)
+	written, unread := tree.Stored(old.Manifest)
+	if unshown != nil || unread != nil {
+		return r.content(next), nil // a damaged row can still be replaced
 	}
 	keepFixedSpec(next, shown)
 	before, after := r.content(shown), r.content(next)

@@ -1,9 +1,6 @@
 package kinds
 
 import (
-	"maps"
-	"slices"
-
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -120,5 +117,3 @@ func takeImages(to, from *corev1.PodSpec) {
 		to.InitContainers[i].Image = from.InitContainers[i].Image
 	}
 }
-
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

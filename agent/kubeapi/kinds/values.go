@@ -76,7 +76,7 @@ func splitValues(o Object) (items map[string]string, marks tree.Map) {
 
 func valueFaults(o Object) (errs field.ErrorList) {
 	path, values, size := field.NewPath("data"), valuesOf(o), 0
-	for _, key := range sortedKeys(values) {
+	for _, key := range tree.Keys(values) {
 		for _, text := range validation.IsConfigMapKey(key) {
 			errs = append(errs, field.Invalid(path.Key(key), key, text))
 		}
@@ -90,7 +90,7 @@ func valueFaults(o Object) (errs field.ErrorList) {
 
 func configMapFaults(c *corev1.ConfigMap) field.ErrorList {
 	errs := valueFaults(c)
-	for _, key := range sortedKeys(c.BinaryData) {
+	for _, key := range tree.Keys(c.BinaryData) {
 		if _, twice := c.Data[key]; twice {
 			errs = append(errs, field.Invalid(field.NewPath("data").Key(key), key, "binaryData has this key too"))
 		}

@@ -15,18 +15,20 @@ const (
 	maxColumns          = 64
 	maxPathLength       = 1024
 	maxSelectableFields = 8
+	maxWarnings         = 20
 )
 
 // findings collects what is wrong with a definition, and what has no effect.
 type findings struct {
 	errs     field.ErrorList
 	warnings []string
+	defaults int // the bytes that defaults have added to other defaults
 }
 
 func (f *findings) add(err *field.Error) { f.errs = append(f.errs, err) }
 
 func (f *findings) warn(text string) {
-	if !slices.Contains(f.warnings, text) {
+	if len(f.warnings) < maxWarnings && !slices.Contains(f.warnings, text) {
 		f.warnings = append(f.warnings, text)
 	}
 }

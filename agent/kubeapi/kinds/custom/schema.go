@@ -1,33 +1,35 @@
 package custom
 
 import (
-	"cmp"
 	"encoding/json"
-	"errors"
-	"fmt"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"k8s.io/apimachinery/pkg/util/validation/field"
-	openapierrors "k8s.io/kube-openapi/pkg/validation/errors"
 	"k8s.io/kube-openapi/pkg/validation/spec"
-	"k8s.io/kube-openapi/pkg/validation/strfmt"
-	"k8s.io/kube-openapi/pkg/validation/validate"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/openapi"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
 // maxDefaults is how many bytes defaults may add to an object.
 const maxDefaults = kube.MaxObjectBytes
 
-// Schema is the schema of one version of a resource. Nothing changes it, so it can be shared.
+// Schema is the schema of one version of a resource, or of one of its fields. Nothing changes it, so it can be shared.
 type Schema struct {
-	// Root is the schema as it was written.
-	Root spec.Schema
-	// checked is Root with the extensions that the validator does not know spelled out.
-	checked spec.Schema
+	// Written is the schema as its definition has it.
+	Written *spec.Schema
+
+	properties          map[string]*Schema
+	items, values, not  *Schema // values is for those of a map
+	allOf, anyOf, oneOf []*Schema
+	defaults            map[string][]byte // the JSON of the properties' defaults
+	enum                map[string]bool   // by their JSON
+	pattern             func() (*regexp.Regexp, error)
 }
 
 // ParseSchema decodes an openAPIV3Schema.
@@ -40,197 +42,122 @@ func ParseSchema(raw tree.Map) (*Schema, error) {
 }
 
 // NewSchema takes a schema without references.
-func NewSchema(root spec.Schema) *Schema { return &Schema{root, spellOut(root)} }
-
-func spellOut(s spec.Schema) spec.Schema {
-	properties := s.Properties
-	s.Properties = make(map[string]spec.Schema, len(properties))
-	for name, property := range properties {
-		s.Properties[name] = spellOut(property)
+func NewSchema(w spec.Schema) *Schema {
+	s := &Schema{
+		Written: &w, properties: map[string]*Schema{}, defaults: map[string][]byte{}, enum: map[string]bool{},
+		allOf: seq.Map(w.AllOf, NewSchema), anyOf: seq.Map(w.AnyOf, NewSchema), oneOf: seq.Map(w.OneOf, NewSchema),
 	}
-	if items(&s) != nil {
-		s.Items = &spec.SchemaOrArray{Schema: new(spellOut(*items(&s)))}
+	for name, property := range w.Properties {
+		s.properties[name] = NewSchema(property)
+		if property.Default != nil {
+			s.defaults[name] = tree.Encode(property.Default)
+		}
 	}
-	if values(&s) != nil {
-		s.AdditionalProperties = &spec.SchemaOrBool{Allows: true, Schema: new(spellOut(*values(&s)))}
+	if w.Items != nil && w.Items.Schema != nil {
+		s.items = NewSchema(*w.Items.Schema)
 	}
-	if is(&s, openapi.IntOrString) {
-		s.Type = []string{"integer", "string"}
+	if w.AdditionalProperties != nil && w.AdditionalProperties.Schema != nil {
+		s.values = NewSchema(*w.AdditionalProperties.Schema)
 	}
-	if is(&s, openapi.Embedded) {
-		s.Required = slices.Concat(s.Required, []string{"apiVersion", "kind"})
+	if w.Not != nil {
+		s.not = NewSchema(*w.Not)
+	}
+	for _, value := range w.Enum {
+		s.enum[string(tree.Encode(value))] = true
+	}
+	if w.Pattern != "" {
+		s.pattern = sync.OnceValues(func() (*regexp.Regexp, error) { return regexp.Compile(w.Pattern) })
 	}
 	return s
 }
 
-func is(s *spec.Schema, extension string) bool { return s.Extensions[extension] == true }
+func (s *Schema) is(extension string) bool { return s.Written.Extensions[extension] == true }
 
-func items(s *spec.Schema) *spec.Schema {
-	if s.Items == nil {
-		return nil
+// kind returns the type, or "" if there is none.
+func (s *Schema) kind() string {
+	if len(s.Written.Type) == 0 {
+		return ""
 	}
-	return s.Items.Schema
-}
-
-// values returns the schema of the values of a map, or nil.
-func values(s *spec.Schema) *spec.Schema {
-	if s.AdditionalProperties == nil {
-		return nil
-	}
-	return s.AdditionalProperties.Schema
+	return s.Written.Type[0]
 }
 
 // property returns the schema of an object's field, or nil.
-func property(s *spec.Schema, name string) *spec.Schema {
-	if p, ok := s.Properties[name]; ok {
-		return &p
+func (s *Schema) property(name string) *Schema {
+	if p := s.properties[name]; p != nil {
+		return p
 	}
-	return values(s)
+	return s.values
 }
 
 func (s *Schema) selectable(jsonPath string) bool {
 	rest, ok := strings.CutPrefix(jsonPath, ".")
-	at := &s.Root
 	for name := range strings.SplitSeq(rest, ".") {
-		if at = property(at, name); at == nil {
+		if s = s.property(name); s == nil {
 			return false
 		}
 	}
-	return ok && (at.Type.Contains("string") || at.Type.Contains("integer") || at.Type.Contains("boolean"))
+	return ok && slices.Contains([]string{"string", "integer", "boolean"}, s.kind())
 }
 
-// Prune removes the fields that the schema does not have, and returns their sorted paths. It also removes a null
-// where none is allowed.
-func (s *Schema) Prune(object tree.Map) (unknown []string) {
-	prune(nil, object, &s.Root, false, &unknown)
-	slices.Sort(unknown)
+// Prune removes the fields that the schema does not have, and returns their paths. It also removes a null where none
+// is allowed.
+func (s *Schema) Prune(object tree.Map) (unknown []*field.Path) {
+	s.prune(nil, object, false, &unknown)
 	return unknown
 }
 
 // prune is told by keep that value is an item of a list that preserves unknown fields.
-func prune(path *field.Path, value any, s *spec.Schema, keep bool, unknown *[]string) {
-	keep = keep || is(s, openapi.PreserveUnknown)
-	if list, ok := value.([]any); ok && items(s) != nil {
+func (s *Schema) prune(path *field.Path, value any, keep bool, unknown *[]*field.Path) {
+	keep = keep || s.is(openapi.PreserveUnknown)
+	if list, ok := value.([]any); ok && s.items != nil {
 		for i, item := range list {
-			prune(path.Index(i), item, items(s), keep, unknown)
+			s.items.prune(path.Index(i), item, keep, unknown)
 		}
 	}
-	if len(s.Type) > 0 && !s.Type.Contains("object") {
-		return // an object here is invalid as a whole
-	}
-	isResource := path == nil || is(s, openapi.Embedded)
-	keep = keep || s.AdditionalProperties != nil && s.AdditionalProperties.Allows
 	object := tree.At(value)
-	for name, inner := range object {
-		switch p := property(s, name); {
+	if object == nil || s.kind() != "" && s.kind() != "object" {
+		return // an object in the place of something else is invalid as a whole
+	}
+	isResource := path == nil || s.is(openapi.Embedded)
+	keep = keep || s.Written.AdditionalProperties != nil && s.Written.AdditionalProperties.Allows
+	for _, name := range tree.Keys(object) {
+		switch p := s.property(name); {
 		case isResource && (name == "apiVersion" || name == "kind" || name == "metadata"):
 		case p == nil && !keep:
 			delete(object, name)
-			*unknown = append(*unknown, path.Child(name).String())
+			*unknown = append(*unknown, path.Child(name))
 		case p == nil:
-		case inner == nil && !p.Nullable:
+		case object[name] == nil && !p.Written.Nullable:
 			delete(object, name)
 		default:
-			prune(path.Child(name), inner, p, false, unknown)
+			p.prune(path.Child(name), object[name], false, unknown)
 		}
 	}
 }
 
 // Fill adds the defaults to an object. It returns false, and stops, if they would make it too large.
-func (s *Schema) Fill(object tree.Map) bool { return fill(object, &s.Root, new(maxDefaults)) }
+func (s *Schema) Fill(object tree.Map) bool { return s.fill(object, new(maxDefaults)) }
 
-func fill(value any, s *spec.Schema, budget *int) bool {
+func (s *Schema) fill(value any, budget *int) bool {
 	switch v := value.(type) {
 	case []any:
 		for _, item := range v {
-			if items(s) != nil && !fill(item, items(s), budget) {
+			if s.items != nil && !s.items.fill(item, budget) {
 				return false
 			}
 		}
 	case tree.Map:
-		for name := range s.Properties {
-			if _, has := v[name]; !has && s.Properties[name].Default != nil {
-				// Decoding copies the default, and makes integers of its whole numbers.
-				data := tree.Encode(s.Properties[name].Default)
-				v[name], _, _ = tree.Parse(data)
+		for name, data := range s.defaults {
+			if _, has := v[name]; !has {
+				v[name], _, _ = tree.Parse(data) // it was encoded from a tree
 				*budget -= len(name) + len(data)
 			}
 		}
 		for name, inner := range v {
-			if p := property(s, name); *budget < 0 || p != nil && !fill(inner, p, budget) {
+			if p := s.property(name); *budget < 0 || p != nil && !p.fill(inner, budget) {
 				return false
 			}
 		}
 	}
 	return true
-}
-
-// Validate returns what is wrong with an object, sorted by field.
-func (s *Schema) Validate(object tree.Map) field.ErrorList {
-	return violations(nil, object, &s.checked)
-}
-
-func violations(path *field.Path, value any, s *spec.Schema) (errs field.ErrorList) {
-	for _, err := range validate.NewSchemaValidator(s, nil, "", strfmt.Default).Validate(value).Errors {
-		errs = append(errs, fieldError(path, err))
-	}
-	repeats(path, value, s, &errs)
-	slices.SortFunc(errs, func(a, b *field.Error) int {
-		return cmp.Or(cmp.Compare(a.Field, b.Field), cmp.Compare(a.Detail, b.Detail))
-	})
-	return errs
-}
-
-func fieldError(path *field.Path, err error) *field.Error {
-	v, ok := errors.AsType[*openapierrors.Validation](err)
-	if !ok {
-		return field.Invalid(cmp.Or(path, field.NewPath("object")), field.OmitValueType{}, err.Error())
-	}
-	if name := strings.TrimPrefix(v.Name, "."); name != "" {
-		path = path.Child(name)
-	}
-	switch v.Code() {
-	case openapierrors.RequiredFailCode:
-		return field.Required(path, "")
-	case openapierrors.EnumFailCode:
-		allowed := make([]string, len(v.Values))
-		for i, value := range v.Values {
-			allowed[i] = fmt.Sprint(value)
-		}
-		return field.NotSupported(path, v.Value, allowed)
-	}
-	return field.Invalid(path, v.Value, v.Error())
-}
-
-// repeats finds the items that occur twice in a list of the type set or map.
-func repeats(path *field.Path, value any, s *spec.Schema, errs *field.ErrorList) {
-	for name, inner := range tree.At(value) {
-		if p := property(s, name); p != nil {
-			repeats(path.Child(name), inner, p, errs)
-		}
-	}
-	list, _ := value.([]any)
-	if len(list) == 0 || items(s) == nil {
-		return
-	}
-	kind, _ := s.Extensions.GetString(openapi.ListType)
-	keys, _ := s.Extensions.GetStringSlice(openapi.ListKeys)
-	seen := map[string]bool{}
-	for i, item := range list {
-		repeats(path.Index(i), item, items(s), errs)
-		if kind == "map" {
-			identity := tree.Map{}
-			for _, key := range keys {
-				identity[key] = tree.At(item)[key]
-			}
-			item = identity
-		} else if kind != "set" {
-			continue
-		}
-		id := string(tree.Encode(item))
-		if seen[id] {
-			*errs = append(*errs, field.Duplicate(path.Index(i), item))
-		}
-		seen[id] = true
-	}
 }

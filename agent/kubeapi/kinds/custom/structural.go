@@ -2,14 +2,12 @@ package custom
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
-	"k8s.io/kube-openapi/pkg/validation/spec"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/openapi"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
@@ -48,10 +46,7 @@ func (f *findings) root(path *field.Path, raw tree.Map) *Schema {
 		f.add(field.Invalid(path, field.OmitValueType{}, err.Error()))
 		return nil
 	}
-	f.node(path, &s.Root)
-	if len(f.errs) == before {
-		f.defaults(path, &s.checked)
-	}
+	f.node(path, s)
 	return s
 }
 
@@ -71,12 +66,12 @@ func (f *findings) keywords(path *field.Path, raw tree.Map, depth int, alternati
 	if inner == nil {
 		inner = new(int)
 	}
-	for _, key := range slices.Sorted(maps.Keys(raw)) {
+	for _, key := range tree.Keys(raw) {
 		value, at := raw[key], path.Child(key)
 		f.keyword(at, key, value, alternatives != nil)
 		switch key {
 		case "properties":
-			for _, name := range slices.Sorted(maps.Keys(tree.At(value))) {
+			for _, name := range tree.Keys(tree.At(value)) {
 				f.keywords(at.Key(name), tree.At(value, name), depth+1, alternatives)
 			}
 		case "items", "additionalProperties":
@@ -118,58 +113,59 @@ func (f *findings) keyword(path *field.Path, key string, value any, inAlternativ
 	}
 }
 
-// node checks that a schema gives the type of every field.
-func (f *findings) node(path *field.Path, s *spec.Schema) {
-	switch free := is(s, openapi.IntOrString) || is(s, openapi.PreserveUnknown); {
-	case len(s.Type) == 0 && !free:
+// node checks that a schema gives the type of every field, and that its defaults are valid.
+func (f *findings) node(path *field.Path, s *Schema) {
+	switch {
+	case s.kind() == "" && !s.is(openapi.IntOrString) && !s.is(openapi.PreserveUnknown):
 		f.add(field.Required(path.Child("type"), "every field needs a type"))
-	case s.Type.Contains("array") && items(s) == nil:
+	case s.kind() == "array" && s.items == nil:
 		f.add(field.Required(path.Child("items"), "an array needs the schema of its items"))
-	case len(s.Properties) > 0 && values(s) != nil:
+	case len(s.properties) > 0 && s.values != nil:
 		f.add(field.Forbidden(path.Child("additionalProperties"), "an object has either properties or additionalProperties"))
-	case is(s, openapi.Embedded) && !s.Type.Contains("object"):
-		f.add(field.Invalid(path.Child("type"), strings.Join(s.Type, ""), "an embedded resource must be an object"))
-	case s.Extensions[openapi.ListType] == "map":
+	case s.is(openapi.Embedded) && s.kind() != "object":
+		f.add(field.Invalid(path.Child("type"), s.kind(), "an embedded resource must be an object"))
+	case s.Written.Extensions[openapi.ListType] == "map":
 		f.listKeys(path.Child(openapi.ListKeys), s)
 	}
-	children(path, s, f.node)
+	if name := s.Written.Format; s.kind() == "string" && name != "" && name != "password" && format(name) == nil {
+		f.warn(fmt.Sprintf("the format %q has no effect: write a pattern", name))
+	}
+	if s.Written.Default != nil && f.defaults <= maxDefaults {
+		f.standard(path.Child("default"), s)
+	}
+	for _, name := range tree.Keys(s.properties) {
+		f.node(path.Child("properties").Key(name), s.properties[name])
+	}
+	if s.items != nil {
+		f.node(path.Child("items"), s.items)
+	}
+	if s.values != nil {
+		f.node(path.Child("additionalProperties"), s.values)
+	}
 }
 
-func (f *findings) listKeys(path *field.Path, s *spec.Schema) {
-	keys, _ := s.Extensions.GetStringSlice(openapi.ListKeys)
-	if len(keys) == 0 || items(s) == nil {
+func (f *findings) listKeys(path *field.Path, s *Schema) {
+	keys, _ := s.Written.Extensions.GetStringSlice(openapi.ListKeys)
+	if len(keys) == 0 || s.items == nil {
 		f.add(field.Required(path, "a list of the type map is an array with keys"))
 		return
 	}
 	for _, key := range keys {
-		if t := items(s).Properties[key].Type; len(t) == 0 || t.Contains("object") || t.Contains("array") {
+		if p := s.items.properties[key]; p == nil || p.kind() == "object" || p.kind() == "array" {
 			f.add(field.Invalid(path, key, "must name a scalar property of the items"))
 		}
 	}
 }
 
-// defaults checks that each default is a valid value.
-func (f *findings) defaults(path *field.Path, s *spec.Schema) {
-	if s.Default != nil {
-		value, at := runtime.DeepCopyJSONValue(s.Default), path.Child("default")
-		budget := maxDefaults
-		if !fill(value, s, &budget) {
-			f.add(field.Forbidden(at, "with the defaults of its fields it is too large"))
-			return
-		}
-		f.errs = append(f.errs, violations(at, value, s)...)
+// standard checks a field's default.
+func (f *findings) standard(path *field.Path, s *Schema) {
+	value := runtime.DeepCopyJSONValue(s.Written.Default)
+	budget := maxDefaults - f.defaults
+	fits := s.fill(value, &budget)
+	f.defaults = maxDefaults - budget
+	if !fits {
+		f.add(field.Forbidden(path, "with the defaults of its fields it is too large"))
+		return
 	}
-	children(path, s, f.defaults)
-}
-
-func children(path *field.Path, s *spec.Schema, visit func(*field.Path, *spec.Schema)) {
-	for _, name := range slices.Sorted(maps.Keys(s.Properties)) {
-		visit(path.Child("properties").Key(name), new(s.Properties[name]))
-	}
-	if items(s) != nil {
-		visit(path.Child("items"), items(s))
-	}
-	if values(s) != nil {
-		visit(path.Child("additionalProperties"), values(s))
-	}
+	f.errs = append(f.errs, s.faults(path, value, 1)...)
 }

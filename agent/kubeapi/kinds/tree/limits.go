@@ -1,6 +1,8 @@
 package tree
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -9,6 +11,8 @@ import (
 )
 
 const (
+	// maxDepth is how deeply objects and lists may be nested.
+	maxDepth = 128
 	// MaxMergedItems bounds the lists that strategic patches merge, which takes more than linear time.
 	MaxMergedItems = 2000
 	// The time to parse a quantity grows with the number of digits that it stands for.
@@ -30,6 +34,33 @@ func HugeNumber(text string) bool {
 	}
 	exponent := strings.TrimLeft(rest[1:], "+-0")
 	return len(exponent) > maxExponentLength && strings.TrimLeft(exponent, "0123456789") == ""
+}
+
+// scan refuses JSON that is too deep, or has a number that could be a huge quantity.
+func scan(data []byte) error {
+	depth, quoted := 0, false
+	for i := 0; i < len(data); i++ {
+		switch c := data[i]; {
+		case c == '"':
+			quoted = !quoted
+		case quoted && c == '\\':
+			i++
+		case quoted:
+		case c == '{' || c == '[':
+			if depth++; depth > maxDepth {
+				return fmt.Errorf("it is nested more than %d levels deep", maxDepth)
+			}
+		case c == '}' || c == ']':
+			depth--
+		case c >= '0' && c <= '9':
+			end := len(data) - len(bytes.TrimLeft(data[i:], "+-.0123456789eE"))
+			if HugeNumber(string(data[i:end])) {
+				return errors.New("it has a number with too many digits")
+			}
+			i = end - 1
+		}
+	}
+	return nil
 }
 
 // Measure refuses a tree of the type t that would take too long to decode or to patch.

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,16 +15,13 @@ import (
 	kjson "sigs.k8s.io/json"
 )
 
-// MaxDepth is how deeply objects and lists may be nested.
-const MaxDepth = 128
-
 // Map is a JSON object.
 type Map = map[string]any
 
 // Parse decodes JSON. repeated has a text for each key that occurs twice. No error quotes the input.
 func Parse(data []byte) (value any, repeated []error, err error) {
-	if tooDeep(data) {
-		return nil, nil, fmt.Errorf("it is nested more than %d levels deep", MaxDepth)
+	if err := scan(data); err != nil {
+		return nil, nil, err
 	}
 	repeated, err = kjson.UnmarshalStrict(data, &value, kjson.DisallowDuplicateFields)
 	if isSyntax, offset := kjson.SyntaxErrorOffset(err); isSyntax {
@@ -53,24 +51,6 @@ func Stored(data []byte) (object Map, err error) {
 	return object, err
 }
 
-func tooDeep(data []byte) bool {
-	depth, quoted := 0, false
-	for i := 0; i < len(data) && depth <= MaxDepth; i++ {
-		switch c := data[i]; {
-		case c == '"':
-			quoted = !quoted
-		case quoted && c == '\\':
-			i++
-		case quoted:
-		case c == '{' || c == '[':
-			depth++
-		case c == '}' || c == ']':
-			depth--
-		}
-	}
-	return depth > MaxDepth
-}
-
 // Encode returns a tree's JSON, with sorted keys.
 func Encode(value any) []byte {
 	data, _ := json.Marshal(value) // every tree has one
@@ -96,6 +76,20 @@ func Items(value any) (objects []Map) {
 	}
 	return objects
 }
+
+// Only returns some fields of an object.
+func Only(object Map, keys ...string) Map {
+	out := Map{}
+	for _, key := range keys {
+		if value, ok := object[key]; ok {
+			out[key] = value
+		}
+	}
+	return out
+}
+
+// Keys returns a map's keys in order.
+func Keys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
 // Ensure is At, but adds the objects that are missing.
 func Ensure(object Map, keys ...string) Map {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	kjson "sigs.k8s.io/json"
@@ -150,6 +151,32 @@ func coerceOpaque(value any, t reflect.Type) any {
 	}
 	if t == quantityType() && HugeNumber(textOf(value)) || json.Unmarshal(Encode(value), reflect.New(t).Interface()) != nil {
 		return nil
+	}
+	return value
+}
+
+// Respell writes the quantities of a tree of the type t as clients are shown them, in place, so that 0.5 equals 500m.
+// The tree must have passed Measure.
+func Respell(value any, t reflect.Type) any {
+	if t == nil || value == nil {
+		return value
+	}
+	switch v := value.(type) {
+	case Map:
+		for key, field := range v {
+			v[key] = Respell(field, child(t, key).Type)
+		}
+	case []any:
+		for i, item := range v {
+			v[i] = Respell(item, element(t))
+		}
+	default:
+		if Base(t) != quantityType() {
+			break
+		}
+		if q, err := resource.ParseQuantity(textOf(value)); err == nil {
+			return q.String()
+		}
 	}
 	return value
 }
