@@ -75,7 +75,7 @@ func untyped(apiVersion, kind, names string, role Role) *Resource {
 		Group: gvk.Group, Version: gvk.Version, Kind: kind, Plural: words[0], Singular: strings.ToLower(kind), ShortNames: words[1:],
 		Namespaced: true, Role: role,
 	}
-	r.schema = sync.OnceValue(r.builtinSchema)
+	r.declared = sync.OnceValue(r.builtinSchema)
 	r.merger = sync.OnceValues(r.newMerger)
 	return r
 }

@@ -147,3 +147,14 @@ func TestVersionsOfACustomResourceShareTheirObjects(t *testing.T) {
 	s.Resource = must(Defined(created(builtin(definitionKind), replaced(definition, `"v0","served":true`, `"v0","served":false`)).row))[0]
 	ok(t, s.apply(Manager{Name: "other"}, replaced(site, "a.b", "c.d")))
 }
+
+func TestAnObjectOfAKindThatIsNotServedCanLoseItsFinalizer(t *testing.T) {
+	s := created(sites()[0], replaced(site, `"name"`, `"finalizers":["example.com/a"],"name"`))
+	before := *s.row
+	s.Resource = &Resource{Group: s.Group, Version: "v1", Kind: s.Kind, Role: Stored}
+	ok(t, s.merge(`{"metadata":{"finalizers":null}}`))
+	sameManifest(t, s.row.Manifest, string(before.Manifest))
+	if len(s.row.Finalizers) > 0 {
+		t.Errorf("got %v", s.row.Finalizers)
+	}
+}

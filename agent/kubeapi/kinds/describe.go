@@ -35,6 +35,14 @@ func (r *Resource) describe(schemas openapi.Schemas) string {
 	return schemas.AddSchema(r.GroupVersionKind(), *r.schema().Written)
 }
 
+// schema returns the schema of a kind without a Go type.
+func (r *Resource) schema() *custom.Schema {
+	if r.declared == nil {
+		return custom.NewSchema(openapi.Anything())
+	}
+	return r.declared()
+}
+
 // builtinSchema returns the schema of a built-in kind without a Go type.
 func (r *Resource) builtinSchema() *custom.Schema {
 	root := openapi.Anything()
@@ -83,7 +91,7 @@ func define(s custom.Spec, v custom.Version) (*Resource, error) {
 	r := &Resource{
 		Group: s.Group, Version: v.Name, Kind: n.Kind, Plural: n.Plural, Singular: n.Singular, ShortNames: n.ShortNames, Categories: n.Categories,
 		Namespaced: s.Scope == "Namespaced", Role: Stored, Custom: &Custom{ListKind: n.ListKind, Columns: v.Columns},
-		schema: func() *custom.Schema { return schema },
+		declared: func() *custom.Schema { return schema },
 	}
 	r.merger = sync.OnceValues(r.newMerger)
 	if v.Subresources.Status != nil {

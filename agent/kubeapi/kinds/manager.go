@@ -14,6 +14,9 @@ import (
 
 // fieldManager returns the library's implementation of server-side apply for the resource.
 func (r *Resource) fieldManager(subresource string) (*managedfields.FieldManager, error) {
+	if r.merger == nil {
+		return nil, badRequest("the kind %s is not served", r.Kind)
+	}
 	if _, err := r.merger(); err != nil {
 		return nil, err
 	}

@@ -40,7 +40,8 @@ const (
 	Review
 )
 
-// Resource is one version of a kind, as the API serves it.
+// Resource is one version of a kind, as the API serves it. One that is written as a literal stands for a kind that
+// is not served: its objects may have any fields, and their managers do not change.
 type Resource struct {
 	Group, Version, Kind   string
 	Plural, Singular       string
@@ -55,7 +56,7 @@ type Resource struct {
 	Custom *Custom
 
 	empty    func() Object         // nil for a kind without a Go type
-	schema   func() *custom.Schema // of no use for a kind with a Go type
+	declared func() *custom.Schema // of no use for a kind with a Go type
 	merger   func() (managedfields.TypeConverter, error)
 	versions []*Resource // all that are served of the kind, if there are several
 }
@@ -110,7 +111,7 @@ func (r *Resource) goType() reflect.Type {
 }
 
 // is reports whether the resource is a built-in kind.
-func (r *Resource) is(kind string) bool { return r.Custom == nil && r.Kind == kind }
+func (r *Resource) is(kind string) bool { return r.Custom == nil && r.merger != nil && r.Kind == kind }
 
 // writesStatus reports whether a write to a subresource, or to the object itself if that is "", sets the status.
 func (r *Resource) writesStatus(subresource string) bool {

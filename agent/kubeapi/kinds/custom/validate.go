@@ -137,9 +137,10 @@ func (v *validator) object(path *field.Path, object tree.Map, s *Schema) {
 		required = slices.Concat(required, []string{"apiVersion", "kind"})
 	}
 	for _, name := range required {
-		if _, has := object[name]; v.done() {
+		if v.done() {
 			return
-		} else if !has {
+		}
+		if _, has := object[name]; !has {
 			v.add(field.Required(path.Child(name), ""))
 		}
 	}
