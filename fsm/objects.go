@@ -1,8 +1,10 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -44,7 +46,6 @@ func objectsResult() result { return new(ObjectsResult) }
 var stepKinds = map[Kind]func() command{
 	KindRegisterJob:         func() command { return new(RegisterJob) },
 	KindDeregisterJob:       func() command { return new(DeregisterJob) },
-	KindScaleJob:            func() command { return new(ScaleJob) },
 	KindPutVariable:         func() command { return new(PutVariable) },
 	KindDeleteVariable:      func() command { return new(DeleteVariable) },
 	KindPutNetworkPolicy:    func() command { return new(PutNetworkPolicy) },
@@ -64,9 +65,12 @@ func (c *WriteObjects) Kind() Kind {
 func (*WriteObjects) apart() string { return "objects" }
 
 func (c *WriteObjects) apply(x *tx) (result, error) {
-	out := &ObjectsResult{Stale: c.stale(x)}
+	out := &ObjectsResult{Stale: c.Stale(&x.Snapshot)}
 	if out.Stale {
 		return out, nil
+	}
+	for i := range c.Put {
+		x.stamp(&c.Put[i]) // first, since a step that deletes a variable takes its object along
 	}
 	for _, step := range c.Steps {
 		res, err := x.step(step)
@@ -88,12 +92,13 @@ func (c *WriteObjects) apply(x *tx) (result, error) {
 	return out, nil
 }
 
-func (c *WriteObjects) stale(x *tx) bool {
+// Stale reports whether a basis or an object of the command has changed.
+func (c *WriteObjects) Stale(snap *state.Snapshot) bool {
 	changed := func(key kube.Key, index uint64) bool {
-		now := x.Object(key)
+		now := snap.Object(key)
 		return now == nil && index != 0 || now != nil && now.ModifyIndex != index
 	}
-	return slices.ContainsFunc(c.Bases, func(b kube.Basis) bool { return x.ObjectBasis(b.Namespace) != b }) ||
+	return slices.ContainsFunc(c.Bases, func(b kube.Basis) bool { return snap.ObjectBasis(b.Namespace) != b }) ||
 		slices.ContainsFunc(c.Put, func(o kube.Object) bool { return changed(o.Key, o.ModifyIndex) }) ||
 		slices.ContainsFunc(c.Delete, func(r kube.Ref) bool { return changed(r.Key, r.ModifyIndex) })
 }
@@ -125,17 +130,22 @@ func (x *tx) putObject(next *kube.Object) error {
 	if other := x.ObjectOfJob(key.Namespace, next.Job); other != nil && other.Key != key {
 		x.Delete(other) // steppe apply has replaced its job with one of another kind
 	}
+	x.Put(next)
+	return nil
+}
+
+// stamp sets the indexes and times of an object that is about to be stored.
+func (x *tx) stamp(next *kube.Object) {
 	next.ModifyIndex = x.index
-	if now := x.Object(key); now != nil {
+	if now := x.Object(next.Key); now != nil {
 		next.UID, next.CreateIndex, next.CreateTime = now.UID, now.CreateIndex, now.CreateTime
-	} else if next.CreateIndex == 0 { // a migrated record keeps its place, which decides who gets a contested port
-		next.CreateIndex, next.CreateTime = x.index, x.time
 	}
+	// A migrated record keeps its place, which decides who gets a contested port.
+	next.CreateIndex = cmp.Or(next.CreateIndex, x.index)
+	next.CreateTime = cmp.Or(next.CreateTime, x.time)
 	if n := len(next.Revisions); n > 0 && next.Revisions[n-1].Index == 0 {
 		next.Revisions[n-1].Index, next.Revisions[n-1].Time = x.index, x.time
 	}
-	x.Put(next)
-	return nil
 }
 
 // deleteObject deletes an object, which may be nil.

@@ -58,6 +58,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/agent/server/logins"
 	"github.com/steppe-project/steppe/agent/server/mover"
+	"github.com/steppe-project/steppe/agent/server/objects"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/query"
@@ -152,6 +153,8 @@ type Deps struct {
 	// Now returns the cluster's time, for comparisons with timestamps in the state; nil means Host.Now. Node
 	// leases use the machine's monotonic clock instead.
 	Now func() time.Time
+	// LeaderTasks, if set, returns further work for each of this server's terms.
+	LeaderTasks func() []loop.Task
 }
 
 // Server is the server role of an agent.
@@ -165,6 +168,7 @@ type Server struct {
 	features  *features.Handlers
 	access    *access.Handlers
 	secrets   *secrets.Handlers
+	objects   *objects.Handlers
 	watches   *watch.Handlers
 	logins    *logins.Handlers
 	certs     *certificates.Handlers
@@ -205,7 +209,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})
-	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Reach: s.reachPeer, Logger: deps.Logger})
+	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Reach: s.reachPeer, WriteRecord: s.writeRecord, Logger: deps.Logger})
 	s.watches = watch.New(watch.Config{Store: deps.Store, Host: deps.Host, Open: s.secrets.OpenLocal, Logger: deps.Logger})
 	s.logins = &logins.Handlers{Store: deps.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
 	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
@@ -263,10 +267,13 @@ func withDefaults(c control.GCConfig) control.GCConfig {
 // register adds all handlers.
 func (s *Server) register() {
 	srv, d := s.deps.RPC, s.deps
-	admit.New(admit.Config{
+	admission := admit.Config{
 		Store: d.Store, Proposer: d.Host, Region: s.cfg.Region, ServiceRange: s.cfg.ServiceRange, Now: d.Now, Seen: s.lease.Seen, Node: srv.Node,
 		Queries: s.cfg.Prometheus.URL != "", AwaitNodes: s.awaitNodes,
-	}).Register(srv)
+	}
+	admit.New(admission).Register(srv)
+	s.objects = objects.New(objects.Config{Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now})
+	s.objects.Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 		Autoscaling: s.scaler.Explain,
@@ -299,6 +306,11 @@ func (s *Server) register() {
 	s.catalog.Register(srv, s.otherServers, d.Now)
 	s.lease.Register(srv)
 	coldstart.New(coldstart.Config{Store: d.Store, Heard: s.lease.Renewed, Now: d.Now}).Register(srv)
+}
+
+// writeRecord lets the handlers of variables, which are made first, reach those of objects.
+func (s *Server) writeRecord(ctx context.Context, r *msg.VariableRequest) (*msg.VariableResponse, error) {
+	return s.objects.WriteRecord(ctx, r)
 }
 
 // admitIn returns a caller for admission handlers that work on a forecast's copy of the state.

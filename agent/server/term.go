@@ -76,7 +76,11 @@ func (s *Server) newPuller() *prepull.Puller {
 
 // leaderTasks is the leader's recurring work that does I/O.
 func (s *Server) leaderTasks() []loop.Task {
-	return append(s.access.LeaderTasks(), s.secrets.LeaderTask(), s.idle.LeaderTask())
+	tasks := append(s.access.LeaderTasks(), s.secrets.LeaderTask(), s.idle.LeaderTask(), s.objects.MigrationTask())
+	if s.deps.LeaderTasks != nil {
+		tasks = append(tasks, s.deps.LeaderTasks()...)
+	}
+	return tasks
 }
 
 // pipeline starts the components, the workers and the planner.

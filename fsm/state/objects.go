@@ -5,6 +5,7 @@ import (
 	"iter"
 	"strings"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -13,9 +14,10 @@ import (
 const TableObjects Table = "objects"
 
 const (
-	objectsByKind = 1
-	objectsByJob  = 2
-	objectsOwned  = 3
+	objectsByKind  = 1
+	objectsByJob   = 2
+	objectsOwned   = 3
+	objectsDeleted = 4
 )
 
 var objectSchema = declare(schema[kube.Object]{
@@ -33,6 +35,7 @@ var objectSchema = declare(schema[kube.Object]{
 			has: func(o *kube.Object) bool { return o.Job != "" },
 		},
 		{order: compareObjects, has: func(o *kube.Object) bool { return len(o.Owners) > 0 }},
+		{order: compareObjects, has: func(o *kube.Object) bool { return o.DeleteTime != 0 }},
 	},
 })
 
@@ -64,9 +67,28 @@ func (s *Snapshot) ObjectOfJob(namespace, id string) *kube.Object {
 	return objectSchema.tree(s, objectsByJob).Get(func(o *kube.Object) int { return comparePair(o.Key.Namespace, o.Job, namespace, id) })
 }
 
+// ObjectOfRecord returns the object that the record at a path stands for, or nil.
+func (s *Snapshot) ObjectOfRecord(namespace, path string) *kube.Object {
+	kind, name, _ := strings.Cut(strings.TrimPrefix(path, kube.Records), "/")
+	key, ok := kube.KeyOf(namespace, kind, name)
+	if !ok || !strings.HasPrefix(path, kube.Records) {
+		return nil
+	}
+	if len(path) < model.MaxVariablePath {
+		return s.Object(key)
+	}
+	// A long name is shortened in the path.
+	return seq.Find(s.ObjectsOfKind(key.Group, kind, namespace), func(o *kube.Object) bool { return kube.RecordPath(kind, o.Key.Name) == path })
+}
+
 // OwnedObjects yields the objects that have owners.
 func (s *Snapshot) OwnedObjects() iter.Seq[*kube.Object] {
 	return objectSchema.tree(s, objectsOwned).All()
+}
+
+// DeletedObjects yields the objects that wait for their finalizers.
+func (s *Snapshot) DeletedObjects() iter.Seq[*kube.Object] {
+	return objectSchema.tree(s, objectsDeleted).All()
 }
 
 // ObjectBasis returns the basis of a conversion of the namespace's objects.

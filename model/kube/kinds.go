@@ -1,6 +1,9 @@
 package kube
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // The API groups that have converted kinds, apart from the core group.
 const (
@@ -30,6 +33,11 @@ func KeyOf(namespace, kind, name string) (key Key, ok bool) {
 func (k Key) Converted() bool {
 	group, ok := convertedKinds[k.Kind]
 	return ok && group == k.Group
+}
+
+// Scalable reports whether the object's replicas are the count of its job.
+func (k Key) Scalable() bool {
+	return k.Converted() && slices.Contains([]string{"Deployment", "StatefulSet", "ReplicaSet", "ReplicationController"}, k.Kind)
 }
 
 // VariablePath returns the path of the variable that has the values of a ConfigMap or Secret, and "" for other kinds.

@@ -42,7 +42,9 @@ func (o *Object) Follow(old *Object) error {
 
 // revise adds a revision if the pod template has changed.
 func (o *Object) revise(plain map[string]any) error {
-	var manifest struct{ Spec struct{ Template json.RawMessage } }
+	var manifest struct {
+		Spec struct{ Template json.RawMessage }
+	}
 	if err := json.Unmarshal(o.Manifest, &manifest); err != nil {
 		return err
 	}
@@ -80,6 +82,18 @@ func SameManifest(a, b []byte) bool {
 	delete(first, "apiVersion")
 	delete(second, "apiVersion")
 	return errFirst == nil && errSecond == nil && bytes.Equal(encode(first), encode(second))
+}
+
+// SamePods reports whether two manifests of a workload have the same pod template. A bare Pod's is all of it.
+func SamePods(a, b []byte) bool {
+	template := func(manifest []byte) []byte {
+		object, _ := plainManifest(manifest) // one that cannot be read has no template
+		if object["kind"] == "Pod" {
+			return encode([]any{object["spec"], at(object, "metadata", "labels"), at(object, "metadata", "annotations")})
+		}
+		return encode([]any{at(object, "spec", "template"), at(object, "spec", "jobTemplate")})
+	}
+	return bytes.Equal(template(a), template(b))
 }
 
 // plainManifest decodes a manifest into a form that is the same whether kubectl or steppe apply wrote it.

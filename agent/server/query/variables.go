@@ -36,8 +36,14 @@ func (q *Queries) openVariable(ctx context.Context, r *msg.IDQuery, choose func(
 		func(snap *state.Snapshot) (result[msg.VariablesResponse], error) {
 			res := result[msg.VariablesResponse]{resp: &msg.VariablesResponse{}, index: snap.TableIndex(state.TableVariables)}
 			sealed := snap.Variable(ns, r.ID)
-			if err := secrets.Authorize(ctx, ns, r.ID, acl.Read); err != nil || sealed == nil {
+			if err := secrets.Authorize(ctx, ns, r.ID, acl.Read); err != nil {
 				return res, err
+			}
+			if sealed == nil {
+				if o := snap.ObjectOfRecord(ns, r.ID); o != nil && mayReadRecord(rpc.PrincipalOf(ctx), o) {
+					res.resp.Variables = []*model.Variable{o.Record()}
+				}
+				return res, nil
 			}
 			res.index = sealed.ModifyIndex
 			for _, value := range choose(sealed) {
@@ -67,7 +73,8 @@ func (q *Queries) variableList(ctx context.Context, r *msg.IDQuery) (*msg.Variab
 	}
 	return run(ctx, q, &r.QueryOptions, table(state.TableVariables),
 		func(snap *state.Snapshot) (result[msg.VariablesResponse], error) {
-			rows := listable(ctx, snap, state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix, From: from, Reverse: r.Reverse})
+			part := state.Range{Namespace: namespaceOf(&r.QueryOptions), Prefix: r.Prefix, From: from, Reverse: r.Reverse}
+			rows := withRecords(ctx, snap, part, listable(ctx, snap, part))
 			list, next, err := page(rows, &r.QueryOptions, nil, func(v *model.Variable) string { return v.Namespace + "." + v.Path })
 			return result[msg.VariablesResponse]{&msg.VariablesResponse{Variables: list}, snap.TableIndex(state.TableVariables), next}, err
 		})

@@ -34,6 +34,8 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // Host is the Raft host.
@@ -50,8 +52,10 @@ type Config struct {
 	Store   *state.Store
 	Host    Host
 	// Reach calls another member of Raft.
-	Reach  func(consensus.Server) rpc.Caller
-	Logger *slog.Logger
+	Reach func(consensus.Server) rpc.Caller
+	// WriteRecord stores or deletes the Kubernetes object that a variable stands for. It may be nil.
+	WriteRecord func(context.Context, *msg.VariableRequest) (*msg.VariableResponse, error)
+	Logger      *slog.Logger
 }
 
 // Handlers answers the calls of this package.
@@ -131,6 +135,9 @@ func (h *Handlers) put(ctx context.Context, r *msg.VariableRequest) (*msg.Variab
 	if err := Authorize(ctx, v.Namespace, v.Path, acl.Write); err != nil {
 		return nil, err
 	}
+	if h.isRecord(r) && len(r.Items) > 0 {
+		return h.cfg.WriteRecord(ctx, r)
+	}
 	if err := h.checkLockUnchanged(r); err != nil {
 		return nil, err
 	}
@@ -140,6 +147,28 @@ func (h *Handlers) put(ctx context.Context, r *msg.VariableRequest) (*msg.Variab
 	}
 	cmd.LockID = lockID(r)
 	return h.write(ctx, r, cmd)
+}
+
+// isRecord reports whether a request is about a Kubernetes object in the form of a variable.
+func (h *Handlers) isRecord(r *msg.VariableRequest) bool {
+	return h.cfg.WriteRecord != nil && strings.HasPrefix(r.Path, kube.Records) && h.cfg.Store.Snapshot().FeatureLevel() >= feature.Objects
+}
+
+// Command returns the command that writes a variable or, without items, deletes it, for a caller that proposes it
+// together with others. Emptying a ConfigMap deletes its variable, so that needs only the permission to write.
+func (h *Handlers) Command(ctx context.Context, r *msg.VariableRequest) (fsm.Body, error) {
+	v := &model.Variable{Namespace: r.RequestNamespace(), Path: r.Path, Items: r.Items}
+	if _, ok := kube.KeyOfVariable(v.Namespace, v.Path); !ok {
+		return nil, model.Errorf(model.CodeInvalid, "the variable %q belongs to no ConfigMap or Secret", v.Path)
+	}
+	err := Authorize(ctx, v.Namespace, v.Path, acl.Write)
+	switch {
+	case len(v.Items) == 0 && (err == nil || Authorize(ctx, v.Namespace, v.Path, acl.Destroy) == nil):
+		return &fsm.DeleteVariable{Namespace: v.Namespace, Path: v.Path, CAS: r.CAS}, nil
+	case err != nil:
+		return nil, err
+	}
+	return h.putCommand(ctx, v, r.CAS)
 }
 
 // putCommand validates and encrypts a variable.
@@ -172,6 +201,9 @@ func (h *Handlers) delete(ctx context.Context, r *msg.VariableRequest) (*msg.Var
 	}
 	if r.Namespace == model.AllNamespaces {
 		return nil, model.Errorf(model.CodeInvalid, `variable %q needs one namespace, not "*"`, r.Path)
+	}
+	if h.isRecord(r) && h.cfg.Store.Snapshot().Variable(r.RequestNamespace(), r.Path) == nil {
+		return h.cfg.WriteRecord(ctx, &msg.VariableRequest{WriteOptions: r.WriteOptions, Path: r.Path, CAS: r.CAS})
 	}
 	return h.write(ctx, r, &fsm.DeleteVariable{Namespace: r.RequestNamespace(), Path: r.Path, CAS: r.CAS, LockID: lockID(r)})
 }

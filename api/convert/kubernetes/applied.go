@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"strings"
 
@@ -13,19 +12,20 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 const (
 	// Records is the prefix of the variables in which a namespace keeps its applied objects, each under KIND/NAME.
-	Records = "steppe/kubernetes/"
+	Records = kube.Records
 	// RecordJob is the key of the item in such a variable that names a workload's job.
-	RecordJob = "job"
+	RecordJob = kube.RecordJob
 
-	recordManifest = "manifest"
-	recordPorts    = "image_ports"
-	recordSecrets  = "tls_secrets"
-	recordGuard    = "refused_guard"
-	recordVolumes  = "volumes"
+	recordPorts   = "image_ports"
+	recordSecrets = "tls_secrets"
+	recordGuard   = "refused_guard"
+	recordVolumes = "volumes"
+	recordLabels  = "job_labels"
 )
 
 // Cluster gives access to the objects and variables that were applied earlier.
@@ -100,6 +100,7 @@ func (c *converter) since(before *converter) (*Applied, error) {
 	for _, j := range before.result.Jobs {
 		former[[2]string{j.Namespace, j.From.File}] = j
 	}
+	out.Policies = changedPolicies(before, c)
 	out.Notes = slices.DeleteFunc(out.Notes, func(n convert.Note) bool { return before.noted[n] })
 	out.Jobs = slices.DeleteFunc(out.Jobs, func(j *convert.Job) bool {
 		old := former[[2]string{j.Namespace, j.From.File}]
@@ -149,27 +150,31 @@ func (c *converter) recall(records []*model.Variable) {
 func (c *converter) readRecord(v *model.Variable) *document {
 	d := &document{all: c, earlier: true, namespace: v.Namespace, place: convert.Place{File: v.Path, Line: 1}}
 	d.stray = fmt.Sprintf("; to forget the object: steppe var purge -namespace %s %s", v.Namespace, v.Path)
-	roots, _ := convert.Documents(convert.Source{Data: []byte(v.Items[recordManifest])})
-	if len(roots) != 1 || json.Unmarshal([]byte(cmp.Or(v.Items[recordPorts], "{}")), &d.exposed) != nil {
+	manifest, err := readJSON([]byte(v.Items[kube.RecordManifest]))
+	err = cmp.Or(err, json.Unmarshal([]byte(cmp.Or(v.Items[recordPorts], "{}")), &d.exposed))
+	if cmp.Or(err, json.Unmarshal([]byte(cmp.Or(v.Items[recordLabels], "null")), &d.keptLabels)) != nil {
 		d.fail(0, "the variable is not the record of an applied object")
 		return d
 	}
-	d.name, d.Kind = nameOf(roots[0]), child(roots[0], "kind").Value
+	root := manifest.root
+	d.name, d.Kind = nameOf(root), child(root, "kind").Value
+	if c.passesOver(d.Kind, root) {
+		return d
+	}
 	d.secrets = strings.Fields(v.Items[recordSecrets])
 	d.guard = v.Items[recordGuard]
 	d.place.Object = d.Kind + " " + d.name
-	d.read(roots[0], "the object", &d.object)
+	d.read(root, "the object", &d.object)
 	d.register()
 	return d
 }
 
-func (d *document) recordPath() string {
-	path := Records + d.Kind + "/" + d.name
-	if len(path) > model.MaxVariablePath {
-		return fmt.Sprintf("%s~%08x", path[:model.MaxVariablePath-9], crc32.ChecksumIEEE([]byte(path)))
-	}
-	return path
+// passesOver reports whether a stored object has no part in conversions.
+func (c *converter) passesOver(kind string, object *yaml.Node) bool {
+	return kind == "ServiceAccount" || kind == "PersistentVolume" && !isSharedVolume(object) || kind == policyKind && c.options.NetworkIs(convert.NetworkOff)
 }
+
+func (d *document) recordPath() string { return kube.RecordPath(d.Kind, d.name) }
 
 // record returns a variable with the parts of the object that later conversions need. For a ConfigMap or Secret,
 // only the keys are kept.
@@ -192,39 +197,13 @@ func (d *document) record() (*model.Variable, error) {
 		meta["annotations"] = d.Metadata.Annotations
 		object["spec"] = plainData(child(d.node, "spec"))
 	}
-	text, err := json.Marshal(object)
-	items := map[string]string{recordManifest: printable(string(text))}
-	if d.job != "" {
-		items[RecordJob] = d.job
+	row := kube.Object{Key: kube.Key{Namespace: d.namespace, Kind: d.Kind, Name: d.name}, Job: d.job}
+	var err error
+	if row.Manifest, err = json.Marshal(object); err != nil {
+		return nil, err
 	}
-	if d.guard != "" {
-		items[recordGuard] = d.guard
-	}
-	if len(d.secrets) > 0 {
-		items[recordSecrets] = strings.Join(d.secrets, " ")
-	}
-	if len(d.backings) > 0 && err == nil {
-		text, err = json.Marshal(d.backings)
-		items[recordVolumes] = string(text)
-	}
-	if len(d.exposed) > 0 && err == nil {
-		text, err = json.Marshal(d.exposed)
-		items[recordPorts] = string(text)
-	}
-	return &model.Variable{Namespace: d.namespace, Path: d.recordPath(), Items: items}, err
-}
-
-// printable escapes the characters that JSON allows unescaped but YAML does not.
-func printable(text string) string {
-	var out strings.Builder
-	for _, r := range text {
-		if r >= 0x7f && r <= 0xffff {
-			fmt.Fprintf(&out, `\u%04x`, r)
-		} else {
-			out.WriteRune(r)
-		}
-	}
-	return out.String()
+	row.Memo, err = d.memo()
+	return row.Record(), err
 }
 
 // plainData converts a YAML node to maps, slices and strings, expanding aliases. Scalars stay strings, which is
@@ -267,7 +246,7 @@ func (d *document) imagePorts(image string) (ports []int, guessed bool) {
 func (d *document) selectsNothing(line int) {
 	if d.all.cluster == nil {
 		d.note(line, differs, "selector: it matches no pod in these files, and has no effect; if it should, name the workload's file beside %s", d.place.File)
-	} else {
+	} else if !d.all.editing { // Helm makes every Service before its pods
 		d.note(line, differs, "selector: it matches no pod yet, and takes effect when a manifest with such pods is run")
 	}
 }

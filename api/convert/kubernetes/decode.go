@@ -95,7 +95,8 @@ func (d *document) fail(line int, format string, args ...any) {
 	at := d.place
 	at.Line = cmp.Or(line, at.Line)
 	if d.all.err == nil {
-		d.all.err = model.Errorf(model.CodeInvalid, "%s: %s%s", at, fmt.Sprintf(format, args...), d.stray)
+		d.all.failure = convert.Note{Place: at, Verdict: refused, Text: fmt.Sprintf(format, args...) + d.stray}
+		d.all.err = model.Errorf(model.CodeInvalid, "%s: %s", at, d.all.failure.Text)
 	}
 }
 

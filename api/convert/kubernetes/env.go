@@ -103,7 +103,7 @@ const maxExpansion = 128 << 10
 func (t *task) lookup(line int) func(string) value {
 	size := 0
 	return func(name string) value {
-		if t.env[name] == nil && t.unlisted != nil && identifier.MatchString(name) && name == strings.ToUpper(name) {
+		if t.env[name] == nil && t.unlisted != nil && identifier.MatchString(name) && name == strings.ToUpper(name) && !t.awaits(line, "the object of an envFrom, which may define $(%s)", name) {
 			t.note(line, refused, "$(%s) may come from an envFrom that is not in these files: add that object, or name the key in env with valueFrom", name)
 		}
 		for _, p := range t.env[name] {

@@ -40,10 +40,12 @@ type identity struct{ kind, namespace, name string }
 type converter struct {
 	options    convert.Options
 	cluster    Cluster // may be nil
+	editing    bool    // it converts an Edit
 	pruned     func(namespace, path string) bool
 	files      []string
 	result     convert.Result
 	err        error
+	failure    convert.Note // the place and text of err
 	noted      map[convert.Note]bool
 	fields     map[reflect.Type]map[string]reflect.StructField
 	documents  []*document
@@ -75,6 +77,9 @@ type document struct {
 	secrets  []string            // TLS Secrets that only the cluster had, as variables
 	guard    string              // a refused object that guarded its routes
 	backings map[string]*backing // the CSI and NFS volumes of its claims, by their names
+
+	keptLabels labels   // replace a workload's own labels in its job, unless nil
+	awaited    []string // what it waits for, in an Edit
 }
 
 // Convert converts the objects of all sources together.
@@ -214,6 +219,9 @@ func (d *document) sibling(kind, name string) identity { return identity{kind, d
 // leftOut reports whether the object is one that kubectl get or helm template prints but that an installation
 // would not create.
 func (d *document) leftOut() bool {
+	if d.all.editing { // the client has decided to create it
+		return false
+	}
 	for _, owner := range child(d.node, "metadata", "ownerReferences").Content {
 		if o := d.all.named[d.sibling(child(owner, "kind").Value, child(owner, "name").Value)]; o != nil && hasWord("Pod ReplicaSet Job", d.Kind) {
 			d.note(0, dropped, "%s makes it", o.place.Object)

@@ -274,6 +274,9 @@ func (d *document) portText(p policyPort, listeners []*workload) string {
 		text += fmt.Sprint("-", p.EndPort)
 	case notNumber != nil:
 		numbers := namedPorts(p.Port, protocol, listeners)
+		if len(numbers) == 0 && d.awaits(p.line("port"), "a selected pod with a %s port named %q, and allows nothing there until then", protocol, p.Port) {
+			return ""
+		}
 		if len(numbers) == 0 {
 			d.note(p.line("port"), refused, "port: no selected pod in these files has a %s port named %q: write its number, or apply the workload's file too", protocol, p.Port)
 			return ""

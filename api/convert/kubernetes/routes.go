@@ -231,7 +231,9 @@ func (r *route) place() {
 	}
 	i := slices.IndexFunc(s.Ports, func(p servicePort) bool { return p.Name == r.port || strconv.Itoa(p.Port) == r.port })
 	if i < 0 {
-		d.note(r.line, refused, "the Service %q has no port %s: write the name or the number of one of its ports", r.service, r.port)
+		if !d.awaits(r.line, "a port %s in the Service %q", r.port, r.service) {
+			d.note(r.line, refused, "the Service %q has no port %s: write the name or the number of one of its ports", r.service, r.port)
+		}
 		return
 	}
 	port := s.Ports[i]

@@ -121,7 +121,7 @@ func (d *document) item(s *store, ref reference, key string) value {
 			p = part{call: fmt.Sprintf(`keyOrDefault %q ""`, path), guard: fmt.Sprintf("keyExists %q", path)}
 		}
 	case !has && (!s.earlier || d.variable(s)[key] == ""):
-		if !ref.Optional {
+		if !ref.Optional && !d.awaits(ref.line("key"), "the key %q in the %s %q", key, s.kind, s.name) {
 			d.note(ref.line("key"), refused, "%s %q has no key %q: %s", s.kind, s.name, key, suggest(key, keys(s.items), "add it, or write optional: true"))
 		}
 		return nil

@@ -277,6 +277,7 @@ func (t *task) files(into map[string]file, kind string, from *fileSource, subPat
 			}
 		case subPath != "":
 			items = []fileItem{{Key: subPath, Path: subPath}}
+		case t.awaits(ref.line(""), "the %s %q", kind, s.name):
 		default:
 			t.note(ref.line(""), refused, "%s %q is not in these files, so its keys are unknown: first run its file, or %s; then steppe job run %s",
 				kind, s.name, t.putLine(s, "KEY"), t.place.File)

@@ -128,7 +128,7 @@ func (w *workload) stateful() bool { return w.Kind == "StatefulSet" }
 
 // jobMeta returns the meta of the workload's job, which policies select it by.
 func (w *workload) jobMeta() labels {
-	return merged(w.Metadata.Labels, w.meta.Annotations, w.meta.Labels)
+	return merged(w.ownLabels(), w.meta.Annotations, w.meta.Labels)
 }
 
 func merged(all ...labels) labels {

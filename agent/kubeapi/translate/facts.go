@@ -1,0 +1,113 @@
+package translate
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+)
+
+// imagePatience bounds asking the nodes for an image's ports, which are otherwise guessed.
+const imagePatience = time.Second
+
+// facts answers what a conversion asks about the cluster.
+type facts struct {
+	*Translator
+	ctx       context.Context
+	namespace string
+	ports     map[string]*msg.Image
+	err       error // the first that may have misled the conversion
+}
+
+func (f *facts) options() convert.Options {
+	return convert.Options{
+		Namespace: f.namespace, Exposed: f.exposed, Plugins: sync.OnceValue(f.plugins),
+		Stored: func(q convert.VolumeQuery) convert.Stored {
+			return storedVolume(f.State, q.Namespace, q.Name, q.PerAlloc)
+		},
+		Network: func() convert.Network {
+			if f.State.MeshConfig().InUse() {
+				return convert.NetworkOn
+			}
+			return convert.NetworkOff
+		},
+	}
+}
+
+// items returns the keys of a variable. The caller may not be allowed to read its values, and no job needs them.
+func (f *facts) items(path string) map[string]string {
+	sealed := f.State.Variable(f.namespace, path)
+	if sealed == nil {
+		return nil
+	}
+	v, err := f.Open(f.ctx, sealed)
+	if err != nil {
+		f.err = cmp.Or(f.err, err)
+		return nil
+	}
+	keys := make(map[string]string, len(v.Items))
+	for key, value := range v.Items {
+		keys[key] = strings.Repeat("x", min(len(value), 1))
+	}
+	return keys
+}
+
+// exposed looks for an image on the nodes. It pulls none, since a client expects its answer at once.
+func (f *facts) exposed(ref string) (ports []int, known bool) {
+	image, asked := f.ports[ref]
+	if !asked {
+		ctx, cancel := context.WithTimeout(f.ctx, imagePatience)
+		defer cancel()
+		out, err := msg.ImageInspect.Call(ctx, f.Servers, &msg.ImageInspectRequest{WriteOptions: msg.WriteOptions{Namespace: f.namespace}, Ref: ref})
+		if err == nil && len(out.Images) > 0 {
+			image = out.Images[0]
+		}
+		if f.ports == nil {
+			f.ports = map[string]*msg.Image{}
+		}
+		f.ports[ref] = image
+	}
+	if image == nil {
+		return nil, false
+	}
+	for _, text := range image.Ports {
+		number, _, _ := strings.Cut(text, "/")
+		if port, err := strconv.Atoi(number); err == nil {
+			ports = append(ports, port)
+		}
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports), true
+}
+
+func (f *facts) plugins() []*model.CSIPlugin {
+	out, err := msg.CSIPluginList.Call(f.ctx, f.Servers, &msg.IDQuery{QueryOptions: msg.QueryOptions{Stale: true}})
+	if err == nil {
+		return out.Plugins
+	}
+	if model.CodeOf(err) != model.CodeDenied { // as under steppe apply, such a token's claims choose no plugin
+		f.err = cmp.Or(f.err, err)
+	}
+	return nil
+}
+
+// storedVolume looks for the volumes of a name or, with perAlloc, for those of its instances.
+func storedVolume(snap *state.Snapshot, namespace, name string, perAlloc bool) convert.Stored {
+	matches := func(other string) bool {
+		return other == name && !perAlloc || perAlloc && strings.HasPrefix(other, name+"[")
+	}
+	all := state.Range{Namespace: namespace}
+	return convert.Stored{
+		Host: seq.Any(snap.Volumes(all), func(v *model.HostVolume) bool { return matches(v.Name) }),
+		CSI:  seq.Find(snap.CSIVolumes(all), func(v *model.CSIVolume) bool { return matches(v.ID) }),
+	}
+}

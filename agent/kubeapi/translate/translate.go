@@ -1,0 +1,164 @@
+// Package translate turns a change of one Kubernetes object into a request that also writes the jobs and policies
+// which the change affects. It uses the converter of steppe apply.
+//
+// Contract and invariants:
+//
+//   - A job is written only if its file changes, or its workload has been waiting.
+//   - A job that was reverted or replaced since its manifest was applied is overwritten only by a change to its own
+//     workload. A finished batch job is never run again.
+//   - A deletion is never refused.
+package translate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// Translator translates changes on one state, with the permissions of the caller of its context.
+type Translator struct {
+	State   *state.Snapshot
+	Servers rpc.Caller
+	Open    func(context.Context, *model.SealedVariable) (*model.Variable, error)
+}
+
+// Change is a write or a deletion of an object of a converted kind.
+type Change struct {
+	Key kube.Key
+	// Next is the row to store, or nil for a deletion. Translate sets its Job, Memo and Waiting.
+	Next *kube.Object
+	// Source is the JSON to convert: Next's manifest, but with the values of a ConfigMap or Secret.
+	Source []byte
+	// Rescales is set if the client has changed the number of replicas. Otherwise a job keeps its count.
+	Rescales bool
+}
+
+// Refusal is the error for an object that cannot be converted.
+type Refusal []kubernetes.FieldNote
+
+// Error lists the reasons.
+func (r Refusal) Error() string { return strings.Join(seq.Map(r, noteText), "; ") }
+
+func noteText(n kubernetes.FieldNote) string { return strings.TrimPrefix(n.Field+": "+n.Text, ": ") }
+
+// translation is the work on one namespace.
+type translation struct {
+	*Translator
+	Change
+	namespace string
+	request   *msg.ObjectsWriteRequest
+	samePods  bool
+	warnings  []string
+}
+
+// Translate adds to a request what a change entails, apart from the object's own row and variable.
+func (t *Translator) Translate(ctx context.Context, c Change, request *msg.ObjectsWriteRequest) (warnings []string, err error) {
+	for _, namespace := range t.namespacesOf(c.Key) {
+		work := &translation{Translator: t, Change: c, namespace: namespace, request: request}
+		if err := work.run(ctx); err != nil {
+			return nil, err
+		}
+		warnings = append(warnings, work.warnings...)
+	}
+	return warnings, nil
+}
+
+// namespacesOf returns the namespaces whose jobs an object may affect. A PersistentVolume may serve a claim of any.
+func (t *Translator) namespacesOf(key kube.Key) []string {
+	if key.Namespace != "" {
+		return []string{key.Namespace}
+	}
+	names := []string{model.DefaultNamespace}
+	for claim := range t.State.ObjectsOfKind("", "PersistentVolumeClaim", "") {
+		names = append(names, claim.Key.Namespace)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (t *translation) run(ctx context.Context) error {
+	for v := range t.State.Variables(state.Range{Namespace: t.namespace, Prefix: kube.Records}) {
+		return model.Errorf(model.CodeUnavailable, "the leader has not yet turned the variable %q into an object: try again, and if this lasts, see the leader's log", v.Path)
+	}
+	old := t.State.Object(t.Key)
+	t.samePods = old != nil && t.Next != nil && kube.SamePods(old.Manifest, t.Next.Manifest)
+	facts := &facts{Translator: t.Translator, ctx: ctx, namespace: t.namespace}
+	edit := &kubernetes.Edit{Records: t.records(), Kind: t.Key.Kind, Name: t.Key.Name, Manifest: t.Source, SamePods: t.samePods, Items: facts.items}
+	edited, err := edit.Convert(facts.options())
+	if err = cmp.Or(err, facts.err); err != nil {
+		return err
+	}
+	t.request.Bases = append(t.request.Bases, t.State.ObjectBasis(t.namespace))
+	t.warnings = seq.Map(edited.Warnings, noteText)
+	switch {
+	case t.Next == nil:
+		t.remove(old)
+		t.warnings = append(t.warnings, seq.Map(edited.Refusals, noteText)...)
+	case len(edited.Refusals) > 0:
+		return Refusal(edited.Refusals)
+	default:
+		t.Next.Job, t.Next.Memo, t.Next.Waiting = edited.Job, edited.Memo, ""
+	}
+	for _, p := range edited.Policies {
+		if have := t.State.NetworkPolicy(p.Namespace, p.Name); have != nil {
+			p.Owner = have.Owner
+		}
+		t.request.Policies = append(t.request.Policies, p.Policy)
+	}
+	for i := range edited.Workloads {
+		if err := t.workload(&edited.Workloads[i]); err != nil && t.Next != nil {
+			return err
+		} else if err != nil {
+			t.warn("%v", err)
+		}
+	}
+	return nil
+}
+
+func (t *translation) warn(format string, args ...any) {
+	t.warnings = append(t.warnings, fmt.Sprintf(format, args...))
+}
+
+// records returns the namespace's converted objects and the cluster's PersistentVolumes, oldest first.
+func (t *translation) records() []*model.Variable {
+	var records []*model.Variable
+	for _, namespace := range []string{"", t.namespace} {
+		for o := range t.State.ObjectsIn(namespace) {
+			hidden := namespace == "" && t.State.Object(kube.Key{Namespace: t.namespace, Kind: o.Key.Kind, Name: o.Key.Name}) != nil
+			if o.Key.Converted() && !hidden {
+				v := o.Record()
+				v.Namespace = t.namespace
+				records = append(records, v)
+			}
+		}
+	}
+	slices.SortStableFunc(records, func(a, b *model.Variable) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	return records
+}
+
+// remove deletes the job or policy of an object. old is nil for a variable that has no row.
+func (t *translation) remove(old *kube.Object) {
+	options := msg.WriteOptions{Namespace: t.namespace}
+	switch {
+	case old != nil && old.Job != "" && t.State.Job(t.namespace, old.Job) != nil:
+		t.request.Purge = append(t.request.Purge, msg.JobDeregisterRequest{WriteOptions: options, JobID: old.Job, Purge: true})
+		for launch := range t.State.JobsByParent(t.namespace, old.Job) {
+			t.request.Purge = append(t.request.Purge, msg.JobDeregisterRequest{WriteOptions: options, JobID: launch.ID, Purge: true})
+		}
+	case t.Key.Kind == "NetworkPolicy" && t.State.NetworkPolicy(t.namespace, t.Key.Name) != nil:
+		t.request.DeletePolicies = append(t.request.DeletePolicies, msg.NameRequest{WriteOptions: options, Name: t.Key.Name})
+	case t.Key.Kind == "PersistentVolumeClaim" && storedVolume(t.State, t.namespace, t.Key.Name, false) != convert.Stored{}:
+		t.warn("the volume %q and its data stay, and a new claim of that name gets them: steppe volume delete removes them", t.Key.Name)
+	}
+}

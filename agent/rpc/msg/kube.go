@@ -1,0 +1,113 @@
+package msg
+
+import (
+	"fmt"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// Kubernetes objects.
+var (
+	// ObjectsWrite needs what CheckObject says for each object, and for its other parts what their own methods need.
+	ObjectsWrite = rpc.Method[ObjectsWriteRequest, ObjectsWriteResponse]{Name: "Objects.Write", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	// ObjectsIndex returns an index at which a server's state has every acknowledged write.
+	ObjectsIndex = rpc.Method[Empty, WriteMeta]{Name: "Objects.Index", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+)
+
+// ObjectsWriteRequest changes objects together with what they stand for, in one log entry. Each part names its own
+// namespace.
+type ObjectsWriteRequest struct {
+	WriteOptions
+	// Op, Noun and Name describe the change for the audit log.
+	Op, Noun, Name string
+	// DryRun checks everything, and writes nothing.
+	DryRun bool
+	// Bases are the states of the namespaces that the jobs were converted from.
+	Bases []kube.Basis
+
+	Put    []ObjectPut
+	Delete []kube.Ref
+
+	Namespaces []*tenancy.Namespace
+	// Variables without items are deleted.
+	Variables      []VariableRequest
+	Policies       []policy.Policy
+	DeletePolicies []NameRequest
+	Purge          []JobDeregisterRequest
+	Jobs           []JobRegisterRequest
+	// Later are the jobs of workloads that wait. They are checked now, because whoever ends the wait registers them.
+	Later []JobRegisterRequest
+}
+
+// ObjectPut stores an object. The leader sets its generation, revisions and indexes, and a new object's UID unless it has one.
+type ObjectPut struct {
+	// Object has the ModifyIndex of the row that it replaces, or 0 if there must be none.
+	Object kube.Object
+	// Overwrite replaces whichever row there is instead, and keeps what only clients of the Kubernetes API can set.
+	Overwrite bool
+	// LastApplied is sealed into the object.
+	LastApplied string
+}
+
+// ObjectsWriteResponse is the outcome of an ObjectsWriteRequest.
+type ObjectsWriteResponse struct {
+	WriteMeta
+	// Stale is set if nothing was written, because what the request rests on has changed.
+	Stale bool
+	// Jobs has the answers to the request's Jobs.
+	Jobs []*JobRegisterResponse
+	// Warnings are about its other parts.
+	Warnings []string
+}
+
+// CheckObject refuses a caller that may not read, write or destroy a Kubernetes object.
+func CheckObject(who *acl.Principal, key kube.Key, c acl.Capability) error {
+	if who.Management {
+		return nil
+	}
+	if path := key.VariablePath(); path != "" {
+		if who.MayVariable(key.Namespace, path, c) {
+			return nil
+		}
+		return rpc.Denied(who, fmt.Sprintf("variables:%s on %q in %q", c, path, key.Namespace))
+	}
+	switch {
+	case key.Namespace == "":
+		return checkClusterObject(who, key, c == acl.Read)
+	case c == acl.Read:
+		return named(acl.ReadJob).Check(who, key.Namespace)
+	case c == acl.Destroy:
+		return named(acl.SubmitJob, acl.PurgeJob).Check(who, key.Namespace)
+	}
+	return named(acl.SubmitJob, acl.RegisterJob).Check(who, key.Namespace)
+}
+
+func checkClusterObject(who *acl.Principal, key kube.Key, reads bool) error {
+	switch key.Group + "/" + key.Kind {
+	case "/Node", "metrics.k8s.io/NodeMetrics":
+		return when(reads, nodeRead, nodeWrite).Check(who, "")
+	case "/Namespace":
+		if reads && who.May(acl.Namespace, key.Name, "") {
+			return nil
+		}
+	case "apiextensions.k8s.io/CustomResourceDefinition", kube.Networking + "/IngressClass":
+		// Every client needs these to understand the objects of its own namespace.
+		if reads && (who.Kind != acl.KindAnonymous || len(who.Rules) > 0) {
+			return nil
+		}
+	case "/PersistentVolume":
+		if reads {
+			return operatorRead.Check(who, "")
+		}
+	default:
+		return when(reads, operatorRead, operatorWrite).Check(who, "")
+	}
+	if reads {
+		return rpc.Denied(who, "a token with access to it")
+	}
+	return rpc.Denied(who, "a management token")
+}

@@ -1,0 +1,85 @@
+package admit
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+// WriteParts writes the namespaces, policies and jobs of a change of Kubernetes objects, one after the other, each
+// with the permission that its own method needs. It is meant for a fork of the state.
+func (h *Handlers) WriteParts(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
+	who, out := rpc.PrincipalOf(ctx), &msg.ObjectsWriteResponse{}
+	for _, n := range r.Namespaces {
+		if !who.Management {
+			return nil, rpc.Denied(who, "a management token")
+		}
+		if _, err := h.namespaceUpsert(ctx, &msg.NamespaceUpsertRequest{Tenant: n}); err != nil {
+			return nil, err
+		}
+	}
+	for _, purge := range r.Purge {
+		purge.RequestID = ""
+		if err := purge.Needs(msg.JobDeregister.Needs).Check(who, purge.RequestNamespace()); err != nil {
+			return nil, err
+		}
+		if _, err := h.jobDeregister(ctx, &purge); err != nil {
+			return nil, err
+		}
+	}
+	for _, job := range r.Jobs {
+		registered, err := h.RegisterPart(ctx, job)
+		if err != nil {
+			return nil, err
+		}
+		out.Jobs = append(out.Jobs, registered)
+	}
+	return out, h.writePolicies(ctx, r, out)
+}
+
+// RegisterPart registers one job of a change of Kubernetes objects.
+func (h *Handlers) RegisterPart(ctx context.Context, r msg.JobRegisterRequest) (*msg.JobRegisterResponse, error) {
+	if r.Job == nil || r.Job.Namespace == "" {
+		return nil, model.Errorf(model.CodeInvalid, "a job, or its namespace, is missing")
+	}
+	if err := msg.JobRegister.Needs.Check(rpc.PrincipalOf(ctx), r.Job.Namespace); err != nil {
+		return nil, err
+	}
+	r.RequestID = ""
+	out, err := h.JobRegister(ctx, &r)
+	if err != nil {
+		return nil, model.Errorf(model.CodeOf(err), "job %q: %w", r.Job.ID, err)
+	}
+	return out, nil
+}
+
+// writePolicies follows the jobs, so that no warning says that a policy's jobs are missing.
+func (h *Handlers) writePolicies(ctx context.Context, r *msg.ObjectsWriteRequest, out *msg.ObjectsWriteResponse) error {
+	who := rpc.PrincipalOf(ctx)
+	for _, p := range r.Policies {
+		put := &msg.NetworkPolicyPutRequest{WriteOptions: msg.WriteOptions{Namespace: p.Namespace}, Policy: p}
+		if err := msg.NetworkPolicyPut.Needs.Check(who, put.RequestNamespace()); err != nil {
+			return err
+		}
+		written, err := h.policyPut(ctx, put)
+		if err != nil {
+			return err
+		}
+		for _, text := range written.Warnings {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("network policy %s: %s", p.Name, text))
+		}
+	}
+	for _, name := range r.DeletePolicies {
+		name.RequestID = ""
+		if err := msg.NetworkPolicyDelete.Needs.Check(who, name.RequestNamespace()); err != nil {
+			return err
+		}
+		if _, err := h.policyDelete(ctx, &name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

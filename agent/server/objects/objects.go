@@ -1,0 +1,169 @@
+// Package objects writes Kubernetes objects on the leader, each change with its jobs, variables and policies in one
+// log entry.
+//
+// Contract and invariants:
+//
+//   - Every part of a change passes the admission and needs the permission that it would by itself. The parts are
+//     rehearsed on a fork of the state, and the commands that succeeded there become the steps of one command.
+//   - Once the cluster has reached feature level Objects, no record is kept as a variable. Older command lines still
+//     read and write records, which are then views of the table.
+package objects
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/secrets"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// Config is what Handlers needs.
+type Config struct {
+	Store   *state.Store
+	Host    admit.Proposer
+	Secrets *secrets.Handlers
+	// Admission is that of the server. Its Store and Proposer are replaced for each rehearsal.
+	Admission admit.Config
+	Now       func() time.Time
+}
+
+// Handlers answers the calls of this package.
+type Handlers struct {
+	cfg Config
+	// turn lets one change at a time go from its rehearsal to the log, so that the next is rehearsed on its outcome.
+	turn chan struct{}
+}
+
+// New makes the handlers.
+func New(cfg Config) *Handlers { return &Handlers{cfg: cfg, turn: make(chan struct{}, 1)} }
+
+// Register adds the handlers to srv.
+func (h *Handlers) Register(srv *rpc.Server) {
+	rpc.Handle(srv, msg.ObjectsWrite, h.Write)
+	rpc.Handle(srv, msg.ObjectsIndex, h.index)
+}
+
+func (h *Handlers) index(ctx context.Context, _ *msg.Empty) (*msg.WriteMeta, error) {
+	_, err := h.cfg.Host.ReadIndex(ctx)
+	return &msg.WriteMeta{Index: h.cfg.Store.Snapshot().Index()}, err
+}
+
+// begin waits for the turn, and returns a state with every acknowledged write. The caller must call end unless it fails.
+func (h *Handlers) begin(ctx context.Context) (*state.Snapshot, error) {
+	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	select {
+	case h.turn <- struct{}{}:
+		return h.cfg.Store.Snapshot(), nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func (h *Handlers) end() { <-h.turn }
+
+// Write answers msg.ObjectsWrite.
+func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
+	if err := authorize(rpc.PrincipalOf(ctx), r); err != nil {
+		return nil, err
+	}
+	snap, err := h.begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer h.end()
+	if err := fsm.Gate(feature.Objects, snap.FeatureLevel()); err != nil {
+		return nil, err
+	}
+	if done := snap.Request(r.RequestID); done != nil && r.RequestID != "" {
+		return h.commit(ctx, fsm.Command{Kind: fsm.Kind(done.Kind), RequestID: r.RequestID}, &msg.ObjectsWriteResponse{})
+	}
+	write, out, err := h.rehearse(ctx, snap, r)
+	if err != nil || out.Stale || r.DryRun || len(write.Steps)+len(write.Put)+len(write.Delete) == 0 {
+		return out, err
+	}
+	cmd, err := fsm.NewCommand(write)
+	if err != nil {
+		return nil, err
+	}
+	cmd.RequestID = r.RequestID
+	return h.commit(ctx, cmd, out)
+}
+
+// commit proposes a rehearsed command, and completes its response.
+func (h *Handlers) commit(ctx context.Context, cmd fsm.Command, out *msg.ObjectsWriteResponse) (*msg.ObjectsWriteResponse, error) {
+	outcomes, err := h.cfg.Host.Propose(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	result, ok := outcomes[0].Value.(*fsm.ObjectsResult)
+	if !ok || result.Stale {
+		// Another command came in between. The next rehearsal says why, without names that the caller may not read.
+		return &msg.ObjectsWriteResponse{WriteMeta: msg.WriteMeta{Index: outcomes[0].Index}, Stale: true}, nil
+	}
+	out.Index = outcomes[0].Index
+	registered := result.Jobs[max(0, len(result.Jobs)-len(out.Jobs)):] // purges come first
+	for i, job := range registered {
+		answer := out.Jobs[i]
+		answer.Index, answer.EvalCreateIndex, answer.JobModifyIndex = out.Index, job.EvalCreateIndex, job.JobModifyIndex
+	}
+	return out, nil
+}
+
+func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
+	if len(r.Put)+len(r.Delete)+len(r.Variables)+len(r.Namespaces)+len(r.Jobs)+len(r.Purge) == 0 {
+		return model.Errorf(model.CodeInvalid, "the request has nothing to write")
+	}
+	for i := range r.Put {
+		if err := msg.CheckObject(who, r.Put[i].Object.Key, acl.Write); err != nil {
+			return err
+		}
+	}
+	for _, ref := range r.Delete {
+		if err := msg.CheckObject(who, ref.Key, acl.Destroy); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// row returns the row that a put stores, or nil if it would change nothing.
+func (h *Handlers) row(ctx context.Context, snap *state.Snapshot, put *msg.ObjectPut) (*kube.Object, error) {
+	next, old := put.Object, snap.Object(put.Object.Key)
+	if len(next.Manifest) > kube.MaxObjectBytes {
+		return nil, model.Errorf(model.CodeInvalid, "%s %q has %d bytes, and the limit is %d", next.Key.Kind, next.Key.Name, len(next.Manifest), kube.MaxObjectBytes)
+	}
+	next.UID, next.CreateIndex = cmp.Or(next.UID, proposal.RandomID()), 0
+	if put.Overwrite && old != nil {
+		if kube.SameManifest(old.Manifest, next.Manifest) && old.Job == next.Job && maps.Equal(old.Memo, next.Memo) && old.Waiting == "" {
+			return nil, nil
+		}
+		next.ModifyIndex, next.DeleteTime = old.ModifyIndex, old.DeleteTime
+		next.Managers, next.Owners, next.Finalizers, next.Sealed = old.Managers, old.Owners, old.Finalizers, old.Sealed
+	} else if put.Overwrite {
+		next.ModifyIndex = 0
+	}
+	if put.LastApplied != "" {
+		seal, err := h.cfg.Secrets.Sealer(ctx)
+		if err != nil {
+			return nil, err
+		}
+		next.Sealed = seal(next.Key.String(), put.LastApplied)
+	}
+	if err := next.Follow(old); err != nil {
+		return nil, model.Errorf(model.CodeInvalid, "%s %q: %w", next.Key.Kind, next.Key.Name, err)
+	}
+	return &next, nil
+}

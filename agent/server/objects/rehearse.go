@@ -1,0 +1,126 @@
+package objects
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// rehearsal is an admit.Proposer that applies commands to a fork of the state, and keeps them.
+type rehearsal struct {
+	machine *fsm.FSM
+	now     time.Time
+	steps   []fsm.Step
+}
+
+// ReadIndex implements admit.Proposer.
+func (r *rehearsal) ReadIndex(context.Context) (uint64, error) {
+	return r.machine.Store().Snapshot().Index(), nil
+}
+
+// Propose implements admit.Proposer.
+func (r *rehearsal) Propose(_ context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error) {
+	for _, c := range cmds {
+		r.steps = append(r.steps, fsm.Step{Kind: uint16(c.Kind), Body: c.Body})
+	}
+	return r.machine.Apply(fsm.Entry{Index: r.machine.Store().Snapshot().Index() + 1, Term: 1, Time: r.now.UnixNano(), Commands: cmds}), nil
+}
+
+// apply proposes one command, and returns its result.
+func (r *rehearsal) apply(ctx context.Context, body fsm.Body) (any, error) {
+	cmd, err := fsm.NewCommand(body)
+	if err != nil {
+		return nil, err
+	}
+	outcomes, _ := r.Propose(ctx, cmd) // it never fails
+	return outcomes[0].Value, outcomes[0].Err
+}
+
+// rehearse returns the command for a request, and the response as far as it is known before the commit.
+func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {
+	write := &fsm.WriteObjects{Bases: r.Bases, Delete: r.Delete}
+	for i := range r.Put {
+		row, err := h.row(ctx, snap, &r.Put[i])
+		if err != nil {
+			return nil, nil, err
+		}
+		if row != nil {
+			write.Put = append(write.Put, *row)
+		}
+	}
+	// Sealing may have to make the cluster's key first, which the fork must then have.
+	variables, err := h.variableCommands(ctx, r.Variables)
+	if err != nil {
+		return nil, nil, err
+	}
+	snap = h.cfg.Store.Snapshot()
+	stale := &msg.ObjectsWriteResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Stale: true}
+	if write.Stale(snap) || slices.ContainsFunc(r.Jobs, func(j msg.JobRegisterRequest) bool { return jobChanged(snap, &j, r.Purge) }) {
+		return nil, stale, nil
+	}
+	stage := &rehearsal{machine: fsm.NewAt(h.cfg.Store.Fork(snap), h.cfg.Store.MaxLevel()), now: h.cfg.Now()}
+	cfg := h.cfg.Admission
+	cfg.Store, cfg.Proposer = stage.machine.Store(), stage
+	admission := admit.New(cfg)
+	out, err := admission.WriteParts(ctx, r)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, body := range variables {
+		value, err := stage.apply(ctx, body)
+		if err != nil {
+			return nil, nil, err
+		}
+		if v := value.(*fsm.VariableResult); v.Locking != "" {
+			return nil, nil, model.Errorf(model.CodeConflict, "the variable %q is locked", v.Variable.Path)
+		} else if v.Conflict {
+			return nil, stale, nil
+		}
+	}
+	write.Steps = slices.Clone(stage.steps)
+	for _, job := range r.Later {
+		if _, err := admission.RegisterPart(ctx, job); err != nil {
+			return nil, nil, err
+		}
+	}
+	out.Index = snap.Index()
+	return write, out, checkNamespaces(cfg.Store.Snapshot(), write.Put)
+}
+
+func (h *Handlers) variableCommands(ctx context.Context, list []msg.VariableRequest) (commands []fsm.Body, err error) {
+	for i := range list {
+		cmd, err := h.cfg.Secrets.Command(ctx, &list[i])
+		if err != nil {
+			return nil, err
+		}
+		commands = append(commands, cmd)
+	}
+	return commands, nil
+}
+
+// jobChanged reports whether a job is no longer the one that a registration is to replace.
+func jobChanged(snap *state.Snapshot, r *msg.JobRegisterRequest, purged []msg.JobDeregisterRequest) bool {
+	if r.Job == nil || !r.EnforceIndex {
+		return false
+	}
+	isPurged := func(p msg.JobDeregisterRequest) bool {
+		return p.RequestNamespace() == r.Job.Namespace && p.JobID == r.Job.ID
+	}
+	return !slices.ContainsFunc(purged, isPurged) && snap.Job(r.Job.Namespace, r.Job.ID).CheckModifyIndex(r.JobModifyIndex) != nil
+}
+
+func checkNamespaces(snap *state.Snapshot, rows []kube.Object) error {
+	for i := range rows {
+		if name := rows[i].Key.Namespace; name != "" && snap.Namespace(name) == nil {
+			return model.Errorf(model.CodeNotFound, "namespace %q not found", name)
+		}
+	}
+	return nil
+}

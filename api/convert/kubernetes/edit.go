@@ -1,0 +1,255 @@
+package kubernetes
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/api/convert"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// Edit is a change to one object of a namespace, as the Kubernetes API makes it. Unlike files, objects may come in any
+// order: one that lacks another waits for it.
+type Edit struct {
+	// Records are those of the namespace's objects, oldest first.
+	Records    []*model.Variable
+	Kind, Name string
+	// Manifest is the object's new JSON, with the values of a ConfigMap or Secret. nil deletes the object.
+	Manifest []byte
+	// SamePods says that a workload's pod template is unchanged. Its job then keeps the labels that it has as meta,
+	// because new ones would replace its instances.
+	SamePods bool
+	// Items returns the items of a variable of the namespace, or nil.
+	Items func(path string) map[string]string
+}
+
+// Edited is what an Edit leads to.
+type Edited struct {
+	// Refusals are the reasons not to make the change. If the object is malformed, there is one, and nothing else.
+	Refusals []FieldNote
+	Warnings []FieldNote
+	// Job and Memo are for the object's row.
+	Job  string
+	Memo map[string]string
+	// Workloads has all that the namespace has afterwards.
+	Workloads []Workload
+	// Policies has those that are new or changed.
+	Policies []*convert.Policy
+}
+
+// FieldNote is a note on an edit. Field is a path in the edited object, and empty if the note is about all of it or
+// about another.
+type FieldNote struct{ Field, Text string }
+
+// Workload is a workload's job before and after an edit.
+type Workload struct {
+	Kind, Name string
+	// Before is nil for a new workload, and if the earlier objects cannot be converted.
+	Before, After *convert.Job
+	// Waiting says what After lacks, or is empty.
+	Waiting string
+}
+
+// Changed reports whether the edit changes the workload's job file.
+func (w *Workload) Changed() bool { return w.Before != nil && !bytes.Equal(w.Before.HCL, w.After.HCL) }
+
+// incidentalLines are the lines in which two files of one job may differ. A job keeps its file when it is scaled, and when
+// a new file changes nothing.
+var incidentalLines = regexp.MustCompile(`(?m)^(    count|  namespace) += .*\n|^\n`)
+
+// attributePadding aligns the equals signs of neighbouring attributes.
+var attributePadding = regexp.MustCompile(`(?m)^( +\w+) += `)
+
+// SameJobFile reports whether two converted job files stand for the same job, apart from its count.
+func SameJobFile(a, b []byte) bool {
+	essence := func(file []byte) []byte {
+		return attributePadding.ReplaceAll(incidentalLines.ReplaceAll(file, nil), []byte("$1="))
+	}
+	return bytes.Equal(a, b) || bytes.Equal(essence(a), essence(b))
+}
+
+// editedCluster gives a conversion the variables of an Edit.
+type editedCluster struct{ edit *Edit }
+
+func (c editedCluster) Records(string) ([]*model.Variable, error) { return c.edit.Records, nil }
+func (c editedCluster) Items(_, path string) map[string]string    { return c.edit.Items(path) }
+
+func (c editedCluster) Pruned(_, path string) bool {
+	e := c.edit
+	return e.Manifest == nil && (path == kube.RecordPath(e.Kind, e.Name) || path == kube.Key{Kind: e.Kind, Name: e.Name}.VariablePath())
+}
+
+// Convert converts the namespace's objects, which o names, before and after the edit.
+func (e *Edit) Convert(o convert.Options) (*Edited, error) {
+	cluster := editedCluster{e}
+	before, after := newConverter(o, cluster), newConverter(o, cluster)
+	before.editing, after.editing, after.pruned = true, true, cluster.Pruned
+	source := &jsonDocument{}
+	if e.Manifest != nil {
+		var err error
+		if source, err = readJSON(e.Manifest); err != nil {
+			return nil, model.Errorf(model.CodeInvalid, "%s %q: %w", e.Kind, e.Name, err)
+		}
+		after.collect(kube.RecordPath(e.Kind, e.Name), source.root, e.Kind)
+		after.findGuards()
+	}
+	edited := after.named[identity{e.Kind, o.Namespace, e.Name}]
+	before.recall(e.Records)
+	after.recall(e.Records)
+	if last := before.named[identity{e.Kind, o.Namespace, e.Name}]; last != nil && edited != nil {
+		edited.inherit(last, e.SamePods)
+	}
+	if before.run() != nil { // a stored object that is no longer valid can still be changed or deleted
+		before = newConverter(o, cluster)
+	}
+	out := &Edited{}
+	if after.run() != nil {
+		out.Refusals = []FieldNote{e.fieldNote(source, after.failure)}
+		return out, nil
+	}
+	e.report(out, source, before, after)
+	out.Workloads = workloadsOf(before, after)
+	out.Policies = changedPolicies(before, after)
+	if edited == nil {
+		return out, nil
+	}
+	var err error
+	out.Job = edited.job
+	out.Memo, err = edited.memo()
+	return out, err
+}
+
+// inherit keeps what the conversion of the object's earlier manifest has settled.
+func (d *document) inherit(last *document, samePods bool) {
+	if !samePods {
+		return
+	}
+	d.exposed = maps.Clone(last.exposed)
+	if own := last.ownLabels(); !maps.Equal(own, d.Metadata.Labels) {
+		d.keptLabels = merged(own)
+	}
+}
+
+// report sorts the notes that are new since the conversion before into refusals and warnings.
+func (e *Edit) report(out *Edited, source *jsonDocument, before, after *converter) {
+	old := map[[2]string]bool{}
+	for _, n := range before.result.Notes {
+		old[[2]string{n.Object, n.Text}] = true
+	}
+	for _, n := range after.result.Notes {
+		note := e.fieldNote(source, n)
+		switch {
+		case old[[2]string{n.Object, n.Text}], n.Verdict == mapped:
+		case n.Verdict == refused:
+			out.Refusals = append(out.Refusals, note)
+		case n.Verdict == differs || strings.HasPrefix(note.Field, "spec.") && !keptByAPI(note.Field):
+			out.Warnings = append(out.Warnings, note)
+		}
+	}
+}
+
+// keptByAPI reports whether a field that no job has still works for clients of the API.
+func keptByAPI(field string) bool {
+	name := field[strings.LastIndexByte(field, '.')+1:]
+	return strings.Contains(field, ".metadata") || hasWord("revisionHistoryLimit serviceAccountName serviceAccount clusterIPs", name)
+}
+
+var lineReference = regexp.MustCompile(`\bline (\d+)`)
+
+// fieldNote rewords a note for a user who has sent one object, not files.
+func (e *Edit) fieldNote(source *jsonDocument, n convert.Note) FieldNote {
+	text := strings.NewReplacer(
+		"is not in these files", "does not exist yet", "these files have no", "there is no", " in these files", "",
+		"; if it should, name the workload's file beside "+n.File, " yet", "delete the line", "delete the field",
+	).Replace(n.Text)
+	if n.File != kube.RecordPath(e.Kind, e.Name) {
+		return FieldNote{Text: n.Object + ": " + text}
+	}
+	text = lineReference.ReplaceAllStringFunc(text, func(reference string) string {
+		line, _ := strconv.Atoi(strings.TrimPrefix(reference, "line ")) // only digits match
+		return cmp.Or(source.field(line), reference)
+	})
+	field := source.field(n.Line)
+	text = strings.TrimPrefix(text, field[strings.LastIndexByte(field, '.')+1:]+": ")
+	return FieldNote{field, text}
+}
+
+func workloadsOf(before, after *converter) []Workload {
+	former := map[string]*convert.Job{}
+	for _, j := range before.result.Jobs {
+		former[j.From.File] = j
+	}
+	var out []Workload
+	for i, w := range after.workloads {
+		job := after.result.Jobs[i]
+		out = append(out, Workload{Kind: w.Kind, Name: w.name, Before: former[job.From.File], After: job, Waiting: strings.Join(w.awaited, "; ")})
+	}
+	return out
+}
+
+// changedPolicies returns the policies of the objects that were given, and those of earlier ones that have changed.
+func changedPolicies(before, after *converter) []*convert.Policy {
+	return slices.DeleteFunc(slices.Clone(after.result.Policies), func(p *convert.Policy) bool {
+		same := func(old *convert.Policy) bool { return reflect.DeepEqual(old.Policy, p.Policy) }
+		return after.named[identity{policyKind, p.Namespace, p.Name}].earlier && slices.ContainsFunc(before.result.Policies, same)
+	})
+}
+
+// awaits reports whether the object can wait for something that is missing, instead of being refused, and notes it if so.
+func (d *document) awaits(line int, format string, args ...any) bool {
+	if !d.all.editing {
+		return false
+	}
+	text := "it waits for " + fmt.Sprintf(format, args...)
+	if !slices.Contains(d.awaited, text) {
+		d.awaited = append(d.awaited, text)
+	}
+	d.note(line, differs, "%s", text)
+	return true
+}
+
+// ownLabels returns the labels of a workload itself that its job has as meta.
+func (d *document) ownLabels() labels {
+	if d.keptLabels != nil && d.Kind != "Pod" {
+		return d.keptLabels
+	}
+	return d.Metadata.Labels
+}
+
+// memo returns what later conversions need to know of the object beside its manifest.
+func (d *document) memo() (map[string]string, error) {
+	items := map[string]string{}
+	if d.guard != "" {
+		items[recordGuard] = d.guard
+	}
+	if len(d.secrets) > 0 {
+		items[recordSecrets] = strings.Join(d.secrets, " ")
+	}
+	structured := map[string]any{}
+	if len(d.backings) > 0 {
+		structured[recordVolumes] = d.backings
+	}
+	if len(d.exposed) > 0 {
+		structured[recordPorts] = d.exposed
+	}
+	if d.keptLabels != nil {
+		structured[recordLabels] = d.keptLabels
+	}
+	for key, value := range structured {
+		text, err := json.Marshal(value)
+		if err != nil {
+			return nil, err
+		}
+		items[key] = string(text)
+	}
+	return items, nil
+}
