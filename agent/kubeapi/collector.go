@@ -1,0 +1,189 @@
+package kubeapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// eventLifetime is how long the Events that controllers write are kept, as in Kubernetes.
+const eventLifetime = time.Hour
+
+// collector is one pass of the leader over the objects that are due to go.
+type collector struct {
+	*Front
+	ctx      context.Context
+	snap     *state.Snapshot
+	failures []error
+}
+
+// CollectorTask deletes the objects whose owners are gone, the content of namespaces and definitions that are being
+// deleted, and old events. The leader runs it. asRoot gives a context all permissions.
+func (f *Front) CollectorTask(asRoot func(context.Context) context.Context) loop.Task {
+	return loop.Task{
+		Run: func(ctx context.Context) error {
+			c := &collector{Front: f, ctx: asRoot(ctx), snap: f.cfg.Store.Snapshot()}
+			if c.snap.Count(state.TableObjects) > 0 {
+				c.collect()
+			}
+			return errors.Join(c.failures...)
+		},
+		Tables:     []state.Table{state.TableObjects},
+		Interval:   time.Minute, // for events, and for owners that have no row, such as pods
+		MaxBackoff: time.Second,
+		Failure:    "a Kubernetes object cannot be deleted yet",
+	}
+}
+
+func (c *collector) collect() {
+	for row := range c.snap.OwnedObjects() {
+		if row.DeleteTime == 0 && !slices.ContainsFunc(row.Owners, func(o kube.Owner) bool { return c.keeps(o, row) }) {
+			c.delete(row.Key, row.UID)
+		}
+	}
+	for row := range c.snap.ObjectsOfKind("", "Event", "") {
+		if time.Since(time.Unix(0, row.CreateTime)) > eventLifetime {
+			c.delete(row.Key, row.UID)
+		}
+	}
+	for row := range c.snap.DeletedObjects() {
+		c.finalize(row)
+	}
+}
+
+// keeps reports whether an owner still exists and wants its dependent. One of an unknown kind is taken to.
+func (c *collector) keeps(owner kube.Owner, dependent *kube.Object) bool {
+	res := c.resourceOf(c.snap, schema.FromAPIVersionAndKind(owner.APIVersion, owner.Kind).Group, owner.Kind)
+	if res == nil || res.Namespaced && dependent.Key.Namespace == "" {
+		return true
+	}
+	q := c.request(res, dependent.Key.Namespace, owner.Name)
+	if row := c.snap.Object(q.key()); row != nil {
+		return row.UID == owner.UID && (row.DeleteTime == 0 || !slices.Contains(row.Finalizers, metav1.FinalizerDeleteDependents))
+	}
+	o, err := q.viewOf(c.snap).Get(res, q.viewName())
+	return err != nil || o != nil && string(o.GetUID()) == owner.UID
+}
+
+func (c *collector) request(res *kinds.Resource, namespace, name string) *request {
+	q := &request{Front: c.Front, ctx: c.ctx, res: res, snap: c.snap, target: target{name: name}}
+	if res.Namespaced {
+		q.namespace = namespace
+	}
+	return q
+}
+
+// requestFor returns a request about a stored object, whose kind may no longer be served.
+func (c *collector) requestFor(key kube.Key) *request {
+	unserved := &kinds.Resource{Group: key.Group, Version: "v1", Kind: key.Kind, Plural: key.Kind, Namespaced: key.Namespace != "", Role: kinds.Stored}
+	res := cmp.Or(c.resourceOf(c.snap, key.Group, key.Kind), unserved)
+	if res.Namespaced != unserved.Namespaced { // a PersistentVolume of steppe apply
+		res = unserved
+	}
+	return c.request(res, key.Namespace, key.Name)
+}
+
+func (c *collector) note(key kube.Key, err error) {
+	if err != nil && !errors.Is(err, errStale) && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+		c.failures = append(c.failures, fmt.Errorf("%s %s in %q: %w", key.Kind, key.Name, key.Namespace, err))
+	}
+}
+
+// delete deletes an object as a client would. uid may be empty.
+func (c *collector) delete(key kube.Key, uid string) {
+	_, err := c.requestFor(key).deleteObject(&metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(uid)})
+	c.note(key, err)
+}
+
+// finalize does the work of the front's own finalizers on an object that is being deleted, and removes those that are
+// done. A pass that has written something is followed by another, so it acts only on what its state shows as done.
+func (c *collector) finalize(row *kube.Object) {
+	next := *row
+	next.Finalizers = slices.DeleteFunc(slices.Clone(row.Finalizers), func(name string) bool {
+		switch name {
+		case metav1.FinalizerDeleteDependents:
+			return len(c.release(row, false)) == 0
+		case metav1.FinalizerOrphanDependents:
+			return len(c.release(row, true)) == 0
+		case contentFinalizer:
+			return c.empty(row)
+		}
+		return false
+	})
+	q := c.requestFor(row.Key)
+	switch {
+	case len(next.Finalizers) == len(row.Finalizers):
+	case len(next.Finalizers) > 0:
+		c.note(row.Key, q.putRow("finalize", next))
+	case q.is("Namespace"): // which fails while its tasks are still stopping
+		_, err := msg.NamespaceDelete.Call(c.ctx, c.cfg.Servers, &msg.NameRequest{Name: row.Key.Name})
+		c.note(row.Key, err)
+	default:
+		c.note(row.Key, q.remove())
+	}
+}
+
+// release returns the dependents of an owner that is going. It takes the reference to the owner from those that stay:
+// all of them if they are to be orphans, and otherwise those that have another owner.
+func (c *collector) release(owner *kube.Object, orphans bool) []*kube.Object {
+	isOwner := func(o kube.Owner) bool { return o.UID == owner.UID }
+	dependents := slices.Collect(seq.Filter(c.snap.OwnedObjects(), func(row *kube.Object) bool {
+		return slices.ContainsFunc(row.Owners, isOwner) && cmp.Or(owner.Key.Namespace, row.Key.Namespace) == row.Key.Namespace
+	}))
+	for _, row := range dependents {
+		if orphans || slices.ContainsFunc(row.Owners, func(o kube.Owner) bool { return c.keeps(o, row) }) {
+			next := *row
+			next.Owners = slices.DeleteFunc(slices.Clone(row.Owners), isOwner)
+			c.note(row.Key, c.requestFor(row.Key).putRow("orphan", next))
+		}
+	}
+	return dependents
+}
+
+// empty deletes the content of a namespace or a definition, and reports whether there was none left.
+func (c *collector) empty(holder *kube.Object) bool {
+	var content []*kube.Object
+	if holder.Key == namespaceKey(holder.Key.Name) {
+		content = slices.Collect(c.snap.ObjectsIn(holder.Key.Name))
+		if len(content) == 0 {
+			c.deleteVariables(holder.Key.Name)
+		}
+	} else if group, kind, ok := definedKind(holder); ok {
+		content = slices.Collect(c.snap.ObjectsOfKind(group, kind, ""))
+	}
+	// Workloads go first, or deleting their Services would update them.
+	slices.SortStableFunc(content, func(a, b *kube.Object) int { return cmp.Compare(b.Job, a.Job) })
+	for _, row := range content {
+		if row.DeleteTime == 0 {
+			c.delete(row.Key, row.UID)
+		}
+	}
+	return len(content) == 0
+}
+
+// deleteVariables deletes the ConfigMaps and Secrets of a namespace that have no row, and the lists of its sets.
+func (c *collector) deleteVariables(namespace string) {
+	if what := foreignContent(c.snap, namespace); what != "" {
+		c.note(namespaceKey(namespace), model.Errorf(model.CodeConflict, "it has %s", what))
+		return
+	}
+	for v := range c.snap.Variables(state.Range{Namespace: namespace}) {
+		_, err := msg.VariableDelete.Call(c.ctx, c.cfg.Servers, &msg.VariableRequest{WriteOptions: msg.WriteOptions{Namespace: namespace}, Path: v.Path})
+		c.note(namespaceKey(namespace), err)
+	}
+}

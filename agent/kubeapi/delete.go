@@ -1,0 +1,198 @@
+package kubeapi
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// contentFinalizer keeps a namespace or a definition until the collector has deleted its objects.
+const contentFinalizer = "steppe.io/content"
+
+func (q *request) delete() error {
+	body, err := q.body()
+	if err != nil {
+		return err
+	}
+	options, err := kinds.DecodeDeleteOptions(q.r.Header.Get("Content-Type"), body)
+	if err != nil {
+		return err
+	}
+	if policy := q.param("propagationPolicy"); policy != "" {
+		options.PropagationPolicy = new(metav1.DeletionPropagation(policy))
+	}
+	if err := q.setDryRun(options.DryRun); err != nil {
+		return err
+	}
+	if q.name == "" {
+		return q.deleteCollection(options)
+	}
+	if err := q.authorize("delete"); err != nil {
+		return err
+	}
+	answer, err := q.deleteObject(options)
+	if err != nil {
+		return err
+	}
+	return q.send(http.StatusOK, answer)
+}
+
+func (q *request) deleteCollection(options *metav1.DeleteOptions) error {
+	s, err := q.selection()
+	if err != nil {
+		return err
+	}
+	if err := q.authorize("deletecollection"); err != nil {
+		return err
+	}
+	objects, err := q.selected(q.viewOf(q.snap), s)
+	if err != nil {
+		return err
+	}
+	for _, o := range objects {
+		q.name = o.GetName()
+		if _, err := q.deleteObject(options); err != nil && !apierrors.IsNotFound(err) {
+			return err
+		}
+	}
+	q.name = ""
+	return q.send(http.StatusOK, metav1.Status{TypeMeta: coreType("Status"), Status: metav1.StatusSuccess})
+}
+
+// deleteObject deletes the request's object, or marks it if it has finalizers. It returns the answer for the client.
+// Each of checks may refuse the deletion.
+func (q *request) deleteObject(options *metav1.DeleteOptions, checks ...func(kinds.Object) error) (answer any, err error) {
+	err = q.attempt(func() error {
+		current, err := q.viewOf(q.snap).Get(q.res, q.viewName())
+		if err != nil {
+			return err
+		}
+		if current == nil {
+			return q.notFound()
+		}
+		if p := options.Preconditions; p != nil {
+			if err := q.checkPreconditions(current, valueOf(p.UID), valueOf(p.ResourceVersion)); err != nil {
+				return err
+			}
+		}
+		for _, check := range checks {
+			if err := check(current); err != nil {
+				return err
+			}
+		}
+		answer = current
+		gone, err := q.beginDeletion(current, valueOf(options.PropagationPolicy))
+		if gone {
+			details := &metav1.StatusDetails{Name: q.name, Group: q.res.Group, Kind: q.res.Plural, UID: current.GetUID()}
+			answer = metav1.Status{TypeMeta: coreType("Status"), Status: metav1.StatusSuccess, Details: details}
+		} else if current.GetDeletionTimestamp() == nil {
+			current.SetDeletionTimestamp(new(metav1.Now()))
+		}
+		return err
+	})
+	return answer, err
+}
+
+func valueOf[T any](p *T) (value T) {
+	if p != nil {
+		value = *p
+	}
+	return value
+}
+
+// beginDeletion reports whether the object is gone already when it returns.
+func (q *request) beginDeletion(current kinds.Object, policy metav1.DeletionPropagation) (gone bool, err error) {
+	row := q.snap.Object(q.key())
+	switch {
+	case row == nil && q.is("Pod"):
+		return false, q.stopPod()
+	case row == nil && q.key().VariablePath() != "":
+		return true, q.remove()
+	case q.is("Namespace"):
+		if row, err = q.namespaceToDelete(current); err != nil {
+			return false, err
+		}
+	case row == nil:
+		return false, q.deleteView(current)
+	}
+	if row.DeleteTime != 0 {
+		return false, nil
+	}
+	next := *row
+	if next.Finalizers, err = q.finalizersFor(row, policy); err != nil {
+		return false, err
+	}
+	if len(next.Finalizers) == 0 {
+		return !q.is("Pod"), q.remove() // clients expect a pod as the answer
+	}
+	next.DeleteTime = time.Now().UnixNano()
+	return false, q.putRow("delete", next)
+}
+
+// finalizersFor returns what an object has to wait for before it goes.
+func (q *request) finalizersFor(row *kube.Object, policy metav1.DeletionPropagation) ([]string, error) {
+	// A manifest that was saved from Kubernetes may name its controllers, which would never answer.
+	finalizers := slices.DeleteFunc(slices.Clone(row.Finalizers), func(name string) bool {
+		return strings.HasPrefix(name, "kubernetes.io/") || strings.Contains(name, ".kubernetes.io/") || strings.HasSuffix(name, ".k8s.io")
+	})
+	if q.is("Namespace") || q.res.Group == kinds.Extensions {
+		finalizers = append(finalizers, contentFinalizer)
+	}
+	switch policy {
+	case "", metav1.DeletePropagationBackground:
+	case metav1.DeletePropagationForeground:
+		finalizers = append(finalizers, metav1.FinalizerDeleteDependents)
+	case metav1.DeletePropagationOrphan:
+		if row.Job != "" {
+			return nil, translate.Refusal{{Field: "propagationPolicy", Text: "pods cannot outlive their " + q.res.Kind + ": leave out --cascade=orphan"}}
+		}
+		finalizers = append(finalizers, metav1.FinalizerOrphanDependents)
+	default:
+		return nil, apierrors.NewBadRequest("propagationPolicy must be Background, Foreground or Orphan")
+	}
+	return finalizers, nil
+}
+
+// putRow stores a row whose manifest has not changed.
+func (q *request) putRow(verb string, row kube.Object) error {
+	write := q.newWrite(verb)
+	write.Put = []msg.ObjectPut{{Object: row}}
+	return q.commit(write)
+}
+
+// remove deletes the request's object with what it stands for.
+func (q *request) remove() error {
+	write, key := q.newWrite("delete"), q.key()
+	if row := q.snap.Object(key); row != nil {
+		write.Delete = []kube.Ref{{Key: key, ModifyIndex: row.ModifyIndex}}
+	}
+	if key.VariablePath() != "" {
+		write.Variables = q.variableWrite(nil)
+	}
+	if key.Converted() {
+		if err := q.translate(translate.Change{Key: key}, write); err != nil {
+			return err
+		}
+	}
+	return q.commit(write)
+}
+
+// deleteView deletes an object without a row, if it stands for something that can go: a launch of a CronJob.
+func (q *request) deleteView(current kinds.Object) error {
+	job := q.viewOf(q.snap).Launch(q.res, q.viewName())
+	if job == nil {
+		return q.viewOnly(current)
+	}
+	write := q.newWrite("delete")
+	write.Purge = []msg.JobDeregisterRequest{{WriteOptions: msg.WriteOptions{Namespace: q.namespace}, JobID: job.ID, Purge: true}}
+	return q.commit(write)
+}

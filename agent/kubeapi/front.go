@@ -1,0 +1,212 @@
+// Package kubeapi serves the Kubernetes API on servers, for kubectl, Helm and small controllers. It holds no logic of
+// scheduling or rollout: it reads views of the state (package view), and turns writes into jobs (package translate).
+//
+// Contract and invariants:
+//
+//   - A read sees every write that was acknowledged before it, on any server.
+//   - An object is shown only to a caller that msg.CheckObject lets read it. Writes go through the leader's methods with
+//     the caller's credential, so that these check and audit them.
+//   - A watch delivers each log entry's effect once and in order, or fails with "too old".
+//   - Nothing is kept or started before the first request.
+//
+// Example:
+//
+//	front := kubeapi.New(kubeapi.Config{Store: store, Servers: srv.Caller(), Guard: guard, Secrets: secrets})
+//	front.ServeHTTP(w, r) // r's context has the caller's rpc.Credential
+package kubeapi
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/view"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// catchUpPatience bounds the wait for a leader, and for this server's state to reach the leader's.
+const catchUpPatience = 10 * time.Second
+
+// Secrets decrypts what the state holds of ConfigMaps and Secrets.
+type Secrets interface {
+	Open(context.Context, *model.SealedVariable) (*model.Variable, error)
+	OpenText(ctx context.Context, owner, text string) (string, error)
+}
+
+// Config is what a Front needs.
+type Config struct {
+	Store *state.Store
+	// Servers calls this server's handlers, which forward to the leader.
+	Servers rpc.Caller
+	Guard   rpc.Guard
+	Secrets Secrets
+	// Address is the IP address and port at which clients reach this API. It may be empty.
+	Address string
+	Logger  *slog.Logger
+}
+
+// Front is the Kubernetes API of a server.
+type Front struct {
+	cfg Config
+	// writing has a lock for each namespace, so that concurrent writes do not keep invalidating one another.
+	writing     keylock.Set[string]
+	definitions definitions
+}
+
+// New makes a front.
+func New(cfg Config) *Front { return &Front{cfg: cfg} }
+
+// request is one call of the API. The collector makes calls without w and r.
+type request struct {
+	*Front
+	ctx  context.Context
+	pass *rpc.Pass
+	w    http.ResponseWriter
+	r    *http.Request
+	target
+	res *kinds.Resource
+	// snap is the state that the request works on.
+	snap     *state.Snapshot
+	dryRun   bool
+	warnings []string
+}
+
+// ServeHTTP implements http.Handler.
+func (f *Front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	q := &request{Front: f, ctx: r.Context(), w: w, r: r}
+	if err := q.serve(); err != nil {
+		q.sendError(err)
+	}
+}
+
+func (q *request) serve() error {
+	if q.servePublic() {
+		return nil
+	}
+	q.target = parseTarget(q.r.URL.Path)
+	if err := q.authenticate(); err != nil {
+		return err
+	}
+	if q.plural == "" {
+		return q.serveDiscovery()
+	}
+	if err := q.catchUp(); err != nil {
+		return err
+	}
+	if q.res = q.resolve(); q.res == nil {
+		return q.unknownResource()
+	}
+	return q.dispatch()
+}
+
+// authenticate finds the caller. Its permissions are checked for each object.
+func (q *request) authenticate() error {
+	about := &struct{ Namespace, Noun, Name, Op string }{q.namespace, q.plural, q.name, q.subresource}
+	needs := rpc.HandlerDecides
+	if q.r.Method != http.MethodGet {
+		needs = needs.Audited()
+	}
+	pass, err := rpc.Enter(q.ctx, q.cfg.Guard, needs, "Kubernetes."+q.r.Method, about)
+	q.ctx, q.pass = pass, pass
+	if who := q.who(); err == nil && who.Kind == acl.KindAnonymous && !who.Management && len(who.Rules) == 0 {
+		err = model.Errorf(model.CodeDenied, "the request has no token: steppe kubeconfig -merge gives kubectl yours, which it sends over https only")
+	}
+	if model.CodeOf(err) == model.CodeDenied {
+		pass.Finish(err)
+		return apierrors.NewUnauthorized(err.Error())
+	}
+	return err
+}
+
+func (q *request) who() *acl.Principal { return rpc.PrincipalOf(q.ctx) }
+
+// catchUp takes a state that has every acknowledged write.
+func (q *request) catchUp() error {
+	ctx, cancel := context.WithTimeout(q.ctx, catchUpPatience)
+	defer cancel()
+	at, err := msg.ObjectsIndex.Call(ctx, q.cfg.Servers, &msg.Empty{})
+	if err != nil {
+		return apierrors.NewServiceUnavailable("the cluster's leader does not answer, or is too old for the Kubernetes API: " + err.Error())
+	}
+	return q.reach(at.Index)
+}
+
+// reach takes a state that has the log entry at an index.
+func (q *request) reach(index uint64) error {
+	ctx, cancel := context.WithTimeout(q.ctx, catchUpPatience)
+	defer cancel()
+	snap, err := q.cfg.Store.SnapshotAt(ctx, index)
+	if err != nil {
+		return apierrors.NewServiceUnavailable("this server is behind the cluster's leader: try again, or ask another")
+	}
+	q.snap = snap
+	return nil
+}
+
+// viewOf returns a reader of a state that asks nobody, as a watch needs it.
+func (q *request) viewOf(snap *state.Snapshot) *view.Reader { return q.viewConfig().At(snap) }
+
+// view returns a reader of the request's state, with current usage.
+func (q *request) view() *view.Reader {
+	cfg := q.viewConfig()
+	cfg.Context, cfg.Servers = q.ctx, q.cfg.Servers
+	return cfg.At(q.snap)
+}
+
+func (q *request) viewConfig() view.Config {
+	return view.Config{
+		Address:  q.cfg.Address,
+		Open:     func(v *model.SealedVariable) (*model.Variable, error) { return q.cfg.Secrets.Open(q.ctx, v) },
+		OpenText: func(owner, text string) (string, error) { return q.cfg.Secrets.OpenText(q.ctx, owner, text) },
+	}
+}
+
+func (q *request) dispatch() error {
+	method, collection := q.r.Method, q.name == ""
+	switch {
+	case q.res.Role == kinds.Review && method == http.MethodPost && collection:
+		return q.review()
+	case q.res.Role == kinds.Review:
+	case q.subresource != "" && q.subresource != "status":
+		return q.serveSubresource()
+	case method == http.MethodGet && q.flag("watch"):
+		return q.watch()
+	case method == http.MethodGet && collection:
+		return q.list()
+	case method == http.MethodGet:
+		return q.get()
+	case q.res.Namespaced && q.namespace == "":
+	case method == http.MethodPost && collection:
+		return q.create()
+	case method == http.MethodPut && !collection:
+		return q.update()
+	case method == http.MethodPatch && !collection:
+		return q.patch()
+	case method == http.MethodDelete && q.subresource == "":
+		return q.delete()
+	}
+	return apierrors.NewMethodNotSupported(q.res.GroupResource(), method)
+}
+
+func (q *request) serveSubresource() error {
+	switch q.subresource {
+	case "scale":
+		return q.scale()
+	case "eviction":
+		return q.evict()
+	}
+	return q.stream()
+}
+
+func (q *request) param(name string) string { return q.r.URL.Query().Get(name) }
+
+func (q *request) flag(name string) bool { return q.param(name) == "true" || q.param(name) == "1" }

@@ -1,0 +1,88 @@
+package kubeapi
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// setLists is the prefix of the variables in which steppe apply lists what it has made.
+const setLists = "steppe/sets/"
+
+func namespaceKey(name string) kube.Key { return kube.Key{Kind: "Namespace", Name: name} }
+
+// labelledNamespace returns Steppe's namespace with the labels of a Namespace object as its meta. Its settings stay, and
+// so does meta that clients do not see, because it would be no valid label.
+func (q *request) labelledNamespace(next kinds.Object) (*tenancy.Namespace, error) {
+	ns := tenancy.Namespace{Name: q.name}
+	if have := q.snap.Namespace(q.name); have != nil {
+		ns = *have
+	}
+	meta := map[string]string{}
+	maps.Copy(meta, ns.Meta)
+	current, err := q.viewOf(q.snap).Get(q.res, q.viewName())
+	if current != nil {
+		for key := range current.GetLabels() {
+			delete(meta, key)
+		}
+	}
+	maps.Copy(meta, next.GetLabels())
+	delete(meta, corev1.LabelMetadataName)
+	ns.Meta = meta
+	return &ns, err
+}
+
+// namespaceToDelete returns the row of a namespace that the collector can empty, and makes one if it has none.
+func (q *request) namespaceToDelete(current kinds.Object) (*kube.Object, error) {
+	if q.name == model.DefaultNamespace {
+		return nil, apierrors.NewForbidden(q.res.GroupResource(), q.name, errors.New("this namespace may not be deleted"))
+	}
+	if what := foreignContent(q.snap, q.name); what != "" {
+		return nil, q.conflict("it has " + what)
+	}
+	if row := q.snap.Object(q.key()); row != nil {
+		return row, nil
+	}
+	manifest, err := json.Marshal(map[string]any{"apiVersion": "v1", "kind": "Namespace", "metadata": map[string]string{"name": q.name}})
+	return &kube.Object{Key: q.key(), UID: string(current.GetUID()), Manifest: manifest}, err
+}
+
+// foreignContent names something in a namespace that kubectl does not show, and must therefore not delete, with the way
+// to remove it. It returns "" if there is nothing.
+func foreignContent(snap *state.Snapshot, namespace string) string {
+	all := state.Range{Namespace: namespace}
+	for job := range snap.Jobs(all) {
+		if job.Status != model.JobStatusDead && job.ParentID == "" && snap.ObjectOfJob(namespace, job.ID) == nil {
+			return fmt.Sprintf("jobs that are no Kubernetes objects, such as %q: stop them with steppe job stop -namespace %s", job.ID, namespace)
+		}
+	}
+	const volumeAdvice = "volumes, such as %q, whose data is deleted only on request: run kubectl delete all --all -n %s, then steppe volume delete"
+	for v := range snap.Volumes(all) {
+		return fmt.Sprintf(volumeAdvice, v.Name, namespace)
+	}
+	for v := range snap.CSIVolumes(all) {
+		return fmt.Sprintf(volumeAdvice, v.ID, namespace)
+	}
+	for v := range snap.Variables(all) {
+		if _, shown := kube.KeyOfVariable(namespace, v.Path); !shown && !strings.HasPrefix(v.Path, setLists) {
+			return fmt.Sprintf("variables that are no ConfigMaps or Secrets, such as %q: remove them with steppe var purge -namespace %s", v.Path, namespace)
+		}
+	}
+	for p := range snap.NetworkPolicies(all) {
+		if key, _ := kube.KeyOf(namespace, "NetworkPolicy", p.Name); !p.Derived() && snap.Object(key) == nil {
+			return fmt.Sprintf("network policies that are no Kubernetes objects, such as %q: remove them with steppe network policy delete -namespace %s", p.Name, namespace)
+		}
+	}
+	return ""
+}

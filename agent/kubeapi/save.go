@@ -1,0 +1,262 @@
+package kubeapi
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/uuid"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/agent/kubeapi/view"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// maxAttempts bounds how often a change is worked out again because other servers or commands have written meanwhile.
+const maxAttempts = 20
+
+// errStale says that a change has to be worked out again, on the request's newer state.
+var errStale = errors.New("the state has changed")
+
+// attempt runs a change, alone in its namespace on this server, until it is not stale.
+func (q *request) attempt(change func() error) error {
+	unlock, err := q.writing.Lock(q.ctx, q.namespace)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	q.snap = q.cfg.Store.Snapshot()
+	warnings := slices.Clone(q.warnings)
+	for range maxAttempts {
+		if err := change(); !errors.Is(err, errStale) {
+			return err
+		}
+		q.warnings = slices.Clone(warnings)
+	}
+	return apierrors.NewTooManyRequests("the namespace's objects keep changing: try again", 1)
+}
+
+func (q *request) writeOptions() msg.WriteOptions {
+	c := rpc.CredentialOf(q.ctx)
+	return msg.WriteOptions{Namespace: q.namespace, AuthToken: c.Secret, From: c.From, RequestID: string(uuid.NewUUID())}
+}
+
+func (q *request) newWrite(verb string) *msg.ObjectsWriteRequest {
+	return &msg.ObjectsWriteRequest{WriteOptions: q.writeOptions(), Op: verb, Noun: q.res.Plural, Name: q.name, DryRun: q.dryRun}
+}
+
+// commit sends a write to the leader, and moves the request on to a state that has it.
+func (q *request) commit(write *msg.ObjectsWriteRequest) error {
+	out, err := msg.ObjectsWrite.Call(q.ctx, q.cfg.Servers, write)
+	if err != nil {
+		return err
+	}
+	if err := q.reach(out.Index); err != nil {
+		return err
+	}
+	if out.Stale {
+		return errStale
+	}
+	q.warnings = append(q.warnings, out.Warnings...)
+	for _, job := range out.Jobs {
+		q.warnings = append(q.warnings, strings.Split(job.Warnings, "\n* ")[1:]...) // after a line that counts them
+	}
+	return nil
+}
+
+// edit is a write of one object, as it is worked out.
+type edit struct {
+	kinds.Stored
+	old      *kube.Object // nil if there is no row
+	rescales bool
+}
+
+// save stores an object, and returns it as clients see it then. current is nil for a new one.
+func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, error) {
+	if q.is("Node") && current != nil {
+		return q.saveNode(next.(*corev1.Node), current.(*corev1.Node))
+	}
+	if err := q.checkWritable(current); err != nil {
+		return nil, err
+	}
+	warnings, err := q.res.Prepare(next, current, q.subresource)
+	if err != nil {
+		return nil, err
+	}
+	q.warnings = append(q.warnings, warnings...)
+	if q.res.Role == kinds.Inert && current == nil {
+		q.warn("%s", q.res.NoEffect)
+	}
+	e, err := q.editOf(next.DeepCopyObject().(kinds.Object), current)
+	if err != nil {
+		return nil, err
+	}
+	if e.old != nil && e.old.DeleteTime != 0 && len(e.Row.Finalizers) == 0 {
+		return next, q.remove()
+	}
+	if same, err := q.unchanged(e, current); same || err != nil {
+		return current, err
+	}
+	write, err := q.writeOf(verb, e, next)
+	if err == nil {
+		err = q.commit(write)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if q.dryRun {
+		return q.preview(e, next, current)
+	}
+	saved, err := q.viewOf(q.snap).Get(q.res, q.viewName())
+	if saved == nil { // it has been deleted already
+		saved = next
+	}
+	return saved, err
+}
+
+// checkWritable refuses a write to what is only a view, and a new object where none can be.
+func (q *request) checkWritable(current kinds.Object) error {
+	key := q.key()
+	adoptable := key.VariablePath() != "" || q.is("Namespace") || q.is("ServiceAccount")
+	if q.res.Role == kinds.Derived || current != nil && q.snap.Object(key) == nil && !adoptable {
+		return q.viewOnly(current)
+	}
+	if current != nil {
+		return nil
+	}
+	if q.res.Namespaced && q.snap.Namespace(q.namespace) == nil {
+		return apierrors.NewNotFound(schema.GroupResource{Resource: "namespaces"}, q.namespace)
+	}
+	for _, holder := range []*kube.Object{q.snap.Object(namespaceKey(q.namespace)), definitionOf(q.snap, q.res)} {
+		if holder != nil && holder.DeleteTime != 0 {
+			return apierrors.NewForbidden(q.res.GroupResource(), q.name, fmt.Errorf("its %s %s is being terminated", holder.Key.Kind, holder.Key.Name))
+		}
+	}
+	return nil
+}
+
+// viewOnly returns the refusal to change an object that has no row. current may be nil.
+func (q *request) viewOnly(current kinds.Object) error {
+	text := fmt.Sprintf("%s show Steppe's own state, and cannot be written", q.res.Plural)
+	if current != nil && len(current.GetOwnerReferences()) > 0 {
+		owner := current.GetOwnerReferences()[0]
+		text = fmt.Sprintf("it is only a view of the %s %s: change that", owner.Kind, owner.Name)
+	} else if current != nil {
+		text = "it is only a view of Steppe's own state, and cannot be changed here"
+	}
+	return apierrors.NewForbidden(q.res.GroupResource(), q.name, errors.New(text))
+}
+
+// editOf takes out of an object what only views add, and returns its row. It changes next.
+func (q *request) editOf(next, current kinds.Object) (e edit, err error) {
+	var stored kinds.Object
+	if e.old = q.snap.Object(q.key()); e.old != nil {
+		if stored, err = q.res.Show(e.old); err != nil {
+			return e, err
+		}
+	}
+	view.Strip(q.res, next, current, stored)
+	if wanted := replicasOf(next); wanted != nil && stored != nil {
+		// The manifest keeps its number while the job is scaled, so that its job file stays the same.
+		if e.rescales = countOf(next) != countOf(current); !e.rescales {
+			*wanted = *replicasOf(stored)
+		}
+	}
+	if e.Stored, err = q.res.Row(next, e.old); err != nil {
+		return e, err
+	}
+	if e.old != nil {
+		e.Row.ModifyIndex, e.Row.DeleteTime = e.old.ModifyIndex, e.old.DeleteTime
+	} else if current != nil {
+		e.Row.UID = string(current.GetUID())
+		if created := current.GetCreationTimestamp(); !created.IsZero() {
+			e.Row.CreateTime = created.UnixNano()
+		}
+	}
+	return e, nil
+}
+
+// unchanged reports whether an edit would store what is there, so that it needs no entry in the log.
+func (q *request) unchanged(e edit, current kinds.Object) (bool, error) {
+	if e.old == nil || e.rescales || e.old.Waiting != "" { // a variable that it waits for may exist by now
+		return false, nil
+	}
+	same := bytes.Equal(e.old.Manifest, e.Row.Manifest) || q.res.Role == kinds.Converted && kube.SameManifest(e.old.Manifest, e.Row.Manifest)
+	same = same && bytes.Equal(e.old.Managers, e.Row.Managers) && slices.Equal(e.old.Finalizers, e.Row.Finalizers)
+	if !same || len(e.old.Owners)+len(e.Row.Owners) > 0 && !reflect.DeepEqual(e.old.Owners, e.Row.Owners) {
+		return false, nil
+	}
+	if q.key().VariablePath() == "" {
+		return !q.is("Namespace"), nil // whose labels are not in its row alone
+	}
+	have, err := q.res.Row(current, e.old)
+	return err == nil && maps.Equal(have.Values, e.Values) && have.LastApplied == e.LastApplied, err
+}
+
+// writeOf returns the request for an edit, with everything that it entails.
+func (q *request) writeOf(verb string, e edit, next kinds.Object) (*msg.ObjectsWriteRequest, error) {
+	write, key := q.newWrite(verb), q.key()
+	change := translate.Change{Key: key, Next: &e.Row, Source: e.Row.Manifest, Rescales: e.rescales}
+	var err error
+	switch {
+	case key.VariablePath() != "":
+		write.Variables = q.variableWrite(e.Values)
+		change.Source, err = json.Marshal(next)
+	case q.is("Namespace"):
+		write.Namespaces = make([]*tenancy.Namespace, 1)
+		write.Namespaces[0], err = q.labelledNamespace(next)
+	case q.res.Group == kinds.Extensions:
+		err = q.checkDefinition(&e.Row)
+	}
+	if err == nil && key.Converted() {
+		err = q.translate(change, write)
+	}
+	write.Put = append(write.Put, msg.ObjectPut{Object: e.Row, LastApplied: e.LastApplied})
+	return write, err
+}
+
+// variableWrite returns the write that gives the variable of the request's object these items, or deletes it.
+func (q *request) variableWrite(items map[string]string) []msg.VariableRequest {
+	path, index := q.key().VariablePath(), uint64(0)
+	if v := q.snap.Variable(q.namespace, path); v != nil {
+		index = v.ModifyIndex
+	} else if len(items) == 0 {
+		return nil
+	}
+	return []msg.VariableRequest{{WriteOptions: msg.WriteOptions{Namespace: q.namespace}, Path: path, Items: items, CAS: &index}}
+}
+
+func (q *request) translate(change translate.Change, write *msg.ObjectsWriteRequest) error {
+	t := translate.Translator{State: q.snap, Servers: q.cfg.Servers, Open: q.cfg.Secrets.Open}
+	warnings, err := t.Translate(q.ctx, change, write)
+	q.warnings = append(q.warnings, warnings...)
+	return err
+}
+
+// preview returns what a dry run answers: the object as it would be shown. kubectl diff compares it with the current.
+func (q *request) preview(e edit, next, current kinds.Object) (kinds.Object, error) {
+	if err := e.Row.Follow(e.old); err != nil || current == nil {
+		return next, err
+	}
+	next.SetUID(current.GetUID())
+	next.SetCreationTimestamp(current.GetCreationTimestamp())
+	next.SetResourceVersion(current.GetResourceVersion())
+	next.SetGeneration(cmp.Or(e.Row.Generation, current.GetGeneration()))
+	if e.old == nil || current.GetGeneration() == 0 {
+		next.SetGeneration(current.GetGeneration())
+	}
+	return next, nil
+}

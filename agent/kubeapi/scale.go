@@ -1,0 +1,157 @@
+package kubeapi
+
+import (
+	"net/http"
+
+	appsv1 "k8s.io/api/apps/v1"
+	autoscalingv1 "k8s.io/api/autoscaling/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model"
+)
+
+// replicasOf returns the address of a workload's spec.replicas, or nil if its kind has none.
+func replicasOf(o kinds.Object) **int32 {
+	switch w := o.(type) {
+	case *appsv1.Deployment:
+		return &w.Spec.Replicas
+	case *appsv1.StatefulSet:
+		return &w.Spec.Replicas
+	case *appsv1.ReplicaSet:
+		return &w.Spec.Replicas
+	case *corev1.ReplicationController:
+		return &w.Spec.Replicas
+	}
+	return nil
+}
+
+// countOf returns the replicas of a workload whose kind has them.
+func countOf(o kinds.Object) int32 {
+	if n := *replicasOf(o); n != nil {
+		return *n
+	}
+	return 1
+}
+
+// scaleOf returns the subresource scale of a workload.
+func scaleOf(o kinds.Object) *autoscalingv1.Scale {
+	s := kinds.Scale().New().(*autoscalingv1.Scale)
+	s.ObjectMeta = metav1.ObjectMeta{
+		Name: o.GetName(), Namespace: o.GetNamespace(), UID: o.GetUID(), ResourceVersion: o.GetResourceVersion(), CreationTimestamp: o.GetCreationTimestamp(),
+	}
+	s.Spec.Replicas = countOf(o)
+	switch w := o.(type) {
+	case *appsv1.Deployment:
+		s.Status = autoscalingv1.ScaleStatus{Replicas: w.Status.Replicas, Selector: metav1.FormatLabelSelector(w.Spec.Selector)}
+	case *appsv1.StatefulSet:
+		s.Status = autoscalingv1.ScaleStatus{Replicas: w.Status.Replicas, Selector: metav1.FormatLabelSelector(w.Spec.Selector)}
+	case *appsv1.ReplicaSet:
+		s.Status = autoscalingv1.ScaleStatus{Replicas: w.Status.Replicas, Selector: metav1.FormatLabelSelector(w.Spec.Selector)}
+	case *corev1.ReplicationController:
+		s.Status = autoscalingv1.ScaleStatus{Replicas: w.Status.Replicas, Selector: labels.FormatLabels(w.Spec.Selector)}
+	}
+	return s
+}
+
+// scale serves the subresource scale.
+func (q *request) scale() error {
+	verb, revise, err := q.scaleRevision()
+	if err == nil {
+		err = q.authorize(verb)
+	}
+	if err != nil {
+		return err
+	}
+	var result *autoscalingv1.Scale
+	step := func() (err error) {
+		result, err = q.rescale(revise)
+		return err
+	}
+	if revise == nil {
+		err = step()
+	} else {
+		err = q.attempt(step)
+	}
+	if err != nil {
+		return err
+	}
+	return q.send(http.StatusOK, result)
+}
+
+// scaleRevision returns what the request does to a Scale, which is nil for a read.
+func (q *request) scaleRevision() (verb string, revise revision, err error) {
+	switch q.r.Method {
+	case http.MethodGet:
+		return "get", nil, nil
+	case http.MethodPut:
+		o, err := q.decode(kinds.Scale())
+		return "update", func(kinds.Object) (kinds.Object, error) { return o, nil }, err
+	case http.MethodPatch:
+		body, err := q.body()
+		return "patch", func(current kinds.Object) (kinds.Object, error) { return q.patched(kinds.Scale(), current, body) }, err
+	}
+	return "", nil, apierrors.NewMethodNotSupported(q.res.GroupResource(), q.r.Method)
+}
+
+func (q *request) rescale(revise revision) (*autoscalingv1.Scale, error) {
+	workload, err := q.viewOf(q.snap).Get(q.res, q.viewName())
+	if err != nil {
+		return nil, err
+	}
+	if workload == nil {
+		return nil, q.notFound()
+	}
+	scale := scaleOf(workload)
+	if revise == nil {
+		return scale, nil
+	}
+	next, err := revise(scale.DeepCopy())
+	if err == nil {
+		err = q.checkIdentity(next, workload)
+	}
+	if err != nil {
+		return nil, err
+	}
+	count := next.(*autoscalingv1.Scale).Spec.Replicas
+	if count < 0 {
+		return nil, translate.Refusal{{Field: "spec.replicas", Text: "must be greater than or equal to 0"}}
+	}
+	if count != scale.Spec.Replicas {
+		if workload, err = q.setCount(workload, count); err != nil {
+			return nil, err
+		}
+	}
+	return scaleOf(workload), nil
+}
+
+// setCount scales a workload's job as steppe job scale does, which needs no permission to change anything else. Where
+// that cannot be done, as while canaries start, it writes the workload.
+func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, error) {
+	next := workload.DeepCopyObject().(kinds.Object)
+	*replicasOf(next) = &count
+	row := q.snap.Object(q.key())
+	if row == nil {
+		return nil, q.viewOnly(workload)
+	}
+	if job := q.snap.Job(q.namespace, row.Job); job != nil && !job.Stop && row.Waiting == "" && !q.dryRun {
+		out, err := msg.JobScale.Call(q.ctx, q.cfg.Servers, &msg.JobScaleRequest{
+			WriteOptions: q.writeOptions(), JobID: job.ID, Group: job.TaskGroups[0].Name, Count: new(int64(count)), Message: "scaled through the Kubernetes API",
+		})
+		if err == nil {
+			next.SetResourceVersion(kinds.Version(out.Index))
+			return next, q.reach(out.Index)
+		}
+		if model.CodeOf(err) != model.CodeInvalid || job.TaskGroups[0].Autoscaled() || q.check(access{q.res, "update", q.namespace, q.name, ""}) != nil {
+			return nil, err
+		}
+	}
+	q.subresource = ""
+	defer func() { q.subresource = "scale" }()
+	return q.save("scale", next, workload)
+}

@@ -1,0 +1,116 @@
+package kubeapi
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/view"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+const definitionKind = "CustomResourceDefinition"
+
+// target is what a path names: /apis/GROUP/VERSION/namespaces/NAMESPACE/PLURAL/NAME/SUBRESOURCE, or a part of that.
+type target struct {
+	group, version                       string
+	namespace, plural, name, subresource string
+}
+
+func parseTarget(path string) (t target) {
+	parts := strings.Split(strings.Trim(path, "/"), "/")
+	next := func() (part string) {
+		if len(parts) > 0 {
+			part, parts = parts[0], parts[1:]
+		}
+		return part
+	}
+	switch next() {
+	case "apis":
+		t.group = next()
+	case "api":
+	default:
+		return t
+	}
+	t.version = next()
+	if len(parts) > 2 && parts[0] == "namespaces" && parts[2] != "status" && parts[2] != "finalize" {
+		t.namespace, parts = parts[1], parts[2:]
+	}
+	t.plural = next()
+	t.name = next()
+	t.subresource = strings.Join(parts, "/")
+	return t
+}
+
+func (q *request) key() kube.Key { return q.res.Key(q.namespace, q.name) }
+
+func (q *request) viewName() view.Name { return view.Name{Namespace: q.namespace, Name: q.name} }
+
+// is reports whether the request is about a kind of the core group.
+func (q *request) is(kind string) bool { return q.res.Group == "" && q.res.Kind == kind }
+
+// definitions caches the resources of each CustomResourceDefinition, whose schemas take time to read.
+type definitions struct {
+	mu    sync.Mutex
+	byRow map[*kube.Object][]*kinds.Resource
+}
+
+// resources returns the built-in and the custom resources of a state.
+func (f *Front) resources(snap *state.Snapshot) []*kinds.Resource {
+	d := &f.definitions
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	all, current := slices.Clone(kinds.Builtin()), map[*kube.Object][]*kinds.Resource{}
+	for row := range snap.ObjectsOfKind(kinds.Extensions, definitionKind, "") {
+		defined, known := d.byRow[row]
+		if !known {
+			var err error
+			if defined, err = kinds.Defined(row); err != nil {
+				f.cfg.Logger.Warn("a CustomResourceDefinition cannot be served", "name", row.Key.Name, "error", err)
+			}
+		}
+		current[row] = defined
+		all = append(all, defined...)
+	}
+	d.byRow = current
+	return all
+}
+
+// resourceOf returns the preferred version of a kind, or nil.
+func (f *Front) resourceOf(snap *state.Snapshot, group, kind string) *kinds.Resource {
+	if r := kinds.Lookup(group, kind); r != nil {
+		return r
+	}
+	for _, r := range f.resources(snap) {
+		if r.Group == group && r.Kind == kind {
+			return r
+		}
+	}
+	return nil
+}
+
+// resolve returns the resource that the path names, or nil.
+func (q *request) resolve() *kinds.Resource {
+	for _, r := range q.resources(q.snap) {
+		if r.Group != q.group || r.Version != q.version || r.Plural != q.plural {
+			continue
+		}
+		placed := r.Namespaced && (q.namespace != "" || q.name == "") || !r.Namespaced && q.namespace == ""
+		readsStatus := q.subresource == "status" && q.r.Method == http.MethodGet && r.Custom == nil
+		if placed && (q.subresource == "" || readsStatus || slices.Contains(r.Subresources, q.subresource)) {
+			return r
+		}
+	}
+	return nil
+}
+
+func (q *request) unknownResource() error {
+	text := fmt.Sprintf("the server could not find the requested resource: Steppe has no %s; kubectl api-resources lists what it has", q.r.URL.Path)
+	return failure(http.StatusNotFound, metav1.StatusReasonNotFound, text)
+}

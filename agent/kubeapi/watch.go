@@ -1,0 +1,247 @@
+package kubeapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/watch"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/view"
+	"github.com/steppe-project/steppe/fsm/state"
+)
+
+const (
+	// bookmarkEvery is how often a watch tells its client how far it has come, and makes sure that its server still
+	// follows a leader.
+	bookmarkEvery = 15 * time.Second
+	// watchWriteLimit is how long a client may take to read an event.
+	watchWriteLimit = 40 * time.Second
+)
+
+// event is one line of a watch.
+type event struct {
+	kind   watch.EventType
+	object kinds.Object
+}
+
+// watcher follows the log for one watch.
+type watcher struct {
+	*request
+	selection selection
+	replay    *state.Replay
+	control   *http.ResponseController
+}
+
+func (q *request) watch() error {
+	s, err := q.selection()
+	if err != nil {
+		return err
+	}
+	if err := q.authorize("watch"); err != nil {
+		return err
+	}
+	tables := view.Tables(q.res)
+	if tables == nil {
+		return apierrors.NewMethodNotSupported(q.res.GroupResource(), "watch")
+	}
+	from, initial, err := q.watchStart()
+	if err != nil && !apierrors.IsResourceExpired(err) {
+		return err
+	}
+	w := &watcher{request: q, selection: s, control: http.NewResponseController(q.w)}
+	q.begin(http.StatusOK)
+	if err == nil {
+		err = q.pass.Hold(func(ctx context.Context) error { return w.run(ctx, from, initial, tables) })
+	}
+	if errors.Is(err, state.ErrLagged) {
+		err = apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: the changes since %s are no longer kept", kinds.Version(from)))
+	}
+	if err != nil && q.ctx.Err() == nil {
+		_ = w.write(watch.Error, q.statusOf(err)) // the watch ends either way
+	}
+	return nil
+}
+
+// watchStart returns the index after which the watch begins, and whether the objects as of then are sent first.
+func (q *request) watchStart() (index uint64, initial bool, err error) {
+	version := q.param("resourceVersion")
+	if q.flag("sendInitialEvents") || version == "" || version == "0" {
+		return q.snap.Index(), q.param("sendInitialEvents") != "false", nil
+	}
+	index, partial, err := kinds.ParseVersion(version)
+	switch {
+	case err != nil:
+		return 0, false, apierrors.NewBadRequest(fmt.Sprintf("resourceVersion %.40q is not one that this server has given", version))
+	case partial:
+		return 0, false, apierrors.NewResourceExpired("too old resource version: " + version + " is from the middle of a change to several objects")
+	case index > q.snap.Index():
+		return 0, false, apierrors.NewResourceExpired("too old resource version: " + version + " is of another cluster, or from before a restore")
+	}
+	return index, false, nil
+}
+
+func (w *watcher) run(ctx context.Context, from uint64, initial bool, tables []state.Table) (err error) {
+	if w.replay, err = w.cfg.Store.Replay(from, tables...); err != nil {
+		return err
+	}
+	defer w.replay.Close()
+	if initial {
+		if err := w.sendInitial(); err != nil {
+			return err
+		}
+	}
+	var timeout <-chan time.Time
+	if seconds, _ := strconv.ParseUint(w.param("timeoutSeconds"), 10, 31); seconds > 0 {
+		timeout = time.After(time.Duration(seconds) * time.Second)
+	}
+	tick := time.NewTicker(bookmarkEvery)
+	defer tick.Stop()
+	for due, last := false, false; ; {
+		if err := w.drain(ctx); err != nil {
+			return err
+		}
+		if err := w.finishRound(due || last); err != nil || last {
+			return err
+		}
+		select {
+		case <-w.replay.Ready():
+			due = false
+		case <-tick.C:
+			due = true
+			// A server that is cut off would stay silent for ever. The client may find another.
+			last = w.catchUp() != nil
+		case <-timeout:
+			last = true
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (w *watcher) sendInitial() error {
+	objects, err := w.selected(w.viewOf(w.snap), w.selection)
+	if err != nil {
+		return err
+	}
+	for _, o := range objects {
+		if err := w.write(watch.Added, w.present(o)); err != nil {
+			return err
+		}
+	}
+	if w.flag("sendInitialEvents") {
+		return w.bookmark(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
+	}
+	return nil
+}
+
+// drain sends the events of all entries that this server has applied.
+func (w *watcher) drain(ctx context.Context) error {
+	for ctx.Err() == nil {
+		before := w.replay.Snapshot()
+		changes, err := w.replay.Step()
+		if len(changes) == 0 {
+			return err
+		}
+		events, err := w.eventsOf(before, w.replay.Snapshot(), changes)
+		if err != nil {
+			return err
+		}
+		for i, e := range events {
+			e.object.SetResourceVersion(kinds.PartialVersion(changes[0].Index))
+			if i == len(events)-1 {
+				e.object.SetResourceVersion(kinds.Version(changes[0].Index))
+			}
+			if err := w.write(e.kind, w.present(e.object)); err != nil {
+				return err
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// finishRound flushes the events, after a bookmark if one is due. It fails if the watch must not go on.
+func (w *watcher) finishRound(due bool) error {
+	if w.res.Custom != nil && definitionOf(w.replay.Snapshot(), w.res) == nil {
+		return w.unknownResource()
+	}
+	if due {
+		if err := w.check(access{w.res, "watch", w.namespace, w.name, ""}); err != nil {
+			return err
+		}
+	}
+	if due && w.flag("allowWatchBookmarks") && w.form() != "Table" {
+		if err := w.bookmark(nil); err != nil {
+			return err
+		}
+	}
+	return w.control.Flush()
+}
+
+// eventsOf compares the objects that one log entry has touched.
+func (w *watcher) eventsOf(before, after *state.Snapshot, changes []state.Change) (events []event, err error) {
+	earlier, later := w.viewOf(before), w.viewOf(after)
+	for _, name := range view.Touched(w.res, earlier, later, changes) {
+		if w.namespace != "" && name.Namespace != w.namespace || w.name != "" && name.Name != w.name || !w.visible(name) {
+			continue
+		}
+		was, errBefore := earlier.Get(w.res, name)
+		is, errAfter := later.Get(w.res, name)
+		if err := errors.Join(errBefore, errAfter); err != nil {
+			return nil, err
+		}
+		had, has := w.wants(was), w.wants(is)
+		replaced := was != nil && is != nil && was.GetUID() != is.GetUID()
+		switch {
+		case had && has && !replaced:
+			if differ(was, is) {
+				events = append(events, event{watch.Modified, is})
+			}
+			continue
+		case had:
+			events = append(events, event{watch.Deleted, was})
+		}
+		if has {
+			events = append(events, event{watch.Added, is})
+		}
+	}
+	return events, nil
+}
+
+func (w *watcher) wants(o kinds.Object) bool {
+	return o != nil && w.selection.matches(o) && !w.concealed(o)
+}
+
+// differ compares two versions of an object. It overwrites the resourceVersion of the first.
+func differ(was, is kinds.Object) bool {
+	was.SetResourceVersion(is.GetResourceVersion())
+	a, errA := json.Marshal(was)
+	b, errB := json.Marshal(is)
+	return errA != nil || errB != nil || !bytes.Equal(a, b)
+}
+
+func (w *watcher) bookmark(annotations map[string]string) error {
+	o := w.res.New()
+	o.SetResourceVersion(kinds.Version(w.replay.Snapshot().Index()))
+	o.SetAnnotations(annotations)
+	return w.write(watch.Bookmark, w.present(o))
+}
+
+func (w *watcher) write(kind watch.EventType, object any) error {
+	_ = w.control.SetWriteDeadline(time.Now().Add(watchWriteLimit)) // a relayed request has none
+	err := json.NewEncoder(w.w).Encode(struct {
+		Type   watch.EventType `json:"type"`
+		Object any             `json:"object"`
+	}{kind, object})
+	// Over HTTP/2 a deadline that passes would end a quiet watch too.
+	_ = w.control.SetWriteDeadline(time.Time{})
+	return err
+}

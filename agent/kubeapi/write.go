@@ -1,0 +1,247 @@
+package kubeapi
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"mime"
+	"net/http"
+	"strings"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/rand"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+const (
+	// maxBodyBytes leaves room for an object's base64 and its managedFields, as in Kubernetes.
+	maxBodyBytes = 2 * kube.MaxObjectBytes
+	// A generated name is a prefix and a few random characters, and fits a DNS label.
+	generatedSuffix = 5
+	generatedPrefix = 63 - generatedSuffix
+)
+
+// revision makes the object to store from the one that clients see now, which is nil if there is none. It may be called
+// again when the object has changed meanwhile.
+type revision func(current kinds.Object) (kinds.Object, error)
+
+func (q *request) create() error {
+	o, err := q.decode(q.res)
+	if err != nil {
+		return err
+	}
+	if prefix := o.GetGenerateName(); o.GetName() == "" && prefix != "" {
+		o.SetName(prefix[:min(len(prefix), generatedPrefix)] + rand.String(generatedSuffix))
+	}
+	if q.name = o.GetName(); q.name == "" {
+		return q.invalid(translate.Refusal{{Field: "metadata.name", Text: "Required value: name or generateName is required"}})
+	}
+	// An object that was saved from a cluster still has these.
+	o.SetResourceVersion("")
+	o.SetUID("")
+	return q.write("create", func(current kinds.Object) (kinds.Object, error) {
+		if current != nil {
+			return nil, apierrors.NewAlreadyExists(q.res.GroupResource(), q.name)
+		}
+		return q.res.Track(nil, o.DeepCopyObject().(kinds.Object), q.manager()), nil
+	})
+}
+
+func (q *request) update() error {
+	o, err := q.decode(q.res)
+	if err != nil {
+		return err
+	}
+	return q.write("update", func(current kinds.Object) (kinds.Object, error) {
+		if current == nil {
+			return nil, q.notFound()
+		}
+		if q.res.Custom != nil && o.GetResourceVersion() == "" {
+			return nil, q.invalid(translate.Refusal{{Field: "metadata.resourceVersion", Text: "must be specified for an update"}})
+		}
+		return q.res.Track(current, o.DeepCopyObject().(kinds.Object), q.manager()), nil
+	})
+}
+
+func (q *request) patch() error {
+	body, err := q.body()
+	if err != nil {
+		return err
+	}
+	if q.patchType() == types.ApplyYAMLPatchType && q.param("fieldManager") == "" {
+		return apierrors.NewBadRequest("a server-side apply needs the parameter fieldManager")
+	}
+	return q.write("patch", func(current kinds.Object) (kinds.Object, error) { return q.patched(q.res, current, body) })
+}
+
+func (q *request) patchType() types.PatchType {
+	kind, _, _ := mime.ParseMediaType(q.r.Header.Get("Content-Type")) // Patch refuses an empty type
+	return types.PatchType(kind)
+}
+
+// patched applies the request's patch to an object, which may be nil.
+func (q *request) patched(res *kinds.Resource, current kinds.Object, body []byte) (kinds.Object, error) {
+	applies := q.patchType() == types.ApplyYAMLPatchType
+	if current == nil && (!applies || q.subresource != "") {
+		return nil, q.notFound()
+	}
+	if applies {
+		return res.Apply(current, body, q.manager())
+	}
+	o, strict, err := res.Patch(current, q.patchType(), body)
+	if err == nil {
+		err = q.checkFields(res, strict)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return res.Track(current, o, q.manager()), nil
+}
+
+func (q *request) manager() kinds.Manager {
+	const maxName = 128
+	program, _, _ := strings.Cut(q.r.UserAgent(), "/")
+	name := cmp.Or(q.param("fieldManager"), program, "unknown")
+	return kinds.Manager{Name: oneLine(name[:min(len(name), maxName)]), Subresource: q.subresource, Force: q.flag("force")}
+}
+
+// body reads the request's body, and its parameter dryRun.
+func (q *request) body() ([]byte, error) {
+	if err := q.setDryRun(q.r.URL.Query()["dryRun"]); err != nil {
+		return nil, err
+	}
+	body, err := io.ReadAll(io.LimitReader(q.r.Body, maxBodyBytes+1))
+	if err != nil {
+		return nil, apierrors.NewBadRequest("reading the request: " + err.Error())
+	}
+	if len(body) > maxBodyBytes {
+		return nil, apierrors.NewRequestEntityTooLargeError(fmt.Sprintf("limit is %d", maxBodyBytes))
+	}
+	return body, nil
+}
+
+func (q *request) setDryRun(values []string) error {
+	for _, value := range values {
+		if value != metav1.DryRunAll {
+			return apierrors.NewBadRequest(fmt.Sprintf("dryRun is %.40q: the only value is All", value))
+		}
+		q.dryRun = true
+	}
+	return nil
+}
+
+// decode reads the object in the request's body.
+func (q *request) decode(res *kinds.Resource) (kinds.Object, error) {
+	body, err := q.body()
+	if err != nil {
+		return nil, err
+	}
+	o, strict, err := res.Decode(q.r.Header.Get("Content-Type"), body)
+	if err != nil {
+		return nil, err
+	}
+	return o, q.checkFields(res, strict)
+}
+
+// checkFields treats unknown and repeated fields as the parameter fieldValidation says.
+func (q *request) checkFields(res *kinds.Resource, strict []string) error {
+	switch mode := q.param("fieldValidation"); mode {
+	case metav1.FieldValidationIgnore:
+	case "", metav1.FieldValidationWarn:
+		q.warnings = append(q.warnings, strict...)
+	case metav1.FieldValidationStrict:
+		if len(strict) > 0 {
+			return apierrors.NewBadRequest(fmt.Sprintf("%s in version %q cannot be handled as a %[1]s: strict decoding error: %[3]s", res.Kind, res.Version, strings.Join(strict, ", ")))
+		}
+	default:
+		return apierrors.NewBadRequest(fmt.Sprintf("fieldValidation is %.40q: write Ignore, Warn or Strict", mode))
+	}
+	return nil
+}
+
+// write stores a revision of the request's object, and answers with the result.
+func (q *request) write(verb string, revise revision) error {
+	if err := q.authorize(verb); err != nil {
+		return err
+	}
+	// The answer shows the object. A patch would otherwise let a caller that may only write a Secret read it.
+	if err := q.check(access{q.res, "get", q.namespace, q.name, ""}); err != nil && verb != "create" {
+		return err
+	}
+	var result kinds.Object
+	code := http.StatusOK
+	err := q.attempt(func() error {
+		current, err := q.viewOf(q.snap).Get(q.res, q.viewName())
+		if err != nil {
+			return err
+		}
+		if current == nil {
+			code = http.StatusCreated
+		}
+		next, err := revise(current)
+		if err == nil {
+			err = q.checkIdentity(next, current)
+		}
+		if err == nil {
+			result, err = q.save(verb, next, current)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return q.send(code, result)
+}
+
+// checkIdentity refuses an object that is not the one that the path names, or that rests on an earlier version of it.
+func (q *request) checkIdentity(next, current kinds.Object) error {
+	if next.GetName() != q.name {
+		return apierrors.NewBadRequest(fmt.Sprintf("the name of the object (%s) does not match the name on the URL (%s)", next.GetName(), q.name))
+	}
+	if q.res.Namespaced && cmp.Or(next.GetNamespace(), q.namespace) != q.namespace {
+		return apierrors.NewBadRequest("the namespace of the provided object does not match the namespace sent on the request")
+	}
+	next.SetNamespace(q.namespace)
+	if current == nil {
+		return nil
+	}
+	return q.checkPreconditions(current, next.GetUID(), next.GetResourceVersion())
+}
+
+// checkPreconditions compares an object with the UID and version that the client expects, each of which may be empty.
+// A version is stale only if what clients can write has changed since, not if a derived status has.
+func (q *request) checkPreconditions(current kinds.Object, uid types.UID, version string) error {
+	if uid != "" && uid != current.GetUID() {
+		return q.conflict(fmt.Sprintf("Precondition failed: UID in precondition: %s, UID in object meta: %s", uid, current.GetUID()))
+	}
+	if version == "" || version == current.GetResourceVersion() {
+		return nil
+	}
+	if index, _, err := kinds.ParseVersion(version); err != nil || index < q.writtenAt() || index > q.snap.Index() {
+		return q.conflict("the object has been modified; please apply your changes to the latest version and try again")
+	}
+	return nil
+}
+
+// writtenAt returns the index of the last change to what clients can write of the request's object.
+func (q *request) writtenAt() (index uint64) {
+	key := q.key()
+	if row := q.snap.Object(key); row != nil {
+		index = row.ModifyIndex
+		if job := q.snap.Job(key.Namespace, row.Job); job != nil && key.Scalable() {
+			index = max(index, job.JobModifyIndex)
+		}
+	}
+	if v := q.snap.Variable(key.Namespace, key.VariablePath()); v != nil {
+		index = max(index, v.ModifyIndex)
+	}
+	if ns := q.snap.Namespace(key.Name); ns != nil && q.is("Namespace") {
+		index = max(index, ns.ModifyIndex)
+	}
+	return index
+}
