@@ -3,13 +3,14 @@ package agent
 import (
 	"context"
 	"io"
-	"net/http"
 	"path/filepath"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/consensus"
 	"github.com/steppe-project/steppe/agent/gossip"
+	"github.com/steppe-project/steppe/agent/kubeapi"
+	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
@@ -35,7 +36,7 @@ type serverRole struct {
 	rpc      *rpc.Server
 	server   *server.Server
 	auth     *auth.Server
-	front    http.Handler // the Kubernetes API
+	front    *kubeapi.Front
 }
 
 // router tells the transport who leads.
@@ -103,12 +104,15 @@ func (a *Agent) newServer() error {
 	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Guard: a.guard, Tunnels: s.tunnels, Logger: a.log.With("component", "rpc")})
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
-		Logger: a.log, Metrics: a.registry,
+		Logger: a.log, Metrics: a.registry, LeaderTasks: func() []loop.Task { return []loop.Task{s.front.CollectorTask(auth.AsRoot)} },
 	})
 	if err != nil {
 		return err
 	}
 	a.guardServer(s)
+	s.front = kubeapi.New(kubeapi.Config{
+		Store: s.store, Servers: s.rpc.Caller(), Guard: a.guard, Secrets: s.server.Secrets(), Address: a.ends.http.advertise, Logger: a.log.With("component", "kubeapi"),
+	})
 	rpc.Handle(s.rpc, msg.AgentKeyring, a.keyring)
 	rpc.Handle(s.rpc, msg.AgentClock, tellTime)
 	rpc.Handle(s.rpc, msg.AgentTrust, a.moveTrust)

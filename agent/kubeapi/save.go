@@ -79,7 +79,7 @@ func (q *request) commit(write *msg.ObjectsWriteRequest) error {
 
 // edit is a write of one object, as it is worked out.
 type edit struct {
-	kinds.Stored
+	kinds.Record
 	old      *kube.Object // nil if there is no row
 	rescales bool
 }
@@ -175,7 +175,7 @@ func (q *request) editOf(next, current kinds.Object) (e edit, err error) {
 			*wanted = *replicasOf(stored)
 		}
 	}
-	if e.Stored, err = q.res.Row(next, e.old); err != nil {
+	if e.Record, err = q.res.Row(next, e.old); err != nil {
 		return e, err
 	}
 	if e.old != nil {

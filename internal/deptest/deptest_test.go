@@ -76,6 +76,7 @@ var rules = []rule{
 	{pkgs: "agent/ingress", only: []string{"model", "plugins", "agent/ingress/proxy", "drivers/shim/cgroup", "internal"}, why: "the proxy's process knows only the table that it is given"},
 	{pkgs: "agent/ingress/proxy", only: []string{"model", "internal"}, ban: []string{"os/exec"}, why: "it faces the internet, and knows nothing of agents or processes"},
 	{pkgs: "agent/kubeapi/relay", only: []string{"model", "agent/rpc", "internal/kubestatus"}, ban: []string{"k8s.io"}, why: "it passes bytes on, and understands none of them"},
+	{pkgs: "agent/kubeapi/...", only: []string{"model", "fsm/state", "api/convert", "api/jobspec", "agent/rpc", "agent/loop", "agent/jobcheck", "agent/kubeapi", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "agent/httpapi", only: []string{"model", "agent/rpc", "agent/jobcheck", "api", "website", "internal"}, why: "siblings on floor 4 never import one another"},
 	{pkgs: "command/cluster", only: []string{"model", "api", "command", "internal", "packaging", "agent", "agent/admin", "agent/config", "agent/doctor", "agent/trust", "agent/consensus/datadir", "agent/rpc/authority", "agent/rpc/port", "drivers/storage/backup"},
 		why: "init, join and reset work on an agent's files"},
@@ -88,7 +89,7 @@ var onlyAllowed = map[string][]string{
 	"agent": {"command/agent", "command/cluster", "sim", ""},
 	"sim":   {""},
 
-	"api/convert/compose": {"command/job"}, "api/convert/kubernetes": {"command/job"}, // internal/skipinit leaves them unusable in agents
+	"api/convert/compose": {"command/job"}, "api/convert/kubernetes": {"command/job", "agent/kubeapi/translate"}, // internal/skipinit leaves them unusable in other processes
 
 	"model/budget": nil, "model/depends": nil, "model/scaling": nil, // aliases for released programs
 }

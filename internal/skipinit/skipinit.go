@@ -89,7 +89,10 @@ func init() {
 	if len(os.Args) < 2 || !convertsNothing(os.Args[1]) {
 		return
 	}
-	skip(&jsonschema, &reference, &compose, &kubernetes, &cmp, &protodesc)
+	skip(&jsonschema, &reference, &compose, &cmp, &protodesc)
+	if os.Args[1] != "agent" {
+		skip(&kubernetes)
+	}
 	if os.Args[1] == "__network" || os.Args[1] == "__tunnel" {
 		skip(&convert, &csi, &procfs, &digest, &image, &container, &artifact, &admit, &alloc, &job, &ctyYAML, &xz)
 	}
