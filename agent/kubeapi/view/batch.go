@@ -1,13 +1,13 @@
 package view
 
 import (
-	"cmp"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/defaults"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/standing"
@@ -18,7 +18,10 @@ func jobSource() source {
 	own := s.get
 	s.get = func(r *Reader, res *kinds.Resource, name Name) (kinds.Object, error) {
 		if w := r.workload("Job", name); w != nil && w.isLaunch() {
-			return r.launch(res, w), nil
+			job := new(*r.writtenJob(w))
+			r.job(w, job)
+			dependsOn(job, r.census(w).index)
+			return job, nil
 		}
 		return own(r, res, name)
 	}
@@ -34,55 +37,29 @@ func (r *Reader) listLaunches(q Query, names *nameSet) {
 	}
 }
 
-// jobSpec returns the spec of a Job as it was written, which the caller must not change.
-func (r *Reader) jobSpec(w *workload) *batchv1.JobSpec {
-	if w.isLaunch() {
-		return &r.manifest(w.row).(*batchv1.CronJob).Spec.JobTemplate.Spec
+// writtenJob returns a Job without its status, which the caller must not change.
+func (r *Reader) writtenJob(w *workload) *batchv1.Job {
+	if !w.isLaunch() {
+		return r.manifest(w.row).(*batchv1.Job)
 	}
-	return &r.manifest(w.row).(*batchv1.Job).Spec
+	return remember(&r.launched, w.job, func() *batchv1.Job {
+		template := r.manifest(w.row).(*batchv1.CronJob).Spec.JobTemplate
+		job := made(kinds.Lookup(kube.Batch, "Job"), w.name, w.uid, w.job.SubmitTime, w.row.ModifyIndex).(*batchv1.Job)
+		job.Generation = 1
+		job.Labels = template.Labels
+		job.Annotations = with(template.Annotations, batchv1.CronJobScheduledTimestampAnnotation, time.Unix(slotOf(w.job), 0).UTC().Format(time.RFC3339))
+		job.OwnerReferences = r.workloadOf(w.row).asOwner()
+		job.Spec = *template.Spec.DeepCopy()
+		defaults.Fill(job) // among them the selector, and the labels that it finds
+		return job
+	})
 }
 
 func indexed(spec *batchv1.JobSpec) bool {
 	return spec.CompletionMode != nil && *spec.CompletionMode == batchv1.IndexedCompletion
 }
 
-// jobLabels are the labels that a Job's pods get: two with its UID, and then two with its name.
-var jobLabels = [...]string{batchv1.ControllerUidLabel, "controller-uid", batchv1.JobNameLabel, "job-name"}
-
-// withSelector gives a Job's spec the selector and the labels that find its pods, unless it has a selector.
-func withSelector(w *workload, spec batchv1.JobSpec) batchv1.JobSpec {
-	if spec.Selector != nil {
-		return spec
-	}
-	uid := string(w.uid)
-	spec.Selector = &metav1.LabelSelector{MatchLabels: with(nil, batchv1.ControllerUidLabel, uid)}
-	spec.Template.Labels = with(spec.Template.Labels, jobLabels[0], uid, jobLabels[1], uid, jobLabels[2], w.name.Name, jobLabels[3], w.name.Name)
-	return spec
-}
-
-// launch returns the Job for a launch of a CronJob.
-func (r *Reader) launch(res *kinds.Resource, w *workload) *batchv1.Job {
-	template := r.manifest(w.row).(*batchv1.CronJob).Spec.JobTemplate
-	job := made(res, w.name, w.uid, w.job.SubmitTime, max(w.row.ModifyIndex, r.census(w).index)).(*batchv1.Job)
-	job.Generation = 1
-	job.Labels = template.Labels
-	job.Annotations = with(template.Annotations, batchv1.CronJobScheduledTimestampAnnotation, time.Unix(slotOf(w.job), 0).UTC().Format(time.RFC3339))
-	job.OwnerReferences = r.workloadOf(w.row).asOwner()
-	// Kubernetes fills in these defaults only in the Job, and clients count on them.
-	const backoffLimit = 6
-	job.Spec = template.Spec
-	if job.Spec.Parallelism == nil {
-		job.Spec.Parallelism = new(int32(1))
-		job.Spec.Completions = cmp.Or(job.Spec.Completions, job.Spec.Parallelism)
-	}
-	job.Spec.BackoffLimit = cmp.Or(job.Spec.BackoffLimit, new(int32(backoffLimit)))
-	job.Spec.Suspend = cmp.Or(job.Spec.Suspend, new(false))
-	r.job(w, job)
-	return job
-}
-
 func (r *Reader) job(w *workload, job *batchv1.Job) {
-	job.Spec = withSelector(w, job.Spec)
 	job.Status = r.jobStatus(w)
 	if job.Spec.Suspend != nil && *job.Spec.Suspend {
 		job.Status.StartTime = nil

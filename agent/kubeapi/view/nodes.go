@@ -60,20 +60,19 @@ func (r *Reader) Node(name string) *model.Node {
 type host struct{ name, address string }
 
 func (r *Reader) hostOf(a *model.Allocation) host {
-	return remember(&r.hosts, a.NodeID, func() host {
+	h := remember(&r.hosts, a.NodeID, func() host {
 		if n := r.snap.Node(a.NodeID); n != nil {
 			return host{r.names().byID[n.ID], addressOf(n)}
 		}
 		return host{}
-	}).or(a.NodeName)
+	})
+	h.name = cmp.Or(h.name, a.NodeName) // the node may have been purged
+	return h
 }
-
-// or stands in for a node that was purged.
-func (h host) or(name string) host { return host{cmp.Or(h.name, name), h.address} }
 
 func addressOf(n *model.Node) string {
 	address, _, _ := net.SplitHostPort(n.HTTPAddr)
-	return cmp.Or(n.Attributes["unique.network.ip-address"], address)
+	return cmp.Or(n.Attributes[model.AttrAddress], address)
 }
 
 // servingAddress returns the address of a node that takes connections, or "". n may be nil.

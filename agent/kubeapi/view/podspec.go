@@ -84,7 +84,7 @@ func (r *Reader) individualize(pod *corev1.Pod, o *origin, a *model.Allocation) 
 			v.PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{ClaimName: c.Name + "-" + pod.Name}
 			pod.Spec.Volumes = append(pod.Spec.Volumes, v)
 		}
-	case o.is("Job") && indexed(r.jobSpec(o.owner)):
+	case o.is("Job") && indexed(&r.writtenJob(o.owner).Spec):
 		pod.Labels = with(pod.Labels, batchv1.JobCompletionIndexAnnotation, strconv.Itoa(a.Index()))
 		annotate(pod, batchv1.JobCompletionIndexAnnotation, strconv.Itoa(a.Index()))
 	case o.owner == nil && rollout.IsPerNode(o.job):

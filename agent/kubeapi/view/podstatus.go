@@ -212,5 +212,6 @@ func waitingFor(st *model.TaskState, cause *model.TaskEvent) *corev1.ContainerSt
 
 // isPullFailure goes by the text, because nodes report a failed pull like any other failure to start.
 func isPullFailure(e *model.TaskEvent) bool {
-	return strings.Contains(strings.ToLower(e.DisplayMessage), "pull")
+	text := e.DisplayMessage
+	return strings.HasPrefix(text, "image ") || strings.Contains(text, "registry") || strings.Contains(text, "pull")
 }

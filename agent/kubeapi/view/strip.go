@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
@@ -14,7 +13,8 @@ import (
 
 // Strip removes from next, an object that a client writes back, what Get has added to its spec or metadata and the
 // client has left unchanged. shown is Get's result, or nil for a new object. stored is the result of Show, or nil if
-// there is no row. The number of replicas stays, and so do the values of a ConfigMap or Secret.
+// there is no row. The number of replicas stays, and so do the values of a ConfigMap or Secret. A Job's
+// generated selector and labels are defaults, which package kinds adds and removes.
 func Strip(res *kinds.Resource, next, shown, stored kinds.Object) {
 	if shown == nil {
 		return
@@ -34,10 +34,6 @@ func Strip(res *kinds.Resource, next, shown, stored kinds.Object) {
 		restore(&o.Spec.VolumeName, shown.(*corev1.PersistentVolumeClaim).Spec.VolumeName, stored.(*corev1.PersistentVolumeClaim).Spec.VolumeName)
 	case *corev1.Service:
 		stripService(&o.Spec, &shown.(*corev1.Service).Spec, &stored.(*corev1.Service).Spec)
-	case *batchv1.Job:
-		was, written := &shown.(*batchv1.Job).Spec, &stored.(*batchv1.Job).Spec
-		restore(&o.Spec.Selector, was.Selector, written.Selector)
-		o.Spec.Template.Labels = restoreKeys(o.Spec.Template.Labels, was.Template.Labels, written.Template.Labels, jobLabels[:]...)
 	}
 	next.SetAnnotations(restoreKeys(next.GetAnnotations(), shown.GetAnnotations(), stored.GetAnnotations(), added...))
 }

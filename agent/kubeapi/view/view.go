@@ -22,6 +22,7 @@ import (
 	"strings"
 	"sync"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
@@ -62,6 +63,7 @@ type Reader struct {
 
 	manifests map[*kube.Object]kinds.Object
 	templates map[*kube.Revision]*corev1.PodTemplateSpec
+	launched  map[*model.Job]*batchv1.Job
 	origins   map[originKey]*origin
 	ordinals  map[Name]map[string]*model.Allocation // by job, then by the pod's name
 	censuses  map[Name]*census                      // by job

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
-	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -186,6 +185,9 @@ func controlledBy(apiVersion, kind, name string, uid types.UID) []metav1.OwnerRe
 
 // template returns the pod template of the manifest, which the caller must not change.
 func (r *Reader) template(w *workload) *corev1.PodTemplateSpec {
+	if w.kind == "Job" {
+		return &r.writtenJob(w).Spec.Template
+	}
 	switch o := r.manifest(w.row).(type) {
 	case *appsv1.Deployment:
 		return &o.Spec.Template
@@ -199,10 +201,6 @@ func (r *Reader) template(w *workload) *corev1.PodTemplateSpec {
 		return cmp.Or(o.Spec.Template, &corev1.PodTemplateSpec{})
 	case *corev1.Pod:
 		return &corev1.PodTemplateSpec{ObjectMeta: o.ObjectMeta, Spec: o.Spec}
-	case *batchv1.Job:
-		return new(withSelector(w, o.Spec).Template)
-	case *batchv1.CronJob:
-		return new(withSelector(w, o.Spec.JobTemplate.Spec).Template)
 	}
 	return &corev1.PodTemplateSpec{}
 }
