@@ -143,7 +143,8 @@ func specOf(o *origin) corev1.PodSpec {
 func containerOf(t *model.Task) corev1.Container {
 	image, _ := t.Config["image"].(string)
 	c := corev1.Container{Name: containerName(t.Name), Image: cmp.Or(image, t.Driver), Command: words(t.Config["entrypoint"])}
-	if command := words(t.Config["command"]); image == "" {
+	command := words(t.Config["command"])
+	if image == "" {
 		c.Command = command
 	} else {
 		c.Args = command

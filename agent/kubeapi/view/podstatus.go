@@ -165,7 +165,8 @@ func containerStates(st *model.TaskState, over bool) (now, last corev1.Container
 		now.Terminated = &corev1.ContainerStateTerminated{
 			ExitCode: exitUnknown, Reason: "ContainerStatusUnknown", StartedAt: at(nanos(st.StartedAt)), FinishedAt: at(nanos(st.FinishedAt)),
 		}
-		if t := now.Terminated; cause != nil {
+		t := now.Terminated
+		if cause != nil {
 			t.ExitCode, t.Reason, t.Message = exitNotStarted, "StartError", cause.DisplayMessage
 		} else if st.Successful() && !st.StartedAt.IsZero() {
 			t.ExitCode, t.Reason = 0, "Completed"

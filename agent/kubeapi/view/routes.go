@@ -17,7 +17,8 @@ func addressedSource[T kinds.Object](kind string, complete func(r *Reader, o T))
 		tables: []state.Table{state.TableNodes},
 		get:    completed(complete),
 		touched: func(e *entry, names *nameSet) {
-			if key, _ := kube.KeyOf("", kind, ""); e.addressesChanged() {
+			if e.addressesChanged() {
+				key, _ := kube.KeyOf("", kind, "")
 				names.addRows(e.after.snap, key.Group, kind, "")
 			}
 		},
