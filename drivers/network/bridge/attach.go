@@ -85,6 +85,18 @@ func (d *Driver) Attach(ctx context.Context, r *plugins.NetworkRequest) (*plugin
 	if err := d.check(r); err != nil {
 		return nil, fmt.Errorf("network %q: %w", r.ID, err)
 	}
+	waiting, cancel := context.WithTimeout(ctx, blockPatience)
+	defer cancel()
+	for {
+		tried := d.mesh.lease.Load()
+		status, err := d.attachOnce(ctx, r)
+		if !errors.Is(err, errBlocksFull) || !d.awaitLease(waiting, tried) {
+			return status, err
+		}
+	}
+}
+
+func (d *Driver) attachOnce(ctx context.Context, r *plugins.NetworkRequest) (*plugins.NetworkStatus, error) {
 	n := d.lockNetwork(r.ID)
 	defer d.unlockNetwork(n)
 	if err := ctx.Err(); err != nil {

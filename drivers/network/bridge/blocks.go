@@ -1,10 +1,12 @@
 package bridge
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -18,6 +20,9 @@ const (
 	blockBits = 24
 	// blockProtocol marks the routes to blocks, since an operator's bridge may have others.
 	blockProtocol netlink.RouteProtocol = 83
+	// blockPatience is how long a network waits for another block, and leasePoll how often it looks.
+	blockPatience = 15 * time.Second
+	leasePoll     = 50 * time.Millisecond
 )
 
 // nextInBlocks returns a free address of the blocks, or the zero Addr. It continues after the last one, so that none is
@@ -46,6 +51,19 @@ func (d *Driver) nextInBlocks(blocks []netip.Prefix) netip.Addr {
 
 // errBlocksFull is temporary, because the agent asks for another block before the last is full.
 var errBlocksFull = plugins.Recoverable(errors.New("this node has no free address in the cluster's network: see steppe network status"))
+
+// awaitLease reports whether the lease changes before ctx ends. Many instances that start at once use up a block
+// faster than the agent gets the next.
+func (d *Driver) awaitLease(ctx context.Context, tried *lease) bool {
+	for d.mesh.lease.Load() == tried {
+		select {
+		case <-time.After(leasePoll):
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
 
 // meshRules returns the bridge's part in the cluster's network. It keeps the blocks of networks that were made under an
 // earlier lease. The caller holds d.base.

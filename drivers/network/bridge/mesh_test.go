@@ -1,9 +1,13 @@
 package bridge
 
 import (
+	"context"
+	"errors"
 	"net/netip"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
@@ -49,6 +53,45 @@ func hasLines(t *testing.T, text string, want map[string]bool) {
 		if strings.Contains(text, words) != present {
 			t.Errorf("%q should be there: %t\n%s", words, present, text)
 		}
+	}
+}
+
+func TestANetworkWaitsForTheNextBlock(t *testing.T) {
+	d, _ := online(t)
+	u := meshOf(t)
+	t.Cleanup(func() { syncMesh(t, d, &plugins.MeshUpdate{Full: true}) })
+	syncMesh(t, d, u)
+	d.mu.Lock()
+	var taken []string
+	for addr := d.nextInBlocks(u.Blocks); addr.IsValid(); addr = d.nextInBlocks(u.Blocks) {
+		taken = append(taken, addr.String())
+		d.networks[addr.String()] = &network{record: &record{Address: addr}}
+	}
+	d.mu.Unlock()
+	defer func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		for _, id := range taken {
+			delete(d.networks, id)
+		}
+	}()
+
+	impatient, cancel := context.WithTimeout(t.Context(), 2*leasePoll)
+	defer cancel()
+	if _, err := d.Attach(impatient, &plugins.NetworkRequest{ID: "a"}); !plugins.IsRecoverable(err) && !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("without a block: %v", err)
+	}
+	var leasing sync.WaitGroup
+	defer leasing.Wait()
+	leasing.Go(func() {
+		time.Sleep(2 * leasePoll)
+		u.Blocks = append(u.Blocks, netip.MustParsePrefix("10.208.7.0/24"))
+		if _, err := d.SyncMesh(t.Context(), u); err != nil {
+			t.Error(err)
+		}
+	})
+	if got := attach(t, d, "a").Address; got != "10.208.7.2" {
+		t.Errorf("got %s", got)
 	}
 }
 
