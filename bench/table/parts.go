@@ -157,7 +157,7 @@ var parts = []part{
 		{name: "download between two machines, from a published port", unit: " Gbit/s", find: metric("Tunnel", "Gbit/direct")},
 		{name: "the same through the tunnel", unit: " Gbit/s", least: 1, find: metric("Tunnel", "Gbit/tunnel")},
 		{name: "round trip that the tunnel adds, median", unit: " ms", most: 0.5, find: metric("Tunnel", "ms/added")},
-		{name: "download within a machine, against the network off", unit: "×", least: 0.9, find: metric("Tunnel", "Gbit/routed"), per: metric("Tunnel", "Gbit/bridged")},
+		{name: "download within a machine, against the network off", unit: "×", least: 0.9, find: metric("Tunnel", "routed/bridged")},
 		{name: "stall when the tunnel's process is killed, worst of four", unit: " ms", most: 2000, find: metric("Tunnel", "ms/stall")},
 	}},
 	{name: "policy", root: true, commands: []string{
