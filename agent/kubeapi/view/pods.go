@@ -254,7 +254,8 @@ func (r *Reader) podNamed(name Name) *corev1.Pod {
 	pod.UID = o.podUID(a)
 	pod.ResourceVersion = kinds.Version(a.ModifyIndex)
 	pod.CreationTimestamp = at(a.CreateTime)
-	if a.ServerTerminal() && !a.ClientTerminal() {
+	// The mark of a deletion counts before the scheduler has acted on it, or evictions in a row would overdraw a budget.
+	if !a.ClientTerminal() && (a.ServerTerminal() || a.Migrating() && !a.Rebalancing()) {
 		pod.DeletionTimestamp = new(at(a.ModifyTime))
 		pod.DeletionGracePeriodSeconds = pod.Spec.TerminationGracePeriodSeconds
 	}

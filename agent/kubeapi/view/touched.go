@@ -185,7 +185,7 @@ func (e *entry) movedNodes() []string {
 	}
 	if !renamed {
 		if e.after.nodeNames == nil {
-			e.after.nodeNames = e.before.nodeNames // spares a watch reading all nodes at every step
+			e.after.nodeNames = e.before.names() // spares a watch reading all nodes at every step
 		}
 		return out
 	}
