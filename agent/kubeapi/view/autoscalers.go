@@ -91,7 +91,7 @@ func (r *Reader) autoscalerStatus(a *autoscalingv2.HorizontalPodAutoscaler) (s a
 	} else if decision != nil {
 		add(autoscalingv2.ScalingActive, true, "ValidMetricFound", decision.Reason)
 		for _, spec := range a.Spec.Metrics {
-			s.CurrentMetrics = append(s.CurrentMetrics, metricStatus(spec, decision.Metrics))
+			s.CurrentMetrics = append(s.CurrentMetrics, metricStatus(spec, decision.Metrics, g))
 		}
 	}
 	return s, c.index
@@ -118,14 +118,14 @@ func (r *Reader) decision(w *workload) (*autoscale.Status, error) {
 }
 
 // metricStatus returns the reading for a metric. It is empty if there is none, since clients pair the two lists by position.
-func metricStatus(spec autoscalingv2.MetricSpec, readings []*autoscale.MetricStatus) autoscalingv2.MetricStatus {
+func metricStatus(spec autoscalingv2.MetricSpec, readings []*autoscale.MetricStatus, g *model.TaskGroup) autoscalingv2.MetricStatus {
 	out := autoscalingv2.MetricStatus{Type: spec.Type}
 	if m := spec.Resource; m != nil {
-		if v := resourceReading(readings, m.Name, ""); v != nil {
+		if v := resourceReading(readings, g, m.Name, ""); v != nil {
 			out.Resource = &autoscalingv2.ResourceMetricStatus{Name: m.Name, Current: *v}
 		}
 	} else if m := spec.ContainerResource; m != nil {
-		if v := resourceReading(readings, m.Name, m.Container); v != nil {
+		if v := resourceReading(readings, g, m.Name, m.Container); v != nil {
 			out.ContainerResource = &autoscalingv2.ContainerResourceMetricStatus{Name: m.Name, Container: m.Container, Current: *v}
 		}
 	} else if m := spec.Pods; m != nil {
@@ -144,18 +144,31 @@ func metricStatus(spec autoscalingv2.MetricSpec, readings []*autoscale.MetricSta
 	return choose(out == autoscalingv2.MetricStatus{Type: spec.Type}, autoscalingv2.MetricStatus{}, out)
 }
 
-func resourceReading(readings []*autoscale.MetricStatus, name corev1.ResourceName, container string) *autoscalingv2.MetricValueStatus {
+func resourceReading(readings []*autoscale.MetricStatus, g *model.TaskGroup, name corev1.ResourceName, container string) *autoscalingv2.MetricValueStatus {
 	for _, m := range readings {
 		if m.Value == nil || m.Name != string(name) || strings.TrimSuffix(m.Task, "_") != container {
 			continue
 		}
-		n := int64(math.Round(*m.Value))
+		out, amount := &autoscalingv2.MetricValueStatus{}, *m.Value
 		if m.Unit == "%" {
-			return &autoscalingv2.MetricValueStatus{AverageUtilization: new(int32(n))}
+			out.AverageUtilization = new(int32(math.Round(amount)))
+			amount *= float64(requested(g, name, m.Task)) / 100
 		}
-		return &autoscalingv2.MetricValueStatus{AverageValue: new(choose(name == corev1.ResourceCPU, millicores(n), megabytes(n)))}
+		n := int64(math.Round(amount))
+		out.AverageValue = new(choose(name == corev1.ResourceCPU, millicores(n), megabytes(n)))
+		return out
 	}
 	return nil
+}
+
+// requested returns the MHz or MB that a task asks for, or all lasting tasks of the group if task is "".
+func requested(g *model.TaskGroup, name corev1.ResourceName, task string) (sum int) {
+	for _, t := range g.Tasks {
+		if t.Resources != nil && (t.Name == task || task == "" && lasts(t)) {
+			sum += choose(name == corev1.ResourceCPU, t.Resources.CPU, t.Resources.MemoryMB)
+		}
+	}
+	return sum
 }
 
 // otherReading finds a metric by the name that the converter has made of its own, or else takes the ingress's requests.

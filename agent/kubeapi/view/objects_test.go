@@ -211,6 +211,9 @@ func TestMetricsAndScaling(t *testing.T) {
 	scaler := get[*autoscalingv2.HorizontalPodAutoscaler](s, "HorizontalPodAutoscaler", "web").Status
 	s.want("autoscaler", []any{scaler.CurrentReplicas, scaler.DesiredReplicas, scaler.LastScaleTime.Equal(new(at(s.now.UnixNano())))}, "[2 4 true]")
 	s.want("its reading", s.cells(s.servers(), "HorizontalPodAutoscaler", "web"), "[Deployment/web cpu: 72%/50% 1 5 2]")
+	read, err := s.servers().Get(resourceOf("HorizontalPodAutoscaler"), Name{home, "web"})
+	s.check(err)
+	s.want("of the default request", read.(*autoscalingv2.HorizontalPodAutoscaler).Status.CurrentMetrics[0].Resource.Current.AverageValue, "72m")
 	budget := get[*policyv1.PodDisruptionBudget](s, "PodDisruptionBudget", "web").Status
 	s.want("budget", []int32{budget.ExpectedPods, budget.CurrentHealthy, budget.DesiredHealthy, budget.DisruptionsAllowed}, "[4 2 1 1]")
 
@@ -236,7 +239,7 @@ func TestReadingsOfMetrics(t *testing.T) {
 		{Name: "jobs", Value: new(1.5)}, {Name: "queue"},
 	}
 	for _, m := range a.Spec.Metrics {
-		a.Status.CurrentMetrics = append(a.Status.CurrentMetrics, metricStatus(m, readings))
+		a.Status.CurrentMetrics = append(a.Status.CurrentMetrics, metricStatus(m, readings, nil))
 	}
 	s.want("targets", table.Of(resourceOf(a.Kind), []kinds.Object{a}, s.now).Rows[0].Cells[2], "1500m/9, <unknown>/9, 3/9, memory: 4Mi/9Mi")
 }

@@ -59,10 +59,13 @@ func (o *origin) taskReady(a *model.Allocation, task string) (ready bool, since 
 	return true, since
 }
 
+// lasts reports whether a task runs for as long as its allocation does.
+func lasts(t *model.Task) bool { return t.Lifecycle == nil || t.Lifecycle.Sidecar }
+
 // ready reports whether all of an allocation's lasting tasks are ready, and since when in Unix nanoseconds.
 func (o *origin) ready(a *model.Allocation) (ready bool, since int64) {
 	for _, t := range o.group.Tasks {
-		if t.Lifecycle != nil && !t.Lifecycle.Sidecar {
+		if !lasts(t) {
 			continue
 		}
 		ok, from := o.taskReady(a, t.Name)
