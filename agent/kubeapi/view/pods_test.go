@@ -83,7 +83,9 @@ func TestLifeOfAPod(t *testing.T) {
 	s.want("its last run", []any{c.RestartCount, c.LastTerminationState.Terminated.Reason, c.LastTerminationState.Terminated.ExitCode}, "[2 OOMKilled 137]")
 
 	s.report(a)
-	s.entered = func() { s.want("from the first entry on", get[*corev1.Pod](s, "Pod", name).DeletionTimestamp != nil, "true") }
+	s.entered = func() {
+		s.want("from the first entry on", get[*corev1.Pod](s, "Pod", name).DeletionTimestamp != nil, "true")
+	}
 	s.stop(a)
 	s.entered = nil
 	s.want("stopping", s.line(name), "Running 0/1 Terminating")
