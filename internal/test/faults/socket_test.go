@@ -12,7 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-// TestTaskSocket asks secrets/api.sock from inside tasks whose directories have long paths.
+// TestTaskSocket asks secrets/api.sock and the Kubernetes API from inside tasks whose directories have long paths.
 func TestTaskSocket(t *testing.T) {
 	t.Parallel()
 	s, a := single(t)
@@ -32,7 +32,7 @@ func TestTaskSocket(t *testing.T) {
 		job := s.Script(driver, model.JobTypeService, driver, 1, "")
 		task := job.TaskGroups[0].Tasks[0]
 		task.Name = strings.Repeat("t", 60)
-		task.Identity = &model.WorkloadIdentity{Env: true}
+		task.Identity = &model.WorkloadIdentity{Env: true, Kubernetes: true}
 		task.Resources.MemoryMB = 64
 		task.Config = map[string]any{"command": command}
 		if driver == "docker" {
@@ -45,10 +45,11 @@ func TestTaskSocket(t *testing.T) {
 	token := ""
 	answers := func(when string, jobs int) {
 		t.Helper()
-		want := fmt.Sprintf("200 403 401\n200 403 401\n%d 403 401\n404 404 401\n", jobs)
+		want := fmt.Sprintf("200 403 401\n200 403 401\n%d 403 401\n404 404 401\n%[1]d 401\n", jobs)
 		for job, command := range commands {
 			s.Await(job+" is answered "+when, Patience, func() error {
-				out, err := a.CLI("alloc", "exec", "-token="+token, "-job", job, command, "/v1/status/leader", "/v1/services", "/v1/jobs", "/ui/")
+				out, err := a.CLI("alloc", "exec", "-token="+token, "-job", job, command, "/v1/status/leader", "/v1/services", "/v1/jobs", "/ui/",
+					"/api/v1/namespaces/OWN/pods")
 				if !strings.Contains(out, want) {
 					return fmt.Errorf("%v: %s", err, out)
 				}

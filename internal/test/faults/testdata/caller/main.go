@@ -1,8 +1,11 @@
 // Command caller asks a task's API socket for a path with its token, a wrong one and none, and
-// prints the statuses. Without an argument it waits, if the socket is there at its start.
+// prints the statuses. For a path below /api it asks as a pod does.
+// Without an argument it waits, if the socket is there at its start.
 package main
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"log"
 	"net"
@@ -22,12 +25,41 @@ func status(path, token string) (code int) {
 	return code
 }
 
+// podStatus asks the Kubernetes API with the service account's files, and spoils the token with a suffix.
+func podStatus(path, suffix string) (code int) {
+	read := func(name string) []byte {
+		data, err := os.ReadFile("/var/run/secrets/kubernetes.io/serviceaccount/" + name)
+		if os.Getenv("NOMAD_SECRETS_DIR") != "/secrets" {
+			data, err = os.ReadFile(os.Getenv("NOMAD_SECRETS_DIR") + "/serviceaccount/" + name)
+		}
+		if err != nil {
+			log.Fatal(err)
+		}
+		return data
+	}
+	conf := &tls.Config{RootCAs: x509.NewCertPool()}
+	conf.RootCAs.AppendCertsFromPEM(read("ca.crt"))
+	c, err := tls.Dial("tcp", net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")), conf)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	path = strings.ReplaceAll(path, "OWN", string(read("namespace")))
+	fmt.Fprintf(c, "GET %s HTTP/1.0\r\nAuthorization: Bearer %s%s\r\n\r\n", path, read("token"), suffix)
+	fmt.Fscan(c, new(string), &code)
+	return code
+}
+
 func main() {
 	if len(os.Args) == 1 {
 		status("/", "")
 		time.Sleep(time.Hour)
 	}
 	for _, path := range os.Args[1:] {
+		if strings.HasPrefix(path, "/api") {
+			fmt.Println(podStatus(path, ""), podStatus(path, "wrong"))
+			continue
+		}
 		fmt.Println(status(path, os.Getenv("NOMAD_TOKEN")), status(path, "wrong"), status(path, ""))
 	}
 }
