@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"syscall"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -138,7 +139,11 @@ func (c *controller) reconcile(ctx context.Context, key string) error {
 		return nil
 	}
 	site.Object["status"] = status
-	if _, err := c.websites.UpdateStatus(ctx, site, metav1.UpdateOptions{FieldManager: manager}); err != nil {
+	_, err = c.websites.UpdateStatus(ctx, site, metav1.UpdateOptions{FieldManager: manager})
+	if apierrors.IsConflict(err) {
+		return nil // the informer is about to deliver the newer Website
+	}
+	if err != nil {
 		return fmt.Errorf("writing its status: %w", err)
 	}
 	log.Printf("website %s: %d ready", key, ready)
