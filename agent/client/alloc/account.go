@@ -72,7 +72,8 @@ type serviceAccount struct {
 func (s *serviceAccount) Fetch(_ context.Context, p *startPlan) (err error) {
 	s.port = accountPort{Address: net.JoinHostPort(accountHost, "0")}
 	if n := p.attached.Task(s.task).Network; n != nil {
-		if s.port.Netns = n.Path; n.Path == "" && n.Mode == plugins.NetNone {
+		s.port.Netns = n.Path
+		if n.Path == "" && n.Mode == plugins.NetNone {
 			return errors.New("identity: kubernetes = true needs a network that the node has made: use the group's network { mode = \"bridge\" }")
 		}
 	}

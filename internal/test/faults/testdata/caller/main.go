@@ -27,11 +27,12 @@ func status(path, token string) (code int) {
 
 // podStatus asks the Kubernetes API with the service account's files, and spoils the token with a suffix.
 func podStatus(path, suffix string) (code int) {
+	dir := os.Getenv("NOMAD_SECRETS_DIR")
+	if dir == "/secrets" { // in a container
+		dir = "/var/run/secrets/kubernetes.io"
+	}
 	read := func(name string) []byte {
-		data, err := os.ReadFile("/var/run/secrets/kubernetes.io/serviceaccount/" + name)
-		if os.Getenv("NOMAD_SECRETS_DIR") != "/secrets" {
-			data, err = os.ReadFile(os.Getenv("NOMAD_SECRETS_DIR") + "/serviceaccount/" + name)
-		}
+		data, err := os.ReadFile(dir + "/serviceaccount/" + name)
 		if err != nil {
 			log.Fatal(err)
 		}
