@@ -65,6 +65,7 @@ accept: accept-hosts test-upgrade ## what takes long: virtual machines, a thousa
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestNetworkAfterUpgrade$$' -count=1 -v -timeout 30m -network-upgrade
 	$(GO) test ./internal/test/faults -run '^TestKubernetesPolicies$$' -count=1 -v -timeout 30m -kubernetes-policies
+	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestManifestsAfterUpgrade$$' -count=1 -timeout 30m -objects-upgrade
 	./internal/test/csiplugin/sanity.sh
 	./internal/setup/setup.sh postgresql
 	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50

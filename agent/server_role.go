@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"io"
+	"net/http"
 	"path/filepath"
 	"time"
 
@@ -36,7 +37,7 @@ type serverRole struct {
 	rpc      *rpc.Server
 	server   *server.Server
 	auth     *auth.Server
-	front    *kubeapi.Front
+	front    http.Handler // the Kubernetes API
 }
 
 // router tells the transport who leads.
@@ -102,17 +103,19 @@ func (a *Agent) newServer() error {
 	}
 	s.tunnels = rpc.NewTunnels(rpc.TunnelsConfig{Authorize: server.AuthorizeTunnel(s.store), Logger: a.log.With("component", "tunnel")})
 	s.rpc = rpc.NewServer(rpc.Config{Router: router{a}, Pool: a.pool, Regions: regions{a}, Guard: a.guard, Tunnels: s.tunnels, Logger: a.log.With("component", "rpc")})
+	var front *kubeapi.Front // which needs the server, and gives it a task
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
-		Logger: a.log, Metrics: a.registry, LeaderTasks: func() []loop.Task { return []loop.Task{s.front.CollectorTask(auth.AsRoot)} },
+		Logger: a.log, Metrics: a.registry, LeaderTasks: func() []loop.Task { return []loop.Task{front.CollectorTask(auth.AsRoot)} },
 	})
 	if err != nil {
 		return err
 	}
 	a.guardServer(s)
-	s.front = kubeapi.New(kubeapi.Config{
+	front = kubeapi.New(kubeapi.Config{
 		Store: s.store, Servers: s.rpc.Caller(), Guard: a.guard, Secrets: s.server.Secrets(), Address: a.ends.http.advertise, Logger: a.log.With("component", "kubeapi"),
 	})
+	s.front = front
 	rpc.Handle(s.rpc, msg.AgentKeyring, a.keyring)
 	rpc.Handle(s.rpc, msg.AgentClock, tellTime)
 	rpc.Handle(s.rpc, msg.AgentTrust, a.moveTrust)

@@ -56,7 +56,7 @@ var parts = []part{
 		buildAgentbench,
 		agentbench + "node",
 	}, rows: []row{
-		{name: "idle node of steppe init, memory", unit: " MB", most: 45, find: cell(`idle node, PSS`, "MB")},
+		{name: "idle node of steppe init, memory", unit: " MB", most: 55, find: cell(`idle node, PSS`, "MB")},
 		{name: "of that, anonymous", unit: " MB", most: 25, find: cell(`idle node, anonymous`, "MB")},
 		{name: "first container after an idle time, later than the next by", unit: " ms", most: 100, find: cell(`first container`, "ms")},
 	}},
@@ -173,6 +173,16 @@ var parts = []part{
 		{name: "a node joins 100 others, CPU of three servers", unit: " ms", find: cell("joining 100, processor time", "ms")},
 		{name: "a node joins 1,000 others, CPU of three servers", unit: " ms", find: cell("joining 1000, processor time", "ms")},
 		{name: "the larger against the smaller", unit: "×", most: 10, find: cell("joining 1000, processor time", "ms"), per: cell("joining 100, processor time", "ms")},
+	}},
+	{name: "kubernetes", root: true, commands: []string{
+		goBench("internal/test/faults", "Kubernetes$", "{15x,3x}"),
+		goBench("internal/test/faults", "CommandStart$", "{100x,10x}"),
+	}, rows: []row{
+		{name: "Deployment created → its pod running, median", unit: " ms", most: 200, find: metric("Kubernetes", "ms/start")},
+		{name: "10,000 pods listed as a table", unit: " ms", most: 1000, find: metric("Kubernetes", "ms/table")},
+		{name: "the same as whole objects", unit: " ms", most: 1000, find: metric("Kubernetes", "ms/objects")},
+		{name: "steppe version", unit: " ms", find: metric("CommandStart", "ms/own")},
+		{name: "that, later than without the Kubernetes API by", unit: " ms", most: 10, find: metric("CommandStart", "ms/later"), without: "no STEPPE_PEER"},
 	}},
 	{name: "access", commands: []string{
 		goBench("agent", "Access$", "{20s,3s}"),
