@@ -68,7 +68,8 @@ func (q *request) check(a access) error {
 func (q *request) checkAnywhere(a access) error {
 	reads := a.verb == "get" || a.verb == "list" || a.verb == "watch"
 	for ns := range q.snap.Namespaces(state.Range{}) {
-		if a.namespace = ns.Name; reads && q.check(a) == nil {
+		a.namespace = ns.Name
+		if reads && q.check(a) == nil {
 			return nil
 		}
 	}

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
@@ -95,6 +96,9 @@ func (q *request) serve() error {
 	q.target = parseTarget(q.r.URL.Path)
 	if err := q.authenticate(); err != nil {
 		return err
+	}
+	if q.r.Header.Get("Impersonate-User") != "" {
+		return failure(http.StatusForbidden, metav1.StatusReasonForbidden, "nobody can act as another user: leave out --as, and give that user's token with --token")
 	}
 	if q.plural == "" {
 		return q.serveDiscovery()

@@ -151,7 +151,9 @@ func (q *request) checkWritable(current kinds.Object) error {
 // viewOnly returns the refusal to change an object that has no row. current may be nil.
 func (q *request) viewOnly(current kinds.Object) error {
 	text := fmt.Sprintf("%s show Steppe's own state, and cannot be written", q.res.Plural)
-	if current != nil && len(current.GetOwnerReferences()) > 0 {
+	if claim, ok := current.(*corev1.PersistentVolumeClaim); ok {
+		text = fmt.Sprintf("it is only a view of a StatefulSet's volume: steppe volume delete -namespace %s '%s' deletes that with its data", q.namespace, claim.Spec.VolumeName)
+	} else if current != nil && len(current.GetOwnerReferences()) > 0 {
 		owner := current.GetOwnerReferences()[0]
 		text = fmt.Sprintf("it is only a view of the %s %s: change that", owner.Kind, owner.Name)
 	} else if current != nil {

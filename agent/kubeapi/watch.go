@@ -2,6 +2,7 @@ package kubeapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,7 +39,9 @@ type watcher struct {
 	*request
 	selection selection
 	replay    *state.Replay
-	control   *http.ResponseController
+	// reader shows the replay's state, or is nil. It remembers what it has decoded for the next entry.
+	reader  *view.Reader
+	control *http.ResponseController
 }
 
 func (q *request) watch() error {
@@ -149,9 +152,14 @@ func (w *watcher) drain(ctx context.Context) error {
 		before := w.replay.Snapshot()
 		changes, err := w.replay.Step()
 		if len(changes) == 0 {
+			if w.replay.Snapshot() != before {
+				w.reader = nil
+			}
 			return err
 		}
-		events, err := w.eventsOf(before, w.replay.Snapshot(), changes)
+		earlier := cmp.Or(w.reader, w.viewOf(before))
+		w.reader = w.viewOf(w.replay.Snapshot())
+		events, err := w.eventsOf(earlier, w.reader, changes)
 		if err != nil {
 			return err
 		}
@@ -187,8 +195,7 @@ func (w *watcher) finishRound(due bool) error {
 }
 
 // eventsOf compares the objects that one log entry has touched.
-func (w *watcher) eventsOf(before, after *state.Snapshot, changes []state.Change) (events []event, err error) {
-	earlier, later := w.viewOf(before), w.viewOf(after)
+func (w *watcher) eventsOf(earlier, later *view.Reader, changes []state.Change) (events []event, err error) {
 	for _, name := range view.Touched(w.res, earlier, later, changes) {
 		if w.namespace != "" && name.Namespace != w.namespace || w.name != "" && name.Name != w.name || !w.visible(name) {
 			continue

@@ -45,7 +45,8 @@ func (t *translation) ownWorkload(w *kubernetes.Workload, row *kube.Object, job 
 	if row == nil && job != nil && !job.Stop {
 		return model.Errorf(model.CodeConflict, "a job %q exists that is no %s: choose another name, or remove it with steppe job stop -purge", job.ID, w.Kind)
 	}
-	if t.Next.Waiting = w.Waiting; w.Waiting != "" {
+	t.Next.Waiting = w.Waiting
+	if w.Waiting != "" {
 		return t.register(&t.request.Later, w.After.HCL, job, false)
 	}
 	settled := row != nil && row.Waiting == "" && job != nil

@@ -160,7 +160,7 @@ func (e *Edit) report(out *Edited, source *jsonDocument, before, after *converte
 // keptByAPI reports whether a field that no job has still works for clients of the API.
 func keptByAPI(field string) bool {
 	name := field[strings.LastIndexByte(field, '.')+1:]
-	return strings.Contains(field, ".metadata") || hasWord("revisionHistoryLimit serviceAccountName serviceAccount clusterIPs", name)
+	return strings.Contains(field, ".metadata") || hasWord("revisionHistoryLimit serviceAccountName serviceAccount clusterIPs stdinOnce", name)
 }
 
 var lineReference = regexp.MustCompile(`\bline (\d+)`)
