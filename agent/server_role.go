@@ -113,7 +113,7 @@ func (a *Agent) newServer() error {
 	}
 	a.guardServer(s)
 	front = kubeapi.New(kubeapi.Config{
-		Store: s.store, Servers: s.rpc.Caller(), Guard: a.guard, Secrets: s.server.Secrets(), Address: a.ends.http.advertise, Logger: a.log.With("component", "kubeapi"),
+		Store: s.store, Servers: s.rpc.Caller(), Guard: a.guard, Secrets: s.server.Secrets(), Logger: a.log.With("component", "kubeapi"),
 	})
 	s.front = front
 	rpc.Handle(s.rpc, msg.AgentKeyring, a.keyring)

@@ -50,8 +50,6 @@ type Config struct {
 	Servers rpc.Caller
 	Guard   rpc.Guard
 	Secrets Secrets
-	// Address is the IP address and port at which clients reach this API. It may be empty.
-	Address string
 	Logger  *slog.Logger
 }
 
@@ -168,7 +166,6 @@ func (q *request) view() *view.Reader {
 
 func (q *request) viewConfig() view.Config {
 	return view.Config{
-		Address:  q.cfg.Address,
 		Open:     func(v *model.SealedVariable) (*model.Variable, error) { return q.cfg.Secrets.Open(q.ctx, v) },
 		OpenText: func(owner, text string) (string, error) { return q.cfg.Secrets.OpenText(q.ctx, owner, text) },
 	}

@@ -49,10 +49,6 @@ func TestServicesAndEndpoints(t *testing.T) {
 	s.do(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: s.reader().Node("n0").ID, Status: model.NodeStatusDown}}})
 	ingress := get[*corev1.Service](s, "Service", "web").Status.LoadBalancer.Ingress
 	s.want("balancer", []any{len(ingress), ingress[0].IP}, "[1 10.0.0.2]")
-
-	api, err := Config{Address: "10.0.0.1:4646"}.At(s.snap()).Get(resourceOf("Service"), Name{home, "kubernetes"})
-	s.check(err)
-	s.want("the API's own", api.(*corev1.Service).Spec.ClusterIP, "10.0.0.1")
 }
 
 const (

@@ -167,7 +167,7 @@ func containerStates(st *model.TaskState, over bool) (now, last corev1.Container
 		}
 		t := now.Terminated
 		if cause != nil {
-			t.ExitCode, t.Reason, t.Message = exitNotStarted, "StartError", cause.DisplayMessage
+			t.ExitCode, t.Reason, t.Message = exitNotStarted, choose(isPullFailure(cause), "ErrImagePull", "StartError"), cause.DisplayMessage
 		} else if st.Successful() && !st.StartedAt.IsZero() {
 			t.ExitCode, t.Reason = 0, "Completed"
 		}

@@ -3,33 +3,18 @@ package view
 import (
 	"bytes"
 	"cmp"
-	"net/netip"
 	"strconv"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )
 
-// apiService is the name of the Service that stands for this API, in the default namespace.
-const apiService = "kubernetes"
-
 func serviceSource() source {
-	own := completed((*Reader).service)
 	return source{
-		tables: []state.Table{state.TableServiceAddresses, state.TableJobs, state.TableNodes},
-		get: func(r *Reader, res *kinds.Resource, name Name) (kinds.Object, error) {
-			o, err := own(r, res, name)
-			if o == nil && name == (Name{model.DefaultNamespace, apiService}) {
-				o = r.apiService(res, name)
-			}
-			return o, err
-		},
-		derived: func(_ *Reader, _ Query, names *nameSet) { names.add(model.DefaultNamespace, apiService) },
+		tables:  []state.Table{state.TableServiceAddresses, state.TableJobs, state.TableNodes},
+		get:     completed((*Reader).service),
 		touched: touchedServices,
 	}
 }
@@ -51,22 +36,6 @@ func touchedServices(e *entry, names *nameSet) {
 			names.add(row.Key.Namespace, row.Key.Name)
 		}
 	}
-}
-
-// apiService returns the Service of this API, or nil if its address is not known.
-func (r *Reader) apiService(res *kinds.Resource, name Name) kinds.Object {
-	address, err := netip.ParseAddrPort(strings.TrimPrefix(strings.TrimPrefix(r.cfg.Address, "https://"), "http://"))
-	if err != nil {
-		return nil
-	}
-	s := made(res, name, uidOf(res.Kind, name), 0, 1).(*corev1.Service)
-	port := int32(address.Port())
-	s.Spec = corev1.ServiceSpec{
-		Type: corev1.ServiceTypeClusterIP, SessionAffinity: corev1.ServiceAffinityNone,
-		ClusterIP: address.Addr().String(), ClusterIPs: []string{address.Addr().String()},
-		Ports: []corev1.ServicePort{{Name: "https", Protocol: corev1.ProtocolTCP, Port: port, TargetPort: intstr.FromInt32(port)}},
-	}
-	return s
 }
 
 // service has no address until a job has named it.

@@ -52,8 +52,6 @@ type Config struct {
 	// Servers are asked for usage, with the caller's credential in Context. Both are nil while watching.
 	Context context.Context
 	Servers rpc.Caller
-	// Address is the IP address and port at which clients reach this API, for the Service "kubernetes". It may be empty.
-	Address string
 }
 
 // Reader shows one snapshot. It remembers what it has decoded, so only one goroutine may use it.

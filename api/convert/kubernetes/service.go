@@ -246,7 +246,7 @@ func (w *workload) announceAll(s *service) {
 			}
 		}
 	}
-	if has() {
+	if has() || w.all.editing { // a client of the API expects no name without a Service
 		return
 	}
 	w.note(w.pod.Containers[0].line(""), differs, "no port is known; if others connect to %q, add ports: [{containerPort: NUMBER}]", s.name)
