@@ -44,6 +44,8 @@ type Options struct {
 	Stored func(VolumeQuery) Stored
 	// Network, if set, tells whether the cluster's network is on, which policies need. Otherwise it counts as off.
 	Network func() Network
+	// NoKubernetesAPI says that the cluster is too old to serve that API.
+	NoKubernetesAPI bool
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
 	Env, EnvFiles, Profiles []string
 	Project                 string

@@ -3,48 +3,62 @@ package job
 import (
 	"cmp"
 	"context"
-	"maps"
-	"path"
-	"regexp"
+	"crypto/sha256"
+	"encoding/json"
 	"slices"
-	"strings"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/rollout"
 )
 
 // cluster implements kubernetes.Cluster with the API, for one conversion.
 type cluster struct {
-	ctx    context.Context
-	client *api.Client
-	pruned map[string]string
-	jobs   map[string]*model.JobListStub
-	items  map[string]map[string]string
-	err    error // the first error from reading variables or jobs
+	ctx     context.Context
+	client  *api.Client
+	objects *objectIndex
+	pruned  map[string]string
+	items   map[string]map[string]string // of variables and records
+	err     error                        // the first error from reading variables or jobs
 }
 
 // Records implements kubernetes.Cluster. It omits workloads whose jobs have been stopped or purged.
-func (c *cluster) Records(namespace string) (records []*model.Variable, err error) {
-	list, _, err := c.client.Variables().List(c.ctx, &api.Query{Namespace: namespace, Prefix: kubernetes.Records})
-	if len(list) == 0 {
-		return nil, unlessAbsent(err)
+func (c *cluster) Records(namespace string) ([]*model.Variable, error) {
+	records, err := c.storedRecords(namespace)
+	if err != nil || len(records) == 0 {
+		return nil, err
 	}
 	jobs, _, err := c.client.Jobs().List(c.ctx, &api.Query{Namespace: namespace})
+	runs := map[string]bool{}
 	for _, j := range jobs {
-		c.jobs[keyOf(namespace, j.ID)] = j
+		runs[j.ID] = !j.Stop
 	}
-	slices.SortFunc(list, func(a, b *model.Variable) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
-	for _, v := range list {
-		v.Items = c.Items(namespace, v.Path)
+	return slices.DeleteFunc(records, func(v *model.Variable) bool {
 		id := v.Items[kubernetes.RecordJob]
-		if j := c.jobs[keyOf(namespace, id)]; v.Items != nil && (id == "" || j != nil && !j.Stop) {
-			records = append(records, v)
+		return v.Items == nil || id != "" && !runs[id] && v.Items[kubernetes.RecordWaiting] == ""
+	}), cmp.Or(err, c.err)
+}
+
+// storedRecords returns all records of a namespace, oldest first.
+func (c *cluster) storedRecords(namespace string) ([]*model.Variable, error) {
+	if list, err := c.objects.list(c.ctx, namespace); err != nil {
+		return nil, err
+	} else if list != nil {
+		records := c.objects.records(namespace)
+		for _, v := range records {
+			c.items[keyOf(namespace, v.Path)] = v.Items
 		}
+		return records, nil
 	}
-	return records, cmp.Or(err, c.err)
+	records, _, err := c.client.Variables().List(c.ctx, &api.Query{Namespace: namespace, Prefix: kubernetes.Records})
+	slices.SortFunc(records, func(a, b *model.Variable) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	for _, v := range records {
+		v.Items = c.Items(namespace, v.Path)
+	}
+	return records, unlessAbsent(err)
 }
 
 // unlessAbsent returns nil for "not found" and "permission denied", and any other error unchanged.
@@ -72,30 +86,69 @@ func (c *cluster) Items(namespace, path string) map[string]string {
 // Pruned implements kubernetes.Cluster.
 func (c *cluster) Pruned(namespace, path string) bool { return c.pruned[keyOf(namespace, path)] != "" }
 
+// conversion is that of a command's manifests together with the cluster's objects.
+type conversion struct {
+	sources []convert.Source
+	options convert.Options
+	pruned  map[string]string
+	outcome [sha256.Size]byte
+}
+
+// run converts the manifests, and returns a digest of what is to be written.
+func (v *conversion) run(ctx context.Context, objects *objectIndex) (r *kubernetes.Applied, c *cluster, digest [sha256.Size]byte, err error) {
+	c = &cluster{ctx: ctx, client: objects.o.Client, objects: objects, pruned: v.pruned, items: map[string]map[string]string{}}
+	if r, err = kubernetes.Apply(v.sources, v.options, c); err != nil {
+		return nil, nil, digest, err
+	}
+	files := seq.Map(r.Jobs, func(j *convert.Job) []byte { return j.HCL })
+	text, err := json.Marshal([]any{files, r.Policies, r.Records, r.Count(convert.Refused)})
+	return r, c, sha256.Sum256(text), cmp.Or(err, c.err)
+}
+
+// holds reports whether the conversion, which is nil without manifests, has the same outcome with newer objects.
+func (v *conversion) holds(ctx context.Context, objects *objectIndex) bool {
+	if v == nil {
+		return true
+	}
+	_, _, digest, err := v.run(ctx, objects)
+	return err == nil && digest == v.outcome
+}
+
 // manifests converts Kubernetes sources together with the objects already applied to the cluster.
 func (s *set) manifests(ctx context.Context, sources []convert.Source, o convert.Options) (_ *convert.Result, err error) {
-	if s.unlisted != nil {
+	if _, err := s.objects.list(ctx, namespaceOf(s.o)); err != nil {
+		return nil, err
+	}
+	o.NoKubernetesAPI = s.objects.inVariables
+	if err := unlessAbsent(s.unlisted); err != nil {
+		return nil, err
+	}
+	if s.unlisted != nil && s.objects.inVariables {
 		r, err := convertKubernetes(sources, o)
-		if err = cmp.Or(err, unlessAbsent(s.unlisted)); err == nil {
+		if err == nil {
 			s.o.Say("Only these files count, because the manifests of earlier commands cannot be read: %v", s.unlisted)
 		}
 		return r, err
 	}
-	c := &cluster{ctx: ctx, client: s.o.Client, jobs: map[string]*model.JobListStub{}, items: map[string]map[string]string{}}
+	s.conversion = &conversion{sources: sources, options: o}
 	if s.options.prune {
-		if c.pruned, err = s.unwanted(ctx); err != nil {
+		if s.conversion.pruned, err = s.unwanted(ctx); err != nil {
 			return nil, err
 		}
 	}
-	r, err := kubernetes.Apply(sources, o, c)
+	r, c, digest, err := s.conversion.run(ctx, s.objects)
 	if err != nil {
 		return nil, err
 	}
+	s.conversion.outcome = digest
 	r.Jobs = slices.DeleteFunc(r.Jobs, func(j *convert.Job) bool {
-		s.reached[keyOf(j.Namespace, j.ID)] = r.Before[j] != nil
+		s.reached[keyOf(j.Namespace, j.ID)] = r.Before[j] != nil || r.Released[j] != nil
+		if v := r.Released[j]; v != nil {
+			s.released = append(s.released, v)
+		}
 		return r.Before[j] != nil && !c.mayUpdate(r, j)
 	})
-	s.records, s.recorded = r.Records, c.items
+	s.records, s.recorded, s.earlierPolicies = r.Records, c.items, r.EarlierPolicies
 	return &r.Result, c.err
 }
 
@@ -112,55 +165,10 @@ func (c *cluster) mayUpdate(r *kubernetes.Applied, j *convert.Job) bool {
 	text, _, err := c.client.Jobs().Submission(c.ctx, j.ID, have.Version, q)
 	c.err = cmp.Or(c.err, unlessAbsent(err))
 	for _, known := range [][]byte{r.Before[j], r.BeforeEarlier[j], j.HCL, j.Earlier()} {
-		if err == nil && text != nil && sameJobFile(have, text.Source, string(known)) {
+		if err == nil && text != nil && kubernetes.SameJobFile([]byte(text.Source), known) {
 			return true
 		}
 	}
 	r.Note(j.From, convert.Refused, "the job %q has changed since its manifest was run: first run that manifest again, with steppe job run FILE", j.ID)
 	return false
-}
-
-var countLine = regexp.MustCompile(`(?m)^    count += \d+\n+`)
-
-// sameJobFile compares two converted files of a job. A change of replicas does not change an autoscaled job, which
-// therefore keeps the file from before that change.
-func sameJobFile(job *model.Job, a, b string) bool {
-	if slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).Autoscaled) {
-		return countLine.ReplaceAllString(a, "") == countLine.ReplaceAllString(b, "")
-	}
-	return a == b
-}
-
-// record adds the step that stores a Kubernetes object's record, for later conversions.
-func (s *set) record(v *model.Variable) {
-	key := keyOf(v.Namespace, v.Path)
-	s.wanted[key] = "variable"
-	kind, name, shown := recordName(v.Path)
-	st := s.add(verbUnchanged, kind, v.Namespace, name, nil)
-	st.listed = true
-	st.record = true
-	st.hidden = !shown
-	if maps.Equal(s.recorded[key], v.Items) {
-		return
-	}
-	st.verb = verbUpdate
-	if s.recorded[key] == nil {
-		st.verb = verbCreate
-	}
-	st.do = func(ctx context.Context) error {
-		_, _, err := s.o.Client.Variables().Put(ctx, v, nil, &api.Query{Namespace: v.Namespace})
-		return err
-	}
-}
-
-// recordName returns the kind and name under which a variable's step is shown. Records of workloads, ConfigMaps
-// and Secrets are not shown, because their jobs and variables are.
-func recordName(variable string) (kind, name string, shown bool) {
-	rest, is := strings.CutPrefix(variable, kubernetes.Records)
-	if !is {
-		return "variable", variable, true
-	}
-	kind = path.Dir(rest)
-	ownStep := strings.Fields("Service PodDisruptionBudget HorizontalPodAutoscaler PersistentVolume PersistentVolumeClaim Ingress Gateway HTTPRoute")
-	return kind, path.Base(rest), slices.Contains(ownStep, kind)
 }

@@ -10,7 +10,11 @@ import (
 )
 
 // leftJobs adds the steps for jobs that an earlier apply of this set created, and that are no longer in the files.
-func (s *set) leftJobs(ctx context.Context, b *bundle) error {
+func (s *set) leftJobs(ctx context.Context, b *bundle, gone map[string]string) error {
+	unmarked, err := s.leftWorkloads(ctx, gone)
+	if err != nil {
+		return err
+	}
 	wanted := map[string]bool{}
 	for _, l := range b.jobs {
 		wanted[keyOf(l.job.Namespace, l.job.ID)] = true
@@ -20,7 +24,8 @@ func (s *set) leftJobs(ctx context.Context, b *bundle) error {
 		return err
 	}
 	for _, j := range all {
-		if j.Meta[setMeta] != s.name() || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
+		member := j.Meta[setMeta] == s.name() || j.Meta[setMeta] == "" && unmarked[keyOf(j.Namespace, j.ID)]
+		if !member || j.ParentID != "" || wanted[keyOf(j.Namespace, j.ID)] {
 			continue
 		}
 		if s.place == nil || slices.Contains(s.place.files, keyOf(j.Namespace, j.ID)) {
@@ -49,6 +54,7 @@ func (s *set) purge(j *model.JobListStub) *step {
 	})
 	st.index = j.JobModifyIndex
 	st.purges = model.NamespacedID{Namespace: j.Namespace, ID: j.ID}
+	st.part = &api.ObjectsWrite{Purge: []model.NamespacedID{st.purges}}
 	return st
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -119,9 +120,17 @@ func (s *set) policies(b *bundle) error {
 // policy adds the step for one policy. have is the stored one, or nil.
 func (s *set) policy(b *bundle, p *convert.Policy, have *policy.Policy) error {
 	p.Owner = s.name()
+	if s.earlierPolicies[p] && have == nil { // it was left out while the network was off
+		return nil
+	} else if s.earlierPolicies[p] {
+		p.Owner = have.Owner
+	}
 	diff := policyDiff(have, &p.Policy)
 	// The policy of a Compose service goes with its job, whose set is checked by itself.
 	foreign := have != nil && have.Owner != p.Owner && !isOfService(&p.Policy)
+	if foreign && have.Owner == "" && s.hasObject(p) { // kubectl has made it
+		foreign = false
+	}
 	switch {
 	case diff == "" && (foreign && !s.options.force || have.Owner == p.Owner):
 		s.add(verbUnchanged, policyKind, p.Namespace, p.Name, nil)
@@ -147,7 +156,18 @@ func (s *set) policy(b *bundle, p *convert.Policy, have *policy.Policy) error {
 	if have != nil {
 		st.verb, st.index = verbUpdate, have.ModifyIndex
 	}
+	// One that may have to be left out must not make the others fail.
+	if !isOfService(&p.Policy) && (!p.Optional || b.network.state() == convert.NetworkOn) {
+		st.part = &api.ObjectsWrite{Policies: []policy.Policy{p.Policy}}
+	}
 	return nil
+}
+
+// hasObject reports whether a policy is that of a NetworkPolicy which is both in the cluster and in the files.
+func (s *set) hasObject(p *convert.Policy) bool {
+	path := kube.RecordPath("NetworkPolicy", p.Name)
+	inFiles := func(v *model.Variable) bool { return v.Namespace == p.Namespace && v.Path == path }
+	return s.objects.find(p.Namespace, path) != nil && slices.ContainsFunc(s.records, inFiles)
 }
 
 // warnOfPolicies prints the servers' warnings. It asks again, because a policy is first written before the jobs that it
@@ -217,10 +237,14 @@ func (s *set) leftPolicies(b *bundle) error {
 			continue
 		}
 		remove := func(ctx context.Context) error { return deletePolicy(ctx, s.o, p.Namespace, p.Name) }
+		var st *step
 		if isOfService(p) && s.outlives(p) {
 			s.add(verbRemove, policyKind, p.Namespace, p.Name, remove).index = p.ModifyIndex
 		} else if own && (!isOfService(p) || s.place == nil) {
-			s.left(policyKind, p.Namespace, p.Name, true, remove)
+			st = s.left(policyKind, p.Namespace, p.Name, true, remove)
+		}
+		if st != nil {
+			st.part = &api.ObjectsWrite{DeletePolicies: []model.NamespacedID{{Namespace: p.Namespace, ID: p.Name}}}
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -9,9 +10,11 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/jobdiff"
+	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -48,6 +51,8 @@ type step struct {
 	hidden     bool
 	done       bool
 
+	part *api.ObjectsWrite // replaces do, if the cluster keeps Kubernetes objects in a table
+
 	kind, namespace, name string
 	index                 uint64 // the object's modify index, if the step changes one that exists
 
@@ -73,9 +78,13 @@ type set struct {
 	listed, wanted map[string]string
 	unlisted       error // why the list cannot be read
 
-	records  []*model.Variable            // records of the Kubernetes objects in the files
-	recorded map[string]map[string]string // the items of those records as stored in the cluster
-	reached  map[string]bool              // jobs of other files that these objects change
+	objects         *objectIndex
+	conversion      *conversion                  // of the manifests, or nil
+	released        []*model.Variable            // records of other files' workloads that have been waiting for these
+	earlierPolicies map[*convert.Policy]bool     // policies of other files that these objects change
+	records         []*model.Variable            // records of the Kubernetes objects in the files
+	recorded        map[string]map[string]string // the items of those records as stored in the cluster
+	reached         map[string]bool              // jobs of other files that these objects change
 
 	images     *imageIndex
 	place      *projectPlace     // the Compose project, if the files have one
@@ -103,7 +112,7 @@ func (st *step) note() string {
 }
 
 func (a *apply) openSet(ctx context.Context, o *base.IO) *set {
-	s := &set{options: a, o: o, wanted: map[string]string{}, reached: map[string]bool{}}
+	s := &set{options: a, o: o, wanted: map[string]string{}, reached: map[string]bool{}, objects: newObjectIndex(o)}
 	s.readList(ctx)
 	return s
 }
@@ -138,7 +147,14 @@ func (s *set) compare(ctx context.Context, b *bundle) error {
 			return err
 		}
 	}
-	if err := s.leftJobs(ctx, b); err != nil { // first: they may hold ports and volumes
+	for _, v := range s.records {
+		s.wanted[keyOf(v.Namespace, v.Path)] = "variable"
+	}
+	gone, err := s.unwanted(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.leftJobs(ctx, b, gone); err != nil { // first: they may hold ports and volumes
 		return err
 	}
 	for _, l := range b.jobs {
@@ -147,13 +163,11 @@ func (s *set) compare(ctx context.Context, b *bundle) error {
 		}
 	}
 	s.steps = unguardingLast(s.steps)
-	for _, v := range s.records { // after the jobs, so that a retry after a failure still sees the changes
-		s.record(v)
-	}
-	if err := s.leftPolicies(b); err != nil {
+	if err := cmp.Or(s.addRecords(), s.leftPolicies(b)); err != nil {
 		return err
 	}
-	return s.leftVariables(ctx)
+	s.leftVariables(gone)
+	return nil
 }
 
 func (s *set) namespaces(ctx context.Context, b *bundle) error {
@@ -226,6 +240,9 @@ func (s *set) variable(ctx context.Context, v *model.Variable) error {
 		return err
 	})
 	st.diff, st.index = strings.Join(lines, "\n"), have.ModifyIndex
+	if _, ofObject := kube.KeyOfVariable(v.Namespace, v.Path); ofObject {
+		st.part = &api.ObjectsWrite{Variables: []api.ObjectVariable{{Namespace: v.Namespace, Path: v.Path, Items: v.Items, CAS: &have.ModifyIndex}}}
+	}
 	return nil
 }
 
@@ -281,14 +298,21 @@ func (s *set) job(ctx context.Context, l *loaded) error {
 	if st.verb == verbCreate {
 		s.reserveNames(st, req)
 	}
-	st.do = func(ctx context.Context) (err error) {
-		if st.registered, err = jobs.Register(ctx, job, req); err == nil {
-			warn(s.o, st.registered.Warnings)
-			note(s.o.Say, st.registered.Note)
+	st.do = func(ctx context.Context) error {
+		out, err := jobs.Register(ctx, job, req)
+		if err == nil {
+			s.registered(st, out)
 		}
 		return err
 	}
 	return nil
+}
+
+// registered takes the servers' answer to a step's registration.
+func (s *set) registered(st *step, out *api.Registered) {
+	st.registered = out
+	warn(s.o, out.Warnings)
+	note(s.o.Say, out.Note)
 }
 
 // claim marks a job as a member of the set, unless the job that exists (have, or nil) belongs to another. A single job
@@ -298,23 +322,35 @@ func (s *set) claim(l *loaded, have *model.Job) error {
 	if a.set == "" {
 		return nil
 	}
-	if job.Meta == nil {
-		job.Meta = map[string]string{}
-	}
-	job.Meta[setMeta] = s.name()
+	reached := s.reached[keyOf(job.Namespace, job.ID)] && l.converted
 	if have == nil {
+		if !reached {
+			joinSet(job, s.name())
+		}
 		return nil
 	}
 	other := have.Meta[setMeta]
-	if s.reached[keyOf(job.Namespace, job.ID)] && l.converted {
-		job.Meta[setMeta] = other
-	} else if other != "" && other != s.name() && !have.Stop && !a.force {
+	// A new meta key would replace the instances of a job that kubectl has made. The set's list has its workload.
+	if reached || other == "" && l.converted && !isProjectJob(job) && s.objects.managed(have) {
+		joinSet(job, other)
+	} else if joinSet(job, s.name()); other != "" && other != s.name() && !have.Stop && !a.force {
 		return model.Errorf(model.CodeConflict, "the job %q belongs to the set %q, not %q: -namespace NAME runs both, steppe apply -set %[2]s updates it, and -force takes it over", job.ID, path.Base(other), a.set)
 	}
 	if isProjectJob(have) && !isProjectJob(job) && s.place == nil && !have.Stop && !a.force && !a.setGiven {
 		return model.Errorf(model.CodeConflict, "the job %q belongs to the Compose project %q: -namespace NAME runs both, and -force takes it over", job.ID, a.set)
 	}
 	return nil
+}
+
+// joinSet gives a job the label of a set, unless that is empty.
+func joinSet(job *model.Job, label string) {
+	if label == "" {
+		return
+	}
+	if job.Meta == nil {
+		job.Meta = map[string]string{}
+	}
+	job.Meta[setMeta] = label
 }
 
 // unchanged handles a job whose file has not changed. A service that has failed permanently is started again,
@@ -335,17 +371,20 @@ func unchanged(ctx context.Context, o *base.IO, st *step, job *model.Job) error 
 	return err
 }
 
-// left adds the step for an object that is no longer in the files.
-func (s *set) left(kind, namespace, name string, shown bool, remove func(context.Context) error) {
-	if s.options.prune {
-		st := s.add(verbRemove, kind, namespace, name, remove)
-		st.hidden = !shown
-		if kind == "PersistentVolumeClaim" {
-			st.what += ": its volume stays"
+// left adds the step for an object that is no longer in the files, and returns it if it removes the object.
+func (s *set) left(kind, namespace, name string, shown bool, remove func(context.Context) error) *step {
+	if !s.options.prune {
+		if s.options.whole && shown {
+			s.add(verbKeep, kind, namespace, name, nil).what += ": no file has it, and -prune removes it"
 		}
-	} else if s.options.whole && shown {
-		s.add(verbKeep, kind, namespace, name, nil).what += ": no file has it, and -prune removes it"
+		return nil
 	}
+	st := s.add(verbRemove, kind, namespace, name, remove)
+	st.hidden = !shown
+	if kind == "PersistentVolumeClaim" {
+		st.what += ": its volume stays"
+	}
+	return st
 }
 
 // name returns the set's label. It includes the command's namespace, so that a directory forms a separate set in
@@ -373,62 +412,4 @@ func (s *set) unwanted(ctx context.Context) (map[string]string, error) {
 		}
 	}
 	return gone, err
-}
-
-func (s *set) leftVariables(ctx context.Context) error {
-	gone, err := s.unwanted(ctx)
-	for _, key := range base.Keys(gone) {
-		namespace, path, _ := strings.Cut(key, "/")
-		kind, name, shown := recordName(path)
-		s.left(kind, namespace, name, shown, func(ctx context.Context) error {
-			if _, err := s.o.Client.Variables().Delete(ctx, path, nil, &api.Query{Namespace: namespace}); !notFound(err) {
-				return err
-			}
-			return nil
-		})
-	}
-	return err
-}
-
-// carryOut executes the steps. A variable is added to the set's list before it is written, and dropped from it
-// only after it is deleted, so that an interruption leaves none that a later prune would miss.
-func (s *set) carryOut(ctx context.Context) error {
-	both := maps.Clone(s.listed)
-	maps.Copy(both, s.wanted)
-	for _, st := range s.steps {
-		var err error
-		if st.listed {
-			err = s.list(ctx, both)
-		}
-		if err == nil && st.first != nil {
-			err = st.first(ctx)
-		}
-		if err == nil && st.do != nil {
-			err = st.do(ctx)
-		}
-		if st.record && model.CodeOf(err) == model.CodeDenied && slices.ContainsFunc(s.steps, func(o *step) bool { return o.io != nil }) {
-			warn(s.o, fmt.Sprintf("%s is not kept for later commands, so always give its files together: %v", st.what, err))
-		} else if err != nil {
-			return fmt.Errorf("%s: %w; the earlier steps are done; run the command again to continue", st.what, err)
-		}
-		st.done = err == nil
-	}
-	s.warnOfPolicies(ctx)
-	if s.options.prune {
-		return s.list(ctx, s.wanted)
-	}
-	return nil
-}
-
-func (s *set) list(ctx context.Context, keys map[string]string) (err error) {
-	path, q := setLists+s.options.set, &api.Query{Namespace: namespaceOf(s.o)}
-	switch {
-	case maps.Equal(keys, s.listed):
-	case len(keys) == 0:
-		_, err = s.o.Client.Variables().Delete(ctx, path, nil, q)
-	default:
-		_, _, err = s.o.Client.Variables().Put(ctx, &model.Variable{Path: path, Items: keys}, nil, q)
-	}
-	s.listed = keys
-	return err
 }

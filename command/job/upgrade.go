@@ -83,10 +83,7 @@ func (u *upgrade) earlier(ctx context.Context, l *loaded, plan *api.JobPlan) (*l
 		return nil, nil, err
 	}
 	old.inNamespace(u.set.o)
-	if old.job.Meta == nil {
-		old.job.Meta = map[string]string{}
-	}
-	old.job.Meta[setMeta] = l.job.Meta[setMeta]
+	joinSet(old.job, l.job.Meta[setMeta])
 	// Pin the job to its nodes with a constraint, which unlike a volume needs no restart.
 	if len(markers(l.job)) > 0 && !rollout.IsBatch(u.have) {
 		here := &model.Constraint{LTarget: "${node.unique.id}", Operand: "set_contains_any", RTarget: strings.Join(u.nodes, ",")}

@@ -169,7 +169,7 @@ func (u *uploadRun) readImage(ctx context.Context) (*bundle, error) {
 	}
 	name := r.jobName()
 	if u.Mode != upload.Convert {
-		u.set = &set{options: u.options, o: u.o, images: b.images}
+		u.set = &set{options: u.options, o: u.o, images: b.images, objects: newObjectIndex(u.o)}
 		var err error
 		if name, err = u.nameContainer(ctx, &r.container); err != nil {
 			return nil, err

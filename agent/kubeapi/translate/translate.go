@@ -143,7 +143,9 @@ func (t *translation) records() []*model.Variable {
 			}
 		}
 	}
-	slices.SortStableFunc(records, func(a, b *model.Variable) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	slices.SortStableFunc(records, func(a, b *model.Variable) int {
+		return cmp.Or(cmp.Compare(a.CreateIndex, b.CreateIndex), cmp.Compare(a.CreateTime, b.CreateTime))
+	})
 	return records
 }
 

@@ -14,9 +14,19 @@ import (
 var (
 	// ObjectsWrite needs what CheckObject says for each object, and for its other parts what their own methods need.
 	ObjectsWrite = rpc.Method[ObjectsWriteRequest, ObjectsWriteResponse]{Name: "Objects.Write", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	// ObjectsList lists the objects of converted kinds that the caller may read. Below feature level Objects it finds nothing.
+	ObjectsList = rpc.Method[StatusRequest, ObjectsListResponse]{Name: "Objects.List", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
 	// ObjectsIndex returns an index at which a server's state has every acknowledged write.
 	ObjectsIndex = rpc.Method[Empty, WriteMeta]{Name: "Objects.Index", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
+
+// ObjectsListResponse has the objects of a namespace and of the whole cluster, oldest first, without Revisions and Sealed.
+type ObjectsListResponse struct {
+	QueryMeta
+	// Basis is nil if the caller may not read the namespace's jobs.
+	Basis   *kube.Basis
+	Objects []kube.Object
+}
 
 // ObjectsWriteRequest changes objects together with what they stand for, in one log entry. Each part names its own
 // namespace.
@@ -58,6 +68,8 @@ type ObjectsWriteResponse struct {
 	WriteMeta
 	// Stale is set if nothing was written, because what the request rests on has changed.
 	Stale bool
+	// Bases are those of the request as they are afterwards, where the caller may read jobs.
+	Bases []kube.Basis
 	// Jobs has the answers to the request's Jobs.
 	Jobs []*JobRegisterResponse
 	// Warnings are about its other parts.

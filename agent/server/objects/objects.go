@@ -87,8 +87,29 @@ func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 	if err := fsm.Gate(feature.Objects, snap.FeatureLevel()); err != nil {
 		return nil, err
 	}
+	out, err := h.write(ctx, snap, r)
+	if err != nil || out.Stale {
+		return out, err
+	}
+	for _, b := range r.Bases {
+		if rpc.PrincipalOf(ctx).May(acl.Namespace, b.Namespace, acl.ReadJob) {
+			out.Bases = append(out.Bases, h.cfg.Store.Snapshot().ObjectBasis(b.Namespace))
+		}
+	}
+	return out, nil
+}
+
+// write makes a change during its turn.
+func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
 	if done := snap.Request(r.RequestID); done != nil && r.RequestID != "" {
-		return h.commit(ctx, fsm.Command{Kind: fsm.Kind(done.Kind), RequestID: r.RequestID}, &msg.ObjectsWriteResponse{})
+		if kind := fsm.Kind(done.Kind); kind != fsm.KindWriteObjects && kind != fsm.KindDeleteObjects {
+			return nil, model.Errorf(model.CodeInvalid, "the idempotency token %q has been used for another kind of request", r.RequestID)
+		}
+		out := &msg.ObjectsWriteResponse{}
+		for range r.Jobs {
+			out.Jobs = append(out.Jobs, &msg.JobRegisterResponse{})
+		}
+		return h.commit(ctx, fsm.Command{Kind: fsm.Kind(done.Kind), RequestID: r.RequestID}, out)
 	}
 	write, out, err := h.rehearse(ctx, snap, r)
 	if err != nil || out.Stale || r.DryRun || len(write.Steps)+len(write.Put)+len(write.Delete) == 0 {
@@ -117,13 +138,14 @@ func (h *Handlers) commit(ctx context.Context, cmd fsm.Command, out *msg.Objects
 	registered := result.Jobs[max(0, len(result.Jobs)-len(out.Jobs)):] // purges come first
 	for i, job := range registered {
 		answer := out.Jobs[i]
-		answer.Index, answer.EvalCreateIndex, answer.JobModifyIndex = out.Index, job.EvalCreateIndex, job.JobModifyIndex
+		answer.Index, answer.JobModifyIndex = out.Index, job.JobModifyIndex
+		answer.EvalID, answer.EvalCreateIndex = job.EvalID, job.EvalCreateIndex
 	}
 	return out, nil
 }
 
 func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
-	if len(r.Put)+len(r.Delete)+len(r.Variables)+len(r.Namespaces)+len(r.Jobs)+len(r.Purge) == 0 {
+	if len(r.Put)+len(r.Delete)+len(r.Variables)+len(r.Namespaces)+len(r.Jobs)+len(r.Purge)+len(r.Policies)+len(r.DeletePolicies) == 0 {
 		return model.Errorf(model.CodeInvalid, "the request has nothing to write")
 	}
 	for i := range r.Put {
@@ -144,6 +166,11 @@ func (h *Handlers) row(ctx context.Context, snap *state.Snapshot, put *msg.Objec
 	next, old := put.Object, snap.Object(put.Object.Key)
 	if len(next.Manifest) > kube.MaxObjectBytes {
 		return nil, model.Errorf(model.CodeInvalid, "%s %q has %d bytes, and the limit is %d", next.Key.Kind, next.Key.Name, len(next.Manifest), kube.MaxObjectBytes)
+	}
+	if put.Overwrite {
+		if err := checkManifest(&next); err != nil {
+			return nil, model.Errorf(model.CodeInvalid, "%s %q: %w", next.Key.Kind, next.Key.Name, err)
+		}
 	}
 	next.UID, next.CreateIndex = cmp.Or(next.UID, proposal.RandomID()), 0
 	if put.Overwrite && old != nil {

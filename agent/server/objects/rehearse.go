@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -46,12 +47,15 @@ func (r *rehearsal) apply(ctx context.Context, body fsm.Body) (any, error) {
 // rehearse returns the command for a request, and the response as far as it is known before the commit.
 func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {
 	write := &fsm.WriteObjects{Bases: r.Bases, Delete: r.Delete}
+	now := h.cfg.Now().UnixNano()
 	for i := range r.Put {
 		row, err := h.row(ctx, snap, &r.Put[i])
 		if err != nil {
 			return nil, nil, err
 		}
 		if row != nil {
+			// The objects of one entry keep their order, which decides who gets a contested port.
+			row.CreateTime = cmp.Or(row.CreateTime, now+int64(i))
 			write.Put = append(write.Put, *row)
 		}
 	}

@@ -1,10 +1,43 @@
 package kubernetes
 
-// hasAccountFiles reports whether the pod's containers get the files of its service account. Kubernetes gives them
-// unless a pod declines. Here it has to ask, because few use them.
+import "cmp"
+
+const accountKind = "ServiceAccount"
+
+func (d *document) readAccount() {
+	if valueOr(d.AutomountServiceAccountToken, false) {
+		d.note(0, mapped, "its pods get the files with which they reach the Kubernetes API, unless they decline")
+	} else {
+		d.note(0, mapped, "its pods get the files for the Kubernetes API only if they set automountServiceAccountToken: true")
+	}
+}
+
+// asksAccountFiles reports whether the pod or else its service account asks for that account's files. Kubernetes gives
+// them unless one declines. Here one has to ask, because few pods use them.
+func (w *workload) asksAccountFiles() bool {
+	var usual *bool
+	if account := w.all.named[w.sibling(accountKind, w.account())]; account != nil {
+		usual = account.AutomountServiceAccountToken
+	}
+	return valueOr(cmp.Or(w.pod.AutomountServiceAccountToken, usual), false)
+}
+
+// hasAccountFiles reports whether the pod's containers get the files of its service account.
 func (w *workload) hasAccountFiles() bool {
-	asked := w.pod.AutomountServiceAccountToken
-	return asked != nil && *asked
+	return w.asksAccountFiles() && !w.all.options.NoKubernetesAPI
+}
+
+// noteAccount says what a pod gets for its service account, if it names one or asks for its files.
+func (w *workload) noteAccount() {
+	line := w.pod.line("serviceAccountName")
+	switch {
+	case w.hasAccountFiles():
+		w.note(line, mapped, "service account %q: the pod may do what the ACL policies of job %q allow", w.account(), w.id)
+	case w.asksAccountFiles():
+		w.note(line, differs, "service account %q: its files are missing until the cluster has the feature \"kubernetes objects\"", w.account())
+	case w.account() != "default":
+		w.note(line, dropped, "service account %q: the pod gets its files only with automountServiceAccountToken: true", w.account())
+	}
 }
 
 // accountFiles gives the task what clients in a pod need to find the Kubernetes API.

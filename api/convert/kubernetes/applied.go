@@ -16,10 +16,16 @@ import (
 )
 
 const (
-	// Records is the prefix of the variables in which a namespace keeps its applied objects, each under KIND/NAME.
+	// Records is the prefix of the paths of records, which end in KIND/NAME. A record is an applied object in the form
+	// of a variable.
 	Records = kube.Records
 	// RecordJob is the key of the item in such a variable that names a workload's job.
 	RecordJob = kube.RecordJob
+	// RecordWaiting marks, in the records that a Cluster returns, a workload whose job has not been written from its
+	// manifest, because something was missing.
+	RecordWaiting = "waiting"
+	// RecordManaged marks there an object that a client of the Kubernetes API has written.
+	RecordManaged = "managed"
 
 	recordPorts   = "image_ports"
 	recordSecrets = "tls_secrets"
@@ -41,8 +47,12 @@ type Cluster interface {
 // Applied is the result of converting sources together with the objects already in a cluster.
 type Applied struct {
 	convert.Result
-	// Records holds a record of each object in the sources. They are written in this order, after the jobs.
+	// Records holds a record of each object in the sources. They are written in this order, with or after the jobs.
 	Records []*model.Variable
+	// Released has the new record for each job of a workload that has been waiting for what the sources bring.
+	Released map[*convert.Job]*model.Variable
+	// EarlierPolicies marks the policies that the sources affect but do not define.
+	EarlierPolicies map[*convert.Policy]bool
 	// Before holds the previous job file of each job that the sources affect but do not define.
 	Before map[*convert.Job][]byte
 	// BeforeEarlier has the same files as version 0.1 wrote them.
@@ -80,6 +90,11 @@ func Apply(sources []convert.Source, o convert.Options, cluster Cluster) (*Appli
 	c.pruned = cluster.Pruned
 	before.recall(records)
 	c.recall(records)
+	for id, d := range c.named {
+		if last := before.named[id]; !d.earlier && last != nil && last.isManaged {
+			d.takeOver(last)
+		}
+	}
 	if err := cmp.Or(before.run(), c.run()); err != nil {
 		return nil, err
 	}
@@ -95,27 +110,24 @@ func (c *converter) hasClaims(records []*model.Variable) bool {
 // since returns the conversion's result without the notes and jobs of previously applied objects that are the same
 // in the conversion before.
 func (c *converter) since(before *converter) (*Applied, error) {
-	out := &Applied{Result: c.result, Before: map[*convert.Job][]byte{}, BeforeEarlier: map[*convert.Job][]byte{}}
-	former := map[[2]string]*convert.Job{}
-	for _, j := range before.result.Jobs {
-		former[[2]string{j.Namespace, j.From.File}] = j
+	out := &Applied{
+		Result: c.result, Before: map[*convert.Job][]byte{}, BeforeEarlier: map[*convert.Job][]byte{},
+		Released: map[*convert.Job]*model.Variable{}, EarlierPolicies: map[*convert.Policy]bool{},
 	}
 	out.Policies = changedPolicies(before, c)
+	for _, p := range out.Policies {
+		out.EarlierPolicies[p] = c.named[identity{policyKind, p.Namespace, p.Name}].earlier
+	}
+	sameJobs, err := c.jobsSince(before, out)
+	if err != nil {
+		return nil, err
+	}
 	out.Notes = slices.DeleteFunc(out.Notes, func(n convert.Note) bool { return before.noted[n] })
-	out.Jobs = slices.DeleteFunc(out.Jobs, func(j *convert.Job) bool {
-		old := former[[2]string{j.Namespace, j.From.File}]
-		if old == nil {
-			return false
-		}
-		if bytes.Equal(old.HCL, j.HCL) {
-			return true
-		}
-		out.Before[j], out.BeforeEarlier[j] = old.HCL, old.Earlier()
-		return false
-	})
 	for _, d := range c.documents {
-		if !d.earlier && d.Kind != "Namespace" && d.Kind != policyKind { // the cluster keeps these itself
-			v, err := d.record()
+		// Older command lines fail at the records of kinds that they do not convert.
+		unwanted := c.options.NoKubernetesAPI && (d.Kind == policyKind || d.Kind == accountKind)
+		if !d.earlier && d.Kind != "Namespace" && !unwanted {
+			v, err := d.record(sameJobs[d])
 			if err != nil {
 				return nil, err
 			}
@@ -123,6 +135,35 @@ func (c *converter) since(before *converter) (*Applied, error) {
 		}
 	}
 	return out, nil
+}
+
+// jobsSince gives out the jobs that are to be written, and returns the workloads of the sources whose files are as before.
+func (c *converter) jobsSince(before *converter, out *Applied) (same map[*document]bool, err error) {
+	former := map[identity]*convert.Job{}
+	for i, w := range before.workloads {
+		former[w.sibling(w.Kind, w.name)] = before.result.Jobs[i]
+	}
+	out.Jobs, same = nil, map[*document]bool{}
+	for i, w := range c.workloads {
+		job, old := c.result.Jobs[i], former[w.sibling(w.Kind, w.name)]
+		switch {
+		case !w.earlier:
+			same[w.document] = w.samePods && old != nil && SameJobFile(old.HCL, job.HCL)
+		case w.waits && w.lacking: // its notes are for the client that has written it
+			out.Notes = slices.DeleteFunc(out.Notes, func(n convert.Note) bool { return n.File == w.place.File })
+			continue
+		case w.waits:
+			if out.Released[job], err = w.recordOf(w.stored); err != nil {
+				return nil, err
+			}
+		case bytes.Equal(old.HCL, job.HCL):
+			continue
+		default:
+			out.Before[job], out.BeforeEarlier[job] = old.HCL, old.Earlier()
+		}
+		out.Jobs = append(out.Jobs, job)
+	}
+	return same, nil
 }
 
 // recall adds the objects that were applied earlier. An object in the sources keeps the position and job of its
@@ -150,7 +191,9 @@ func (c *converter) recall(records []*model.Variable) {
 func (c *converter) readRecord(v *model.Variable) *document {
 	d := &document{all: c, earlier: true, namespace: v.Namespace, place: convert.Place{File: v.Path, Line: 1}}
 	d.stray = fmt.Sprintf("; to forget the object: steppe var purge -namespace %s %s", v.Namespace, v.Path)
-	manifest, err := readJSON([]byte(v.Items[kube.RecordManifest]))
+	d.stored = []byte(v.Items[kube.RecordManifest])
+	d.waits, d.isManaged = v.Items[RecordWaiting] != "", v.Items[RecordManaged] != ""
+	manifest, err := readJSON(d.stored)
 	err = cmp.Or(err, json.Unmarshal([]byte(cmp.Or(v.Items[recordPorts], "{}")), &d.exposed))
 	if cmp.Or(err, json.Unmarshal([]byte(cmp.Or(v.Items[recordLabels], "null")), &d.keptLabels)) != nil {
 		d.fail(0, "the variable is not the record of an applied object")
@@ -171,62 +214,10 @@ func (c *converter) readRecord(v *model.Variable) *document {
 
 // passesOver reports whether a stored object has no part in conversions.
 func (c *converter) passesOver(kind string, object *yaml.Node) bool {
-	return kind == "ServiceAccount" || kind == "PersistentVolume" && !isSharedVolume(object) || kind == policyKind && c.options.NetworkIs(convert.NetworkOff)
+	return kind == "PersistentVolume" && !isSharedVolume(object) || kind == policyKind && c.options.NetworkIs(convert.NetworkOff)
 }
 
 func (d *document) recordPath() string { return kube.RecordPath(d.Kind, d.name) }
-
-// record returns a variable with the parts of the object that later conversions need. For a ConfigMap or Secret,
-// only the keys are kept.
-func (d *document) record() (*model.Variable, error) {
-	meta := map[string]any{"name": d.name}
-	object := map[string]any{"kind": d.Kind, "metadata": meta}
-	if s := d.all.stores[d.sibling(d.Kind, d.name)]; s != nil {
-		blanks := map[string]string{}
-		for key := range s.items {
-			blanks[key] = ""
-			if s.binary[key] {
-				blanks[key] = "/w==" // a placeholder that is binary, like the real value
-			}
-		}
-		object[map[string]string{"Secret": "data", "ConfigMap": "binaryData"}[d.Kind]] = blanks
-	} else {
-		delete(d.Metadata.Annotations, lastApplied)
-		meta["namespace"] = d.Metadata.Namespace
-		meta["labels"] = d.Metadata.Labels
-		meta["annotations"] = d.Metadata.Annotations
-		object["spec"] = plainData(child(d.node, "spec"))
-	}
-	row := kube.Object{Key: kube.Key{Namespace: d.namespace, Kind: d.Kind, Name: d.name}, Job: d.job}
-	var err error
-	if row.Manifest, err = json.Marshal(object); err != nil {
-		return nil, err
-	}
-	row.Memo, err = d.memo()
-	return row.Record(), err
-}
-
-// plainData converts a YAML node to maps, slices and strings, expanding aliases. Scalars stay strings, which is
-// how decode reads them.
-func plainData(n *yaml.Node) any {
-	switch n = resolve(n); {
-	case n.Kind == yaml.MappingNode:
-		m := map[string]any{}
-		for _, p := range pairs(n) {
-			m[p.key.Value] = plainData(p.value)
-		}
-		return m
-	case n.Kind == yaml.SequenceNode:
-		list := []any{}
-		for _, item := range n.Content {
-			list = append(list, plainData(item))
-		}
-		return list
-	case n.Kind == yaml.ScalarNode && n.Tag != "!!null":
-		return n.Value
-	}
-	return nil
-}
 
 // imagePorts looks up an image's ports and caches them in the object's record, so that applying another file later
 // does not pull this image.

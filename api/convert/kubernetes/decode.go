@@ -84,6 +84,7 @@ func child(n *yaml.Node, keys ...string) *yaml.Node {
 func (d *document) note(line int, v convert.Verdict, format string, args ...any) {
 	n := convert.Note{Place: d.place, Verdict: v, Text: fmt.Sprintf(format, args...)}
 	n.Line = cmp.Or(line, n.Line)
+	d.lacking = d.lacking || v == refused
 	if !d.all.noted[n] {
 		d.all.noted[n] = true
 		d.all.result.Notes = append(d.all.result.Notes, n)

@@ -27,7 +27,7 @@ import (
 )
 
 // kinds are read in this order, so that an object finds those that it refers to.
-var kinds = strings.Fields(`Namespace ConfigMap Secret PersistentVolume PersistentVolumeClaim
+var kinds = strings.Fields(`Namespace ServiceAccount ConfigMap Secret PersistentVolume PersistentVolumeClaim
 	Deployment StatefulSet DaemonSet ReplicaSet ReplicationController CronJob Job Pod
 	HorizontalPodAutoscaler Service PodDisruptionBudget Ingress Gateway HTTPRoute NetworkPolicy`)
 
@@ -80,6 +80,17 @@ type document struct {
 
 	keptLabels labels   // replace a workload's own labels in its job, unless nil
 	awaited    []string // what it waits for, in an Edit
+	lacking    bool     // one of its notes is a refusal
+
+	// These are set for an earlier object.
+	stored    []byte // its manifest
+	waits     bool   // see RecordWaiting
+	isManaged bool   // see RecordManaged
+
+	// These are set for an object of the sources that replaces a managed one.
+	managed   plainObject // the manifest of that
+	samePods  bool        // both describe the same pods
+	restarted string      // the time of its last kubectl rollout restart
 }
 
 // Convert converts the objects of all sources together.
@@ -179,7 +190,7 @@ func (c *converter) collect(file string, n *yaml.Node, kind string) {
 	case r != nil:
 		d.note(0, r.verdict, "%s", r.text)
 	case strings.Contains(group, ".") && group != kindGroups[d.Kind]:
-		d.note(d.line("kind"), refused, "unknown kind %q of %s, which needs its controller: delete this object, or write what it stands for", d.Kind, group)
+		d.note(d.line("kind"), refused, "unknown kind %q of %s, which needs its controller: apply it and its CustomResourceDefinition with kubectl, or write what it stands for", d.Kind, group)
 		c.unknown = append(c.unknown, d)
 	case !slices.Contains(kinds, d.Kind):
 		d.note(d.line("kind"), refused, "unknown kind %q: %s", d.Kind, suggest(d.Kind, slices.Concat(kinds, others), "these are converted: "+strings.Join(kinds, ", ")))
@@ -219,7 +230,7 @@ func (d *document) sibling(kind, name string) identity { return identity{kind, d
 // leftOut reports whether the object is one that kubectl get or helm template prints but that an installation
 // would not create.
 func (d *document) leftOut() bool {
-	if d.all.editing { // the client has decided to create it
+	if d.all.editing || d.earlier { // a client has decided to create it
 		return false
 	}
 	for _, owner := range child(d.node, "metadata", "ownerReferences").Content {
@@ -235,7 +246,7 @@ func (d *document) leftOut() bool {
 	case hook != "":
 		d.note(d.Metadata.line("annotations"), differs, "helm.sh/hook: it is applied together with the other objects")
 	case d.Kind == "Service" && d.name == "kubernetes" && d.Metadata.Labels["component"] == "apiserver":
-		d.note(0, dropped, noAPI)
+		d.note(0, dropped, "pods that have a service account's files find the Kubernetes API without it")
 		return true
 	}
 	return false
@@ -255,12 +266,14 @@ func (d *document) convert() {
 	} else if d.Kind == "Namespace" {
 		d.dropMetadata(d.Metadata, !d.keepLabels())
 	} else if d.Kind != "Pod" {
-		d.dropMetadata(d.Metadata, hasWord("NetworkPolicy ConfigMap Secret PersistentVolumeClaim PodDisruptionBudget Gateway HTTPRoute", d.Kind))
+		d.dropMetadata(d.Metadata, hasWord("ServiceAccount NetworkPolicy ConfigMap Secret PersistentVolumeClaim PodDisruptionBudget Gateway HTTPRoute", d.Kind))
 	}
 	switch d.Kind {
 	case "Namespace":
 		d.read(d.Spec, "spec", &namespaceSpec{})
 		d.note(0, mapped, "namespace %q", d.name)
+	case accountKind:
+		d.readAccount()
 	case "ConfigMap", "Secret":
 		d.readStore()
 	case "PersistentVolumeClaim":
@@ -292,7 +305,7 @@ func (d *document) dropMetadata(m metadata, labelsToo bool) {
 		d.note(m.line("annotations"), dropped, "annotations: no controller reads them")
 	}
 	if len(m.Labels) > 0 && labelsToo {
-		d.note(m.line("labels"), dropped, "labels: only those of workloads, pods and Services are kept")
+		d.note(m.line("labels"), dropped, "labels: only those of workloads, pods and Services become part of a job")
 	}
 }
 

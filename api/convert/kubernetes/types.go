@@ -17,6 +17,8 @@ type object struct {
 	BinaryData map[string]string `of:"ConfigMap"`
 	StringData map[string]string `of:"Secret"`
 	Type       string            `of:"Secret"`
+
+	AutomountServiceAccountToken *bool `of:"ServiceAccount"`
 }
 
 type metadata struct {

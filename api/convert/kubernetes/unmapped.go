@@ -19,7 +19,7 @@ const (
 	// recorded is the single note for all server-set fields of an object, because kubectl get prints many of them.
 	recorded             = "what the cluster recorded (status, uid, addresses and the like) is left out"
 	noClientCertificates = "it may ask for client certificates, which the ingress does not check: delete it if the services are safe without"
-	noAPI                = "there is no Kubernetes API"
+	noRoles              = "it has no effect: ACL policies say what a job may do"
 )
 
 // rule gives the note for fields that are not mapped. An entry name=value means that this value needs no note,
@@ -34,7 +34,11 @@ var probeHost = []rule{{"host=localhost host=127.0.0.1", refused, "a check alway
 
 // unmappedFields are keyed by the name of the structure that lacks them.
 var unmappedFields = map[string][]rule{
-	"object": {{"status", dropped, recorded}, {"immutable=false", dropped, "a variable can always be changed"}},
+	"object": {
+		{"status secrets", dropped, recorded},
+		{"immutable=false", dropped, "a variable can always be changed"},
+		{"imagePullSecrets", differs, "nodes pull with the cluster's logins: steppe registry login REGISTRY"},
+	},
 	"metadata": {{"uid resourceVersion generation creationTimestamp deletionTimestamp deletionGracePeriodSeconds selfLink managedFields ownerReferences finalizers clusterName",
 		dropped, recorded}},
 	"namespaceSpec": {{"finalizers", dropped, recorded}},
@@ -99,7 +103,7 @@ var unmappedFields = map[string][]rule{
 		{"gitRepo image", refused, "have an init container fill an emptyDir"},
 	},
 	"projection": {
-		{"serviceAccountToken", differs, "the file is missing, because " + noAPI + "; an identity block in a job file gives a token"},
+		{"serviceAccountToken", differs, "the file is missing: automountServiceAccountToken: true gives a token for the Kubernetes API, and an identity block in a job file one for others"},
 		{"clusterTrustBundle podCertificate", refused, "put the certificates in a Secret"},
 	},
 	"claimTemplate": {{"apiVersion=v1 kind=PersistentVolumeClaim status", dropped, recorded}},
@@ -149,9 +153,10 @@ var unmappedFields = map[string][]rule{
 }
 
 var unmappedKinds = []rule{
-	{"ServiceAccount Role ClusterRole", dropped, noAPI},
-	{"RoleBinding ClusterRoleBinding", differs, noAPI + ": whatever the application asks it for, such as discovery, does not work"},
-	{"CustomResourceDefinition APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", refused, noAPI + " to extend: run the application without its operator"},
+	{"Role ClusterRole", dropped, noRoles + "; kubectl apply stores the object for programs that read it"},
+	{"RoleBinding ClusterRoleBinding", differs, noRoles + ", and the application may need one, such as for discovery; kubectl apply stores the object"},
+	{"CustomResourceDefinition", refused, "only the Kubernetes API takes it: apply it, and the objects of its kind, with kubectl (see steppe kubeconfig)"},
+	{"APIService MutatingWebhookConfiguration ValidatingWebhookConfiguration", refused, "the Kubernetes API has no webhooks and no aggregated APIs: run the application without them"},
 	{"StorageClass PriorityClass RuntimeClass PodSecurityPolicy PodTemplate ControllerRevision Event Node Lease", dropped, "it describes the Kubernetes cluster and runs nothing"},
 	{"Endpoints EndpointSlice", dropped, "a service's instances come from its selector"},
 	{"ServiceMonitor PodMonitor PrometheusRule", dropped, "Prometheus finds services with nomad_sd_configs"},

@@ -73,7 +73,7 @@ func (w *workload) volumes(g *convert.Block) map[string][]mount {
 				w.fail(m.line("mountPath"), "mountPath must be a path such as /data, without a colon")
 			}
 			if m.MountPath == "/var/run/secrets/kubernetes.io/serviceaccount" { // the cluster adds it to every pod
-				w.note(m.line("mountPath"), dropped, "the service account's files: %s", noAPI)
+				w.note(m.line("mountPath"), dropped, "the service account's files are there if automountServiceAccountToken is true")
 				continue
 			}
 			if own[m.Name] != nil || v.PersistentVolumeClaim != nil || v.NFS != nil {

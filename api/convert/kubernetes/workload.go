@@ -58,6 +58,9 @@ func (d *document) readWorkload() {
 	}
 	w.meta, w.pod = w.spec.Template.Metadata, w.spec.Template.Spec
 	delete(w.meta.Annotations, lastApplied)
+	if d.restarted != "" {
+		w.meta.Annotations = merged(w.meta.Annotations, labels{restartedAt: d.restarted})
+	}
 	w.count = valueOr(cmp.Or(w.spec.Replicas, w.spec.Completions, w.spec.Parallelism), 1)
 	policies := []string{"Always"}
 	if d.Kind == "Pod" {
@@ -74,6 +77,7 @@ func (d *document) readWorkload() {
 	d.all.jobs[d.sibling("", w.id)] = true
 	d.all.workloads = append(d.all.workloads, w)
 	d.note(0, mapped, "job %q", w.id)
+	w.noteAccount()
 }
 
 func (w *workload) check() {
@@ -99,9 +103,6 @@ func (w *workload) check() {
 	}
 	if !w.matches(&s, w.meta.Labels) {
 		w.fail(w.spec.line("selector"), "the selector does not match the labels of the template")
-	}
-	if account := w.account(); account != "default" {
-		w.note(w.pod.line("serviceAccountName"), dropped, "service account %q: %s", account, noAPI)
 	}
 	for _, key := range []string{"vault.hashicorp.com/agent-inject", "sidecar.istio.io/inject", "linkerd.io/inject", "dapr.io/enabled"} {
 		if hasWord("true enabled", w.meta.Annotations[key]) {

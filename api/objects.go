@@ -1,0 +1,104 @@
+package api
+
+import (
+	"context"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/policy"
+)
+
+// Objects is the API for the Kubernetes objects that jobs are converted from, as steppe apply uses it. The caller does
+// the conversion. Programs that want the servers to do it use the Kubernetes API.
+type Objects struct{ c *Client }
+
+// Objects returns the API for Kubernetes objects.
+func (c *Client) Objects() Objects { return Objects{c} }
+
+// Object is a Kubernetes object of a kind that is converted.
+type Object struct {
+	Namespace, Kind, Name string
+	// Manifest is its JSON. That of a ConfigMap or Secret has only the keys of its values.
+	Manifest string
+	// Job is the ID of a workload's job.
+	Job string `json:",omitempty"`
+	// Memo has what the converter found out for it.
+	Memo map[string]string `json:",omitempty"`
+}
+
+// StoredObject is an object with what the servers know of it.
+type StoredObject struct {
+	Object
+	// Waiting says why a workload's job has not been written from its manifest yet.
+	Waiting string `json:",omitempty"`
+	// Managed is set if a client of the Kubernetes API has written it.
+	Managed     bool
+	ModifyIndex uint64
+}
+
+// ObjectList has the objects of a namespace that the caller may read, oldest first. The PersistentVolumes of the whole
+// cluster are among them, with an empty Namespace.
+type ObjectList struct {
+	// Basis is missing if the caller may not read the namespace's jobs.
+	Basis   *kube.Basis `json:",omitempty"`
+	Objects []StoredObject
+}
+
+// ObjectsWrite changes objects together with what they stand for: all of it, or nothing. Each part names its
+// namespace, and needs the permission that it would by itself.
+type ObjectsWrite struct {
+	// Bases are those of the lists that the jobs were converted with.
+	Bases []kube.Basis
+	// Put replaces the objects of these names. New ones count as created in this order.
+	Put    []Object
+	Delete []ObjectRef
+
+	Jobs  []ObjectJob
+	Purge []model.NamespacedID
+	// Variables are those of ConfigMaps and Secrets.
+	Variables      []ObjectVariable
+	Policies       []policy.Policy
+	DeletePolicies []model.NamespacedID
+}
+
+// ObjectRef names one version of an object.
+type ObjectRef struct {
+	Namespace, Kind, Name string
+	ModifyIndex           uint64
+}
+
+// ObjectJob is the registration of a job.
+type ObjectJob struct {
+	Job *model.Job
+	Register
+}
+
+// ObjectVariable writes a variable or, without items, deletes it.
+type ObjectVariable struct {
+	Namespace, Path string
+	Items           map[string]string
+	// CAS, if set, is the modify index that it must have, or 0 if it must not exist.
+	CAS *uint64 `json:",omitempty"`
+}
+
+// ObjectsWritten is the answer to an ObjectsWrite.
+type ObjectsWritten struct {
+	// Stale is set if nothing was written, because a basis or something with a given index has changed.
+	Stale bool
+	// Bases are those of the request as they are afterwards.
+	Bases []kube.Basis
+	// Jobs has the answers to the request's Jobs.
+	Jobs []*Registered
+	// Warnings are about its policies.
+	Warnings []string
+}
+
+// List reads the objects of a namespace. It fails with model.CodeNotFound if the cluster keeps none yet.
+func (o Objects) List(ctx context.Context, q *Query) (*ObjectList, Meta, error) {
+	return getObject[ObjectList](ctx, o.c, "/v1/objects", q)
+}
+
+// Write makes a change in one transaction.
+func (o Objects) Write(ctx context.Context, w *ObjectsWrite) (*ObjectsWritten, error) {
+	return put[ObjectsWritten](ctx, o.c, "/v1/objects", nil, w)
+}
