@@ -373,6 +373,9 @@ func (d draw) config() fsm.Body {
 	if d.count(3) == 3 {
 		return d.guarding()
 	}
+	if d.count(3) == 3 {
+		return d.objects()
+	}
 	switch d.count(12) {
 	case 9:
 		return &fsm.UpsertQuota{Quota: &tenancy.Quota{Name: d.of("q", "r"), Limits: []*tenancy.Limit{{

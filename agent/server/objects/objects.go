@@ -103,7 +103,7 @@ func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.
 func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
 	if done := snap.Request(r.RequestID); done != nil && r.RequestID != "" {
 		if kind := fsm.Kind(done.Kind); kind != fsm.KindWriteObjects && kind != fsm.KindDeleteObjects {
-			return nil, model.Errorf(model.CodeInvalid, "the idempotency token %q has been used for another kind of request", r.RequestID)
+			return nil, model.Errorf(model.CodeConflict, "request id %q was used by another command", r.RequestID)
 		}
 		out := &msg.ObjectsWriteResponse{}
 		for range r.Jobs {
