@@ -21,6 +21,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -39,6 +40,9 @@ func (q *request) attempt(change func() error) error {
 	}
 	defer unlock()
 	q.snap = q.cfg.Store.Snapshot()
+	if q.snap.FeatureLevel() < feature.Objects {
+		return apierrors.NewServiceUnavailable("the Kubernetes API takes writes once all servers are upgraded: see steppe operator feature list")
+	}
 	warnings := slices.Clone(q.warnings)
 	for range maxAttempts {
 		if err := change(); !errors.Is(err, errStale) {
@@ -92,7 +96,7 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 	if err := q.checkWritable(current); err != nil {
 		return nil, err
 	}
-	warnings, err := q.res.Prepare(next, current, q.subresource)
+	warnings, err := q.res.Prepare(next, withTypeOf(next, current), q.subresource)
 	if err != nil {
 		return nil, err
 	}
@@ -125,6 +129,18 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 		saved = next
 	}
 	return saved, err
+}
+
+// withTypeOf returns current, and lets a Secret that is shown as Opaque take the type of next. A variable has no type,
+// and neither has the record of an older command line, so the Secret may have had that one all along.
+func withTypeOf(next, current kinds.Object) kinds.Object {
+	secret, ok := current.(*corev1.Secret)
+	if !ok || secret.Type != corev1.SecretTypeOpaque {
+		return current
+	}
+	typed := *secret
+	typed.Type = cmp.Or(next.(*corev1.Secret).Type, secret.Type)
+	return &typed
 }
 
 // checkWritable refuses a write to what is only a view, and a new object where none can be.
