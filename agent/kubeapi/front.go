@@ -114,7 +114,7 @@ func (q *request) serve() error {
 func (q *request) authenticate() error {
 	about := &struct{ Namespace, Noun, Name, Op string }{q.namespace, q.plural, q.name, q.subresource}
 	needs := rpc.HandlerDecides
-	if q.r.Method != http.MethodGet {
+	if q.r.Method != http.MethodGet || q.subresource == "exec" || q.subresource == "portforward" {
 		needs = needs.Audited()
 	}
 	pass, err := rpc.Enter(q.ctx, q.cfg.Guard, needs, "Kubernetes."+q.r.Method, about)

@@ -129,31 +129,34 @@ func (q *request) exec() error {
 		return bad(msg.NoCommand)
 	}
 	start := &msg.ExecStart{QueryOptions: q.options(), AllocID: q.pod.Alloc.ID, Task: c.task, Command: command, TTY: q.flag("tty")}
-	return q.upgrade(func(s *session) (int, error) {
-		st, err := msg.ClientExec.Open(s.ctx, q.servers)
+	return q.upgrade(func(s *session) (int, error) { return q.run(s, start) })
+}
+
+// run connects a session to a command, and returns its exit code.
+func (q *request) run(s *session, start *msg.ExecStart) (int, error) {
+	st, err := msg.ClientExec.Open(s.ctx, q.servers)
+	if err != nil {
+		s.listen(func(*msg.ExecInput) {})
+		return 0, err
+	}
+	// The stream ends with the session. If it has ended sooner, Recv tells why a Send failed.
+	_ = st.Send(&msg.ExecInput{Start: start})
+	if !s.wanted.stdin && !s.wanted.tty { // a terminal would echo the end of its input
+		_ = st.Send(&msg.ExecInput{StdinEnd: true})
+	}
+	s.listen(func(in *msg.ExecInput) { _ = st.Send(in) })
+	for {
+		m, err := st.Recv()
+		if errors.Is(err, io.EOF) {
+			return 0, model.Errorf(model.CodeUnavailable, "the node did not tell how the command ended")
+		}
 		if err != nil {
-			s.listen(func(*msg.ExecInput) {})
 			return 0, err
 		}
-		// The stream ends with the session. If it has ended sooner, Recv tells why a Send failed.
-		_ = st.Send(&msg.ExecInput{Start: start})
-		if !s.wanted.stdin && !s.wanted.tty { // a terminal would echo the end of its input
-			_ = st.Send(&msg.ExecInput{StdinEnd: true})
+		if err := errors.Join(s.print(m.Stdout, false), s.print(m.Stderr, true)); err != nil || m.Exited {
+			return m.ExitCode, err
 		}
-		s.listen(func(in *msg.ExecInput) { _ = st.Send(in) })
-		for {
-			m, err := st.Recv()
-			if errors.Is(err, io.EOF) {
-				return 0, model.Errorf(model.CodeUnavailable, "the node did not tell how the command ended")
-			}
-			if err != nil {
-				return 0, err
-			}
-			if err := errors.Join(s.print(m.Stdout, false), s.print(m.Stderr, true)); err != nil || m.Exited {
-				return m.ExitCode, err
-			}
-		}
-	})
+	}
 }
 
 // attach follows a container's output. Nothing can write to the input of a task, so the first input ends the session.
@@ -161,6 +164,12 @@ func (q *request) attach() error {
 	c, err := q.startedContainer()
 	if err != nil {
 		return err
+	}
+	for i := range q.pod.Object.Spec.Containers {
+		spec := &q.pod.Object.Spec.Containers[i]
+		if spec.Name == c.name && shellOf(spec) != "" && q.flag("stdin") && q.flag("tty") {
+			return q.attachShell(c, spec)
+		}
 	}
 	sel := q.selectAll(c)
 	sel.Follow = true

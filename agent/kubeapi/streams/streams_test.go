@@ -128,7 +128,7 @@ func testPod() Pod {
 	waits.State = model.TaskPending
 	states := map[string]*model.TaskState{"web": state, "crashes": &waits, "once": {State: model.TaskRunning, StartedAt: state.StartedAt}, "new": nil}
 	return Pod{
-		Object: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "web"}}}},
+		Object: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "web", Args: []string{"/bin/bash"}, Stdin: true, TTY: true}}}},
 		Alloc:  &model.Allocation{ID: "a", TaskStates: states},
 		Task: func(name string) *model.Task {
 			if _, ok := states[name]; !ok {
@@ -195,6 +195,7 @@ func TestExecAndAttach(t *testing.T) {
 				{"exec?command=sh&tty=true", "", "{24 80}||<nil>"},
 				{"exec?command=denied", "", "||Permission denied to ann"},
 				{"attach?container=web", "", "out\n|err\n|<nil>"},
+				{"attach?container=web&tty=true&stdin=true", "", "This is a new /bin/bash, beside the container's own command.\r\n{24 80}||<nil>"},
 			} {
 				var stdout, stderr bytes.Buffer
 				size := make(sizes, 1)
@@ -203,6 +204,10 @@ func TestExecAndAttach(t *testing.T) {
 				options := remotecommand.StreamOptions{Stdout: &stdout, Stderr: &stderr, Tty: strings.Contains(c.request, "tty"), TerminalSizeQueue: size}
 				if c.stdin != "" {
 					options.Stdin = strings.NewReader(c.stdin)
+				} else if strings.Contains(c.request, "stdin") {
+					silent, end := io.Pipe()
+					defer end.Close()
+					options.Stdin = silent
 				}
 				err := must(executor(address+"/"+c.request+"&stdout=true&stderr=true")).StreamWithContext(t.Context(), options)
 				if got := fmt.Sprintf("%s|%s|%v", &stdout, &stderr, err); got != c.want {

@@ -10,6 +10,7 @@
 package translate
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -132,6 +133,12 @@ func (t *translation) warn(format string, args ...any) {
 
 // records returns the namespace's converted objects and the cluster's PersistentVolumes, oldest first.
 func (t *translation) records() []*model.Variable {
+	if t.Key.VariablePath() != "" && !t.mentioned() { // such as Helm's releases, which are written often
+		if own := t.State.Object(t.Key); own != nil {
+			return []*model.Variable{own.Record()}
+		}
+		return nil
+	}
 	var records []*model.Variable
 	for _, namespace := range []string{"", t.namespace} {
 		for o := range t.State.ObjectsIn(namespace) {
@@ -147,6 +154,12 @@ func (t *translation) records() []*model.Variable {
 		return cmp.Or(cmp.Compare(a.CreateIndex, b.CreateIndex), cmp.Compare(a.CreateTime, b.CreateTime))
 	})
 	return records
+}
+
+// mentioned reports whether another object of the namespace may refer to the changed one by its name.
+func (t *translation) mentioned() bool {
+	name := []byte(t.Key.Name)
+	return seq.Any(t.State.ObjectsIn(t.namespace), func(o *kube.Object) bool { return o.Key.VariablePath() == "" && bytes.Contains(o.Manifest, name) })
 }
 
 // remove deletes the job or policy of an object. old is nil for a variable that has no row.

@@ -1,0 +1,40 @@
+package streams
+
+import (
+	"fmt"
+	"path"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+)
+
+// shellOf returns the shell that a container with a terminal runs, or "" if it runs anything else. Without a command
+// that is taken to be sh, as in the images that people start with kubectl run -it.
+func shellOf(c *corev1.Container) string {
+	switch command := slices.Concat(c.Command, c.Args); {
+	case !c.Stdin || !c.TTY || len(command) > 1:
+	case len(command) == 0:
+		return "sh"
+	case slices.Contains([]string{"sh", "ash", "bash", "dash", "zsh"}, path.Base(command[0])):
+		return command[0]
+	}
+	return ""
+}
+
+// attachShell stands in for attaching to a container's shell, whose input cannot be reached, with a second shell in
+// that container. Other commands are not run twice, because that may do harm.
+func (q *request) attachShell(c container, spec *corev1.Container) error {
+	start := &msg.ExecStart{QueryOptions: q.options(), AllocID: q.pod.Alloc.ID, Task: c.task, Command: []string{shellOf(spec)}, TTY: true}
+	return q.upgrade(func(s *session) (int, error) {
+		_ = s.print(fmt.Appendf(nil, "This is a new %s, beside the container's own command.\r\n", start.Command[0]), false) // run reports a lost client
+		_, err := q.run(s, start)
+		if err == nil && spec.StdinOnce && q.pod.Object.Spec.RestartPolicy != corev1.RestartPolicyAlways { // kubectl now waits for the pod's end
+			signal := &msg.AllocSignalRequest{AllocID: start.AllocID, Task: c.task, Signal: "SIGKILL"}
+			signal.Namespace, signal.AuthToken = start.Namespace, start.AuthToken
+			_, err = msg.ClientAllocSignal.Call(s.ctx, q.servers, signal)
+		}
+		return 0, err
+	})
+}
