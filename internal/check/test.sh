@@ -66,5 +66,5 @@ fi
 
 say "packages"
 run ./agent/server & # it waits for elections
-run -p 4 $plain
+run -p 4 -skip '^TestGenerated$' $plain # make check runs the generators
 finish
