@@ -11,20 +11,14 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/rand"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-const (
-	// maxBodyBytes leaves room for an object's base64 and its managedFields, as in Kubernetes.
-	maxBodyBytes = 2 * kube.MaxObjectBytes
-	// A generated name is a prefix and a few random characters, and fits a DNS label.
-	generatedSuffix = 5
-	generatedPrefix = 63 - generatedSuffix
-)
+// maxBodyBytes leaves room for an object's base64 and its managedFields, as in Kubernetes.
+const maxBodyBytes = 2 * kube.MaxObjectBytes
 
 // revision makes the object to store from the one that clients see now, which is nil if there is none. It may be called
 // again when the object has changed meanwhile.
@@ -35,9 +29,7 @@ func (q *request) create() error {
 	if err != nil {
 		return err
 	}
-	if prefix := o.GetGenerateName(); o.GetName() == "" && prefix != "" {
-		o.SetName(prefix[:min(len(prefix), generatedPrefix)] + rand.String(generatedSuffix))
-	}
+	kinds.GenerateName(o)
 	if q.name = o.GetName(); q.name == "" {
 		return q.invalid(translate.Refusal{{Field: "metadata.name", Text: "Required value: name or generateName is required"}})
 	}

@@ -22,7 +22,7 @@ import (
 // Prepare makes next ready to be stored, in place, and validates it. current is what clients saw before, or nil.
 // subresource is "" or "status".
 //
-// It gives next a name for its generateName, and the metadata of current that only the server writes. A fault that
+// It gives next the metadata of current that only the server writes. A fault that
 // current has too is let through, so that an object from steppe apply or from an earlier schema can still be changed.
 func (r *Resource) Prepare(next, current Object, subresource string) (warnings []string, err error) {
 	errs := r.inherit(next, current)
@@ -60,17 +60,21 @@ func (r *Resource) Prepare(next, current Object, subresource string) (warnings [
 	return warnings, nil
 }
 
+// GenerateName gives an object that has only a generateName its name, which fits a DNS label.
+func GenerateName(o Object) {
+	const suffix, maxPrefix = 5, 58
+	if prefix := o.GetGenerateName(); o.GetName() == "" && prefix != "" {
+		o.SetName(prefix[:min(len(prefix), maxPrefix)] + rand.String(suffix))
+	}
+}
+
 // inherit settles the metadata that a client cannot choose.
 func (r *Resource) inherit(next, current Object) (errs field.ErrorList) {
-	const suffix, maxPrefix = 5, 58
 	next.GetObjectKind().SetGroupVersionKind(r.GroupVersionKind())
 	if !r.Namespaced {
 		next.SetNamespace("")
 	}
 	if current == nil {
-		if prefix := next.GetGenerateName(); next.GetName() == "" && prefix != "" {
-			next.SetName(prefix[:min(len(prefix), maxPrefix)] + rand.String(suffix))
-		}
 		next.SetDeletionTimestamp(nil)
 		return nil
 	}

@@ -63,7 +63,10 @@ func TestAnOldFaultBlocksNoChange(t *testing.T) {
 }
 
 func TestGenerateName(t *testing.T) {
-	if name := created(builtin("Job"), `{"metadata":{"generateName":"run-"}}`).row.Key.Name; !regexp.MustCompile(`^run-\w{5}$`).MatchString(name) {
+	job := builtin("Job").New()
+	job.SetGenerateName("run-")
+	GenerateName(job)
+	if name := job.GetName(); !regexp.MustCompile(`^run-\w{5}$`).MatchString(name) {
 		t.Errorf("the name is %q", name)
 	}
 }
