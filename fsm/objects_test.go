@@ -17,7 +17,7 @@ func object(namespace, kind, name, job string) kube.Object {
 	return kube.Object{Key: key, UID: kind + name, Manifest: []byte("{}"), Job: job}
 }
 
-func steps(bodies ...fsm.Body) (list []fsm.Step) {
+func stepsOf(bodies ...fsm.Body) (list []fsm.Step) {
 	for _, b := range bodies {
 		c, err := fsm.NewCommand(b)
 		if err != nil {
@@ -33,7 +33,7 @@ func (d draw) objects() fsm.Body {
 	o := object(ns, d.of("Deployment", "Job", "Secret"), d.of("a", "b"), d.of("", job))
 	o.Memo = map[string]string{"a": "1", "b": "2", "c": d.of("3", "4")}
 	o.ModifyIndex = uint64(d.count(1) * (10 + d.count(30)))
-	write := &fsm.WriteObjects{Steps: steps(&fsm.RegisterJob{Job: d.spec(ns)}, d.guarding())[:d.count(2)], Put: []kube.Object{o}}
+	write := &fsm.WriteObjects{Steps: stepsOf(&fsm.RegisterJob{Job: d.spec(ns)}, d.guarding())[:d.count(2)], Put: []kube.Object{o}}
 	if d.count(3) == 0 {
 		write.Put, write.Delete = nil, []kube.Ref{{Key: o.Key, ModifyIndex: o.ModifyIndex}}
 	}
@@ -49,7 +49,7 @@ func objectMachine(t *testing.T) *machine {
 func webWrite() *fsm.WriteObjects {
 	return &fsm.WriteObjects{
 		Put:   []kube.Object{object("default", "Deployment", "web", "web"), object("default", "NetworkPolicy", "p", "")},
-		Steps: steps(&fsm.RegisterJob{Job: testJob("web", 1)}, putPolicy("default", "p", "web")),
+		Steps: stepsOf(&fsm.RegisterJob{Job: testJob("web", 1)}, putPolicy("default", "p", "web")),
 	}
 }
 
@@ -61,8 +61,8 @@ func TestObjectsAreWrittenWholeOrNotAtAll(t *testing.T) {
 		spoil func(*fsm.WriteObjects)
 		stale bool
 	}{
-		"a step fails":        {spoil: func(w *fsm.WriteObjects) { w.Steps = append(w.Steps, steps(putPolicy("none", "p", "web"))...) }},
-		"a step is forbidden": {spoil: func(w *fsm.WriteObjects) { w.Steps = append(w.Steps, steps(&fsm.RegisterNode{Node: testNode(1)})...) }},
+		"a step fails":        {spoil: func(w *fsm.WriteObjects) { w.Steps = append(w.Steps, stepsOf(putPolicy("none", "p", "web"))...) }},
+		"a step is forbidden": {spoil: func(w *fsm.WriteObjects) { w.Steps = append(w.Steps, stepsOf(&fsm.RegisterNode{Node: testNode(1)})...) }},
 		"no namespace":        {spoil: func(w *fsm.WriteObjects) { w.Put = append(w.Put, object("none", "Service", "s", "")) }},
 		"an old basis":        {func(w *fsm.WriteObjects) { w.Bases = []kube.Basis{{Namespace: "default"}} }, true},
 		"an object exists":    {func(w *fsm.WriteObjects) { w.Put = append(w.Put, object("default", "Service", "old", "")) }, true},
@@ -115,7 +115,7 @@ func TestObjectsGoWithWhatTheyStandFor(t *testing.T) {
 func TestNamespaceWithObjectsStays(t *testing.T) {
 	m := objectMachine(t)
 	inside, own := object("a", "Service", "s", ""), kube.Object{Key: kube.Key{Kind: "Namespace", Name: "a"}}
-	m.must(&fsm.WriteObjects{Steps: steps(closeNamespace("a", false)), Put: []kube.Object{own, inside}})
+	m.must(&fsm.WriteObjects{Steps: stepsOf(closeNamespace("a", false)), Put: []kube.Object{own, inside}})
 	written := m.index
 	if err := m.apply(&fsm.DeleteNamespace{Name: "a"})[0].Err; model.CodeOf(err) != model.CodeConflict {
 		t.Fatalf("got %v", err)
