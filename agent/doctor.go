@@ -112,11 +112,15 @@ func (a *Agent) checkPeers(ctx context.Context, options msg.WriteOptions, peers 
 		request.Ports = ports
 		faults[len(peers)] = untried(a.name, err)
 	}
+	hidden := acrossNAT(ctx, a.servers(), a.id, options.AuthToken)
 	var all errgroup.Group
 	all.SetLimit(peersAtOnce)
 	for i, m := range peers {
 		all.Go(func() error {
 			faults[i] = a.checkPeer(ctx, m, request)
+			if hidden[m.ID] {
+				faults[i] = slices.DeleteFunc(faults[i], func(f msg.ProbeFault) bool { return f.Check == checkGossip || f.Check == checkServices })
+			}
 			return nil
 		})
 	}
@@ -138,6 +142,9 @@ func (a *Agent) checkPeers(ctx context.Context, options msg.WriteOptions, peers 
 			findings = append(findings, doctor.Found(f.Check, result, "%s", f.Message))
 		}
 		if len(findings) == before {
+			if len(hidden) > 0 && (check[0] == checkGossip || check[0] == checkServices) {
+				check[1] += ", except across a NAT, where only the tunnel is needed"
+			}
 			findings = append(findings, doctor.Found(check[0], api.FindingOK, "%s", check[1]))
 		}
 	}

@@ -72,6 +72,29 @@ func tryTunnels(ctx context.Context, servers rpc.Caller, self, token string) []a
 	return findings
 }
 
+// acrossNAT returns the IDs of the nodes that a NAT separates from the agent self, while the network is on.
+func acrossNAT(ctx context.Context, servers rpc.Caller, self, token string) map[string]bool {
+	ctx, cancel := context.WithTimeout(ctx, dialPatience)
+	defer cancel()
+	out, err := msg.MeshStatus.Call(ctx, servers, &msg.StatusRequest{QueryOptions: msg.QueryOptions{AuthToken: token, Stale: true}})
+	if err != nil || !out.Status.Config.InUse() {
+		return nil // tryTunnels reports an error
+	}
+	own := ""
+	for _, n := range out.Status.Nodes {
+		if n.ID == self {
+			own = n.NAT
+		}
+	}
+	hidden := map[string]bool{}
+	for _, n := range out.Status.Nodes {
+		if n.Joined() && n.NAT != own {
+			hidden[n.ID] = true
+		}
+	}
+	return hidden
+}
+
 func tunnelFinding(result, format string, args ...any) []api.Finding {
 	return []api.Finding{doctor.Found(checkTunnels, result, format, args...)}
 }
