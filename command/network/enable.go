@@ -77,6 +77,9 @@ func (c *enable) run(ctx context.Context, o *base.IO, api cluster) error {
 	if err := wanted.Validate(); err != nil {
 		return err
 	}
+	if before.Config.InUse() && wanted.Port != before.Config.Port {
+		o.Say("Connections between nodes stall while the port changes. Where the new one does not work, that lasts until the test has failed.")
+	}
 	tried, err := set(ctx, api, wanted)
 	if err != nil {
 		return err
@@ -169,7 +172,7 @@ func test(ctx context.Context, o *base.IO, api cluster) error {
 		return nil
 	}
 	o.Say("The test has failed:\n  %s", listed(found, "\n  "))
-	if remedy := s.remedy(status.Config.Port); remedy != "" {
+	if remedy := s.remedy(status.Config.Port); remedy != "" && !slices.ContainsFunc(status.Nodes, troubled) {
 		o.Say("%s", remedy)
 	}
 	return errFailed
@@ -179,6 +182,9 @@ func test(ctx context.Context, o *base.IO, api cluster) error {
 func joining(n *mesh.NodeStatus) bool {
 	return n.Ready() && n.Supported && !n.Joined() && n.Problem == ""
 }
+
+// troubled reports whether a node says why its part of the network does not work.
+func troubled(n *mesh.NodeStatus) bool { return n.Ready() && n.Supported && n.Problem != "" }
 
 // awaitNodes returns the status once no node is joining, or none has joined for joinPatience.
 func awaitNodes(ctx context.Context, api cluster) (*mesh.Status, error) {
@@ -209,7 +215,7 @@ func faults(status *mesh.Status, s *survey) []string {
 		switch {
 		case joining(n):
 			lines = append(lines, n.Name+" has not joined: see its agent's log")
-		case n.Ready() && n.Supported && n.Problem != "":
+		case troubled(n):
 			lines = append(lines, n.Name+": "+n.Problem)
 		}
 	}

@@ -155,6 +155,9 @@ func (t *Tunnel) configureAll() error {
 	}
 	config := wgtypes.Config{PrivateKey: &key}
 	if device.ListenPort != t.settings.Port {
+		if isTaken(t.settings.Port) { // the device would give up the port that works
+			return portInUse(t.settings.Port)
+		}
 		config.ListenPort = &t.settings.Port
 	}
 	all, wanted := map[string]bool{}, map[wgtypes.Key]bool{}
@@ -200,6 +203,14 @@ func (t *Tunnel) write(config wgtypes.Config) error {
 		return fmt.Errorf("configuring link %s: %w", t.name, err)
 	}
 	return nil
+}
+
+func isTaken(port int) bool {
+	conn, err := net.ListenUDP("udp", &net.UDPAddr{Port: port})
+	if err == nil {
+		conn.Close()
+	}
+	return errors.Is(err, unix.EADDRINUSE)
 }
 
 func portInUse(port int) error {

@@ -51,6 +51,9 @@ func (t *Tunnel) ensureProcess() error {
 	if t.process != nil && t.process.port == t.settings.Port {
 		return nil
 	}
+	if t.process != nil && t.process.port != 0 && isTaken(t.settings.Port) { // it goes on at the port that works
+		return portInUse(t.settings.Port)
+	}
 	t.stopProcess()
 	t.configured = false
 	if err := t.spawn(); err != nil {
