@@ -8,11 +8,15 @@ import (
 // IngressUser is the user and group of a root agent's proxy. Distributions and systemd assign it to nobody else.
 const IngressUser = 60999
 
+// ErrandGroup is the group under which a root agent makes the connections whose target a job has chosen, such as those of
+// an artifact. Guards do not take them for root's.
+const ErrandGroup = 60998
+
 // PolicyEnforcer filters the connections of a machine's networks. The last update stays in effect while the agent is
 // down.
 //
 // It always lets these pass: replies, connections among the networks of one guard, queries to the name server, and what
-// comes from the machine's root or from IngressUser on any machine.
+// comes from the machine's root, unless that has ErrandGroup.
 type PolicyEnforcer interface {
 	// SyncPolicy replaces all guards, and returns once packets follow them, also those of open connections. A network that
 	// is attached later has its guard from the start.
@@ -33,6 +37,8 @@ type PolicyUpdate struct {
 type Guard struct {
 	ID                string
 	Inbound, Outbound *Filter
+	// Routed are the TCP ports at which Inbound lets IngressUser of any machine in.
+	Routed []uint16
 }
 
 // Filter drops the connections that none of its rules matches.

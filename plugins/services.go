@@ -116,4 +116,6 @@ type Endpoint struct {
 	Tags []string
 	// Direct says that Target has the instance's own address in the cluster's network, where all its ports work.
 	Direct bool
+	// Alias is set if Target is an address of this machine only, and other machines know the instance under this one.
+	Alias netip.Addr
 }

@@ -252,7 +252,7 @@ func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology
 	if c.place, err = network.FindPlace(c.cfg.StateDir); err != nil {
 		return err
 	}
-	if c.networks, err = local.Network(c.place.Dir, c.cfg.Bridge.config(c.place)); err != nil {
+	if c.networks, err = local.Network(c.place.Dir, c.cfg.Bridge.config(c.place, c.cfg.StateDir)); err != nil {
 		return err
 	}
 	c.volumes = &volume.Attacher{Provider: local.Storage(c.cfg.VolumesDir), Static: c.cfg.HostVolumes, Seen: filepath.Join(c.cfg.StateDir, "volumes-seen")}
@@ -386,6 +386,7 @@ func (c *Client) Run(ctx context.Context) error {
 	talk.run(c.runSession, stop)
 	talk.run(c.catalog.Run, stop)
 	talk.run(c.peering.Run, stop)
+	talk.run(c.peering.Watch, stop)
 	talk.run(c.guard.Run, stop)
 	talk.run(c.routes.Run, stop)
 	talk.run(c.waker.Run, stop)

@@ -122,10 +122,11 @@ type Bridge struct {
 }
 
 // config is the bridge's plugin configuration.
-func (b Bridge) config(p *network.Place) map[string]any {
+func (b Bridge) config(p *network.Place, stateDir string) map[string]any {
 	return map[string]any{
 		"bridge_network_name": cmp.Or(b.Name, p.Bridge), "bridge_network_subnet": cmp.Or(b.Subnet, p.Subnet),
 		"bridge_network_hairpin_mode": !b.NoHairpin, "allow_agent_ports": b.AgentPorts, "dns_forwarders": b.DNSForwarders,
+		"addresses_dir": filepath.Join(stateDir, "network-addresses"),
 	}
 }
 

@@ -60,4 +60,7 @@ func (c *Client) describePeering(attrs map[string]string) {
 	if problem := cmp.Or(c.guard.Problem(), c.peering.Problem()); problem != "" {
 		attrs[mesh.AttrProblem] = problem
 	}
+	if ids := c.peering.Unreached(); ids != "" {
+		attrs[mesh.AttrUnreached] = ids
+	}
 }

@@ -3,6 +3,7 @@ package explain
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/command/base"
@@ -69,6 +70,10 @@ func verdict(v *policy.Verdict) string {
 
 func printLift(o *base.IO, name string, v *policy.Verdict, d policy.Direction) {
 	if v.Allowed || v.Rule == nil {
+		return
+	}
+	if v.Rule.Job != "" && slices.ContainsFunc(v.Policies, func(name string) bool { return strings.HasPrefix(name, "compose.") }) {
+		o.Print("\nTo allow it, put both services on one network of the Compose project of %s.", name)
 		return
 	}
 	o.Print("\nTo allow it, add this to the network_policy block of %s:", name)

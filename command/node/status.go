@@ -81,6 +81,9 @@ func (s *status) show(ctx context.Context, o *base.IO, n *model.Node) error {
 	if problem := n.Attributes[mesh.AttrProblem]; problem != "" {
 		o.Title("Cluster Network")
 		o.Print("It does not work here: %s", base.Clean(problem))
+	} else if len(mesh.Unreached(n)) > 0 {
+		o.Title("Cluster Network")
+		o.Print("It works only in part: %s", standing.UnreachedText)
 	}
 	if problem := n.Attributes[routing.AttrProblem]; problem != "" {
 		o.Title("Ingress")

@@ -33,6 +33,7 @@ const (
 	NodeDown         = "node_down"
 	ServerDown       = "server_down"
 	DiskFull         = "disk_full"
+	TunnelDown       = "tunnel_down"
 	CertificateEnds  = "certificate_expiring"
 	BackupFailed     = "backup_failed"
 	BackupOverdue    = "backup_overdue"
@@ -43,7 +44,7 @@ const (
 
 // Kinds lists the kinds of alert.
 var Kinds = []string{
-	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, CertificateEnds,
+	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 }
 

@@ -25,10 +25,11 @@ const BlockBits = 24
 const BlockSize = 1<<(32-BlockBits) - 3
 
 // Node attributes. AttrSupported is set if the agent can join the network, and AttrProblem says why its part of the
-// network does not work.
+// network does not work. AttrUnreached has the IDs of some nodes whose tunnels do not answer it, with commas between them.
 const (
 	AttrSupported = "steppe.mesh"
 	AttrProblem   = "unique.steppe.mesh.problem"
+	AttrUnreached = "unique.steppe.mesh.unreached"
 )
 
 // The modes of the network.

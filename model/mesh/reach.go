@@ -3,6 +3,9 @@ package mesh
 import (
 	"net/netip"
 	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
 )
 
 // Reach returns the address under which other nodes know an address on the peer's bridge: the same if it lies in one of
@@ -16,4 +19,21 @@ func (p *Peer) Reach(addr netip.Addr) netip.Addr {
 	}
 	alias, _ := netip.ParseAddr(p.Aliases[addr.String()])
 	return alias
+}
+
+// NodeAddress returns the address from which the peer's own programs connect in the tunnel. It is invalid without a block.
+func (p *Peer) NodeAddress() netip.Addr {
+	if len(p.Blocks) == 0 {
+		return netip.Addr{}
+	}
+	block, _ := netip.ParsePrefix(p.Blocks[0])
+	return block.Addr().Next()
+}
+
+// Unreached returns the IDs in a node's AttrUnreached. n may be nil.
+func Unreached(n *model.Node) []string {
+	if n == nil || n.Attributes[AttrUnreached] == "" {
+		return nil
+	}
+	return strings.Split(n.Attributes[AttrUnreached], ",")
 }

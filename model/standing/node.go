@@ -14,6 +14,9 @@ import (
 // Draining is the status word of a node whose work is being moved off.
 const Draining = "draining"
 
+// UnreachedText is the problem of a node that has mesh.AttrUnreached.
+const UnreachedText = "the tunnels to some nodes do not answer: see steppe network status"
+
 // OfNode returns the user-facing status of a node. A ready node has a cause if a part of it does not work.
 func OfNode(n *model.Node) Standing {
 	if n.Status != model.NodeStatusReady {
@@ -27,6 +30,9 @@ func OfNode(n *model.Node) Standing {
 		if problem := n.Attributes[part[1]]; problem != "" {
 			problems = append(problems, part[0]+": "+problem)
 		}
+	}
+	if len(mesh.Unreached(n)) > 0 {
+		problems = append(problems, "Cluster network: "+UnreachedText)
 	}
 	s := Standing{Word: n.Status}
 	if problem := n.DiskProblem(); problem != "" {

@@ -12,7 +12,8 @@ import (
 func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 	var parts []*network.PolicyUpdate
 	for _, g := range u.Guards {
-		parts = append(parts, &network.PolicyUpdate{Guard: &network.Guard{Id: g.ID, Inbound: toFilter(g.Inbound), Outbound: toFilter(g.Outbound)}})
+		routed := each(g.Routed, func(port uint16) uint32 { return uint32(port) })
+		parts = append(parts, &network.PolicyUpdate{Guard: &network.Guard{Id: g.ID, Inbound: toFilter(g.Inbound), Outbound: toFilter(g.Outbound), Routed: routed}})
 	}
 	for _, set := range u.Sets {
 		part := &network.PolicyUpdate{}
@@ -27,7 +28,8 @@ func ToPolicyUpdate(u *plugins.PolicyUpdate) []*network.PolicyUpdate {
 // AddPolicyUpdate merges one message of a stream into u.
 func AddPolicyUpdate(u *plugins.PolicyUpdate, p *network.PolicyUpdate) {
 	if g := p.GetGuard(); g != nil {
-		u.Guards = append(u.Guards, plugins.Guard{ID: g.GetId(), Inbound: fromFilter(g.GetInbound()), Outbound: fromFilter(g.GetOutbound())})
+		routed := each(g.GetRouted(), func(port uint32) uint16 { return uint16(port) })
+		u.Guards = append(u.Guards, plugins.Guard{ID: g.GetId(), Inbound: fromFilter(g.GetInbound()), Outbound: fromFilter(g.GetOutbound()), Routed: routed})
 		return
 	}
 	var set []netip.Addr

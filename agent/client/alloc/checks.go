@@ -97,7 +97,7 @@ func (v *resolver) target(s *serviceSpec, need network.Need, c *model.ServiceChe
 	}
 	number, _ := strconv.Atoi(port)
 	if need.External && number > 0 && (c.AddressMode == "" || c.AddressMode == "auto") {
-		return &network.Target{Hosts: []string{s.Address}, Port: number}, nil
+		return &network.Target{Hosts: []string{s.Address}, Port: number, Errand: true}, nil
 	}
 	at, advertise, err := v.locate(task, port)
 	switch {

@@ -5,6 +5,7 @@
 //
 //   - A process of its own downloads and unpacks. Landlock lets it write only to a staging
 //     directory inside the task's.
+//   - Network policies do not take that process for one of root's.
 //   - Nothing reaches the destination before all of it is verified.
 //   - Headers, passwords and queries are in no error and no process list.
 //
@@ -19,13 +20,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/client/allocdir"
 	"github.com/steppe-project/steppe/internal/subpath"
@@ -84,7 +90,32 @@ func Fetch(ctx context.Context, c Config, dir *allocdir.Dir, task string, a *mod
 	if !filepath.IsLocal(got) {
 		return fmt.Errorf("%q leads out of the artifact", got)
 	}
+	if err := restoreGroup(root, path.Join(stage, got)); err != nil {
+		return plugins.Recoverable(err)
+	}
 	return install(root, task, path.Join(stage, got), a)
+}
+
+// mayRunErrands reports whether the agent is root and can take plugins.ErrandGroup, which a user namespace may lack.
+var mayRunErrands = sync.OnceValue(func() bool {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	was, _ := unix.SetfsgidRetGid(plugins.ErrandGroup) // it tells of a failure only by the next result
+	taken, _ := unix.SetfsgidRetGid(was)
+	return os.Geteuid() == 0 && taken == plugins.ErrandGroup
+})
+
+// restoreGroup gives the agent's group to the files that the fetcher process has made under plugins.ErrandGroup.
+func restoreGroup(root *os.Root, from string) error {
+	if _, err := root.Readlink(from); err == nil || !mayRunErrands() {
+		return nil // install refuses a link
+	}
+	return fs.WalkDir(root.FS(), from, func(name string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		return root.Lchown(name, -1, os.Getegid())
+	})
 }
 
 // launch runs the fetcher process in the staging directory, and returns the path of its result.
@@ -107,6 +138,9 @@ func launch(ctx context.Context, o request, stage string) (string, error) {
 		}
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	if mayRunErrands() {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Gid: plugins.ErrandGroup, NoSetGroups: true}
+	}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // the whole group, to include git
 	output, err := cmd.Output()
 	var out response

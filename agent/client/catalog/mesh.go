@@ -45,6 +45,7 @@ func (v *view) applyMesh(u *msg.CatalogUpdate) {
 			delete(m.down, n.ID)
 		}
 	}
+	alone := len(m.peers) < 2
 	for _, row := range u.Peers {
 		was, next := m.peers[row.NodeID], row
 		m.peers[row.NodeID] = row
@@ -62,6 +63,9 @@ func (v *view) applyMesh(u *msg.CatalogUpdate) {
 		case was == nil && len(row.Aliases) > 0, was != nil && (next == nil || !maps.Equal(was.Aliases, next.Aliases)):
 			v.touchNode(row.NodeID)
 		}
+	}
+	if alone != (len(m.peers) < 2) {
+		v.touchNode(v.self) // see describe
 	}
 }
 
@@ -96,4 +100,16 @@ func (v *view) direct(e *msg.CatalogEndpoint) netip.AddrPort {
 		return netip.AddrPort{}
 	}
 	return netip.AddrPortFrom(addr, local.Port())
+}
+
+// ownAlias returns the alias of an endpoint on this node. It is invalid if there is none in use.
+func (v *view) ownAlias(e *msg.CatalogEndpoint) netip.Addr {
+	if e.NodeID != v.self || !v.mesh.config.InUse() {
+		return netip.Addr{}
+	}
+	local, _ := netip.ParseAddrPort(e.Route.Local)
+	if addr := v.mesh.peers[v.self].Reach(local.Addr()); addr != local.Addr() {
+		return addr
+	}
+	return netip.Addr{}
 }

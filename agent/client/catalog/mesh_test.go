@@ -31,6 +31,9 @@ func TestTargetsInTheNetwork(t *testing.T) {
 		if update := v.update(false, time.Now()); update != nil {
 			for _, e := range update.Services[0].Endpoints {
 				got = append(got, e.Target.String()+map[bool]string{true: "!"}[e.Direct])
+				if e.Alias.IsValid() {
+					got = append(got, "as", e.Alias.String())
+				}
 			}
 		}
 		if strings.Join(got, " ") != want {
@@ -41,8 +44,8 @@ func TestTargetsInTheNetwork(t *testing.T) {
 	whole.Mesh = &mesh.Config{Mode: mesh.Trial}
 	expect("a trial", whole, published)
 	whole.Mesh = &mesh.Config{Mode: mesh.On}
-	expect("on", whole, "172.26.64.2:80 192.0.2.2:20000 10.208.3.9:80! 192.0.2.4:20000")
-	const aliased = "172.26.64.2:80 10.208.2.2:80! 10.208.3.9:80! 192.0.2.4:20000"
+	expect("on", whole, "172.26.64.2:80! as 10.208.1.2 192.0.2.2:20000 10.208.3.9:80! 192.0.2.4:20000")
+	const aliased = "172.26.64.2:80! as 10.208.1.2 10.208.2.2:80! 10.208.3.9:80! 192.0.2.4:20000"
 	expect("an alias", &msg.CatalogUpdate{Peers: []*mesh.Peer{peer(2, map[string]string{"172.26.64.2": "10.208.2.2"})}}, aliased)
 	expect("a node joins", &msg.CatalogUpdate{Peers: []*mesh.Peer{peer(5, nil)}}, "")
 	expect("from the file", v.snapshot(), aliased)

@@ -2,11 +2,15 @@ package catalog
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/client/guard"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // policyView is the part of a view that network policies need.
@@ -17,6 +21,9 @@ type policyView struct {
 
 	parsed  *policy.Set // nil after a change to policies
 	changed bool        // the guard has yet to be told of something
+	// routed is what the guard was last told. registered is set if an endpoint has changed since.
+	routed     []guard.Routed
+	registered bool
 }
 
 func newPolicyView() policyView {
@@ -40,7 +47,8 @@ func (p *policyView) apply(u *msg.CatalogUpdate) {
 			delete(p.instances, i.AllocID)
 		}
 	}
-	p.changed = p.changed || u.PolicyIndex != 0 || len(u.Policies)+len(u.Instances) > 0 || len(u.Peers) > 0 && len(p.policies) > 0
+	p.registered = p.registered || len(u.Endpoints) > 0
+	p.changed = p.changed || u.PolicyIndex != 0 || len(u.Policies)+len(u.Instances) > 0 || len(p.policies) > 0 && len(u.Peers)+len(u.Routes) > 0
 }
 
 func (p *policyView) addTo(u *msg.CatalogUpdate) {
@@ -54,10 +62,19 @@ func (p *policyView) addTo(u *msg.CatalogUpdate) {
 // guarded returns a new catalogue for the node's guard, or nil if the last one still holds.
 func (v *view) guarded() *guard.Catalog {
 	p := &v.policy
-	if !p.changed {
+	if !p.changed && !p.registered {
 		return nil
 	}
-	p.changed = false
+	var routed []guard.Routed
+	if len(p.policies) > 0 {
+		routed = v.routedPorts()
+	}
+	same := !p.changed && slices.Equal(routed, p.routed)
+	p.changed, p.registered = false, false
+	p.routed = routed
+	if same {
+		return nil
+	}
 	if len(p.policies) == 0 {
 		return &guard.Catalog{Index: p.index}
 	}
@@ -68,5 +85,34 @@ func (v *view) guarded() *guard.Catalog {
 		}
 		p.parsed = policy.NewSet(slices.Values(all))
 	}
-	return &guard.Catalog{Index: p.index, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)), Peers: maps.Clone(v.mesh.peers)}
+	return &guard.Catalog{Index: p.index, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)), Peers: maps.Clone(v.mesh.peers), Routed: routed}
+}
+
+// routedPorts lists the ports on this node to which routes lead, also those of instances that are not ready.
+func (v *view) routedPorts() (routed []guard.Routed) {
+	add := func(namespace, name string, serves func(*msg.CatalogEndpoint) bool) {
+		s := v.services[plugins.ServiceName{Namespace: namespace, Name: name}]
+		if s == nil {
+			return
+		}
+		for _, e := range s.endpoints {
+			if e.NodeID != v.self || !serves(e) {
+				continue
+			}
+			if local, _ := netip.ParseAddrPort(e.Route.Local); local.Port() != 0 {
+				routed = append(routed, guard.Routed{EndpointID: e.ID, Port: local.Port()})
+			}
+		}
+	}
+	for _, entry := range v.ingress.entries {
+		for _, name := range entry.Services() {
+			add(entry.Namespace, name, func(e *msg.CatalogEndpoint) bool { return entry.Selects(e.ID, e.JobID) })
+		}
+		if auth := entry.Route.ForwardAuth; auth != nil {
+			name, port := auth.Service()
+			add(entry.Namespace, name, func(e *msg.CatalogEndpoint) bool { return port == "" || port == strconv.Itoa(e.Route.VirtualPort) })
+		}
+	}
+	slices.SortFunc(routed, func(a, b guard.Routed) int { return strings.Compare(a.EndpointID, b.EndpointID) })
+	return slices.Compact(routed)
 }

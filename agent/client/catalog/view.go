@@ -205,7 +205,11 @@ func (v *view) describe(name plugins.ServiceName, s *service) *plugins.Service {
 			Ready: e.Ready && v.rank(e) == best[e.Route.VirtualPort], NodePort: e.Route.NodePort,
 		}
 		to.Target = v.target(e)
-		to.Direct = v.direct(e).IsValid()
+		alias := v.ownAlias(e)
+		to.Direct = v.direct(e).IsValid() || alias.IsValid()
+		if len(v.mesh.peers) > 1 { // without a tunnel, nothing translates aliases
+			to.Alias = alias
+		}
 		if addr, err := netip.ParseAddr(e.Address); err == nil {
 			to.Announced = netip.AddrPortFrom(addr, uint16(e.Port))
 		}

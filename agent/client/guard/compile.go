@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -24,7 +25,7 @@ type compiler struct {
 }
 
 // compile returns the filters of a node's allocations.
-func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc) *plugins.PolicyUpdate {
+func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed routedPorts) *plugins.PolicyUpdate {
 	c := compiler{Catalog: catalog, self: self, sets: map[string]int{}}
 	if c.Policies == nil {
 		return &c.update
@@ -33,6 +34,9 @@ func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc) *plugin
 	for _, a := range allocs {
 		own := policy.InstanceOf(a.Alloc, a.Job, func(string) bool { return true })
 		g := plugins.Guard{ID: a.Alloc.ID, Inbound: c.filter(own, policy.Inbound), Outbound: c.filter(own, policy.Outbound)}
+		if g.Inbound != nil {
+			g.Routed = routed.of(g.ID)
+		}
 		if g.Inbound != nil || g.Outbound != nil {
 			c.update.Guards = append(c.update.Guards, g)
 		}
@@ -60,6 +64,11 @@ func (c *compiler) filter(own *policy.Instance, d policy.Direction) *plugins.Fil
 			return plugins.PortRange{Protocol: protocols[p.Protocol], First: p.First, Last: p.Last}
 		})
 		f.Rules = append(f.Rules, out)
+		if d == policy.Inbound && r.Range.IsValid() {
+			if nodes := c.nodes(r); nodes != 0 {
+				f.Rules = append(f.Rules, plugins.FilterRule{Set: nodes, Ports: out.Ports})
+			}
+		}
 	}
 	return f
 }
@@ -79,6 +88,31 @@ func (c *compiler) set(s *policy.Selector) int {
 	c.update.Sets = append(c.update.Sets, slices.Compact(members))
 	c.sets[s.Key] = len(c.update.Sets)
 	return len(c.update.Sets)
+}
+
+// nodes returns the position of the set with the tunnel addresses of the other nodes whose own addresses a range
+// matches, or 0 if there are none. Their programs and node ports connect from those.
+func (c *compiler) nodes(r *policy.Rule) int {
+	key := fmt.Sprint("nodes ", r.Range, r.Except)
+	if n, known := c.sets[key]; known {
+		return n
+	}
+	byAddress := policy.Rule{Range: r.Range, Except: r.Except}
+	matches := func(addr netip.Addr) bool { return byAddress.Allows(policy.End{Address: addr}, "", 0) }
+	var members []netip.Addr
+	for id, p := range c.Peers {
+		own, _ := netip.ParseAddr(p.Address)
+		if inside := p.NodeAddress(); id != c.self && inside.IsValid() && matches(own) && !matches(inside) {
+			members = append(members, inside)
+		}
+	}
+	c.sets[key] = 0
+	if len(members) > 0 {
+		slices.SortFunc(members, netip.Addr.Compare)
+		c.update.Sets = append(c.update.Sets, members)
+		c.sets[key] = len(c.update.Sets)
+	}
+	return c.sets[key]
 }
 
 // addresses returns those of an instance as this node's rules see them. An address from the bridge of another node

@@ -66,6 +66,7 @@ type Catalog struct {
 	// The other fields are empty if Policies is nil, which it is without any.
 	Instances []*policy.Instance
 	Peers     map[string]*mesh.Peer
+	Routed    []Routed
 }
 
 // Guard keeps the plugin's filters current.
@@ -84,12 +85,13 @@ type Guard struct {
 	syncing sync.Mutex
 	sent    *plugins.PolicyUpdate // nil unless the plugin has it
 	marked  bool
+	routed  routedPorts
 }
 
 // New returns a guard that knows no policy yet.
 func New(cfg Config) *Guard {
 	_, err := os.Stat(cfg.Marker)
-	return &Guard{cfg: cfg, woken: make(chan struct{}, 1), applied: make(chan struct{}), expected: err == nil, marked: err == nil}
+	return &Guard{cfg: cfg, woken: make(chan struct{}, 1), applied: make(chan struct{}), expected: err == nil, marked: err == nil, routed: routedPorts{}}
 }
 
 // Apply takes a new catalogue. It does not wait for the plugin.
@@ -190,7 +192,10 @@ func (g *Guard) send(ctx context.Context, c *Catalog) error {
 		}
 		g.marked = true
 	}
-	u := compile(c, g.cfg.NodeID, g.cfg.Allocs())
+	if g.routed.follow(c.Routed, time.Now()) {
+		time.AfterFunc(routedGrace, g.Wake)
+	}
+	u := compile(c, g.cfg.NodeID, g.cfg.Allocs(), g.routed)
 	if !reflect.DeepEqual(u, g.sent) {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()

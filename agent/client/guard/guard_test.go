@@ -45,13 +45,41 @@ func catalogue(index uint64) *Catalog {
 }
 
 func TestCompile(t *testing.T) {
-	u := compile(catalogue(1), "1", assigned("web", "db"))
+	u := compile(catalogue(1), "1", assigned("web", "db"), nil)
 	if len(u.Guards) != 1 || u.Guards[0].ID != "db" || u.Guards[0].Outbound != nil {
 		t.Fatalf("%+v", u)
 	}
 	const want = "[{1 invalid Prefix [] [{6 5432 5432}]} {0 0.0.0.0/0 [] [{17 53 53}]}] [[10.208.2.2 10.208.2.9 172.26.64.2]]"
 	if got := fmt.Sprint(u.Guards[0].Inbound.Rules, u.Sets); got != want {
 		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+func TestARangeMatchesNodesInTheTunnel(t *testing.T) {
+	rule := &model.NetworkRule{CIDR: "192.0.2.0/24", Except: []string{"192.0.2.3"}, Ports: []string{"80/tcp"}}
+	p := &policy.Policy{Namespace: "shop", Rules: model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{rule}}}}
+	c := &Catalog{Policies: policy.NewSet(slices.Values([]*policy.Policy{p})), Peers: map[string]*mesh.Peer{}}
+	for i, address := range []string{"192.0.2.1", "192.0.2.2", "192.0.2.3", "198.51.100.4"} {
+		c.Peers[fmt.Sprint(i+1)] = &mesh.Peer{Address: address, Blocks: []string{fmt.Sprintf("10.208.%d.0/24", i+1)}}
+	}
+	u := compile(c, "1", assigned("db"), nil)
+	if got := fmt.Sprint(u.Guards[0].Inbound.Rules[1:], u.Sets); got != "[{1 invalid Prefix [] [{6 80 80}]}] [[10.208.2.1]]" {
+		t.Error(got)
+	}
+}
+
+func TestRoutedPortsCloseAfterAWhile(t *testing.T) {
+	routed, start := routedPorts{}, time.Now()
+	own, other := Routed{"_nomad-task-db-group-g-db-http", 80}, Routed{"_nomad-task-web-group-db-db-http", 81}
+	for _, step := range []struct {
+		at      time.Duration
+		current []Routed
+		want    string
+	}{{0, []Routed{own, other}, "[80]"}, {time.Hour, nil, "[80]"}, {time.Hour + routedGrace/2, nil, "[80]"}, {time.Hour + routedGrace, nil, "[]"}} {
+		routed.follow(step.current, start.Add(step.at))
+		if got := fmt.Sprint(compile(catalogue(1), "1", assigned("db"), routed).Guards[0].Routed); got != step.want {
+			t.Errorf("after %v: %s, want %s", step.at, got, step.want)
+		}
 	}
 }
 

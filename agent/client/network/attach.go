@@ -185,7 +185,11 @@ func hostname(a attach.Alloc) string {
 			return n.Hostname
 		}
 	}
-	return a.Alloc.ID[:min(shortIDLength, len(a.Alloc.ID))]
+	short := a.Alloc.ID[:min(shortIDLength, len(a.Alloc.ID))]
+	if strings.Trim(short, "0123456789") == "" { // resolvers would read it as an address
+		return a.Alloc.ID[:min(len("12345678-1234"), len(a.Alloc.ID))]
+	}
+	return short
 }
 
 func groupDNS(g *model.TaskGroup) *plugins.DNSConfig {

@@ -256,3 +256,11 @@ func TestPlacesOfAgentsThatAreGone(t *testing.T) {
 		p.Close()
 	}
 }
+
+func TestAHostnameIsNoNumber(t *testing.T) {
+	for id, want := range map[string]string{"25068579-0123-4567": "25068579-0123", "2506a579-0123-4567": "2506a579"} {
+		if got := hostname(attach.Alloc{Alloc: &model.Allocation{ID: id}, Group: &model.TaskGroup{}}); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // dialTimeout bounds a connection attempt: both ends are on this machine.
@@ -28,6 +31,8 @@ type Target struct {
 	// Hosts are tried one after the other.
 	Hosts []string
 	Port  int
+	// Errand is set if the job has chosen the host, which may then be an instance that a policy guards.
+	Errand bool
 }
 
 // site is a network with tasks of an allocation, and the ports that are published there.
@@ -181,17 +186,29 @@ func (t *Target) Dial(ctx context.Context) (*net.TCPConn, error) {
 func (t *Target) dial(ctx context.Context, address string) (*net.TCPConn, error) {
 	var conn net.Conn
 	connect := func() (err error) {
-		conn, err = (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		conn, err = (&net.Dialer{FallbackDelay: -1}).DialContext(ctx, "tcp", address) // a race would leave the thread
 		return err
 	}
 	var err error
-	if t.Path == "" {
-		err = connect()
+	if t.Errand && os.Geteuid() == 0 {
+		err = onErrand(connect)
 	} else {
 		err = netns.Within(t.Path, connect)
 	}
 	tcp, _ := conn.(*net.TCPConn)
 	return tcp, err
+}
+
+// onErrand runs f on a thread whose sockets belong to plugins.ErrandGroup.
+func onErrand(f func() error) error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	was, err := unix.SetfsgidRetGid(plugins.ErrandGroup)
+	if err != nil {
+		return err
+	}
+	err = f()
+	return cmp.Or(unix.Setfsgid(was), err)
 }
 
 // Listen listens at a TCP port in the network namespace at path.

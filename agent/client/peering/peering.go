@@ -55,7 +55,7 @@ type Config struct {
 	// Observe and Join call msg.MeshObserve and msg.MeshJoin.
 	Observe func(context.Context, *msg.MeshObserveRequest) (*msg.MeshObserveResponse, error)
 	Join    func(ctx context.Context, peer mesh.Peer, blocks int) error
-	// ProblemChanged is called when the result of Problem changes.
+	// ProblemChanged is called when the result of Problem or Unreached changes.
 	ProblemChanged func()
 	Logger         *slog.Logger
 }
@@ -73,11 +73,12 @@ type Change struct {
 
 // Node is the node's end of the cluster's network.
 type Node struct {
-	cfg     Config
-	woken   chan struct{}
-	problem atomic.Pointer[string]
-	active  atomic.Bool
-	settled gate
+	cfg       Config
+	woken     chan struct{}
+	problem   atomic.Pointer[string]
+	unreached atomic.Pointer[string]
+	active    atomic.Bool
+	settled   gate
 
 	// mu is held during calls to the plugin.
 	mu       sync.Mutex

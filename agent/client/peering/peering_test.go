@@ -89,6 +89,7 @@ type world struct {
 	needed  int
 	joins   []string
 	last    mesh.Peer
+	closed  map[string]bool
 }
 
 func (w *world) SyncMesh(context.Context, *plugins.MeshUpdate) (*plugins.MeshStatus, error) {
@@ -98,6 +99,37 @@ func (w *world) SyncMesh(context.Context, *plugins.MeshUpdate) (*plugins.MeshSta
 		return nil, w.refusal
 	}
 	return &plugins.MeshStatus{MTU: 1420, Needed: w.needed}, nil
+}
+
+func (w *world) ProbeMesh(_ context.Context, ids []string) (links []plugins.MeshLink, err error) {
+	w.Lock()
+	defer w.Unlock()
+	for _, id := range ids {
+		links = append(links, plugins.MeshLink{ID: id, RoundTrip: map[bool]time.Duration{false: time.Millisecond}[w.closed[id]]})
+	}
+	return links, nil
+}
+
+func TestTunnelsThatKeepFailingAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{}
+		n := w.node(t.TempDir())
+		n.Apply(t.Context(), &Change{Full: true, Config: on, Peers: rows(peer(0, ""), peer(1, ""), peer(2, ""), peer(3, "")), Down: map[string]bool{"3": true}})
+		go n.Watch(t.Context())
+		time.Sleep(time.Second)
+		for i, step := range [][2]string{{"0 3", ""}, {"0 2 3", "0"}, {"0 2 3", "2,0"}, {"3", ""}} {
+			w.Lock()
+			w.closed = map[string]bool{}
+			for _, id := range strings.Fields(step[0]) {
+				w.closed[id] = true
+			}
+			w.Unlock()
+			time.Sleep(watchInterval)
+			if got := n.Unreached(); got != step[1] {
+				t.Errorf("step %d: got %q, want %q", i, got, step[1])
+			}
+		}
+	})
 }
 
 func (w *world) node(dir string) *Node {

@@ -3,10 +3,13 @@ package alerts
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -79,7 +82,34 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 	case node != nil && node.DiskProblem() != "":
 		rep.findings = append(rep.findings, finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter, cause: node.DiskProblem(), next: nodeStatus(node)})
 	}
+	rep.findings = append(rep.findings, p.tunnels(node)...)
 	return rep
+}
+
+// tunnels finds the ready nodes that a node, which may be nil, does not reach. If both ends of a tunnel report it, the
+// one with more failures gets the alert, because a closed port is likely its own.
+func (p *pass) tunnels(n *model.Node) []finding {
+	if n == nil || n.Status != model.NodeStatusReady {
+		return nil
+	}
+	own := mesh.Unreached(n)
+	var names []string
+	for _, id := range own {
+		other := p.snap.Node(id)
+		theirs := mesh.Unreached(other)
+		yields := slices.Contains(theirs, n.ID) && cmp.Or(len(theirs)-len(own), strings.Compare(n.ID, id)) > 0
+		if other != nil && other.Status == model.NodeStatusReady && !yields {
+			names = append(names, other.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return []finding{{
+		kind: alert.TunnelDown, severity: alert.Critical, after: downAfter, next: "steppe network status",
+		cause: "its instances do not reach those on " + strings.Join(names, ", ") + ", because the tunnel does not answer",
+	}}
 }
 
 // nodeStatus names the node by its ID, because names need not be unique.

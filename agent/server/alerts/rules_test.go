@@ -10,8 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 )
 
@@ -173,6 +175,19 @@ func TestMachines(t *testing.T) {
 		w.with(func() { w.servers = []Server{{ID: n.ID, Name: "n1", Disk: "short"}} })
 		w.put(newNode("n1", model.NodeStatusReady))
 		w.after(2*time.Minute, "critical disk_full server n1")
+	})
+	story(t, "a node's tunnels are closed", func(w *world) {
+		unreaching := func(name string, others ...string) *model.Node {
+			n := newNode(name, model.NodeStatusReady)
+			ids := seq.Map(others, func(name string) string { return newNode(name, "").ID })
+			n.Attributes = map[string]string{mesh.AttrUnreached: strings.Join(ids, ",")}
+			return n
+		}
+		w.put(unreaching("n1", "n3"), unreaching("n2", "n3"), unreaching("n3", "n1", "n2"))
+		w.after(2*time.Minute, "critical tunnel_down node n3")
+		w.put(unreaching("n1"), unreaching("n2"), unreaching("n3"))
+		w.after(10 * time.Minute)
+		w.episodes(1, "those on n1, n2")
 	})
 	story(t, "a certificate runs out without any change", func(w *world) {
 		now := time.Now()

@@ -17,7 +17,7 @@ import (
 )
 
 // machineKinds are the kinds of alert that have no namespace.
-var machineKinds = []string{alert.NodeDown, alert.ServerDown, alert.DiskFull}
+var machineKinds = []string{alert.NodeDown, alert.ServerDown, alert.DiskFull, alert.TunnelDown}
 
 func (h *Handlers) putSilence(ctx context.Context, req *msg.SilenceRequest) (*msg.SilenceResponse, error) {
 	who := rpc.PrincipalOf(ctx)

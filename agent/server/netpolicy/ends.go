@@ -188,20 +188,29 @@ func (v *View) byAddress(address netip.Addr) ([]*end, error) {
 			return ends, nil
 		}
 	}
-	inside := v.network().Contains(address) // the addresses of bridges repeat on every node
+	var found []*model.Allocation
 	for a := range v.snap.Allocs(state.Range{}) {
-		has := func(own string) bool { return v.inNetwork(a, own) == text }
-		if !inside || a.ClientTerminal() || !slices.ContainsFunc(a.NetworkStatus.OwnAddresses(), has) || a.Job.Group(a.TaskGroup) == nil {
-			continue
+		has := func(own string) bool { // without an alias, an address of a bridge means nothing on other nodes
+			known := v.inNetwork(a, own)
+			return known == text && v.network().Contains(address) || own == text && known != own
 		}
-		if !v.mayRead(a.Namespace) {
-			return nil, denied
+		if !a.ClientTerminal() && slices.ContainsFunc(a.NetworkStatus.OwnAddresses(), has) && a.Job.Group(a.TaskGroup) != nil {
+			found = append(found, a)
 		}
-		e := v.allocEnd(a)
-		e.Address = address
-		return []*end{e}, nil
 	}
-	return []*end{{End: policy.End{Address: address}, name: text}}, nil
+	switch {
+	case len(found) == 0:
+		return []*end{{End: policy.End{Address: address}, name: text}}, nil
+	case slices.ContainsFunc(found, func(a *model.Allocation) bool { return !v.mayRead(a.Namespace) }):
+		return nil, denied
+	case len(found) > 1 && !v.network().Contains(address):
+		return nil, model.Errorf(model.CodeInvalid, "instances on several nodes have the address %s: name a job or an allocation", text)
+	}
+	e := v.allocEnd(found[0])
+	if v.network().Contains(address) {
+		e.Address = address
+	}
+	return []*end{e}, nil
 }
 
 // behind returns the port at which instances listen if port is the virtual one of the end's service. It is 0 if that is

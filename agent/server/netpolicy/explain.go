@@ -7,8 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
 )
 
@@ -74,11 +77,35 @@ func (x *explaining) add(from, to *end, asked policy.Ports) {
 	} else if port != asked.First {
 		x.note("port %d of service %s leads to port %d of %s, which is the one that rules name", asked.First, to.service, port, to.name)
 	}
+	x.notePath(from, to, port)
 	c := &policy.Connection{Protocol: asked.Protocol, Port: port}
 	c.From = x.judge(from, to, policy.Outbound, c)
 	c.To = x.judge(to, from, policy.Inbound, c)
 	x.out.Connections = append(x.out.Connections, c)
 	x.out.Allowed = x.out.Allowed && c.Allowed()
+}
+
+// notePath says what else decides whether a connection works.
+func (x *explaining) notePath(from, to *end, port uint16) {
+	isNode := func(n *model.Node) bool { return slices.Contains(n.Addresses(), to.name) }
+	if to.self == nil && x.who.May(acl.Node, "", acl.Read) && seq.Any(x.snap.Nodes(state.Range{}), isNode) {
+		x.note("%s is a node: at a published port or node port, the policies of the instance behind it decide, so name that and its own port", to.name)
+	}
+	for _, p := range to.ports() {
+		if p.Value == int(port) && insidePort(p) != p.Value {
+			x.note("%d is the published number of port %d of %s, which is the one that rules and other instances use", port, insidePort(p), to.name)
+		}
+	}
+	if !x.snap.MeshConfig().InUse() && to.Instance != nil && !to.declares(port) {
+		x.note("the cluster's network is off, so a port that %s does not declare works only within its node", to.name)
+	}
+	if from.alloc == nil || to.alloc == nil {
+		return
+	}
+	a, b := x.snap.Node(from.alloc.NodeID), x.snap.Node(to.alloc.NodeID)
+	if slices.Contains(mesh.Unreached(a), to.alloc.NodeID) || slices.Contains(mesh.Unreached(b), from.alloc.NodeID) {
+		x.note("the tunnel between the nodes of %s and %s does not answer, so no connection works: see steppe network status", from.name, to.name)
+	}
 }
 
 // judge asks the policies of one end.
@@ -132,11 +159,14 @@ func (x *explaining) noteLimits(own, other *end, d policy.Direction, rules []*po
 			break
 		}
 	}
+	if own.group == other.group {
+		x.note("this is about two instances of %s: one always reaches itself", own.group.Name)
+	}
 	if other.outside != "" {
 		x.note("only a cidr matches %s: %s", other.name, other.outside)
 	}
 	if other.Instance == nil && d == policy.Inbound {
-		x.note("the ingress, and root's programs on the instance's own machine, are always allowed")
+		x.note("the ingress at the ports of its routes, and root's programs on the instance's own machine, are always allowed")
 	}
 	network := x.network()
 	splits := func(p netip.Prefix) bool { return p.Overlaps(network) && p.Bits() > network.Bits() }

@@ -37,13 +37,15 @@ func shop() *state.Snapshot {
 	web, db, host, probe := job("shop", "web", "docker"), job("shop", "db", "docker"), job("shop", "host", "exec"), job("ops", "probe", "docker")
 	web.TaskGroups[0].NetworkPolicy = &model.NetworkPolicy{Outbound: allow(&rule{Service: "sql", Ports: []string{"5000-6000/tcp", "53"}})}
 	g := db.TaskGroups[0]
-	g.Networks = []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "sql", To: 5432}, {Label: "admin"}}}}
+	g.Networks = []*model.NetworkResource{{DynamicPorts: []model.Port{{Label: "sql", To: 5432}, {Label: "admin"}}, ReservedPorts: []model.Port{{Label: "http", Value: 8081, To: 81}}}}
 	g.Services = []*model.Service{{Name: "sql", PortLabel: "sql", VirtualPort: 1}, {Name: "admin", PortLabel: "admin"}}
 	store := state.New()
 	x := store.Begin(2)
 	for _, row := range []any{
 		&mesh.Config{Mode: mesh.On, Range: mesh.DefaultRange}, &tenancy.Namespace{Name: "shop"}, &tenancy.Namespace{Name: "ops"},
-		&model.Node{ID: "new", Attributes: map[string]string{model.AttrLevel: fmt.Sprint(int(feature.Policies))}}, &model.Node{ID: "old", Name: "old"},
+		&model.Node{ID: "new", Attributes: map[string]string{model.AttrLevel: fmt.Sprint(int(feature.Policies))}},
+		&model.Node{ID: "old", Name: "old", Attributes: map[string]string{mesh.AttrUnreached: "new"}},
+		&mesh.Peer{NodeID: "new", PublicKey: "k", Aliases: map[string]string{"172.26.64.9": "10.208.0.9"}}, running("dddd", probe, "new", "172.26.64.9"),
 		&model.ServiceAddress{Namespace: "shop", Name: "sql", Address: "240.96.0.5"},
 		web, db, host, probe, policy.Closed("shop"), policy.OfGroup("shop", "web", web.TaskGroups[0]),
 		running("aaaa1", web, "new", "10.208.0.2"), running("aaaa2", web, "old", "10.208.1.2"),
@@ -91,6 +93,10 @@ func TestExplain(t *testing.T) {
 		{"host db:80", "only a cidr matches host.g"},
 		{"aaaa1 aaaa1:80", "true 80: web.g[0] both ends are one allocation"},
 		{"aaaa2 db:80", "true 80: web.g[0] the agent of node old"},
+		{"aaaa1 aaaa2:80", "does not answer, so no connection works"},
+		{"web db:8081", "8081 is the published number of port 81"},
+		{"db db:80", "one always reaches itself"},
+		{"172.26.64.9 db:80", "false 80: probe.g[0]"},
 		{"aaaa db:80", "several allocations"},
 		{"nobody db:80", `namespace "shop" has no job`},
 		{"*/web db:80", `namespace "*" has no job`},
@@ -136,6 +142,14 @@ func TestRulesThatNameNothing(t *testing.T) {
 				t.Errorf("%s: got %q, want %q", policy.Text(&c.rule), got, want)
 			}
 		}
+	}
+}
+
+func TestAnEmptyRuleIsNamed(t *testing.T) {
+	j := job("shop", "open", "docker")
+	j.TaskGroups[0].NetworkPolicy = &model.NetworkPolicy{Inbound: allow(&rule{Ports: []string{"80"}}, &rule{})}
+	if got := NewView(t.Context(), shop()).JobWarnings(j); len(got) != 1 || !strings.Contains(got[0], "inbound rule 2 is empty") {
+		t.Error(got)
 	}
 }
 

@@ -185,6 +185,7 @@ func (d *Driver) attach(n *network, r *plugins.NetworkRequest) error {
 			return err
 		}
 		next.Address = addr
+		d.keep(n.id, addr)
 	}
 	err := d.choosePorts(n, next)
 	if err == nil {
@@ -386,6 +387,7 @@ func (d *Driver) detach(n *network) error {
 	if err := remove(d.files.record(n.id)); err != nil {
 		return err
 	}
+	d.forget(n.record)
 	d.set(n, nil)
 	return errors.Join(d.enforce(), d.tearDown(), d.serve())
 }

@@ -201,7 +201,7 @@ func (d *Driver) reserveAddress(n *network) (netip.Addr, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if l := d.lease(); l.InUse {
-		addr := d.nextInBlocks(l.Blocks)
+		addr := d.addressFor(n.id, l.Blocks)
 		if !addr.IsValid() {
 			return addr, errBlocksFull
 		}

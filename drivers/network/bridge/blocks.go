@@ -25,10 +25,9 @@ const (
 	leasePoll     = 50 * time.Millisecond
 )
 
-// nextInBlocks returns a free address of the blocks, or the zero Addr. It continues after the last one, so that none is
-// reused immediately. The caller holds d.mu.
-func (d *Driver) nextInBlocks(blocks []netip.Prefix) netip.Addr {
-	used := d.addresses()
+// nextInBlocks returns an address of the blocks that is not used, or the zero Addr. It continues after the last one, so
+// that none is reused immediately. The caller holds d.mu.
+func (d *Driver) nextInBlocks(blocks []netip.Prefix, used map[netip.Addr]bool) netip.Addr {
 	var lowest, next netip.Addr
 	for _, block := range slices.SortedFunc(slices.Values(blocks), netip.Prefix.Compare) {
 		// The block's second address is the machine's own.

@@ -42,6 +42,7 @@ type Driver struct {
 	services services
 	mesh     mesh
 	policy   policy
+	kept     kept
 
 	// base is held while the bridge, the rules and the machine's settings are made,
 	// compared or removed. It is taken before mu.
@@ -82,6 +83,7 @@ type config struct {
 	hairpin         bool
 	allowAgentPorts bool
 	forwarders      []netip.AddrPort
+	keptDir         string
 	// minPort and maxPort bound the dynamic port range, which the scheduler allocates from.
 	minPort, maxPort int
 }
@@ -118,6 +120,7 @@ func (d *Driver) ConfigSchema(context.Context) (*plugins.Spec, error) {
 		"bridge_network_hairpin_mode": plugins.WithDefault(plugins.Attr("bridge_network_hairpin_mode", "bool", false), "true"),
 		"allow_agent_ports":           plugins.WithDefault(plugins.Attr("allow_agent_ports", "bool", false), "false"),
 		"dns_forwarders":              plugins.Attr("dns_forwarders", "list(string)", false),
+		"addresses_dir":               plugins.Attr("addresses_dir", "string", false),
 	}}, nil
 }
 
@@ -127,6 +130,7 @@ const maxLinkName = 15
 func parseConfig(msgpack []byte) (config, error) {
 	b := settings.Parse(msgpack)
 	c := config{bridge: b.String("bridge_network_name"), hairpin: b.Bool("bridge_network_hairpin_mode"), allowAgentPorts: b.Bool("allow_agent_ports")}
+	c.keptDir = b.String("addresses_dir")
 	subnet := b.String("bridge_network_subnet")
 	for _, text := range b.Strings("dns_forwarders") {
 		server, err := plugins.ParseForwarder(text)

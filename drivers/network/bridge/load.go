@@ -41,6 +41,7 @@ func (d *Driver) SetConfig(_ context.Context, c *plugins.Config) error {
 		if err := d.load(); err != nil {
 			return err
 		}
+		d.loadKept(next.keptDir)
 		d.loadServices()
 	}
 	if changed {

@@ -190,17 +190,19 @@ func (d *Driver) assignAlias(id string, l lease) error {
 	next.Alias = netip.Addr{}
 	d.mu.Lock()
 	if !l.contains(next.Address) {
-		next.Alias = d.nextInBlocks(l.Blocks)
+		next.Alias = d.addressFor(id, l.Blocks)
 	}
 	n.record = &next
 	d.byAddress[next.Address] = &next
 	d.mu.Unlock()
+	d.keep(id, next.Alias)
 	return d.files.write(d.files.record(id), &next)
 }
 
 // checkMeshRange refuses a range that would hide addresses that the machine reaches now.
 func (d *Driver) checkMeshRange(addresses netip.Prefix) error {
-	const remedy = "run steppe network disable, and steppe network enable -range with one that no node has a route to"
+	const remedy = "remove that if it is not needed; or else run steppe network disable, which needs all network policies removed, " +
+		"and steppe network enable -range with one that no node has a route to"
 	c := d.settings()
 	if addresses.Overlaps(c.subnet) {
 		return fmt.Errorf("the range %s of the cluster's network overlaps the range %s of bridge %s: %s", addresses, c.subnet, c.bridge, remedy)

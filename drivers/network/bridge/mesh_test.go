@@ -3,6 +3,7 @@ package bridge
 import (
 	"context"
 	"errors"
+	"net"
 	"net/netip"
 	"strings"
 	"sync"
@@ -63,7 +64,7 @@ func TestANetworkWaitsForTheNextBlock(t *testing.T) {
 	syncMesh(t, d, u)
 	d.mu.Lock()
 	var taken []string
-	for addr := d.nextInBlocks(u.Blocks); addr.IsValid(); addr = d.nextInBlocks(u.Blocks) {
+	for addr := d.addressFor("", u.Blocks); addr.IsValid(); addr = d.addressFor("", u.Blocks) {
 		taken = append(taken, addr.String())
 		d.networks[addr.String()] = &network{record: &record{Address: addr}}
 	}
@@ -92,6 +93,50 @@ func TestANetworkWaitsForTheNextBlock(t *testing.T) {
 	})
 	if got := attach(t, d, "a").Address; got != "10.208.7.2" {
 		t.Errorf("got %s", got)
+	}
+}
+
+func TestAddressesOutliveABoot(t *testing.T) {
+	d, _ := online(t)
+	dir, u := t.TempDir(), meshOf(t)
+	d.loadKept(dir)
+	old := attach(t, d, "old")
+	t.Cleanup(func() { syncMesh(t, d, &plugins.MeshUpdate{Full: true}) })
+	had := map[string]string{"old": syncMesh(t, d, u).Aliases[netip.MustParseAddr(old.Address)].String()}
+	for _, id := range []string{"a", "b", "gone"} {
+		had[id] = attach(t, d, id).Address
+	}
+	if err := d.Detach(t.Context(), "gone"); err != nil {
+		t.Fatal(err)
+	}
+	had["new"] = had["gone"]
+
+	booted := &Driver{}
+	booted.loadKept(dir)
+	for _, id := range []string{"new", "b", "old", "a"} {
+		if got := booted.addressFor(id, u.Blocks).String(); got != had[id] {
+			t.Errorf("%s gets %s, want %s", id, got, had[id])
+		}
+	}
+}
+
+func TestATunnelKeepsItsPortIfTheNextIsTaken(t *testing.T) {
+	d, _ := online(t)
+	u := meshOf(t, "10.208.2.0/24")
+	t.Cleanup(func() { syncMesh(t, d, &plugins.MeshUpdate{Full: true}) })
+	syncMesh(t, d, u)
+	taken, err := net.ListenPacket("udp", ":4651")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	u.Port = 4651
+	if status, err := d.SyncMesh(t.Context(), u); err != nil || !strings.Contains(status.Problem, "another program uses UDP port 4651") {
+		t.Errorf("%+v, %v", status, err)
+	}
+	if old, err := net.ListenPacket("udp", ":4650"); err == nil {
+		old.Close()
+		t.Error("the tunnel has given up its port")
 	}
 }
 
@@ -166,7 +211,7 @@ func TestAddressesOfBlocks(t *testing.T) {
 	d := New(t.TempDir())
 	blocks := []netip.Prefix{netip.MustParsePrefix("10.208.7.0/24"), netip.MustParsePrefix("10.208.1.0/24")}
 	take := func() string {
-		addr := d.nextInBlocks(blocks)
+		addr := d.nextInBlocks(blocks, d.addresses())
 		d.networks[addr.String()] = &network{record: &record{Address: addr}}
 		return addr.String()
 	}

@@ -45,10 +45,11 @@ func setOf(networks ...*plugins.NetworkStatus) []netip.Addr {
 var port80 = []plugins.PortRange{{Protocol: unix.IPPROTO_TCP, First: 80, Last: 80}, {Protocol: unix.IPPROTO_UDP, First: 79, Last: 80}}
 
 // dialsAs reports whether a user of the machine can connect to an address.
-func dialsAs(user int, addr string) bool {
+func dialsAs(user, group int, addr string) bool {
 	done := make(chan bool)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so that the thread ends with its user
+		_ = unix.Setfsgid(group)
 		_ = unix.Setfsuid(user)
 		c, err := net.DialTimeout("tcp4", addr, 300*time.Millisecond)
 		if err == nil {
@@ -74,7 +75,7 @@ func TestInboundGuard(t *testing.T) {
 			web, evil := attach(t, d, "web"), attach(t, d, "evil")
 			suite.Greet(t, web.Path, 80, "web")
 			wants(t, evil.Path, web.Address+":80", "web "+evil.Address)
-			guards := []plugins.Guard{{ID: "db", Inbound: &plugins.Filter{Rules: []plugins.FilterRule{{Set: 1, Ports: port80}}}}}
+			guards := []plugins.Guard{{ID: "db", Inbound: &plugins.Filter{Rules: []plugins.FilterRule{{Set: 1, Ports: port80}}}, Routed: []uint16{81}}}
 			syncPolicy(t, d, plugins.PolicyUpdate{Guards: guards, Sets: [][]netip.Addr{setOf(web)}})
 			db, sidecar := attach(t, d, "db.main", port(8080, 80)), attach(t, d, "db.side")
 			suite.Greet(t, db.Path, 80, "db")
@@ -88,11 +89,14 @@ func TestInboundGuard(t *testing.T) {
 			isDropped(t, web.Path, db.Address+":81")
 			isDropped(t, other, "192.0.2.1:8080")
 			isDropped(t, evil.Path, db.Address+":80", "240.96.0.1:80", "192.0.2.1:8080")
-			if !dialsAs(0, db.Address+":80") || !dialsAs(plugins.IngressUser, db.Address+":80") || dialsAs(65534, db.Address+":80") {
+			if !dialsAs(0, 0, db.Address+":80") || !dialsAs(plugins.IngressUser, 0, db.Address+":81") || dialsAs(65534, 0, db.Address+":80") {
 				t.Error("of the machine's users, root and the ingress should reach it, and no other")
 			}
-			if in, out, _ := d.Refused(t.Context(), "db"); in != 6 || out != 0 {
-				t.Errorf("%d and %d were refused, want 6 and 0", in, out)
+			if dialsAs(plugins.IngressUser, 0, db.Address+":80") || dialsAs(0, plugins.ErrandGroup, db.Address+":80") {
+				t.Error("the ingress reaches a port without a route, or root does on a job's errand")
+			}
+			if in, out, _ := d.Refused(t.Context(), "db"); in != 8 || out != 0 {
+				t.Errorf("%d and %d were refused, want 8 and 0", in, out)
 			}
 
 			t.Log("a neighbour cannot go past the machine")

@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"cmp"
 	"encoding/hex"
 	"math"
 	"math/rand/v2"
@@ -76,7 +77,7 @@ func (m *match) addresses() (addrs []netip.Addr, ttl uint32) {
 			addr = e.Announced.Addr()
 		}
 		if s.Headless && e.Direct {
-			addr = e.Target.Addr()
+			addr = cmp.Or(e.Alias, e.Target.Addr())
 		}
 		if addr.IsValid() && !seen[addr] {
 			seen[addr] = true

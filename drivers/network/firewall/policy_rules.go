@@ -3,11 +3,13 @@ package firewall
 import (
 	"errors"
 	"net/netip"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
+	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -70,6 +72,11 @@ func sentBy(user uint32) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeySKUID, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(user)}}
 }
 
+// notSentByGroup is "meta skgid != GROUP".
+func notSentByGroup(group uint32) []expr.Any {
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeySKGID, Register: 1}, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(group)}}
+}
+
 // fromIngress is "ip saddr & 0.0.0.255 == 0.0.0.255", which in the tunnel holds for Mesh.Ingress of any machine.
 func fromIngress() []expr.Any {
 	last := []byte{0, 0, 0, 255}
@@ -106,9 +113,10 @@ func (p *Policy) addRules(c *nftables.Conn, counts map[string]uint64) error {
 	outbound, inbound := directions[0].check(), directions[1].check()
 	accept := verdict(expr.VerdictAccept, "")
 	reply, related := rule{isReply(), accept}, rule{hasState(expr.CtStateBitRELATED), accept}
+	established := hasState(expr.CtStateBitESTABLISHED)
 	forward := []rule{reply, related}
-	if p.config.Tunnel != "" {
-		forward = append(forward, rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, p.config.Tunnel), fromIngress(), accept})
+	if p.config.Tunnel != "" { // requests in flight outlive their route
+		forward = append(forward, rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, p.config.Tunnel), fromIngress(), established, accept})
 	}
 	chain("policy-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, append(forward, outbound, inbound)...)
 	chain("policy-input", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter,
@@ -116,12 +124,25 @@ func (p *Policy) addRules(c *nftables.Conn, counts map[string]uint64) error {
 	// The last packets of a closed socket have no user, so the machine's own connections are judged only at their start.
 	chain("policy-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter,
 		dropRedirects(p.config.Bridge), rule{hasState(expr.CtStateBitESTABLISHED | expr.CtStateBitRELATED), accept},
-		rule{sentBy(0), accept}, rule{sentBy(plugins.IngressUser), accept}, inbound)
+		rule{sentBy(0), notSentByGroup(plugins.ErrandGroup), accept}, inbound)
 	c.AddRule(&nftables.Rule{
 		Table: t, Chain: c.AddChain(&nftables.Chain{Table: t, Name: stampChain}),
 		Exprs: verdict(expr.VerdictReturn, ""), UserData: userdata.AppendString(nil, userdata.TypeComment, p.stamp),
 	})
 	return errors.Join(errs...)
+}
+
+// ingressRules let the proxies of all machines in at some ports. A job can point a route at any address, so they may
+// not pass everywhere.
+func (p *Policy) ingressRules(ports []uint16) (rules []rule) {
+	for _, port := range ports {
+		allow := slices.Concat(protocol(unix.IPPROTO_TCP), toPort(port), verdict(expr.VerdictReturn, ""))
+		rules = append(rules, rule{sentBy(plugins.IngressUser), allow})
+		if p.config.Tunnel != "" {
+			rules = append(rules, rule{ifname(expr.MetaKeyIIFNAME, expr.CmpOpEq, p.config.Tunnel), fromIngress(), allow})
+		}
+	}
+	return rules
 }
 
 // guardRules returns the chain of one direction of a guard.
@@ -130,6 +151,9 @@ func (p *Policy) guardRules(g Guarded, d direction, refused uint64) []rule {
 	var rules []rule
 	for _, own := range g.Addresses {
 		rules = append(rules, rule{single(d.other, own), allow})
+	}
+	if d.own == destAddr {
+		rules = append(rules, p.ingressRules(g.Routed)...)
 	}
 	for _, r := range d.filter(g).Rules {
 		var peer []expr.Any

@@ -910,6 +910,7 @@ type Endpoint struct {
 	Tags          []string               `protobuf:"bytes,8,rep,name=tags,proto3" json:"tags,omitempty"`
 	NodePort      int32                  `protobuf:"varint,9,opt,name=node_port,json=nodePort,proto3" json:"node_port,omitempty"`
 	Direct        bool                   `protobuf:"varint,10,opt,name=direct,proto3" json:"direct,omitempty"`
+	Alias         string                 `protobuf:"bytes,11,opt,name=alias,proto3" json:"alias,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1012,6 +1013,13 @@ func (x *Endpoint) GetDirect() bool {
 		return x.Direct
 	}
 	return false
+}
+
+func (x *Endpoint) GetAlias() string {
+	if x != nil {
+		return x.Alias
+	}
+	return ""
 }
 
 type SyncServicesResponse struct {
@@ -1574,6 +1582,7 @@ type Guard struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Inbound       *Filter                `protobuf:"bytes,2,opt,name=inbound,proto3" json:"inbound,omitempty"`
 	Outbound      *Filter                `protobuf:"bytes,3,opt,name=outbound,proto3" json:"outbound,omitempty"`
+	Routed        []uint32               `protobuf:"varint,4,rep,packed,name=routed,proto3" json:"routed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1625,6 +1634,13 @@ func (x *Guard) GetInbound() *Filter {
 func (x *Guard) GetOutbound() *Filter {
 	if x != nil {
 		return x.Outbound
+	}
+	return nil
+}
+
+func (x *Guard) GetRouted() []uint32 {
+	if x != nil {
+		return x.Routed
 	}
 	return nil
 }
@@ -2009,7 +2025,7 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\x06unused\x18\a \x01(\bR\x06unused\x1a<\n" +
 	"\x0eInstancesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfd\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x93\x02\n" +
 	"\bEndpoint\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\x05R\x04port\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\tR\x06target\x12\x1c\n" +
@@ -2021,7 +2037,8 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\x04tags\x18\b \x03(\tR\x04tags\x12\x1b\n" +
 	"\tnode_port\x18\t \x01(\x05R\bnodePort\x12\x16\n" +
 	"\x06direct\x18\n" +
-	" \x01(\bR\x06direct\"\x16\n" +
+	" \x01(\bR\x06direct\x12\x14\n" +
+	"\x05alias\x18\v \x01(\tR\x05alias\"\x16\n" +
 	"\x14SyncServicesResponse\"\xb9\x02\n" +
 	"\n" +
 	"MeshUpdate\x12\x14\n" +
@@ -2071,11 +2088,12 @@ const file_plugins_wire_network_network_proto_rawDesc = "" +
 	"\aproblem\x18\a \x01(\tR\aproblem\"X\n" +
 	"\fPolicyUpdate\x126\n" +
 	"\x05guard\x18\x01 \x01(\v2 .steppe.plugins.network.v1.GuardR\x05guard\x12\x10\n" +
-	"\x03set\x18\x02 \x01(\fR\x03set\"\x93\x01\n" +
+	"\x03set\x18\x02 \x01(\fR\x03set\"\xab\x01\n" +
 	"\x05Guard\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12;\n" +
 	"\ainbound\x18\x02 \x01(\v2!.steppe.plugins.network.v1.FilterR\ainbound\x12=\n" +
-	"\boutbound\x18\x03 \x01(\v2!.steppe.plugins.network.v1.FilterR\boutbound\"E\n" +
+	"\boutbound\x18\x03 \x01(\v2!.steppe.plugins.network.v1.FilterR\boutbound\x12\x16\n" +
+	"\x06routed\x18\x04 \x03(\rR\x06routed\"E\n" +
 	"\x06Filter\x12;\n" +
 	"\x05rules\x18\x01 \x03(\v2%.steppe.plugins.network.v1.FilterRuleR\x05rules\"\x88\x01\n" +
 	"\n" +

@@ -1,0 +1,80 @@
+package peering
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
+)
+
+const (
+	// watchInterval is how often the node tries some of its tunnels, and watchedPeers how many.
+	watchInterval = 30 * time.Second
+	watchedPeers  = 8
+)
+
+// Unreached returns the value of mesh.AttrUnreached.
+func (n *Node) Unreached() string {
+	if ids := n.unreached.Load(); ids != nil {
+		return *ids
+	}
+	return ""
+}
+
+// Watch tries the tunnels to the node's neighbours until ctx ends. One that fails twice in a row is Unreached.
+func (n *Node) Watch(ctx context.Context) error {
+	var before []string
+	for wake.Sleep(ctx, watchInterval) {
+		failing := n.failing(ctx)
+		ids := strings.Join(seq.Select(failing, func(id string) bool { return slices.Contains(before, id) }), ",")
+		before = failing
+		if ids == n.Unreached() {
+			continue
+		}
+		n.unreached.Store(&ids)
+		if ids == "" {
+			n.cfg.Logger.Info("no tunnel to another node fails any more")
+		} else {
+			n.cfg.Logger.Warn("the tunnels to some nodes do not answer: see steppe network status", "nodes", ids)
+		}
+		n.cfg.ProblemChanged()
+	}
+	return nil
+}
+
+// failing returns the neighbours that do not answer now.
+func (n *Node) failing(ctx context.Context) (ids []string) {
+	n.mu.Lock()
+	neighbours := n.table.neighbours()
+	n.mu.Unlock()
+	if len(neighbours) == 0 {
+		return nil
+	}
+	probed, err := n.Probe(ctx, &msg.MeshProbeRequest{Peers: neighbours})
+	if err != nil {
+		return nil // Problem says what is wrong with the plugin
+	}
+	for _, l := range probed.Links {
+		if l.RoundTrip == 0 {
+			ids = append(ids, l.NodeID)
+		}
+	}
+	return ids
+}
+
+// neighbours returns the next peers after the node in the ring of IDs, without those that are down. So every node is
+// watched by some, and none pays for the size of the cluster. t may be nil.
+func (t *table) neighbours() []string {
+	if t == nil || !t.config.InUse() || t.self() == nil {
+		return nil
+	}
+	ids := slices.Sorted(maps.Keys(t.peers))
+	own, _ := slices.BinarySearch(ids, t.id)
+	ring := slices.DeleteFunc(slices.Concat(ids[own+1:], ids[:own]), func(id string) bool { return t.down[id] })
+	return ring[:min(len(ring), watchedPeers)]
+}
