@@ -59,8 +59,24 @@ func (c *DeleteNetworkPolicy) apply(x *tx) (result, error) {
 		return nil, derivedError(now)
 	}
 	x.Delete(now)
+	x.handDown(now)
 	x.deleteObject(x.Object(kube.Key{Namespace: c.Namespace, Group: kube.Networking, Kind: "NetworkPolicy", Name: c.Name}))
 	return nil, nil
+}
+
+// handDown follows the deletion of a policy for one whole job, such as a Compose service's. If that job was purged, its
+// groups get the rules until their instances have ended.
+func (x *tx) handDown(p *policy.Policy) {
+	id := p.Subject.Job
+	if id == "" || p.Subject != (policy.Subject{Job: id}) || x.Job(p.Namespace, id) != nil {
+		return
+	}
+	for _, a := range slices.Collect(x.AllocsByJob(p.Namespace, id)) {
+		next := policy.OfGroup(p.Namespace, id, &model.TaskGroup{Name: a.TaskGroup, NetworkPolicy: &p.Rules})
+		if !a.ClientTerminal() && x.NetworkPolicy(p.Namespace, next.Name) == nil {
+			x.putPolicy(next)
+		}
+	}
 }
 
 func derivedError(p *policy.Policy) error {

@@ -123,6 +123,17 @@ func TestAPolicyStaysWhileItsInstancesShutDown(t *testing.T) {
 		job.TaskGroups[0].NetworkPolicy = nil
 		m.expectPolicies(t, "", &fsm.RegisterJob{Job: job})
 	})
+	t.Run("a policy that is deleted after its job", func(t *testing.T) {
+		m, job := policyMachine(t), guardedJob("db", "web")
+		job.TaskGroups[0].NetworkPolicy = nil
+		own := policy.Policy{Namespace: "default", Name: "compose.db", Subject: policy.Subject{Job: "db"}, Rules: onlyFrom("web")}
+		remove := &fsm.DeleteNetworkPolicy{Namespace: "default", Name: own.Name}
+		m.must(&fsm.RegisterJob{Job: job})
+		end := m.placeGuarded("a1", "db")
+		m.expectPolicies(t, "", &fsm.PutNetworkPolicy{Policy: own}, remove)
+		m.expectPolicies(t, kept, &fsm.PutNetworkPolicy{Policy: own}, purge("db"), remove)
+		m.expectPolicies(t, "", end)
+	})
 	t.Run("purged child", func(t *testing.T) {
 		m, parent := policyMachine(t), guardedJob("p", "web")
 		parent.Type = model.JobTypeBatch
