@@ -37,7 +37,8 @@ func (s *set) addRecords() error {
 			continue
 		}
 		put := []api.Object{{Namespace: v.Namespace, Kind: o.Key.Kind, Name: o.Key.Name, Manifest: string(o.Manifest), Job: o.Job, Memo: o.Memo}}
-		switch st.do = nil; {
+		st.do = nil
+		switch {
 		case o.Job != "" && job == nil: // its job is refused, and -force goes on without
 		case job != nil && job.part != nil:
 			job.part.Put = put

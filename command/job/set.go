@@ -333,7 +333,10 @@ func (s *set) claim(l *loaded, have *model.Job) error {
 	// A new meta key would replace the instances of a job that kubectl has made. The set's list has its workload.
 	if reached || other == "" && l.converted && !isProjectJob(job) && s.objects.managed(have) {
 		joinSet(job, other)
-	} else if joinSet(job, s.name()); other != "" && other != s.name() && !have.Stop && !a.force {
+		return nil
+	}
+	joinSet(job, s.name())
+	if other != "" && other != s.name() && !have.Stop && !a.force {
 		return model.Errorf(model.CodeConflict, "the job %q belongs to the set %q, not %q: -namespace NAME runs both, steppe apply -set %[2]s updates it, and -force takes it over", job.ID, path.Base(other), a.set)
 	}
 	if isProjectJob(have) && !isProjectJob(job) && s.place == nil && !have.Stop && !a.force && !a.setGiven {

@@ -144,21 +144,34 @@ func (h *Handlers) commit(ctx context.Context, cmd fsm.Command, out *msg.Objects
 	return out, nil
 }
 
+// authorize checks the objects, and whatever a stale answer would tell about. The other parts are checked in the rehearsal.
 func authorize(who *acl.Principal, r *msg.ObjectsWriteRequest) error {
 	if len(r.Put)+len(r.Delete)+len(r.Variables)+len(r.Namespaces)+len(r.Jobs)+len(r.Purge)+len(r.Policies)+len(r.DeletePolicies) == 0 {
-		return model.Errorf(model.CodeInvalid, "the request has nothing to write")
+		return cmp.Or(msg.JobRegister.Needs.Check(who, r.RequestNamespace()), error(model.Errorf(model.CodeInvalid, "the request has nothing to write")))
 	}
+	var refusal error
+	written := map[string]bool{}
 	for i := range r.Put {
-		if err := msg.CheckObject(who, r.Put[i].Object.Key, acl.Write); err != nil {
-			return err
-		}
+		key := r.Put[i].Object.Key
+		refusal, written[key.Namespace] = cmp.Or(refusal, msg.CheckObject(who, key, acl.Write)), true
 	}
 	for _, ref := range r.Delete {
-		if err := msg.CheckObject(who, ref.Key, acl.Destroy); err != nil {
-			return err
+		refusal, written[ref.Key.Namespace] = cmp.Or(refusal, msg.CheckObject(who, ref.Key, acl.Destroy)), true
+	}
+	for i := range r.Variables { // which are sealed, and so checked, before anything is compared
+		written[r.Variables[i].RequestNamespace()] = true
+	}
+	for i := range r.Jobs {
+		if job := r.Jobs[i].Job; job != nil {
+			refusal, written[job.Namespace] = cmp.Or(refusal, msg.JobRegister.Needs.Check(who, job.Namespace)), true
 		}
 	}
-	return nil
+	for _, b := range r.Bases {
+		if !written[b.Namespace] {
+			refusal = cmp.Or(refusal, msg.JobGet.Needs.Check(who, b.Namespace))
+		}
+	}
+	return refusal
 }
 
 // row returns the row that a put stores, or nil if it would change nothing.

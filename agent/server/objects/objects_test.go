@@ -63,7 +63,8 @@ func TestAFaultInAnyPartWritesNothing(t *testing.T) {
 		}
 	}
 	r, before := shop(), w.index()
-	if r.DryRun = true; w.write(r).Stale || w.index() != before {
+	r.DryRun = true
+	if w.write(r).Stale || w.index() != before {
 		t.Error("a dry run is stale, or writes")
 	}
 	if _, err := newWorld(t, feature.Policies).Write(w.ctx, shop()); model.CodeOf(err) != model.CodeConflict {
@@ -132,6 +133,8 @@ func TestEachPartNeedsItsPermission(t *testing.T) {
 		"policy's deletion": {request{DeletePolicies: []msg.NameRequest{{Name: "p"}}}, jobs},
 		"later job":         {request{Put: s.Put[:1], Later: []msg.JobRegisterRequest{job("new")}}, nil},
 		"namespace":         {request{Namespaces: []*tenancy.Namespace{{Name: "new"}}}, nil},
+		"other basis":       {request{Put: s.Put[2:], Bases: []kube.Basis{{Namespace: "other"}}}, nil},
+		"stale job":         {request{Jobs: s.Jobs}, jobs},
 		"other namespace":   {request{Put: []msg.ObjectPut{elsewhere}}, nil},
 	} {
 		c.DryRun = true

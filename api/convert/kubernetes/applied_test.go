@@ -74,3 +74,48 @@ func TestEarlierWorkloadKeepsItsJob(t *testing.T) {
 		t.Error(jobs)
 	}
 }
+
+func TestServiceAccountDecidesUnlessThePodDoes(t *testing.T) {
+	for _, c := range []struct {
+		account, pod string
+		want         bool
+	}{
+		{"true", "serviceAccountName: a,", true},
+		{"true", "serviceAccountName: a, automountServiceAccountToken: false,", false},
+		{"false", "serviceAccountName: a, automountServiceAccountToken: true,", true},
+		{"null", "serviceAccountName: a,", false},
+		{"true", "", false},
+	} {
+		account := "{kind: ServiceAccount, metadata: {name: a}, automountServiceAccountToken: " + c.account + "}\n---\n"
+		workload := manifest("Deployment", "", c.pod, "")
+		for _, files := range [][]string{{account, workload}, {workload, account}} {
+			if got := strings.Contains(applied(t, files...)["web"], "kubernetes = true"); got != c.want {
+				t.Errorf("%+v: got %v", c, got)
+			}
+		}
+		r, err := Apply([]convert.Source{{Name: "f", Data: []byte(account + workload)}}, convert.Options{NoKubernetesAPI: true}, &memory{})
+		if err != nil || len(r.Records) != 1 || strings.Contains(string(r.Jobs[0].HCL), "identity") {
+			t.Errorf("%+v: older servers get what they do not know, or %v", c, err)
+		}
+	}
+}
+
+func TestObjectsOfTheAPIAreEarlierObjects(t *testing.T) {
+	const hook = `{"apiVersion":"batch/v1","kind":"Job","metadata":{"name":"migrate","annotations":{"helm.sh/hook":"pre-upgrade"}},"spec":{"backoffLimit":1,
+		"template":{"spec":{"restartPolicy":"Never","volumes":[{"name":"v","configMap":{"name":"sql"}}],
+		"containers":[{"name":"c","image":"redis","resources":{},"volumeMounts":[{"name":"v","mountPath":"/v"}]}]}}}}`
+	items := map[string]string{"manifest": hook, RecordJob: "migrate", RecordWaiting: "it waits", RecordManaged: "true"}
+	m := &memory{records: []*model.Variable{{Namespace: "default", Path: Records + "Job/migrate", Items: items}}}
+	for name, jobs := range map[string]int{"other": 0, "sql": 1} {
+		text := "{kind: ConfigMap, metadata: {name: " + name + "}, data: {a: b}}"
+		r, err := Apply([]convert.Source{{Name: "f", Data: []byte(text)}}, convert.Options{}, m)
+		if err != nil || r.Count(refused) > 0 || len(r.Jobs) != jobs || len(r.Released) != jobs {
+			t.Fatalf("with the ConfigMap %s: %+v, %v", name, r, err)
+		}
+		for _, v := range r.Released {
+			if v.Items["manifest"] != hook || v.Items[RecordWaiting] != "" {
+				t.Errorf("its new record is %v", v.Items)
+			}
+		}
+	}
+}
