@@ -223,6 +223,7 @@ func (d *document) unmapped(p pair, in string, t reflect.Type) {
 	case r == nil:
 		hint := suggest(name, append(others, keys(d.all.fieldsOf(t))...), "check the indentation, or delete it")
 		d.note(p.key.Line, refused, "unknown field %q in %s: %s", name, in, hint)
+		d.mistyped = true
 		d.stray = cmp.Or(d.stray, fmt.Sprintf("; line %d has the unknown field %q: %s", p.key.Line, name, hint))
 	case value.Tag == "!!null", value.Value == "" && len(value.Content) == 0, hasWord(r.names, name+"="+value.Value):
 	case r.text == recorded:

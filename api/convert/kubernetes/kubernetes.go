@@ -69,6 +69,7 @@ type document struct {
 	namespace, name string
 	claim           *claim // of a PersistentVolumeClaim
 	stray           string // its first unknown field, which often explains a later error
+	mistyped        bool   // it has an unknown field
 
 	earlier  bool                // it was applied earlier, and comes from a record
 	age      int                 // higher for older records; 0 for new objects

@@ -84,6 +84,10 @@ func (c *converter) convertPolicies() {
 func (d *document) readPolicy() {
 	var spec policySpec
 	d.read(d.Spec, "spec", &spec)
+	if d.mistyped { // a missing field means "all", so this is an error, which -force does not pass over
+		d.fail(0, "the policy could allow more than it was meant to")
+		return
+	}
 	p := &convert.Policy{From: d.place, Optional: admitsEveryPeer(child(d.node, "spec"))}
 	p.Namespace, p.Name = d.namespace, d.name
 	line := spec.line("podSelector")
