@@ -65,6 +65,14 @@ func TestKernelFiles(t *testing.T) {
 	want(t, d, task(t, d, sh(script, "shm_size", 1<<20, "hostname", "named")), lines...)
 }
 
+func TestDefaultHostnameIsNoNumber(t *testing.T) {
+	for id, want := range map[string]string{"00000000-0123-4567": "00000000-0123", "25068579-012a-4567": "25068579012a"} {
+		if got := defaultHostname(id); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
 func TestNetworkFiles(t *testing.T) {
 	d := newDriver(t, nil)
 	c := task(t, d, sh("echo $HOSTNAME; cat /etc/hosts | tail -n 3; cat /etc/resolv.conf /etc/hostname; ls /sys/class/net; grep -c 'lo:' /proc/net/dev; cat /sys/class/net/lo/flags; echo x >> /etc/hosts",

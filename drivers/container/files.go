@@ -17,6 +17,17 @@ import (
 // idLength is how many characters of the allocation ID make up the default hostname.
 const idLength = 12
 
+// defaultHostname returns the start of an allocation's ID. It keeps the dash if there are only digits, which resolvers
+// would read as an address.
+func defaultHostname(allocID string) string {
+	name := strings.ReplaceAll(allocID, "-", "")
+	name = name[:min(len(name), idLength)]
+	if strings.Trim(name, "0123456789") == "" {
+		return allocID[:min(len(allocID), idLength+1)]
+	}
+	return name
+}
+
 // files plans /etc/hosts, /etc/hostname and /etc/resolv.conf.
 func (p *planner) files() error {
 	cfg, n := p.spec.Config, p.network()
@@ -24,11 +35,8 @@ func (p *planner) files() error {
 	address := ""
 	switch {
 	case n != nil:
-		hostname = cmp.Or(hostname, n.Hostname, strings.ReplaceAll(p.c.AllocID, "-", ""))
+		hostname = cmp.Or(hostname, n.Hostname, defaultHostname(p.c.AllocID))
 		address = n.Address
-		if p.t.hostname == "" && n.Hostname == "" {
-			hostname = hostname[:min(len(hostname), idLength)]
-		}
 	case hostname == "":
 		hostname, _ = os.Hostname()
 	}
