@@ -97,6 +97,7 @@ func (a *Agent) admit(ctx context.Context, r trust.Request, shown *x509.Certific
 	g.GossipKeys = a.ring.Keys()
 	if network := a.srv.store.Snapshot().MeshConfig(); network.Active() {
 		g.NetworkPort = network.Port
+		g.NetworkRange = network.Range
 	}
 	for _, m := range a.liveServers() {
 		if m.ID == r.ID {

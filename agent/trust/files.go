@@ -225,6 +225,8 @@ type Grant struct {
 	Gossip, WAN []string
 	// NetworkPort is the UDP port of the cluster's network, or 0 while that is off.
 	NetworkPort int `json:",omitempty"`
+	// NetworkRange is the range of its addresses, or "" while it is off.
+	NetworkRange string `json:",omitempty"`
 	// Returned is the result of taking over the machine's earlier nodes (Request.Return). Older servers leave it out.
 	Returned *join.Returned `json:",omitempty"`
 

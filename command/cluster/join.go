@@ -161,6 +161,9 @@ func (c *joinCmd) enter(ctx context.Context, o *base.IO, addr string, t join.Tic
 	// Skip the slow checks for a node whose tasks keep running, because the servers wait for it only briefly.
 	if !a.stays {
 		problems = c.examine(ctx)
+		if c.client && c.before == nil { // an earlier agent may have left its own routes into the range
+			warnOfOverlap(o, a.grant.NetworkRange, c.obstacle)
+		}
 	}
 	if c.noStart {
 		o.Say("Start the agent with: %s", c.startLine())

@@ -95,6 +95,18 @@ func (m *machine) obstacle(p netip.Prefix) (string, error) {
 	return "this machine's route to " + to.String(), nil
 }
 
+// warnOfOverlap tells a machine that joins if the range of the cluster's network, which may be "", keeps it outside.
+func warnOfOverlap(o *base.IO, addresses string, obstacle func(netip.Prefix) (string, error)) {
+	p, err := netip.ParsePrefix(addresses)
+	if err != nil {
+		return
+	}
+	if what, _ := obstacle(p); what != "" { // the agent reports routes that it cannot read
+		o.Say("Warning: the range %s of the cluster's network overlaps %s. Until that is removed, this node stays outside the network, "+
+			"and its traffic to other nodes is in the clear.", p, what)
+	}
+}
+
 // choose checks the range that was given, or else takes the first free one of privateRanges, if there is any.
 func (n *firstNetwork) choose(obstacle func(netip.Prefix) (string, error)) error {
 	candidates := privateRanges

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model/mesh"
 )
 
@@ -57,6 +58,21 @@ func TestInitIgnoresNoNetworkOption(t *testing.T) {
 		_ = fs.Parse(strings.Fields(args))
 		if got := fmt.Sprint(c.checkNetworkFlags()); !strings.Contains(got, want) {
 			t.Errorf("%s: %s", args, got)
+		}
+	}
+}
+
+func TestJoinWarnsOfAnOverlap(t *testing.T) {
+	for addresses, want := range map[string]bool{"": false, "10.96.0.0/14": false, mesh.DefaultRange: true} {
+		var out strings.Builder
+		warnOfOverlap(&base.IO{Err: &out}, addresses, func(p netip.Prefix) (string, error) {
+			if p.Contains(netip.MustParseAddr("10.210.0.0")) {
+				return "a route", nil
+			}
+			return "", nil
+		})
+		if strings.Contains(out.String(), "overlaps a route") != want {
+			t.Errorf("%q: %s", addresses, &out)
 		}
 	}
 }
