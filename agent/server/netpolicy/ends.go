@@ -21,6 +21,9 @@ const defaultVirtualPort = 80
 type end struct {
 	policy.End
 	namespace, name string
+	// node is set for a node's address, and for a caller on its network. The two addresses are those of callsFrom.
+	node               *model.Node
+	advertised, tunnel netip.Addr
 
 	// The other fields are zero for an address.
 	job   *model.Job
@@ -67,7 +70,8 @@ func (v *View) locate(e *end) *end {
 		if len(known) > 0 {
 			known = []string{v.inNetwork(e.alloc, known[0])}
 		} else if n := v.snap.Node(e.alloc.NodeID); n != nil && e.Instance == nil {
-			known = n.Addresses()
+			known = []string{v.nodeAddress(n).String()}
+			v.callsFrom(e, n)
 		}
 	}
 	if len(known) > 0 {
@@ -200,7 +204,11 @@ func (v *View) byAddress(address netip.Addr) ([]*end, error) {
 	}
 	switch {
 	case len(found) == 0:
-		return []*end{{End: policy.End{Address: address}, name: text}}, nil
+		e := &end{End: policy.End{Address: address}, name: text}
+		if n := v.nodeAt(address); n != nil {
+			v.callsFrom(e, n)
+		}
+		return []*end{e}, nil
 	case slices.ContainsFunc(found, func(a *model.Allocation) bool { return !v.mayRead(a.Namespace) }):
 		return nil, denied
 	case len(found) > 1 && !v.network().Contains(address):
@@ -261,4 +269,28 @@ func (e *end) ports() []model.Port {
 func (e *end) declares(port uint16) bool {
 	_, virtual := e.behind(port)
 	return virtual || slices.ContainsFunc(e.ports(), func(p model.Port) bool { return insidePort(p) == int(port) })
+}
+
+// published returns the end's own port if port is only the number under which a node offers that, and otherwise 0.
+func (e *end) published(port uint16) uint16 {
+	if e.Instance == nil || e.declares(port) {
+		return 0
+	}
+	for _, p := range e.ports() {
+		if p.Value == int(port) {
+			return uint16(insidePort(p))
+		}
+	}
+	if e.alloc == nil {
+		return 0
+	}
+	if inside := cmp.Or(behindNodePort(e.alloc, port), behindPublished(e.alloc, port, "")); inside != port {
+		return inside
+	}
+	return 0
+}
+
+// single reports whether the end's group has only one instance.
+func (e *end) single() bool {
+	return e.group.Count == 1 && !e.job.IsTemplate() && e.job.Type != model.JobTypeSystem && e.job.Type != model.JobTypeSysbatch
 }

@@ -7,11 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/acl"
-	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
 )
 
@@ -36,11 +33,23 @@ func (v *View) Explain(namespace, from, to string) (*policy.Explanation, error) 
 	if declaring := seq.Select(targets, func(e *end) bool { return e.declares(port.First) }); len(declaring) > 0 {
 		targets = declaring
 	}
-	if len(sources)*len(targets) > maxConnections {
+	var behind []entrance
+	if at := targets[0]; at.self == nil && at.node != nil {
+		if behind, err = v.entrances(at, port.First); err != nil {
+			return nil, err
+		}
+	}
+	if len(sources)*max(len(targets), len(behind)) > maxConnections {
 		return nil, model.Errorf(model.CodeInvalid, "%q and %q make more than %d pairs of groups: write JOB.GROUP", from, to, maxConnections)
 	}
 	x := &explaining{View: v, out: &policy.Explanation{Allowed: true}}
 	for _, source := range sources {
+		for _, target := range behind {
+			x.addThrough(source, targets[0], target, port)
+		}
+		if len(behind) > 0 {
+			continue
+		}
 		for _, target := range targets {
 			x.add(source, target, port)
 		}
@@ -77,35 +86,27 @@ func (x *explaining) add(from, to *end, asked policy.Ports) {
 	} else if port != asked.First {
 		x.note("port %d of service %s leads to port %d of %s, which is the one that rules name", asked.First, to.service, port, to.name)
 	}
-	x.notePath(from, to, port)
+	if !x.snap.MeshConfig().InUse() && to.Instance != nil && !to.declares(asked.First) {
+		x.note("the cluster's network is off, so a port that %s does not declare works only within its node", to.name)
+	}
+	x.noteTunnels(from, to)
 	c := &policy.Connection{Protocol: asked.Protocol, Port: port}
 	c.From = x.judge(from, to, policy.Outbound, c)
 	c.To = x.judge(to, from, policy.Inbound, c)
-	x.out.Connections = append(x.out.Connections, c)
-	x.out.Allowed = x.out.Allowed && c.Allowed()
-}
-
-// notePath says what else decides whether a connection works.
-func (x *explaining) notePath(from, to *end, port uint16) {
-	isNode := func(n *model.Node) bool { return slices.Contains(n.Addresses(), to.name) }
-	if to.self == nil && x.who.May(acl.Node, "", acl.Read) && seq.Any(x.snap.Nodes(state.Range{}), isNode) {
-		x.note("%s is a node: at a published port or node port, the policies of the instance behind it decide, so name that and its own port", to.name)
-	}
-	for _, p := range to.ports() {
-		if p.Value == int(port) && insidePort(p) != p.Value {
-			x.note("%d is the published number of port %d of %s, which is the one that rules and other instances use", port, insidePort(p), to.name)
+	if inside := to.published(port); inside != 0 {
+		x.note("%d is the published number of port %d of %s, which is the one that rules and other instances use", port, inside, to.name)
+		for _, v := range []policy.Verdict{c.From, c.To} {
+			if !v.Allowed && v.Rule != nil {
+				v.Rule.Ports = []string{fmt.Sprintf("%d/%s", inside, c.Protocol)}
+			}
 		}
 	}
-	if !x.snap.MeshConfig().InUse() && to.Instance != nil && !to.declares(port) {
-		x.note("the cluster's network is off, so a port that %s does not declare works only within its node", to.name)
-	}
-	if from.alloc == nil || to.alloc == nil {
-		return
-	}
-	a, b := x.snap.Node(from.alloc.NodeID), x.snap.Node(to.alloc.NodeID)
-	if slices.Contains(mesh.Unreached(a), to.alloc.NodeID) || slices.Contains(mesh.Unreached(b), from.alloc.NodeID) {
-		x.note("the tunnel between the nodes of %s and %s does not answer, so no connection works: see steppe network status", from.name, to.name)
-	}
+	x.keep(c)
+}
+
+func (x *explaining) keep(c *policy.Connection) {
+	x.out.Connections = append(x.out.Connections, c)
+	x.out.Allowed = x.out.Allowed && c.Allowed()
 }
 
 // judge asks the policies of one end.
@@ -117,7 +118,7 @@ func (x *explaining) judge(own, other *end, d policy.Direction, c *policy.Connec
 	policies, rules := x.restrictions(own.Instance, d)
 	x.noteLimits(own, other, d, rules)
 	for _, r := range rules {
-		if r.Allows(other.End, c.Protocol, c.Port) {
+		if other.matches(r, d, c) {
 			out.Policies = []string{r.Policy.Name}
 			out.Rule = r.Source
 			return out
@@ -136,7 +137,8 @@ func (v *View) whyOpen(own, other *end, d policy.Direction) string {
 		return "it is not an instance"
 	case own.Instance == nil:
 		return own.outside
-	case own.self.AllocID != "" && other.self != nil && own.self.AllocID == other.self.AllocID:
+	case own.self.AllocID != "" && other.self != nil && own.self.AllocID == other.self.AllocID,
+		own.group == other.group && own.self.AllocID == "" && own.job == other.job && own.single():
 		return "both ends are one allocation"
 	}
 	if policies, _ := v.restrictions(own.Instance, d); len(policies) == 0 {

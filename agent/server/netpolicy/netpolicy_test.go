@@ -145,14 +145,6 @@ func TestRulesThatNameNothing(t *testing.T) {
 	}
 }
 
-func TestAnEmptyRuleIsNamed(t *testing.T) {
-	j := job("shop", "open", "docker")
-	j.TaskGroups[0].NetworkPolicy = &model.NetworkPolicy{Inbound: allow(&rule{Ports: []string{"80"}}, &rule{})}
-	if got := NewView(t.Context(), shop()).JobWarnings(j); len(got) != 1 || !strings.Contains(got[0], "inbound rule 2 is empty") {
-		t.Error(got)
-	}
-}
-
 func TestWhatIsNotGuardedIsNamed(t *testing.T) {
 	v := NewView(t.Context(), shop())
 	s := v.Status(policy.Closed("shop"))

@@ -59,7 +59,7 @@ func (v *View) JobWarnings(job *model.Job) []string {
 	var warnings []string
 	for _, g := range job.TaskGroups {
 		if p := policy.OfGroup(job.Namespace, job.ID, g); p != nil {
-			for _, text := range slices.Concat(v.idleRules(p), emptyRules(p)) {
+			for _, text := range v.idleRules(p) {
 				warnings = append(warnings, fmt.Sprintf("network_policy of group %q: %s", g.Name, text))
 			}
 		}
@@ -75,16 +75,6 @@ func (v *View) JobWarnings(job *model.Job) []string {
 		}
 	}
 	return bounded(warnings)
-}
-
-// emptyRules describes the rules that undo their block.
-func emptyRules(p *policy.Policy) (warnings []string) {
-	for at, source := range p.EachRule {
-		if r, _, err := policy.ParseRule(p.Namespace, source); err == nil && r.Selector == nil && !r.Range.IsValid() && len(r.Ports) == 0 {
-			warnings = append(warnings, fmt.Sprintf("%s is empty, and so allows everybody at every port", at))
-		}
-	}
-	return warnings
 }
 
 // idleRules describes the rules that match no instance.

@@ -1,0 +1,190 @@
+package netpolicy
+
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/policy"
+)
+
+// nodeAt returns the node that has an address, preferably a ready one, or nil.
+func (v *View) nodeAt(address netip.Addr) (found *model.Node) {
+	if address.IsLoopback() { // every node has it
+		return nil
+	}
+	text := address.String()
+	for n := range v.snap.Nodes(state.Range{}) {
+		if (found == nil || found.Status != model.NodeStatusReady) && slices.Contains(n.Addresses(), text) {
+			found = n
+		}
+	}
+	return found
+}
+
+// callsFrom makes an end a caller on a node's own network. In the tunnel, a range matches such a caller by the address
+// that the node advertises, and by the one that it has there.
+func (v *View) callsFrom(e *end, n *model.Node) *end {
+	e.node = n
+	if p := v.snap.MeshPeer(n.ID); p != nil && v.snap.MeshConfig().InUse() {
+		e.advertised, _ = netip.ParseAddr(p.Address) // an invalid one matches no range
+		e.tunnel = p.NodeAddress()
+	}
+	return e
+}
+
+// matches reports whether a rule of the opposite end allows a connection with e.
+func (e *end) matches(r *policy.Rule, d policy.Direction, c *policy.Connection) bool {
+	if d == policy.Inbound && e.tunnel.IsValid() {
+		return r.Allows(policy.End{Address: e.advertised}, c.Protocol, c.Port) || r.Allows(policy.End{Address: e.tunnel}, c.Protocol, c.Port)
+	}
+	return r.Allows(e.End, c.Protocol, c.Port)
+}
+
+// entrance is an instance to which a port of a node leads, with the port at which it listens.
+type entrance struct {
+	*end
+	port uint16
+}
+
+// entrances returns what is behind a published port or node port. Of each group it takes one instance on the node
+// itself and one elsewhere, because those see different clients.
+func (v *View) entrances(at *end, port uint16) ([]entrance, error) {
+	type kind struct {
+		namespace, job, group string
+		local                 bool
+	}
+	var found []entrance
+	seen := map[kind]bool{}
+	for a := range v.snap.Allocs(state.Range{}) {
+		k := kind{a.Namespace, a.JobID, a.TaskGroup, a.NodeID == at.node.ID}
+		if seen[k] || a.ClientStatus != model.ClientRunning || len(a.NetworkStatus.OwnAddresses()) == 0 || a.Job.Group(a.TaskGroup) == nil {
+			continue
+		}
+		inside := behindNodePort(a, port)
+		if inside == 0 && k.local {
+			inside = behindPublished(a, port, at.name)
+		}
+		if inside == 0 {
+			continue
+		}
+		if !v.mayRead(a.Namespace) {
+			return nil, rpc.Denied(v.who, "read-job in the namespace that has this port of "+at.name)
+		}
+		seen[k] = true
+		found = append(found, entrance{v.allocEnd(a), inside})
+	}
+	return found, nil
+}
+
+// behindNodePort returns the allocation's own port for a node port of its services, or 0.
+func behindNodePort(a *model.Allocation, port uint16) uint16 {
+	for _, s := range a.Services {
+		if s.Route.NodePort == int(port) {
+			local, _ := netip.ParseAddrPort(s.Route.Local) // the port is 0 if nothing leads to it
+			return local.Port()
+		}
+	}
+	return 0
+}
+
+// behindPublished returns the allocation's own port for one that it publishes at an address of its node, or 0.
+func behindPublished(a *model.Allocation, port uint16, address string) uint16 {
+	if a.AllocatedResources == nil {
+		return 0
+	}
+	for _, p := range a.AllocatedResources.Shared.Ports {
+		host, _ := netip.ParseAddr(p.HostIP)
+		if p.Value == int(port) && (!host.IsLoopback() || p.HostIP == address) {
+			return uint16(insidePort(model.Port{Value: p.Value, To: p.To}))
+		}
+	}
+	return 0
+}
+
+// addThrough judges a connection to a port of the node at, as the rules of each end see it.
+func (x *explaining) addThrough(from, at *end, to entrance, asked policy.Ports) {
+	x.note("port %d of %s leads to port %d of %s, which is the one that rules name", asked.First, at.name, to.port, to.name)
+	var home *model.Node
+	if from.alloc != nil {
+		home = x.snap.Node(from.alloc.NodeID)
+	}
+	if from.group != nil && from.self.AllocID == "" {
+		x.note("the way to a node's port depends on the caller's node: name an allocation of %s to be sure", from.name)
+	}
+	if from.Instance != nil && home != nil && home.ID == at.node.ID { // its own node translates the address before any rule
+		x.add(from, to.end, policy.Ports{Protocol: asked.Protocol, First: to.port})
+		return
+	}
+	client := &end{End: policy.End{Address: from.Address}, name: from.name}
+	switch {
+	case to.alloc.NodeID != at.node.ID:
+		client = x.callsFrom(&end{End: at.End, name: at.name}, at.node)
+		x.note("%s is on another node, so its client is %s", to.name, at.name)
+		x.noteTunnels(client, to.end)
+	case from.Instance != nil:
+		client.Address = x.nodeAddress(home)
+		x.note("%s sees the address of the caller's node, which only a cidr matches", to.name)
+	}
+	c := &policy.Connection{Protocol: asked.Protocol, Port: asked.First}
+	c.From = x.judge(from, at, policy.Outbound, c)
+	c.Port = to.port
+	c.To = x.judge(to.end, client, policy.Inbound, c)
+	x.keep(c)
+}
+
+// nodeAddress returns the address from which a node connects to others. It is invalid if that is not known, or n is nil.
+func (v *View) nodeAddress(n *model.Node) netip.Addr {
+	if n == nil {
+		return netip.Addr{}
+	}
+	known := n.Addresses()
+	if p := v.snap.MeshPeer(n.ID); p != nil {
+		known = slices.Insert(known, 0, p.Address)
+	}
+	for _, text := range known {
+		if address, err := netip.ParseAddr(text); err == nil && !address.IsLoopback() {
+			return address
+		}
+	}
+	return netip.Addr{}
+}
+
+// nodesOf returns the IDs of the nodes on which an end runs.
+func (v *View) nodesOf(e *end) map[string]bool {
+	ids := map[string]bool{}
+	switch {
+	case e.self != nil && e.self.AllocID != "":
+		ids[e.self.NodeID] = true
+	case e.self != nil:
+		for a := range v.snap.AllocsByJob(e.namespace, e.job.ID) {
+			if a.TaskGroup == e.group.Name && a.ClientStatus == model.ClientRunning {
+				ids[a.NodeID] = true
+			}
+		}
+	case e.node != nil:
+		ids[e.node.ID] = true
+	}
+	return ids
+}
+
+// noteTunnels says if a node of one end has reported that it does not reach a node of the other.
+func (x *explaining) noteTunnels(from, to *end) {
+	if to.Instance == nil { // only instances are reached through the tunnel
+		return
+	}
+	misses := func(own, others map[string]bool) bool {
+		for id := range own {
+			if slices.ContainsFunc(mesh.Unreached(x.snap.Node(id)), func(other string) bool { return others[other] }) {
+				return true
+			}
+		}
+		return false
+	}
+	if a, b := x.nodesOf(from), x.nodesOf(to); misses(a, b) || misses(b, a) {
+		x.note("a tunnel between the nodes of %s and %s does not answer, so no connection works there: see steppe network status", from.name, to.name)
+	}
+}
