@@ -1,8 +1,10 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
@@ -72,4 +74,57 @@ func (c *checker) unguarded(p model.Path, g *model.TaskGroup) {
 			return
 		}
 	}
+}
+
+// doubtfulRules warns about allow blocks that allow everything, or that name a port by its number on the node.
+func (c *checker) doubtfulRules(p model.Path, g *model.TaskGroup) {
+	whole := policy.OfGroup(c.job.Namespace, c.job.ID, g)
+	if whole == nil {
+		return
+	}
+	published := publishedNumbers(g)
+	for place, source := range whole.EachRule {
+		if source == nil {
+			continue
+		}
+		r, _, err := policy.ParseRule(c.job.Namespace, source)
+		if err != nil {
+			continue // networkRule reports it
+		}
+		at := p.Attr(place.Direction.String()).Index("allow", place.Number-1)
+		if r.Selector == nil && !r.Range.IsValid() && len(r.Ports) == 0 {
+			c.warn(at, "network_policy of group %q: %s is empty, and so allows everybody at every port", g.Name, place)
+		}
+		for _, ports := range slices.CompactFunc(r.Ports, func(a, b policy.Ports) bool { return a.First == b.First && a.Last == b.Last }) {
+			if label := published[int(ports.First)]; label != "" && ports.First == ports.Last && place.Direction == policy.Inbound {
+				c.warn(at.Attr("ports"), "network_policy of group %q: %s names %d, the number of port %q on the node: write the one at which the instance listens",
+					g.Name, place, ports.First, label)
+			}
+		}
+	}
+}
+
+// publishedNumbers returns the labels of a group's ports by their static ports and node ports, without the numbers at
+// which the group listens too.
+func publishedNumbers(g *model.TaskGroup) map[int]string {
+	labels := map[int]string{}
+	var inside []int
+	for _, s := range g.EachService {
+		labels[s.NodePort] = s.PortLabel
+		number, _ := strconv.Atoi(s.PortLabel) // 0 for a label
+		inside = append(inside, number)
+	}
+	for _, n := range g.Networks {
+		if n == nil {
+			continue
+		}
+		for _, port := range slices.Concat(n.ReservedPorts, n.DynamicPorts) {
+			labels[port.Value] = port.Label
+			inside = append(inside, cmp.Or(max(port.To, 0), port.Value))
+		}
+	}
+	for _, number := range inside {
+		delete(labels, number)
+	}
+	return labels
 }

@@ -24,7 +24,9 @@ func guarded(group string) (*jobspec.File, error) {
 }
 
 func TestNetworkPolicy(t *testing.T) {
-	rule := func(text string) string { return "network_policy {;inbound {;allow {};allow {;" + text + ";};};}" }
+	rule := func(text string) string {
+		return "network_policy {;inbound {;allow { job = \"*\" };allow {;" + text + ";};};}"
+	}
 	for _, c := range [][2]string{
 		{rule(`service = "web";ports = [5432, "53/udp", "1-9"]`), ""},
 		{rule(`namespace = "*";namespace_labels = "team=a";job = "j";group = "g";labels = "a in (b,c)"`), ""},
@@ -41,8 +43,8 @@ func TestNetworkPolicy(t *testing.T) {
 		{rule(`ports = []`), "ports is empty"},
 		{rule(`ports = range(1, 130)`), "ports: 129 are too many"},
 		{"network_policy {;outbound {;" + strings.Repeat("allow {};", 1025) + "};}", "more than 1024 rules"},
-		{rule("") + `;task "plain" { driver = "exec" }`, `cannot guard task "plain"`},
-		{rule("") + `;task "plain" { driver = "exec" };network { mode = "bridge" }`, ""},
+		{rule(`job = "a"`) + `;task "plain" { driver = "exec" }`, `cannot guard task "plain"`},
+		{rule(`job = "a"`) + `;task "plain" { driver = "exec" };network { mode = "bridge" }`, ""},
 	} {
 		file, err := guarded(c[0])
 		if err == nil {
@@ -87,5 +89,25 @@ func TestClosedDirectionSurvives(t *testing.T) {
 	diff := jobdiff.Of(file.Job, both.Job, false)
 	if diff.Type != jobdiff.Edited || !reflect.DeepEqual(diff.TaskGroups[0].Objects[0].Objects, want) {
 		t.Errorf("closing a direction gives the diff %+v", diff)
+	}
+}
+
+func TestDoubtfulNetworkRules(t *testing.T) {
+	for port, want := range map[string]string{
+		"": "inbound rule 1 is empty", "8081": `names 8081, the number of port "http"`, "8090/tcp": "names 8090",
+		"80": "", "9000": "", "8081-8090": "",
+	} {
+		g := &model.TaskGroup{
+			Name:          "db",
+			Networks:      []*model.NetworkResource{{ReservedPorts: []model.Port{{Label: "http", Value: 8081, To: 80}, {Label: "admin", Value: 9000}}}},
+			Services:      []*model.Service{{Name: "db", PortLabel: "http", NodePort: 8090}},
+			NetworkPolicy: &model.NetworkPolicy{Inbound: &model.NetworkRules{Allow: []*model.NetworkRule{{Ports: strings.Fields(port)}}}},
+		}
+		j := &model.Job{ID: "db", TaskGroups: []*model.TaskGroup{g}}
+		j.Canonicalize()
+		got := strings.Join(rules.Warnings(j), "\n")
+		if !strings.Contains(got, want) || strings.Count(got, "network_policy") != min(len(want), 1) {
+			t.Errorf("%q: got %q, want %q", port, got, want)
+		}
 	}
 }

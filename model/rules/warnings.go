@@ -28,6 +28,7 @@ func Cautions(j *model.Job) []model.Problem {
 		c.stalls(p, g)
 		c.weakVolumes(p, g)
 		c.idleLosses(p, g)
+		c.doubtfulRules(p.Attr("network_policy"), g)
 	}
 	c.noMesh()
 	c.templates()
