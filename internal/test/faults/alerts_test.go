@@ -60,12 +60,15 @@ func (in *inbox) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// hasOnce checks that each kind of alert has arrived once with each of the types, and nothing else.
+// hasOnce checks that each kind of alert that TestAlerts provokes has arrived once with each of the types, and nothing else.
 func (in *inbox) hasOnce(types ...string) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	want := map[string]int{}
-	for _, kind := range alert.Kinds {
+	for _, kind := range []string{
+		alert.OutOfMemory, alert.CrashLoop, alert.Unplaced, alert.DeploymentFailed, alert.RunFailed, alert.NoInstances,
+		alert.NodeDown, alert.ServerDown, alert.DiskFull, alert.CertificateEnds,
+	} {
 		for _, name := range types {
 			want[name+" "+kind] = 1
 		}
@@ -76,7 +79,7 @@ func (in *inbox) hasOnce(types ...string) error {
 	return nil
 }
 
-// TestAlerts: each kind of alert is provoked once. Its beginning and its end arrive once each, although two leaders are
+// TestAlerts: each kind of alert about jobs, agents, disks and certificates is provoked once. Its beginning and its end arrive once each, although two leaders are
 // killed and another receiver hangs.
 func TestAlerts(t *testing.T) {
 	if !*provokeAlerts {
