@@ -11,13 +11,23 @@ func (s *Server) standingRoutes() []Route {
 		get("/v1/standing/allocations", "List allocations in short rows with their status, of a `job` or `node`, or one `id`. "+
 			"Without `all`, those that have ended are left out, except for failures that nothing has replaced.", s.allocRows),
 		get("/v1/standing/nodes", "List nodes, or one `node`, in short rows with their status and what is reserved.", s.nodeRows),
+		get("/v1/standing/objects", "List the Kubernetes objects that the token may read, except Events, in short rows, or that of one `job`. "+
+			"`group`, `kind` and `name` select one with its manifest.", s.objectRows),
 	}
+}
+
+// wholeList refuses the parameters that ask for a part of a list.
+func (q *request) wholeList() error {
+	if q.query.Filter != "" || q.query.Prefix != "" || q.query.PerPage != 0 {
+		return bad("this list comes whole: filter, prefix and per_page apply to /v1/jobs, /v1/allocations and /v1/nodes")
+	}
+	return nil
 }
 
 // standingRows makes the call for one of the lists.
 func standingRows[Resp any](q *request, m rpc.Method[msg.StandingQuery, Resp], r *msg.StandingQuery) (*Resp, error) {
-	if q.query.Filter != "" || q.query.Prefix != "" || q.query.PerPage != 0 {
-		return nil, bad("this list comes whole: filter, prefix and per_page apply to /v1/jobs, /v1/allocations and /v1/nodes")
+	if err := q.wholeList(); err != nil {
+		return nil, err
 	}
 	r.QueryOptions = q.query
 	return m.Call(q.r.Context(), q.servers(), r)
@@ -50,6 +60,19 @@ func (s *Server) allocRows(q *request) (any, error) {
 
 func (s *Server) nodeRows(q *request) (any, error) {
 	out, err := standingRows(q, msg.NodeRows, &msg.StandingQuery{NodeID: q.param("node")})
+	if err != nil {
+		return nil, err
+	}
+	q.meta(out.QueryMeta)
+	return orEmpty(out.Rows), nil
+}
+
+func (s *Server) objectRows(q *request) (any, error) {
+	if err := q.wholeList(); err != nil {
+		return nil, err
+	}
+	r := &msg.ObjectRowsQuery{QueryOptions: q.query, JobID: q.param("job"), Group: q.param("group"), Kind: q.param("kind"), Name: q.param("name")}
+	out, err := msg.ObjectRows.Call(q.r.Context(), q.servers(), r)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,8 @@ var (
 	ObjectsWrite = rpc.Method[ObjectsWriteRequest, ObjectsWriteResponse]{Name: "Objects.Write", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	// ObjectsList lists the objects of converted kinds that the caller may read. Below feature level Objects it finds nothing.
 	ObjectsList = rpc.Method[StatusRequest, ObjectsListResponse]{Name: "Objects.List", Forward: rpc.LeaderOrStale, Needs: rows(acl.ReadJob)}
+	// ObjectRows lists the objects of all kinds but Event that the caller may read, for the console.
+	ObjectRows = rpc.Method[ObjectRowsQuery, ObjectRowsResponse]{Name: "Standing.Objects", Forward: rpc.LeaderOrStale, Needs: list(acl.ReadJob)}
 	// ObjectsIndex returns an index at which a server's state has every acknowledged write.
 	ObjectsIndex = rpc.Method[Empty, WriteMeta]{Name: "Objects.Index", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
 )
@@ -26,6 +28,35 @@ type ObjectsListResponse struct {
 	// Basis is nil if the caller may not read the namespace's jobs.
 	Basis   *kube.Basis
 	Objects []kube.Object
+}
+
+// ObjectRowsQuery selects the objects of a namespace and of the whole cluster.
+type ObjectRowsQuery struct {
+	QueryOptions
+	// JobID selects the workload that this job was converted from.
+	JobID string
+	// Name, with Group and Kind, selects one object, and asks for its manifest.
+	Group, Kind, Name string
+}
+
+// ObjectRowsResponse has objects by namespace, group, kind and name.
+type ObjectRowsResponse struct {
+	QueryMeta
+	Rows []ObjectRow
+}
+
+// ObjectRow is an object in short.
+type ObjectRow struct {
+	Namespace, Group, Kind, Name string
+	// Job and Variable name what the object has become, if that exists.
+	Job      string `json:",omitempty"`
+	Variable string `json:",omitempty"`
+	// Waiting says why a workload's job has not been written from its manifest yet.
+	Waiting string `json:",omitempty"`
+	// HeldBy has the finalizers of an object that was deleted.
+	HeldBy     []string `json:",omitempty"`
+	CreateTime int64
+	Manifest   string `json:",omitempty"`
 }
 
 // ObjectsWriteRequest changes objects together with what they stand for, in one log entry. Each part names its own

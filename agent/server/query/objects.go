@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"context"
+	"iter"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -52,4 +53,59 @@ func objectsOf(who *acl.Principal, snap *state.Snapshot, namespace string) (*msg
 		return cmp.Or(cmp.Compare(a.CreateIndex, b.CreateIndex), cmp.Compare(a.CreateTime, b.CreateTime))
 	})
 	return out, nil
+}
+
+func (q *Queries) objectRows(ctx context.Context, r *msg.ObjectRowsQuery) (*msg.ObjectRowsResponse, error) {
+	if (r.Kind == "") != (r.Name == "") || r.Name == "" && r.Group != "" || r.Name != "" && r.JobID != "" {
+		return nil, model.Errorf(model.CodeInvalid, "select one object either by its job, or by its kind and name with its group if it has one")
+	}
+	who := rpc.PrincipalOf(ctx)
+	tables := []state.Table{state.TableObjects, state.TableJobs, state.TableVariables}
+	return run(ctx, q, &r.QueryOptions, table(tables...), func(snap *state.Snapshot) (result[msg.ObjectRowsResponse], error) {
+		namespaces := []string{"", r.RequestNamespace()}
+		if namespaces[1] == model.AllNamespaces {
+			namespaces = namespaces[:1]
+			for n := range snap.Namespaces(state.Range{}) {
+				namespaces = append(namespaces, n.Name)
+			}
+		}
+		resp := &msg.ObjectRowsResponse{}
+		for _, namespace := range namespaces {
+			for o := range selectObjects(snap, namespace, r) {
+				isEvent := o.Key.Group == "" && o.Key.Kind == "Event" // controllers write many, and nobody applies them
+				if !isEvent && msg.CheckObject(who, o.Key, acl.Read) == nil {
+					resp.Rows = append(resp.Rows, objectRow(snap, o, r.Name != ""))
+				}
+			}
+		}
+		return result[msg.ObjectRowsResponse]{resp, tableIndex(snap, tables...), ""}, nil
+	})
+}
+
+func selectObjects(snap *state.Snapshot, namespace string, r *msg.ObjectRowsQuery) iter.Seq[*kube.Object] {
+	switch {
+	case r.JobID != "":
+		return one(snap.ObjectOfJob(namespace, r.JobID))
+	case r.Name != "":
+		return one(snap.Object(kube.Key{Namespace: namespace, Group: r.Group, Kind: r.Kind, Name: r.Name}))
+	}
+	return snap.ObjectsIn(namespace)
+}
+
+func objectRow(snap *state.Snapshot, o *kube.Object, withManifest bool) msg.ObjectRow {
+	key := o.Key
+	row := msg.ObjectRow{Namespace: key.Namespace, Group: key.Group, Kind: key.Kind, Name: key.Name, Waiting: o.Waiting, CreateTime: o.CreateTime}
+	if o.Job != "" && snap.Job(key.Namespace, o.Job) != nil {
+		row.Job = o.Job
+	}
+	if path := key.VariablePath(); path != "" && snap.Variable(key.Namespace, path) != nil {
+		row.Variable = path
+	}
+	if o.DeleteTime != 0 {
+		row.HeldBy = o.Finalizers
+	}
+	if withManifest {
+		row.Manifest = string(o.Manifest)
+	}
+	return row
 }

@@ -6,6 +6,7 @@ import { backups } from './backups.js';
 import { closeAll, closePages } from './harness.js';
 import { journey } from './journey.js';
 import { network } from './network.js';
+import { objects } from './objects.js';
 import { recovery } from './recovery.js';
 import { text } from './text.js';
 import { views } from './views.js';
@@ -18,6 +19,7 @@ describe('the console', () => {
   work();
   backups();
   text();
+  objects();
   views();
   network();
   access();

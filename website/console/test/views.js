@@ -22,6 +22,7 @@ export async function allViews() {
     ...tabs('/jobs/hello@default', 'logs', 'why', 'versions', 'definition'),
     ...tabs(`/allocations/${instance.ID}`, 'files', 'terminal'),
     ...['/routes', '/services', '/services/api@team', '/storage', '/variables', '/variables/var/shop%2Fdb@default'],
+    ...['/objects', '/objects/Deployment.apps/site@default', '/objects/Secret/key@default', '/jobs/site@default'],
     ...['/clients', `/clients/${instance.NodeID}`, '/join', '/servers', '/network', '/images', `/whatif?lose=${instance.NodeID}`],
     ...[`/storage/volumes/dynamic/${volume.ID}@team`, '/backups', `/backups?run=${run.ID}`],
     ...['/namespaces', '/quotas', '/tokens'],

@@ -1,5 +1,6 @@
 // The addresses of views. Where Nomad's command line prints an address, ours is the same.
 import { path, url, type Params } from '../api/client';
+import type { ObjectKey } from '../api/objects';
 
 /** Scoped names something in a namespace. In an address it is written NAME@NAMESPACE. */
 export interface Scoped {
@@ -31,6 +32,7 @@ export const links = {
   node: (id: string, tab = '') => withTab(path`/ui/clients/${id}`, tab),
   service: (namespace: string, name: string) => path`/ui/services/${name}@${namespace}`,
   variable: (namespace: string, name: string) => path`/ui/variables/var/${name}@${namespace}`,
+  object: (o: ObjectKey) => path`/ui/objects/${o.Group ? `${o.Kind}.${o.Group}` : o.Kind}/${o.Name}@${o.Namespace}`,
   volumes: (search = '') => url('/ui/storage', { q: search }),
   whatIf: (params: Params = {}) => url('/ui/whatif', params),
   run: (params: Params = {}) => url('/ui/run', params),

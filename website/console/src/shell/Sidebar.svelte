@@ -132,6 +132,7 @@
   }
 
   nav a {
+    height: 30px;
     color: var(--text);
     font-weight: 500;
     text-decoration: none;

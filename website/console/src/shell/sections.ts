@@ -16,6 +16,7 @@ import {
   LockKeyhole,
   Network,
   Server,
+  ShipWheel,
   Waypoints,
   type IconNode,
 } from 'lucide';
@@ -44,6 +45,7 @@ export function sections(): Section[] {
     ['Workloads', 'services', 'Services', Network, jobs],
     ['Workloads', 'storage', 'Volumes', Database, anywhere('host-volume-read', 'csi-list-volume')],
     ['Workloads', 'variables', 'Variables', LockKeyhole, variables],
+    ['Workloads', 'objects', 'Kubernetes objects', ShipWheel, jobs],
     ['Machines', 'clients', 'Nodes', HardDrive, nodes],
     ['Machines', 'servers', 'Servers', Server, nodes],
     ['Machines', 'network', 'Network', Waypoints, nodes],

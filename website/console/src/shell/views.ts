@@ -14,6 +14,8 @@ import Join from '../pages/nodes/Join.svelte';
 import Node from '../pages/nodes/Node.svelte';
 import Nodes from '../pages/nodes/Nodes.svelte';
 import Servers from '../pages/nodes/Servers.svelte';
+import ObjectPage from '../pages/objects/ObjectPage.svelte';
+import Objects from '../pages/objects/Objects.svelte';
 import Overview from '../pages/overview/Overview.svelte';
 import Project from '../pages/projects/Project.svelte';
 import Routes from '../pages/routes/Routes.svelte';
@@ -54,6 +56,7 @@ const plain: Record<string, [section: string, component: Component]> = {
   allocations: ['allocations', Instances],
   routes: ['routes', Routes],
   services: ['services', Services],
+  objects: ['objects', Objects],
   clients: ['clients', Nodes],
   topology: ['clients', Nodes],
   join: ['clients', Join],
@@ -86,6 +89,10 @@ export function viewOf([first = '', ...rest]: string[], namespace: string): View
   }
   if (first === 'services' && id) {
     return view(first, Service, { ...parseScoped(id, namespace) });
+  }
+  if (first === 'objects' && rest[1]) {
+    const [kind = '', ...group] = id.split('.');
+    return view(first, ObjectPage, { kind, group: group.join('.'), ...parseScoped(rest[1], namespace) });
   }
   if (first === 'variables') {
     const path = rest.slice(1).join('/');

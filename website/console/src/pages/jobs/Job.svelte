@@ -2,6 +2,7 @@
   import { path, url } from '../../api/client';
   import type { JobRow } from '../../api/cluster';
   import { jobURL, type Deployment, type Job } from '../../api/jobs';
+  import { objectsURL, type ObjectRow } from '../../api/objects';
   import { links } from '../../lib/links';
   import { instanceRows, routeList } from '../../lib/lists';
   import { query } from '../../lib/query.svelte';
@@ -34,6 +35,8 @@
   });
   const instances = instanceRows(scope);
   const routes = routeList(scope);
+  const objects = query<ObjectRow[]>(() => objectsURL(scope()), { minor: true });
+  const source = $derived(objects.data?.[0]);
   const row = $derived(job.data && rows.data?.[0]);
   const deployment = query<Deployment | null>(() => (row?.Deployment ? path`/v1/deployment/${row.Deployment.ID}` : undefined), {
     topics: ['Deployment'],
@@ -70,6 +73,7 @@
           {row.Running}{row.Running < row.Wanted ? ` of ${row.Wanted}` : ''} running
         </span>{/if}
       <span>Version {row.Version}, <Time at={row.SubmitTime} /></span>
+      {#if source}<p>Converted from <a href={links.object(source)}>{source.Kind} {source.Name}</a></p>{/if}
     {/if}
   {/snippet}
   {#snippet actions()}
