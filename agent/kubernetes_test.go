@@ -72,6 +72,11 @@ func TestObjectsComeInAnyOrder(t *testing.T) {
 	if job == nil || len(job.TaskGroups[0].Tasks[0].Templates) != 1 || job.TaskGroups[0].Services[0].Name != "shop" {
 		t.Fatalf("with its ConfigMap, the job is %+v", job)
 	}
+	f.want(200, rootSecret, "PUT /v1/var/configmaps/conf", `{"Items":{"a.conf":"1","b.conf":"2"}}`)
+	f.do(200, "POST "+inDefault+"configmaps/conf/refresh", "")
+	if job = f.job("web"); len(job.TaskGroups[0].Tasks[0].Templates) != 2 {
+		t.Error("the job does not follow the variable's new key")
+	}
 	f.do(200, "DELETE "+inDefault+"configmaps/conf", "")
 	if f.job("web").Version != job.Version {
 		t.Error("deleting the ConfigMap has changed the job")
@@ -86,7 +91,40 @@ func TestOtherJobsAreNotOverwritten(t *testing.T) {
 	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
 	f.do(200, "APPLY "+deploymentsPath+"/web?fieldManager=test", deployment("web", `,"args":["bad"]`, ""))
 	f.want(200, rootSecret, "PUT /v1/job/web/revert", `{"JobID":"web","JobVersion":0}`)
-	f.mentions(f.do(422, "POST "+inDefault+"services", webService).at("message"), "has been reverted")
+	reverted := f.do(200, "GET "+deploymentsPath+"/web", "")
+	f.expect(reverted, "spec.template.spec.containers.*.args", "")
+	f.expect(reverted, "metadata.generation", "3")
+	f.do(201, "POST "+inDefault+"services", webService)
+	if args := f.job("web").TaskGroups[0].Tasks[0].Config["args"]; args != nil {
+		t.Errorf("the Service has undone the revert: %v", args)
+	}
+
+	f.want(200, rootSecret, "DELETE /v1/job/web", "")
+	f.mentions(f.do(200, "MERGE "+deploymentsPath+"/web", `{"metadata":{"labels":{"a":"b"}}}`).warnings, "its job is stopped")
+	if !f.job("web").Stop {
+		t.Error("a label has started the job")
+	}
+	f.want(200, rootSecret, "PUT /v1/jobs", "{"+jobJSON("default", "web", "")+"}")
+	f.mentions(f.do(422, "POST "+inDefault+"services", strings.Replace(webService, "shop", "other", 1)).at("message"), "changed by other means")
+}
+
+func TestReplicasOfAnAutoscaledDeployment(t *testing.T) {
+	f := startFront(t)
+	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
+	f.do(201, "POST /apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers", kubeObject("autoscaling/v1", "HorizontalPodAutoscaler", `"name":"web"`,
+		`,"spec":{"scaleTargetRef":{"apiVersion":"apps/v1","kind":"Deployment","name":"web"},"minReplicas":1,"maxReplicas":6,"targetCPUUtilizationPercentage":50}`))
+	f.expect(f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":5}}`), "spec.replicas", "5")
+	f.mentions(f.do(200, "MERGE "+deploymentsPath+"/web", `{"spec":{"replicas":9}}`).warnings, "make it 6")
+	f.mentions(f.do(422, "MERGE "+deploymentsPath+"/web/scale", `{"spec":{"replicas":0}}`).at("message"), "HorizontalPodAutoscaler")
+}
+
+func TestDeletedTokenSeesNoLaterObject(t *testing.T) {
+	f := startFront(t)
+	token := f.token("reader", `namespace "default" { policy = "read" }`)
+	next := front{f.guarded, token.SecretID}.watch(deploymentsPath + "?watch=1")
+	f.want(200, rootSecret, "DELETE /v1/acl/token/"+token.AccessorID, "")
+	f.do(201, "POST "+deploymentsPath, deployment("web", "", ""))
+	f.expect(next(), "object.code", "403")
 }
 
 func TestConcurrentWritesOfObjectsAllCount(t *testing.T) {
@@ -282,7 +320,14 @@ func TestDeletingANamespaceDeletesItsObjects(t *testing.T) {
 
 	f.mentions(f.do(409, "DELETE "+shop, "").at("message"), `such as "other"`)
 	f.want(204, rootSecret, "DELETE /v1/var/other?namespace=shop", "")
+	f.do(200, "MERGE "+shop+"/services/shop", `{"metadata":{"finalizers":["a.b/c"]}}`)
 	f.do(200, "DELETE "+shop, "")
+	f.until("the namespace names the finalizer", func() bool {
+		return strings.Contains(f.do(200, "GET "+shop, "").at("status.conditions.*.message"), "a.b/c")
+	})
+	f.mentions(f.do(422, "MERGE "+shop, `{"metadata":{"finalizers":null}}`).at("message"), "Service shop")
+	f.do(403, "POST "+shop+"/configmaps", kubeObject("v1", "ConfigMap", `"name":"late"`, ""))
+	f.do(200, "MERGE "+shop+"/services/shop", `{"metadata":{"finalizers":null}}`)
 	f.awaitGone(shop)
 	f.do(403, "DELETE /api/v1/namespaces/"+model.DefaultNamespace, "")
 }

@@ -148,6 +148,18 @@ func (x *tx) stamp(next *kube.Object) {
 	}
 }
 
+// revertObject gives the workload of a job that is reverted the pod template of that version, so that it shows what runs.
+func (x *tx) revertObject(to *model.Job) {
+	now := x.ObjectOfJob(to.Namespace, to.ID)
+	if now == nil {
+		return
+	}
+	if next := now.RolledBack(to.JobModifyIndex); next != nil {
+		x.stamp(next)
+		x.Put(next)
+	}
+}
+
 // deleteObject deletes an object, which may be nil.
 func (x *tx) deleteObject(o *kube.Object) {
 	if o != nil {

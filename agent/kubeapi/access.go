@@ -9,6 +9,7 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
+	eventsv1 "k8s.io/api/events/v1"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
@@ -107,8 +108,14 @@ func (q *request) visible(name view.Name) bool {
 
 // concealed reports whether an object says more than the caller may know, although it is in its namespace.
 func (q *request) concealed(o kinds.Object) bool {
-	event, ok := o.(*corev1.Event)
-	return ok && event.InvolvedObject.Kind == "Node" && !q.who().May(acl.Node, "", acl.Read)
+	about := ""
+	switch event := o.(type) {
+	case *corev1.Event:
+		about = event.InvolvedObject.Kind
+	case *eventsv1.Event:
+		about = event.Regarding.Kind
+	}
+	return about == "Node" && !q.who().May(acl.Node, "", acl.Read)
 }
 
 // review answers kubectl auth can-i and whoami.

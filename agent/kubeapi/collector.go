@@ -121,13 +121,15 @@ func (c *collector) finalize(row *kube.Object) {
 		case metav1.FinalizerOrphanDependents:
 			return len(c.release(row, true)) == 0
 		case contentFinalizer:
-			return c.empty(row)
+			left := c.empty(row)
+			next.Waiting = heldBy(left)
+			return len(left) == 0
 		}
 		return false
 	})
 	q := c.requestFor(row.Key)
 	switch {
-	case len(next.Finalizers) == len(row.Finalizers):
+	case len(next.Finalizers) == len(row.Finalizers) && next.Waiting == row.Waiting:
 	case len(next.Finalizers) > 0:
 		c.note(row.Key, q.putRow("finalize", next))
 	case q.is("Namespace"): // which fails while its tasks are still stopping
@@ -155,8 +157,8 @@ func (c *collector) release(owner *kube.Object, orphans bool) []*kube.Object {
 	return dependents
 }
 
-// empty deletes the content of a namespace or a definition, and reports whether there was none left.
-func (c *collector) empty(holder *kube.Object) bool {
+// empty deletes the content of a namespace or a definition, and returns what there was.
+func (c *collector) empty(holder *kube.Object) []*kube.Object {
 	var content []*kube.Object
 	if holder.Key == namespaceKey(holder.Key.Name) {
 		content = slices.Collect(c.snap.ObjectsIn(holder.Key.Name))
@@ -173,7 +175,17 @@ func (c *collector) empty(holder *kube.Object) bool {
 			c.delete(row.Key, row.UID)
 		}
 	}
-	return len(content) == 0
+	return content
+}
+
+// heldBy names one of the objects that wait for another program's finalizer, or returns "".
+func heldBy(content []*kube.Object) string {
+	for _, row := range content {
+		if row.DeleteTime != 0 {
+			return fmt.Sprintf("the %s %s in %s waits for the finalizers %q", row.Key.Kind, row.Key.Name, cmp.Or(row.Key.Namespace, "the cluster"), row.Finalizers)
+		}
+	}
+	return ""
 }
 
 // deleteVariables deletes the ConfigMaps and Secrets of a namespace that have no row, and the lists of its sets.

@@ -137,7 +137,7 @@ func (q *request) catchUp() error {
 	defer cancel()
 	at, err := msg.ObjectsIndex.Call(ctx, q.cfg.Servers, &msg.Empty{})
 	if err != nil {
-		return apierrors.NewServiceUnavailable("the cluster's leader does not answer, or is too old for the Kubernetes API: " + err.Error())
+		return apierrors.NewServiceUnavailable("the Kubernetes API needs the cluster's leader: " + err.Error())
 	}
 	return q.reach(at.Index)
 }
@@ -204,6 +204,8 @@ func (q *request) serveSubresource() error {
 		return q.scale()
 	case "eviction":
 		return q.evict()
+	case refreshPath:
+		return q.refresh()
 	}
 	return q.stream()
 }

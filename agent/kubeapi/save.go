@@ -21,6 +21,8 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/tenancy"
@@ -74,7 +76,8 @@ func (q *request) commit(write *msg.ObjectsWriteRequest) error {
 	if out.Stale {
 		return errStale
 	}
-	q.warnings = append(q.warnings, out.Warnings...)
+	// Helm makes every NetworkPolicy before its pods.
+	q.warnings = append(q.warnings, seq.Select(out.Warnings, func(text string) bool { return !strings.Contains(text, "applies to nothing") })...)
 	for _, job := range out.Jobs {
 		q.warnings = append(q.warnings, strings.Split(job.Warnings, "\n* ")[1:]...) // after a line that counts them
 	}
@@ -104,9 +107,15 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 	if q.res.Role == kinds.Inert && current == nil {
 		q.warn("%s", q.res.NoEffect)
 	}
+	if secret, ok := next.(*corev1.Secret); ok && secret.Type == corev1.SecretTypeServiceAccountToken && current == nil {
+		q.warn("type: no token is put into it; steppe acl token create makes one")
+	}
 	e, err := q.editOf(next.DeepCopyObject().(kinds.Object), current)
 	if err != nil {
 		return nil, err
+	}
+	if e.old != nil && slices.Contains(e.old.Finalizers, contentFinalizer) && !slices.Contains(e.Row.Finalizers, contentFinalizer) {
+		return nil, translate.Refusal{{Field: "metadata.finalizers", Text: contentFinalizer + " goes with the last of its objects: " + cmp.Or(e.old.Waiting, "they are being deleted")}}
 	}
 	if e.old != nil && e.old.DeleteTime != 0 && len(e.Row.Finalizers) == 0 {
 		return next, q.remove()
@@ -127,6 +136,9 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 	saved, err := q.viewOf(q.snap).Get(q.res, q.viewName())
 	if saved == nil { // it has been deleted already
 		saved = next
+	}
+	if e.rescales && countOf(saved) != countOf(next) {
+		q.warn("spec.replicas: its autoscaler's bounds make it %d", countOf(saved))
 	}
 	return saved, err
 }
@@ -153,6 +165,9 @@ func (q *request) checkWritable(current kinds.Object) error {
 	if current != nil {
 		return nil
 	}
+	if over := len(key.VariablePath()) - model.MaxVariablePath; over > 0 {
+		return translate.Refusal{{Field: "metadata.name", Text: fmt.Sprintf("must be no more than %d characters, to fit the path of its variable", len(q.name)-over)}}
+	}
 	if q.res.Namespaced && q.snap.Namespace(q.namespace) == nil {
 		return apierrors.NewNotFound(schema.GroupResource{Resource: "namespaces"}, q.namespace)
 	}
@@ -170,8 +185,9 @@ func (q *request) viewOnly(current kinds.Object) error {
 	if claim, ok := current.(*corev1.PersistentVolumeClaim); ok {
 		text = fmt.Sprintf("it is only a view of a StatefulSet's volume: steppe volume delete -namespace %s '%s' deletes that with its data", q.namespace, claim.Spec.VolumeName)
 	} else if current != nil && len(current.GetOwnerReferences()) > 0 {
-		owner := current.GetOwnerReferences()[0]
-		text = fmt.Sprintf("it is only a view of the %s %s: change that", owner.Kind, owner.Name)
+		text = "it is only a view of its workload: change the Deployment, StatefulSet or other object that it belongs to"
+	} else if q.is("Node") {
+		text = "machines join with steppe join, and steppe node purge removes one"
 	} else if current != nil {
 		text = "it is only a view of Steppe's own state, and cannot be changed here"
 	}

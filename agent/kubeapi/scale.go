@@ -147,9 +147,15 @@ func (q *request) setCount(workload kinds.Object, count int32) (kinds.Object, er
 			next.SetResourceVersion(kinds.Version(out.Index))
 			return next, q.reach(out.Index)
 		}
-		if model.CodeOf(err) != model.CodeInvalid || job.TaskGroups[0].Autoscaled() || q.check(access{q.res, "update", q.namespace, q.name, ""}) != nil {
+		if model.CodeOf(err) == model.CodeInvalid && job.TaskGroups[0].Autoscaled() {
+			return nil, translate.Refusal{{Field: "spec.replicas", Text: err.Error() + ": change the bounds of its HorizontalPodAutoscaler, or delete that"}}
+		}
+		if model.CodeOf(err) != model.CodeInvalid || q.check(access{q.res, "update", q.namespace, q.name, ""}) != nil {
 			return nil, err
 		}
+	}
+	if row.Waiting != "" {
+		q.warn("no pod is added or removed yet, because %s", row.Waiting)
 	}
 	q.subresource = ""
 	defer func() { q.subresource = "scale" }()

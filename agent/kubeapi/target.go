@@ -103,7 +103,8 @@ func (q *request) resolve() *kinds.Resource {
 		}
 		placed := r.Namespaced && (q.namespace != "" || q.name == "") || !r.Namespaced && q.namespace == ""
 		readsStatus := q.subresource == "status" && q.r.Method == http.MethodGet && r.Custom == nil
-		if placed && (q.subresource == "" || readsStatus || slices.Contains(r.Subresources, q.subresource)) {
+		refreshes := q.subresource == refreshPath && q.r.Method == http.MethodPost && r.Key(q.namespace, q.name).VariablePath() != ""
+		if placed && (q.subresource == "" || readsStatus || refreshes || slices.Contains(r.Subresources, q.subresource)) {
 			return r
 		}
 	}
@@ -112,5 +113,7 @@ func (q *request) resolve() *kinds.Resource {
 
 func (q *request) unknownResource() error {
 	text := fmt.Sprintf("the server could not find the requested resource: Steppe has no %s; kubectl api-resources lists what it has", q.r.URL.Path)
-	return failure(http.StatusNotFound, metav1.StatusReasonNotFound, text)
+	err := failure(http.StatusNotFound, metav1.StatusReasonNotFound, text)
+	err.ErrStatus.Details = &metav1.StatusDetails{} // kubectl debug does not expect them to be missing
+	return err
 }

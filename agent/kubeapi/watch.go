@@ -17,6 +17,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/fsm/state"
 )
 
@@ -84,10 +85,8 @@ func (q *request) watchStart() (index uint64, initial bool, err error) {
 	switch {
 	case err != nil:
 		return 0, false, apierrors.NewBadRequest(fmt.Sprintf("resourceVersion %.40q is not one that this server has given", version))
-	case partial:
-		return 0, false, apierrors.NewResourceExpired("too old resource version: " + version + " is from the middle of a change to several objects")
-	case index > q.snap.Index():
-		return 0, false, apierrors.NewResourceExpired("too old resource version: " + version + " is of another cluster, or from before a restore")
+	case partial, index > q.snap.Index():
+		return 0, false, apierrors.NewResourceExpired("too old resource version: no watch can resume at " + version + ": list the objects again")
 	}
 	return index, false, nil
 }
@@ -155,6 +154,10 @@ func (w *watcher) drain(ctx context.Context) error {
 			if w.replay.Snapshot() != before {
 				w.reader = nil
 			}
+			return err
+		}
+		// A token that was deleted before this entry must not see it, and Hold looks only once a second.
+		if w.ctx, err = rpc.Enter(w.r.Context(), w.cfg.Guard, rpc.HandlerDecides, "", nil); err != nil {
 			return err
 		}
 		earlier := cmp.Or(w.reader, w.viewOf(before))

@@ -90,6 +90,7 @@ func revert(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
+	refreshJobs(ctx, o, out)
 	if out.ModifyIndex == present.ModifyIndex {
 		o.Say("Variable %q already has the value of index %d", path, wanted.ModifyIndex)
 		return nil

@@ -71,6 +71,7 @@ func (p *put) Run(ctx context.Context, o *base.IO, args []string) error {
 	default:
 		o.Say("Updated variable %q with modify index %d", out.Path, out.ModifyIndex)
 	}
+	refreshJobs(ctx, o, out)
 	if showValues || p.format != "json" {
 		return p.print(o, out)
 	}

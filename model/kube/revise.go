@@ -75,6 +75,27 @@ func (o *Object) revise(plain map[string]any) error {
 	return nil
 }
 
+// RolledBack returns the workload with the pod template that it had at a log index. It returns nil if that is its
+// present one, or is no longer known.
+func (o *Object) RolledBack(index uint64) *Object {
+	then := o.RevisionAt(index)
+	if then == nil || then.Index > index || then.Hash == o.Revisions[len(o.Revisions)-1].Hash {
+		return nil
+	}
+	var manifest, spec map[string]json.RawMessage
+	if json.Unmarshal(o.Manifest, &manifest) != nil || json.Unmarshal(manifest["spec"], &spec) != nil || spec == nil {
+		return nil
+	}
+	spec["template"] = then.Template
+	manifest["spec"] = encode(spec)
+	next := *o
+	next.Manifest, next.Waiting = encode(manifest), ""
+	if next.Follow(o) != nil {
+		return nil
+	}
+	return &next
+}
+
 // SameManifest reports whether two manifests differ only in how they are written.
 func SameManifest(a, b []byte) bool {
 	first, errFirst := plainManifest(a)

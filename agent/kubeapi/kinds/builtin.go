@@ -1,5 +1,7 @@
 package kinds
 
+//lint:file-ignore SA1019 Clients still read Endpoints.
+
 import (
 	"slices"
 	"strings"
@@ -14,6 +16,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	eventsv1 "k8s.io/api/events/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -144,6 +147,7 @@ func otherResources() []*Resource {
 		typed[authorizationv1.SelfSubjectRulesReview]("authorization.k8s.io/v1", "SelfSubjectRulesReview", "selfsubjectrulesreviews", Review).clusterWide(),
 		typed[coordinationv1.Lease]("coordination.k8s.io/v1", "Lease", "leases", Stored),
 		typed[discoveryv1.EndpointSlice]("discovery.k8s.io/v1", "EndpointSlice", "endpointslices", Derived),
+		typed[eventsv1.Event]("events.k8s.io/v1", "Event", "events ev", Derived),
 		untyped("gateway.networking.k8s.io/v1", "Gateway", "gateways gtw", Converted),
 		untyped("gateway.networking.k8s.io/v1", "HTTPRoute", "httproutes", Converted),
 		untyped(Metrics+"/v1beta1", "NodeMetrics", "nodes", Derived).clusterWide(),

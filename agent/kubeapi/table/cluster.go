@@ -9,6 +9,7 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	eventsv1 "k8s.io/api/events/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -21,7 +22,9 @@ import (
 func addCluster(all map[string]layout) {
 	all["Node"] = columns("Name|Status|Roles|Age|Version|+Internal-IP|+External-IP|+OS-Image|+Kernel-Version|+Container-Runtime", nodeCells)
 	all["Namespace"] = columns("Name|Status|Age", func(n *corev1.Namespace, _ time.Time) []any { return []any{string(n.Status.Phase)} })
-	all["Event"] = columns("Last Seen|Type|Reason|Object|+Subobject|+Source|Message|+First Seen|+Count#|+Name", eventCells)
+	all["Event"] = columns("Last Seen|Type|Reason|Object|+Subobject|+Source|Message|+First Seen|+Count#|+Name", func(o kinds.Object, now time.Time) []any {
+		return eventCells(coreEvent(o), now)
+	})
 	all["ConfigMap"] = columns("Name|Data#|Age", func(c *corev1.ConfigMap, _ time.Time) []any { return []any{int64(len(c.Data) + len(c.BinaryData))} })
 	all["Secret"] = columns("Name|Type|Data#|Age", func(s *corev1.Secret, _ time.Time) []any { return []any{string(s.Type), int64(len(s.Data))} })
 	all["ServiceAccount"] = columns("Name|Secrets#|Age", func(a *corev1.ServiceAccount, _ time.Time) []any { return []any{int64(len(a.Secrets))} })
@@ -66,6 +69,19 @@ func nodeCells(n *corev1.Node, _ time.Time) []any {
 	return []any{
 		word, list(roles), info.KubeletVersion, cmp.Or(addresses[corev1.NodeInternalIP], none), cmp.Or(addresses[corev1.NodeExternalIP], none),
 		cmp.Or(info.OSImage, unknown), cmp.Or(info.KernelVersion, unknown), info.ContainerRuntimeVersion,
+	}
+}
+
+// coreEvent returns an event of either group with the fields that its cells show.
+func coreEvent(o kinds.Object) *corev1.Event {
+	e, ok := o.(*eventsv1.Event)
+	if !ok {
+		return o.(*corev1.Event)
+	}
+	return &corev1.Event{
+		ObjectMeta: e.ObjectMeta, InvolvedObject: e.Regarding, Reason: e.Reason, Message: e.Note, Type: e.Type, EventTime: e.EventTime,
+		ReportingController: e.ReportingController, Source: e.DeprecatedSource, Count: e.DeprecatedCount,
+		FirstTimestamp: e.DeprecatedFirstTimestamp, LastTimestamp: e.DeprecatedLastTimestamp,
 	}
 }
 

@@ -34,7 +34,7 @@ func (t *translation) workload(w *kubernetes.Workload) error {
 	}
 	file, known := t.formOf(w, job)
 	if !known {
-		return model.Errorf(model.CodeConflict, "the job %q has been reverted or replaced since its %s was applied, so it is not changed: "+
+		return model.Errorf(model.CodeConflict, "the job %q has been changed by other means since its %s was applied, so it is not changed: "+
 			"first apply that again with steppe apply, or run kubectl rollout restart", job.ID, w.Kind)
 	}
 	return t.register(&t.request.Jobs, file, job, key.Scalable())
@@ -50,8 +50,18 @@ func (t *translation) ownWorkload(w *kubernetes.Workload, row *kube.Object, job 
 		return t.register(&t.request.Later, w.After.HCL, job, false)
 	}
 	settled := row != nil && row.Waiting == "" && job != nil
-	if settled && !job.Stop && w.Before != nil && !w.Changed() && !t.Rescales {
+	if settled && job.Stop && t.samePods && !t.Rescales {
+		t.warn("its job is stopped, and stays so: kubectl rollout restart or steppe job start starts it")
 		return nil
+	}
+	if settled && !job.Stop && w.Before != nil && !w.Changed() && !t.Rescales {
+		if _, known := t.formOf(w, job); !known {
+			t.warn("its job has been changed by other means, and stays so: kubectl rollout restart makes it match again")
+		}
+		return nil
+	}
+	if settled && w.Kind == "Pod" && !finished(job) {
+		t.warn("its containers restart for this change")
 	}
 	if settled && !job.Stop && finished(job) {
 		t.warn("it has finished, and is not run again: delete it, and create it anew")
@@ -121,7 +131,7 @@ func (t *translation) register(list *[]msg.JobRegisterRequest, file []byte, have
 	}
 	if have != nil {
 		r.JobModifyIndex = have.JobModifyIndex
-		r.KeepScaled = slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).Autoscaled)
+		r.KeepScaled = !t.Rescales && slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).Autoscaled)
 		keepSet(job, have)
 	}
 	*list = append(*list, r)

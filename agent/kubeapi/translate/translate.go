@@ -4,7 +4,7 @@
 // Contract and invariants:
 //
 //   - A job is written only if its file changes, or its workload has been waiting.
-//   - A job that was reverted or replaced since its manifest was applied is overwritten only by a change to its own
+//   - A job that was changed by other means since its manifest was applied is overwritten only by a change to its own
 //     workload. A finished batch job is never run again.
 //   - A deletion is never refused.
 package translate

@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	eventsv1 "k8s.io/api/events/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/fields"
 
@@ -45,6 +46,12 @@ func ownFields(object kinds.Object) fields.Set {
 			"involvedObject.uid": string(about.UID), "involvedObject.apiVersion": about.APIVersion,
 			"involvedObject.resourceVersion": about.ResourceVersion, "involvedObject.fieldPath": about.FieldPath,
 			"reason": o.Reason, "reportingComponent": o.ReportingController, "source": o.Source.Component, "type": o.Type,
+		}
+	case *eventsv1.Event:
+		about := o.Regarding
+		return fields.Set{
+			"regarding.kind": about.Kind, "regarding.namespace": about.Namespace, "regarding.name": about.Name, "regarding.uid": string(about.UID),
+			"reason": o.Reason, "reportingController": o.ReportingController, "type": o.Type,
 		}
 	case *corev1.Secret:
 		return fields.Set{"type": string(o.Type)}

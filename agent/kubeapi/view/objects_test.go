@@ -1,5 +1,7 @@
 package view
 
+//lint:file-ignore SA1019 Clients still read Endpoints.
+
 import (
 	"context"
 	"errors"

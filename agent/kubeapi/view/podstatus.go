@@ -121,6 +121,9 @@ func (o *origin) containerStatuses(a *model.Allocation, containers []corev1.Cont
 		task := c.Name
 		if t := taskOf(o.group, c.Name); t != nil {
 			task = t.Name
+			if image, ok := t.Config["image"].(string); ok { // which is not the template's if a job file has replaced the job
+				c.Image = image
+			}
 		}
 		st := a.TaskStates[task]
 		if st == nil {

@@ -126,6 +126,7 @@ var sources = sync.OnceValue(func() map[[2]string]source {
 		{kube.Batch, "CronJob"}:                       workloadSource("CronJob", (*Reader).cronJob),
 		{kube.Batch, "Job"}:                           jobSource(),
 		{"discovery.k8s.io", "EndpointSlice"}:         endpointSource((*Reader).endpointSlice),
+		{"events.k8s.io", "Event"}:                    newerEventSource(),
 		{kube.Gateway, "Gateway"}:                     addressedSource("Gateway", (*Reader).gateway),
 		{kube.Gateway, "HTTPRoute"}:                   routeSource(),
 		{kinds.Metrics, "NodeMetrics"}:                {get: (*Reader).nodeMetrics, derived: (*Reader).listNodes},

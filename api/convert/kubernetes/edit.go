@@ -179,7 +179,9 @@ func (e *Edit) fieldNote(source *jsonDocument, n convert.Note) FieldNote {
 		return cmp.Or(source.field(line), reference)
 	})
 	field := source.field(n.Line)
-	text = strings.TrimPrefix(text, field[strings.LastIndexByte(field, '.')+1:]+": ")
+	if name, rest, _ := strings.Cut(text, ": "); strings.HasSuffix("."+field, "."+name) {
+		text = rest
+	}
 	return FieldNote{field, text}
 }
 

@@ -246,10 +246,12 @@ func (w *workload) announceAll(s *service) {
 			}
 		}
 	}
-	if has() || w.all.editing { // a client of the API expects no name without a Service
+	if has() {
 		return
 	}
-	w.note(w.pod.Containers[0].line(""), differs, "no port is known; if others connect to %q, add ports: [{containerPort: NUMBER}]", s.name)
+	if !w.all.editing { // a client of the API expects no name without a Service
+		w.note(w.pod.Containers[0].line(""), differs, "no port is known; if others connect to %q, add ports: [{containerPort: NUMBER}]", s.name)
+	}
 	if s.headless() || w.probed() {
 		w.announce(endpoint{service: s})
 	}
