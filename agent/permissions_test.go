@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/httpapi"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -65,6 +66,8 @@ func TestPermissions(t *testing.T) {
 	g, node := startWithNode(t)
 	g.leaving.Store(true) // so that nobody ends it
 	a := g.place("default", "web")
+	// Each call for a ready node would wait seconds for its tunnel.
+	must(g.srv.host.Propose(t.Context(), must(fsm.NewCommand(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: ownNode, Status: model.NodeStatusInit}}}))))
 	who, legend := []persona{{"", g.servers()}}, ""
 	for _, p := range personas {
 		who = append(who, persona{g.token(p[0], p[1]).SecretID, g.servers()})
