@@ -19,6 +19,8 @@ package convert
 import (
 	"fmt"
 	"path"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
@@ -70,6 +72,18 @@ func (o Options) Ports(image string) (ports []int, guessed bool) {
 	name, _, _ := strings.Cut(image, "@")
 	name, _, _ = strings.Cut(path.Base(name), ":")
 	return usualPorts[name], true
+}
+
+// PortNumbers returns the numbers of an image's exposed ports, such as "80/tcp", in order and each once.
+func PortNumbers(exposed []string) (ports []int) {
+	for _, text := range exposed {
+		number, _, _ := strings.Cut(text, "/")
+		if port, err := strconv.Atoi(number); err == nil {
+			ports = append(ports, port)
+		}
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
 }
 
 // Result is the output of a conversion. It lists no volumes, because the jobs create theirs on first use.

@@ -3,10 +3,10 @@ package job
 import (
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
 )
@@ -97,14 +97,7 @@ func (x *imageIndex) ports(ref string) (ports []int, known bool) {
 	if image == nil {
 		return nil, false
 	}
-	for _, text := range image.Ports {
-		number, _, _ := strings.Cut(text, "/")
-		if port, err := strconv.Atoi(number); err == nil {
-			ports = append(ports, port)
-		}
-	}
-	slices.Sort(ports)
-	return slices.Compact(ports), true
+	return convert.PortNumbers(image.Ports), true
 }
 
 func (x *imageIndex) volumes(ref string) (paths []string, known bool) {

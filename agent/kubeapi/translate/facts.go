@@ -3,8 +3,6 @@ package translate
 import (
 	"cmp"
 	"context"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -79,14 +77,7 @@ func (f *facts) exposed(ref string) (ports []int, known bool) {
 	if image == nil {
 		return nil, false
 	}
-	for _, text := range image.Ports {
-		number, _, _ := strings.Cut(text, "/")
-		if port, err := strconv.Atoi(number); err == nil {
-			ports = append(ports, port)
-		}
-	}
-	slices.Sort(ports)
-	return slices.Compact(ports), true
+	return convert.PortNumbers(image.Ports), true
 }
 
 func (f *facts) plugins() []*model.CSIPlugin {
