@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -76,6 +77,10 @@ func BenchmarkCommandStart(b *testing.B) {
 	binaries := []string{Root + "/bin/steppe"}
 	if peer := os.Getenv("STEPPE_PEER"); peer != "" {
 		binaries = append(binaries, peer)
+	}
+	for i, binary := range binaries { // how a file came into the page cache changes its start by milliseconds
+		binaries[i] = filepath.Join(b.TempDir(), "steppe")
+		must(0, os.WriteFile(binaries[i], must(os.ReadFile(binary)), 0o755))
 	}
 	times := make([][]time.Duration, len(binaries))
 	for b.Loop() {
