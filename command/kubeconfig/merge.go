@@ -135,7 +135,7 @@ func merge(text []byte, conf *config) ([]byte, error) {
 	}
 	root := file.Content[0]
 	if kind := field(root, "kind"); kind != nil && kind.Value != conf.Kind {
-		return nil, fmt.Errorf("it is a %s, not a kubeconfig", base.Clean(kind.Value))
+		return nil, fmt.Errorf("it is not a kubeconfig: its kind is %q, not %s", kind.Value, conf.Kind)
 	}
 	for pair := range slices.Chunk(ours.Content, 2) {
 		if err := mergeField(root, pair[0], pair[1], conf.Current); err != nil {

@@ -55,9 +55,10 @@ eventually steppe network status second
 load_busybox
 eventually steppe image load -node second image.tar
 web ''
-run client vm '' '"sleep", "3600"'
+run client "$(hostname)" '' '"sleep", "3600"'
 works
 if is_kernel env || is_kernel second; then false; fi
+steppe doctor || true # it has the findings for a reader of this log
 
 step "the kernel's WireGuard with wireguard-go"
 rm /etc/modprobe.d/no-wireguard.conf
