@@ -138,7 +138,7 @@ func TestMergeRefusesWhatItWouldDamage(t *testing.T) {
 	for text, want := range map[string]string{
 		"a: [":            "line 1",
 		"- a":             "not a kubeconfig",
-		"kind: Pod":       "it is a Pod",
+		"kind: Pod":       `its kind is "Pod"`,
 		"a: 1\n---\nb: 2": "several",
 		"clusters: 3":     "clusters is not a list",
 		"clusters: [{name: a, cluster: &c {}}, {name: b, cluster: *c}]": "choose another -name",
