@@ -15,7 +15,7 @@ func definitionOf(snap *state.Snapshot, r *kinds.Resource) *kube.Object {
 	if r.Custom == nil {
 		return nil
 	}
-	return snap.Object(kube.Key{Group: kinds.Extensions, Kind: definitionKind, Name: r.Plural + "." + r.Group})
+	return snap.Object(kube.Key{Group: kinds.Extensions, Kind: kinds.DefinitionKind, Name: r.Plural + "." + r.Group})
 }
 
 // checkDefinition refuses a definition of a kind that its group has already, since objects are stored by their kind.

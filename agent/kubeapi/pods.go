@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/streams"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -82,15 +83,18 @@ func (q *request) checkBudget(pod kinds.Object) error {
 		return nil
 	}
 	job := q.snap.Job(alloc.Namespace, alloc.JobID)
-	if job == nil || job.Group(alloc.TaskGroup) == nil || job.Group(alloc.TaskGroup).DisruptionBudget == nil {
+	if job == nil {
+		return nil
+	}
+	g := job.Group(alloc.TaskGroup)
+	if g == nil || g.DisruptionBudget == nil {
 		return nil
 	}
 	pods, err := reader.List(q.res, view.Query{Namespace: q.namespace, Visible: func(name view.Name) bool {
 		other := reader.Alloc(name)
 		return other != nil && other.JobID == alloc.JobID && other.TaskGroup == alloc.TaskGroup
 	}})
-	g := job.Group(alloc.TaskGroup)
-	ready, keeps := len(slices.DeleteFunc(pods, func(o kinds.Object) bool { return !isReady(o) })), g.DisruptionBudget.Keeps(g.Count)
+	ready, keeps := len(seq.Select(pods, isReady)), g.DisruptionBudget.Keeps(g.Count)
 	if err != nil || ready > keeps {
 		return err
 	}

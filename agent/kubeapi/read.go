@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -42,7 +43,8 @@ func (q *request) selection() (s selection, err error) {
 	known := view.Fields(q.res, q.res.New())
 	for _, r := range s.fields.Requirements() {
 		if !known.Has(r.Field) {
-			return s, apierrors.NewBadRequest(fmt.Sprintf("field label not supported: %s; %s have: %s", r.Field, q.res.Plural, namesOf(known)))
+			names := strings.Join(slices.Sorted(maps.Keys(known)), ", ")
+			return s, apierrors.NewBadRequest(fmt.Sprintf("field label not supported: %s; %s have: %s", r.Field, q.res.Plural, names))
 		}
 	}
 	if q.name != "" {
@@ -50,15 +52,6 @@ func (q *request) selection() (s selection, err error) {
 	}
 	q.name, _ = s.fields.RequiresExactMatch("metadata.name")
 	return s, nil
-}
-
-func namesOf(known fields.Set) string {
-	var names []string
-	for name := range known {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return strings.Join(names, ", ")
 }
 
 func (s selection) matches(o kinds.Object) bool {

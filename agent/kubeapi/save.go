@@ -205,7 +205,8 @@ func (q *request) editOf(next, current kinds.Object) (e edit, err error) {
 	view.Strip(q.res, next, current, stored)
 	if wanted := replicasOf(next); wanted != nil && stored != nil {
 		// The manifest keeps its number while the job is scaled, so that its job file stays the same.
-		if e.rescales = countOf(next) != countOf(current); !e.rescales {
+		e.rescales = countOf(next) != countOf(current)
+		if !e.rescales {
 			*wanted = *replicasOf(stored)
 		}
 	}
@@ -288,9 +289,9 @@ func (q *request) preview(e edit, next, current kinds.Object) (kinds.Object, err
 	next.SetUID(current.GetUID())
 	next.SetCreationTimestamp(current.GetCreationTimestamp())
 	next.SetResourceVersion(current.GetResourceVersion())
-	next.SetGeneration(cmp.Or(e.Row.Generation, current.GetGeneration()))
-	if e.old == nil || current.GetGeneration() == 0 {
-		next.SetGeneration(current.GetGeneration())
+	next.SetGeneration(current.GetGeneration())
+	if e.old != nil && current.GetGeneration() != 0 {
+		next.SetGeneration(e.Row.Generation)
 	}
 	return next, nil
 }

@@ -15,8 +15,6 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
-const definitionKind = "CustomResourceDefinition"
-
 // target is what a path names: /apis/GROUP/VERSION/namespaces/NAMESPACE/PLURAL/NAME/SUBRESOURCE, or a part of that.
 type target struct {
 	group, version                       string
@@ -67,7 +65,7 @@ func (f *Front) resources(snap *state.Snapshot) []*kinds.Resource {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	all, current := slices.Clone(kinds.Builtin()), map[*kube.Object][]*kinds.Resource{}
-	for row := range snap.ObjectsOfKind(kinds.Extensions, definitionKind, "") {
+	for row := range snap.ObjectsOfKind(kinds.Extensions, kinds.DefinitionKind, "") {
 		defined, known := d.byRow[row]
 		if !known {
 			var err error

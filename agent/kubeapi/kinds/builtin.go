@@ -31,10 +31,10 @@ const (
 	Metrics    = "metrics.k8s.io"
 )
 
-const (
-	autoscalerKind = "HorizontalPodAutoscaler"
-	definitionKind = "CustomResourceDefinition"
-)
+// DefinitionKind is the kind that defines custom resources.
+const DefinitionKind = "CustomResourceDefinition"
+
+const autoscalerKind = "HorizontalPodAutoscaler"
 
 // Scale and Eviction are the bodies of subresources, and are not in Builtin.
 var (

@@ -30,12 +30,12 @@ const (
 	site = `{"apiVersion":"example.com/v1","kind":"Site","metadata":{"name":"a"},"spec":{"host":"a.b"}}`
 )
 
-func sites() []*Resource { return must(Defined(created(builtin(definitionKind), definition).row)) }
+func sites() []*Resource { return must(Defined(created(builtin(DefinitionKind), definition).row)) }
 
 func withSpec(fields string) string { return replaced(site, `"host"`, fields+`,"host"`) }
 
 func TestDefinition(t *testing.T) {
-	s := &slot{Resource: builtin(definitionKind)}
+	s := &slot{Resource: builtin(DefinitionKind)}
 	ok(t, s.apply(helm, definition))
 	has(t, s.shown(), `"listKind":"SiteList"`, `"singular":"site"`, `"storedVersions":["v1"]`, `"status":"True","type":"Established"`)
 	s.row.Manifest = regexp.MustCompile(`Time":"\d+`).ReplaceAll(s.row.Manifest, []byte(`Time":"2001`))
@@ -84,7 +84,7 @@ func TestInvalidDefinitions(t *testing.T) {
 		{size, `"size":{"type":"integer","minimum":3,"default":2}`, "properties[size].default"},
 		{size, `"size":` + deep, "levels deep"},
 	} {
-		refused(t, (&slot{Resource: builtin(definitionKind)}).put(replaced(definition, c[0], c[1])), 422, c[2])
+		refused(t, (&slot{Resource: builtin(DefinitionKind)}).put(replaced(definition, c[0], c[1])), 422, c[2])
 	}
 }
 
@@ -110,7 +110,7 @@ func TestCustomResourcesFollowTheirSchema(t *testing.T) {
 
 func TestDefaultsCannotBlowUpAnObject(t *testing.T) {
 	large := replaced(definition, `{"type":"integer","default":200}`, `{"type":"string","default":"`+strings.Repeat("x", 20000)+`"}`)
-	s := &slot{Resource: must(Defined(created(builtin(definitionKind), large).row))[0]}
+	s := &slot{Resource: must(Defined(created(builtin(DefinitionKind), large).row))[0]}
 	refused(t, s.put(withSpec(`"pages":[{}`+strings.Repeat(",{}", 1000)+`]`)), 413, "with its defaults")
 }
 
@@ -144,7 +144,7 @@ func TestVersionsOfACustomResourceShareTheirObjects(t *testing.T) {
 	has(t, s.shown(), `"apiVersion":"example.com/v1"`, `"size":2`, `!"old"`)
 	refused(t, s.apply(Manager{Name: "other"}, replaced(site, "a.b", "c.d")), 409, ".spec.host")
 
-	s.Resource = must(Defined(created(builtin(definitionKind), replaced(definition, `"v0","served":true`, `"v0","served":false`)).row))[0]
+	s.Resource = must(Defined(created(builtin(DefinitionKind), replaced(definition, `"v0","served":true`, `"v0","served":false`)).row))[0]
 	ok(t, s.apply(Manager{Name: "other"}, replaced(site, "a.b", "c.d")))
 }
 

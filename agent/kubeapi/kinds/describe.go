@@ -46,7 +46,7 @@ func (r *Resource) schema() *custom.Schema {
 // builtinSchema returns the schema of a built-in kind without a Go type.
 func (r *Resource) builtinSchema() *custom.Schema {
 	root := openapi.Anything()
-	if r.is(definitionKind) {
+	if r.is(DefinitionKind) {
 		root = custom.DefinitionSchema()
 	} else if r.Group == kube.Gateway { // the converter knows their fields
 		root.Extensions = nil
@@ -59,7 +59,7 @@ func (r *Resource) builtinSchema() *custom.Schema {
 func Defined(crd *kube.Object) ([]*Resource, error) {
 	d, err := custom.Read(crd.Manifest)
 	if err != nil {
-		return nil, fmt.Errorf("reading the stored %s %q: %w", definitionKind, crd.Key.Name, err)
+		return nil, fmt.Errorf("reading the stored %s %q: %w", DefinitionKind, crd.Key.Name, err)
 	}
 	var served []*Resource
 	for _, v := range d.Spec.Versions {
@@ -68,7 +68,7 @@ func Defined(crd *kube.Object) ([]*Resource, error) {
 		}
 		r, err := define(d.Spec, v)
 		if err != nil {
-			return nil, fmt.Errorf("reading version %s of the stored %s %q: %w", v.Name, definitionKind, crd.Key.Name, err)
+			return nil, fmt.Errorf("reading version %s of the stored %s %q: %w", v.Name, DefinitionKind, crd.Key.Name, err)
 		}
 		if v.Storage {
 			served = slices.Insert(served, 0, r)

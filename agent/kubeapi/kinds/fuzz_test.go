@@ -30,7 +30,7 @@ func damage(t *rapid.T, value any) any {
 
 func TestDamagedInputIsRefusedOrCanBeShown(t *testing.T) {
 	samples := []*slot{
-		created(builtin("Deployment"), deployment), created(builtin(definitionKind), definition), created(sites()[0], withSpec(`"pages":[{"path":"/"}]`)),
+		created(builtin("Deployment"), deployment), created(builtin(DefinitionKind), definition), created(sites()[0], withSpec(`"pages":[{"path":"/"}]`)),
 		created(builtin(autoscalerKind).versions[1], `{"metadata":{"name":"h"},"spec":{"targetCPUUtilizationPercentage":1}}`),
 		holding(builtin("Deployment"), loose),
 	}
@@ -54,7 +54,7 @@ func TestDamagedInputIsRefusedOrCanBeShown(t *testing.T) {
 			if err := s.put(s.shown()); err != nil {
 				t.Fatalf("after %s: %v", body, err)
 			}
-			if !s.is(definitionKind) {
+			if !s.is(DefinitionKind) {
 				continue
 			}
 			for _, r := range must(Defined(s.row)) {

@@ -51,7 +51,7 @@ func (r *Resource) Prepare(next, current Object, subresource string) (warnings [
 	if current != nil && r.empty != nil {
 		errs = append(errs, forbiddenChanges(r.effective(next), r.effective(current))...)
 	}
-	if r.is(definitionKind) && len(errs) == 0 {
+	if r.is(DefinitionKind) && len(errs) == 0 {
 		warnings, errs = prepareDefinition(next, current)
 	}
 	if len(errs) > 0 {

@@ -115,7 +115,7 @@ func (r *Resource) is(kind string) bool { return r.Custom == nil && r.merger != 
 
 // writesStatus reports whether a write to a subresource, or to the object itself if that is "", sets the status.
 func (r *Resource) writesStatus(subresource string) bool {
-	if r.Role != Stored && r.Role != Inert || r.is(definitionKind) {
+	if r.Role != Stored && r.Role != Inert || r.is(DefinitionKind) {
 		return false
 	}
 	return slices.Contains(r.Subresources, "status") == (subresource == "status")

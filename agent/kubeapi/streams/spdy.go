@@ -110,7 +110,8 @@ func awaitChannels(ctx context.Context, lost func(), conn net.Conn, want wanted)
 		}
 		c.streams[byte(channel)] = s
 		context.AfterFunc(ctx, func() { _ = s.Reset() })
-		if missing--; missing == 0 {
+		missing--
+		if missing == 0 {
 			close(complete)
 		}
 		return true

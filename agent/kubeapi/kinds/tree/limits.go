@@ -47,7 +47,8 @@ func scan(data []byte) error {
 			i++
 		case quoted:
 		case c == '{' || c == '[':
-			if depth++; depth > maxDepth {
+			depth++
+			if depth > maxDepth {
 				return fmt.Errorf("it is nested more than %d levels deep", maxDepth)
 			}
 		case c == '}' || c == ']':
