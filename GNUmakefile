@@ -7,7 +7,8 @@ SHELL := /bin/bash
 GO        ?= go
 TAGS      := seccomp,netgo,osusergo,runc_nocriu
 # Binaries are stripped anyway, and without debugging information they compile a fifth faster.
-export GOFLAGS := -buildvcs=false -tags=$(TAGS) -gcflags=all=-dwarf=false
+# The flags match those of packaging/compile.sh, so that tests and builds share one cache.
+export GOFLAGS := -buildvcs=false -trimpath -tags=$(TAGS) -gcflags=all=-dwarf=false
 export CGO_ENABLED := 1
 TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 TEST_TIMEOUT ?= 15m
