@@ -145,10 +145,13 @@ const (
 	// Objects keeps Kubernetes objects in a table, and gives tasks the files of a service account: older servers have
 	// no such table, and would drop the setting.
 	Objects Level = 43
+	// Keeping keeps deleted objects in a trash, records loaded images, and saves a job's volumes together: older
+	// servers have none of the tables, and would erase what is deleted.
+	Keeping Level = 44
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Objects
+const Newest = Keeping
 
 // Description says what a level brings.
 type Description struct {
@@ -203,6 +206,7 @@ func All() []Description {
 		{Mesh, "cluster network", "Allocations have addresses that work on all nodes, and traffic between nodes is encrypted."},
 		{Policies, "network policies", "Groups and namespaces say who may connect to their instances, and where those may connect to."},
 		{Objects, "kubernetes objects", "kubectl and Helm can change the cluster, and share their objects with steppe apply."},
+		{Keeping, "keeping", "Deleted objects go to a trash, loaded images belong to the cluster, and a job's volumes are restored together."},
 	}
 }
 
