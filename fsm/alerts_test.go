@@ -2,7 +2,6 @@ package fsm_test
 
 import (
 	"github.com/steppe-project/steppe/fsm"
-	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model/alert"
 )
 
@@ -20,16 +19,4 @@ func (d draw) alerting() fsm.Body {
 		&fsm.DeleteSilences{IDs: []string{id}},
 	}
 	return bodies[d.count(len(bodies)-1)]
-}
-
-func addAlertRows(s *state.Snapshot, rows map[row]any) {
-	for a := range s.Alerts() {
-		rows[row{state.TableAlerts, a.ID}] = a
-	}
-	for r := range s.Receivers() {
-		rows[row{state.TableReceivers, r.Name}] = r
-	}
-	for silence := range s.Silences() {
-		rows[row{state.TableSilences, silence.ID}] = silence
-	}
 }

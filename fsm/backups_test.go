@@ -2,7 +2,6 @@ package fsm_test
 
 import (
 	"github.com/steppe-project/steppe/fsm"
-	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
 )
@@ -26,16 +25,4 @@ func (d draw) backingUp() fsm.Body {
 		&fsm.EndRecovery{NodeIDs: []string{nodeID}},
 	}
 	return bodies[d.count(len(bodies)-1)]
-}
-
-func addBackupRows(s *state.Snapshot, rows map[row]any) {
-	if c := s.BackupConfig(); c != nil {
-		rows[row{state.TableBackupConfig, "config"}] = c
-	}
-	for r := range s.BackupRuns() {
-		rows[row{state.TableBackupRuns, r.ID}] = r
-	}
-	for v := range s.BackupVolumes() {
-		rows[row{state.TableBackupVolumes, v.ID}] = v
-	}
 }

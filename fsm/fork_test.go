@@ -23,7 +23,7 @@ func TestFork(t *testing.T) {
 		m.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
 		some := func() (log [][]fsm.Command) {
 			for range rapid.IntRange(1, 8).Draw(rt, "entries") {
-				log = append(log, draw{rt}.entry())
+				log = append(log, draw{rt}.entry(draw.body))
 			}
 			return log
 		}

@@ -48,18 +48,6 @@ func (d draw) networking() fsm.Body {
 	return c
 }
 
-func addMeshRows(s *state.Snapshot, rows map[row]any) {
-	if c := s.MeshConfig(); c != nil {
-		rows[row{state.TableMeshConfig, "config"}] = c
-	}
-	for p := range s.MeshPeers() {
-		rows[row{state.TableMeshPeers, p.NodeID}] = p
-	}
-	for p := range s.NetworkPolicies(state.Range{}) {
-		rows[row{state.TableNetworkPolicies, p.Key()}] = p
-	}
-}
-
 // checkMesh checks that every peer is a node that may take part, and that no block or key has two owners.
 func checkMesh(t *rapid.T, s *state.Snapshot) {
 	owners := map[string]string{}

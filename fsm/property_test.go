@@ -3,19 +3,21 @@ package fsm_test
 import (
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/tinylib/msgp/msgp"
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/join"
+	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
 )
@@ -238,6 +240,23 @@ func (d draw) body() fsm.Body {
 	return d.collect()
 }
 
+// rollout draws the commands of deployments, for the job that TestMachine starts with.
+func (d draw) rollout() fsm.Body {
+	switch d.count(3) {
+	case 0:
+		return d.deployment("default", "job1")
+	case 1:
+		return d.updates()
+	}
+	p := d.plan()
+	p.Namespace, p.JobID, p.JobVersion = "default", "job1", 0
+	p.Deployment = &model.Deployment{
+		ID: d.one("deploy", 3), Namespace: p.Namespace, JobID: p.JobID, JobCreateIndex: placedIndex, Status: model.DeploymentRunning,
+		TaskGroups: map[string]*model.DeploymentState{"web": {DesiredTotal: 2, DesiredCanaries: d.count(1), AutoRevert: d.yes()}},
+	}
+	return &fsm.ApplyPlan{Plan: p}
+}
+
 // deployment draws a write of a deployment, or of a job's versions.
 func (d draw) deployment(ns, job string) fsm.Body {
 	id := d.one("deploy", 3)
@@ -337,7 +356,7 @@ func (d draw) volume() fsm.Body {
 }
 
 func (d draw) copies(id string) fsm.Body {
-	move, at := d.of("m1", "m2"), fsm.VolumeEpoch{ID: id, NodeID: d.node(), Epoch: uint64(d.count(1))}
+	move, at := d.of("m1", "m2"), fsm.VolumeEpoch{ID: id, NodeID: d.of("node1", d.node()), Epoch: uint64(d.count(1))}
 	return []fsm.Body{
 		&fsm.BeginMove{ID: move, VolumeIDs: []string{id}, NodeID: d.node()},
 		&fsm.AdvanceMove{ID: move, Phase: d.of(model.MoveCopying, model.MoveStopping, model.MoveFailed)},
@@ -376,6 +395,10 @@ func (d draw) config() fsm.Body {
 	if d.count(3) == 3 {
 		return d.objects()
 	}
+	return d.settings()
+}
+
+func (d draw) settings() fsm.Body {
 	switch d.count(12) {
 	case 9:
 		return &fsm.UpsertQuota{Quota: &tenancy.Quota{Name: d.of("q", "r"), Limits: []*tenancy.Limit{{
@@ -412,10 +435,15 @@ func (d draw) config() fsm.Body {
 	return &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}}
 }
 
-func (d draw) entry() []fsm.Command {
+// entry draws the commands of a log entry, most of them from one area.
+func (d draw) entry(area func(draw) fsm.Body) []fsm.Command {
 	cmds := make([]fsm.Command, 0, 3)
 	for range 1 + d.count(2) {
-		c, err := fsm.NewCommand(d.body())
+		from := area
+		if d.count(3) == 3 {
+			from = draw.body
+		}
+		c, err := fsm.NewCommand(from(d))
 		if err != nil {
 			d.Fatal(err)
 		}
@@ -427,153 +455,108 @@ func (d draw) entry() []fsm.Command {
 	return cmds
 }
 
+// areas are the generators of TestMachine. Each gets histories of its own, because most tables are written only after
+// several related commands, which a mix of all commands hardly ever draws.
+var areas = map[string]func(draw) fsm.Body{
+	"access":       draw.access,
+	"alerts":       draw.alerting,
+	"backups":      draw.backingUp,
+	"certificates": draw.certificate,
+	"config":       draw.settings,
+	"copies":       func(d draw) fsm.Body { return d.copies("v1") },
+	"deployments":  draw.rollout,
+	"jobs":         draw.body,
+	"joining":      draw.joining,
+	"network":      draw.networking,
+	"objects":      draw.objects,
+	"policies":     draw.guarding,
+	"routes":       func(d draw) fsm.Body { return d.routing(state.New().Snapshot()) },
+	"services":     draw.catalog,
+	"variables":    draw.variable,
+	"volumes":      draw.volume,
+}
+
 // TestMachine checks, over random logs: servers that apply the same log agree,
 // also one that restored a snapshot on the way (safety); observed status only
 // moves forward; derived rows are exact; indexes hold the same rows; the change
-// feed reconstructs the state.
+// feed reconstructs the state. Every table of the schema must be written.
 func TestMachine(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		a, b := newMachine(t), newMachine(t)
-		a.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
-		b.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
-		if rapid.Bool().Draw(rt, "newest level") {
-			a.must(&fsm.FeatureLevel{Level: feature.Newest})
-			b.must(&fsm.FeatureLevel{Level: feature.Newest})
+	writes := map[state.Table]int{}
+	ran := 0
+	for _, name := range slices.Sorted(maps.Keys(areas)) {
+		t.Run(name, func(t *testing.T) {
+			rapid.Check(t, func(rt *rapid.T) { checkHistory(rt, draw{rt}.start(t), areas[name], writes) })
+			ran++
+		})
+	}
+	if ran < len(areas) {
+		return // an area has failed, or -run left it out
+	}
+	t.Logf("writes by table: %v", writes)
+	for table := range state.New().Snapshot().Dump() {
+		if writes[table] == 0 {
+			t.Errorf("no history wrote the table %s: add a generator of its commands to areas", table)
 		}
-		snap, sub := a.Store().Subscribe()
-		rows := rowsOf(snap)
-		for i := range rapid.IntRange(1, 40).Draw(rt, "entries") {
-			cmds := draw{rt}.entry()
-			outA, outB := a.applyCommands(cmds...), b.applyCommands(cmds...)
-			for j := range outA {
-				if fmt.Sprint(outA[j].Err) != fmt.Sprint(outB[j].Err) || !reflect.DeepEqual(outA[j].Value, outB[j].Value) {
-					rt.Fatalf("outcomes differ: %+v, %+v", outA[j], outB[j])
-				}
-			}
-			if i%7 == 6 {
-				b = b.restored()
-			}
-			if a.snap().Hash() != b.snap().Hash() {
-				rt.Fatalf("states differ after entry %d (%d)", i, cmds[0].Kind)
-			}
-			replay(rt, sub, rows)
-			checkState(rt, a.snap())
-			checkMesh(rt, a.snap())
-		}
-		if !maps.Equal(rows, rowsOf(a.snap())) {
-			rt.Fatalf("the change feed does not add up to the state")
-		}
-	})
+	}
 }
 
-// row names a row of any table.
-type row struct {
-	table state.Table
-	key   string
+// start draws the state that a history begins with: mostly a small cluster, and sometimes an empty one.
+func (d draw) start(t *testing.T) *machine {
+	m := newMachine(t)
+	switch d.of("cluster", "cluster", "cluster", "empty", "base level") {
+	case "cluster":
+		m = placed(t, feature.Newest)
+		m.must(&fsm.UseVariableKey{ID: "k"}, setMesh(mesh.On, "10.8.0.0/22"))
+		m.must(&fsm.PutACL{Row: acl.Row{Method: &acl.AuthMethod{Name: "a"}}})
+		m.must(&fsm.PutVolume{Volume: model.HostVolume{
+			ID: "v1", Namespace: "default", Name: "a", NodeID: "node1", PluginID: model.VolumePlugin, State: model.VolumeReady,
+		}})
+		m.must(&fsm.PutCSIVolume{Volume: model.CSIVolume{Namespace: "default", ID: "v1", ExternalID: "a", State: model.VolumeReady}})
+	case "empty":
+		m.must(&fsm.FeatureLevel{Level: feature.Newest})
+	}
+	m.must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
+	return m
 }
 
-// rowsOf collects the rows that have a list.
-func rowsOf(s *state.Snapshot) map[row]any {
-	rows := map[row]any{}
-	for _, n := range slices.Collect(s.Namespaces(state.Range{})) {
-		rows[row{state.TableNamespaces, n.Name}] = n
+func checkHistory(t *rapid.T, a *machine, area func(draw) fsm.Body, writes map[state.Table]int) {
+	b := a.restored()
+	snap, sub := a.Store().Subscribe()
+	fed := snap.Dump()
+	for i := range rapid.IntRange(8, 40).Draw(t, "entries") {
+		cmds := draw{t}.entry(area)
+		outA, outB := a.applyCommands(cmds...), b.applyCommands(cmds...)
+		for j := range outA {
+			if first, second := asSent(outA[j]), asSent(outB[j]); first != second {
+				t.Fatalf("the outcomes of command %d differ: %q, %q", cmds[j].Kind, first, second)
+			}
+		}
+		if i%7 == 6 {
+			b = b.restored()
+		}
+		if a.snap().Hash() != b.snap().Hash() {
+			t.Fatalf("states differ after entry %d (%d)", i, cmds[0].Kind)
+		}
+		replay(t, sub, fed, writes)
+		checkState(t, a.snap())
+		checkMesh(t, a.snap())
 	}
-	for v := range s.Volumes(state.Range{}) {
-		rows[row{state.TableVolumes, v.ID}] = v
-	}
-	for c := range s.AllVolumeCopies() {
-		rows[row{state.TableVolumeCopies, c.VolumeID}] = c
-	}
-	for v := range s.CSIVolumes(state.Range{}) {
-		rows[row{state.TableCSIVolumes, v.Namespace + "/" + v.ID}] = v
-		for a := range s.CSIAttachments(v) {
-			rows[row{state.TableAttachments, v.Namespace + "/" + v.ID + "/" + a.NodeID}] = a
+	for table, rows := range a.snap().Dump() {
+		for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(rows)), maps.Keys(fed[table])) {
+			if fed[table][key] != rows[key] {
+				t.Fatalf("%s %s: the change feed gives %+v, and the state has %+v", table, key, fed[table][key], rows[key])
+			}
 		}
 	}
-	for v := range s.Variables(state.Range{}) {
-		rows[row{state.TableVariables, v.Namespace + "/" + v.Path}] = v
+}
+
+// asSent returns an outcome as callers get it, where a nil map and the empty one of a restored row are the same.
+func asSent(o fsm.Outcome) string {
+	if o.Value == nil {
+		return fmt.Sprint(o.Err)
 	}
-	for l := range s.Locks() {
-		rows[row{state.TableLocks, l.Namespace + "/" + l.Path}] = l
-	}
-	if k := s.VariableKey(); k != nil {
-		rows[row{state.TableVariableKey, "key"}] = k
-	}
-	addAlertRows(s, rows)
-	addBackupRows(s, rows)
-	addMeshRows(s, rows)
-	for c := range s.Certificates() {
-		rows[row{state.TableCertificates, c.Host}] = c
-	}
-	if a := s.IngressAuthority(); a != nil {
-		rows[row{state.TableIngressAuthority, "authority"}] = a
-	}
-	for a := range s.ACMEAccounts() {
-		rows[row{state.TableACMEAccounts, a.Directory}] = a
-	}
-	for t := range s.JoinTokens() {
-		rows[row{state.TableJoinTokens, t.Digest}] = t
-	}
-	for a := range s.AllJoined() {
-		rows[row{state.TableJoined, a.ID}] = a
-	}
-	for q := range s.Quotas(state.Range{}) {
-		rows[row{state.TableQuotas, q.Name}] = q
-	}
-	for _, n := range []acl.Noun{acl.Policies, acl.Roles, acl.Tokens, acl.AuthMethods, acl.BindingRules, acl.OneTimeTokens} {
-		for r := range s.ACLRows(n, state.Range{}) {
-			rows[row{state.ACLTable(n), *r.Head().Key}] = r.Head().Value
-		}
-	}
-	if on := s.ACLSettings(); on != nil {
-		rows[row{state.TableACLSettings, "acl"}] = on
-	}
-	for p := range s.NodePools(state.Range{}) {
-		rows[row{state.TableNodePools, p.Name}] = p
-	}
-	for n := range s.Nodes(state.Range{}) {
-		rows[row{state.TableNodes, n.ID}] = n
-	}
-	for j := range s.Jobs(state.Range{}) {
-		rows[row{state.TableJobs, state.JobKey(j.Namespace, j.ID)}] = j
-		rows[row{state.TableJobSummary, state.JobKey(j.Namespace, j.ID)}] = s.JobSummary(j.Namespace, j.ID)
-		if e := s.ScalingEvents(j.Namespace, j.ID); e != nil {
-			rows[row{state.TableScaling, state.JobKey(j.Namespace, j.ID)}] = e
-		}
-		if l := s.Launches(j.Namespace, j.ID); l != nil {
-			rows[row{state.TableLaunches, state.JobKey(j.Namespace, j.ID)}] = l
-		}
-		for v := range s.JobVersions(j.Namespace, j.ID) {
-			rows[row{state.TableJobVersions, fmt.Sprintf("%s/%s/%d", v.Namespace, v.ID, v.Version)}] = v
-		}
-		for v := range s.Submissions(j.Namespace, j.ID) {
-			rows[row{state.TableSubmissions, fmt.Sprintf("%s/%s/%d", v.Namespace, v.JobID, v.Version)}] = v
-		}
-	}
-	for e := range s.Evals(state.Range{}) {
-		rows[row{state.TableEvals, e.ID}] = e
-	}
-	for d := range s.Deployments(state.Range{}) {
-		rows[row{state.TableDeployments, d.ID}] = d
-	}
-	for a := range s.Allocs(state.Range{}) {
-		rows[row{state.TableAllocs, a.ID}] = a
-	}
-	for r := range s.Requests() {
-		rows[row{state.TableRequests, r.ID}] = r
-	}
-	rows[row{state.TableConfig, state.KeyScheduler}] = s.SchedulerConfig()
-	rows[row{state.TableConfig, state.KeyAutopilot}] = s.AutopilotConfig()
-	if c := s.ClusterMetadata(); c != nil {
-		rows[row{state.TableConfig, state.KeyCluster}] = c
-	}
-	if f := s.Feature(); f != nil {
-		rows[row{state.TableConfig, state.KeyFeature}] = f
-	}
-	for k := range s.SigningKeys() {
-		rows[row{state.TableConfig, state.KeySigningKey + k.KeyID}] = k
-	}
-	return rows
+	data, err := o.Value.(msgp.Marshaler).MarshalMsg(nil)
+	return fmt.Sprint(o.Err, err, string(message.Canonical(data)))
 }
 
 var steps = map[string]int{
@@ -581,21 +564,22 @@ var steps = map[string]int{
 	model.ClientComplete: 2, model.ClientFailed: 2, model.ClientLost: 2,
 }
 
-// replay applies the feed's changes to rows.
-func replay(t *rapid.T, sub *state.Subscription, rows map[row]any) {
+// replay applies the feed's changes to tables, and counts the rows that they write.
+func replay(t *rapid.T, sub *state.Subscription, tables map[state.Table]map[string]any, writes map[state.Table]int) {
 	changes, err := sub.Poll()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range changes {
-		k := row{c.Table, c.Key}
-		if rows[k] != c.Before {
+		rows := tables[c.Table]
+		if rows[c.Key] != c.Before {
 			t.Fatalf("%s %s: the row before is not the one that was there", c.Table, c.Key)
 		}
 		if c.After == nil {
-			delete(rows, k)
+			delete(rows, c.Key)
 		} else {
-			rows[k] = c.After
+			rows[c.Key] = c.After
+			writes[c.Table]++
 		}
 		before, _ := c.Before.(*model.Allocation)
 		after, _ := c.After.(*model.Allocation)

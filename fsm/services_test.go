@@ -26,6 +26,9 @@ func serviceJob(id string, names ...string) *fsm.RegisterJob {
 	return &fsm.RegisterJob{Job: j}
 }
 
+// placedIndex is the entry in which placed registers job1.
+const placedIndex = 16
+
 // placed is a machine with the allocations alloc1 to alloc6 of job1 on node1 and node2.
 func placed(t *testing.T, level feature.Level) *machine {
 	m := newMachine(t)

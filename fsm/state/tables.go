@@ -77,6 +77,7 @@ type anySchema interface {
 	drop(x *Txn, row any)
 	revert(x *Txn, c Change)
 	size(s *Snapshot) int
+	collect(s *Snapshot, rows map[string]any)
 	visit(s *Snapshot, v visitor) error
 	stage(x *Txn) stage
 }
@@ -170,4 +171,22 @@ func (sc *schema[T]) writable(x *Txn) *table[T] {
 		x.tables[sc.section] = t
 	}
 	return t
+}
+
+// Dump returns the rows of every declared table, also the empty ones, by their keys in the change feed.
+func (s *Snapshot) Dump() map[Table]map[string]any {
+	tables := map[Table]map[string]any{}
+	for _, sec := range sections {
+		if tables[sec.table] == nil {
+			tables[sec.table] = map[string]any{}
+		}
+		sec.collect(s, tables[sec.table])
+	}
+	return tables
+}
+
+func (sc *schema[T]) collect(s *Snapshot, rows map[string]any) {
+	for row := range sc.tree(s, byKey).All() {
+		rows[sc.key(row)] = row
+	}
 }
