@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"testing"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -31,10 +32,12 @@ var binary string
 
 // build builds the program, unless STEPPE_BIN names it, the one of the test's image, the example device plugin and the CSI plugin.
 func build(dir string) error {
-	for _, b := range []struct{ name, source, cgo string }{
-		{"steppe", "../../..", "1"}, {"guest", "./testdata/guest", "0"}, {"licences", "../../../examples/plugins/device", "1"},
-		{"csiplugin", "../csiplugin", "0"},
-	} {
+	type program struct{ name, source, cgo string }
+	programs := []program{{"steppe", "../../..", "1"}, {"guest", "./testdata/guest", "0"}}
+	if !testing.Short() { // make test runs only the README's script
+		programs = append(programs, program{"licences", "../../../examples/plugins/device", "1"}, program{"csiplugin", "../csiplugin", "0"})
+	}
+	for _, b := range programs {
 		if ready := os.Getenv("STEPPE_BIN"); ready != "" && b.name == "steppe" {
 			if out, err := exec.Command("cp", ready, filepath.Join(dir, b.name)).CombinedOutput(); err != nil {
 				return fmt.Errorf("%v\n%s", err, out)
@@ -115,6 +118,20 @@ func newAgent(dir string, dev bool, conf string) (*agent, error) {
 		a.args = append(a.args, "-config", conf)
 	}
 	return a, nil
+}
+
+// devAgent starts a dev agent that ends with the test.
+func devAgent(t *testing.T) *agent {
+	a := succeed(newAgent(succeed(os.MkdirTemp("", "ste")), true, "")) // t.TempDir is too long for sockets
+	t.Cleanup(func() {
+		if err := errors.Join(a.close(), os.RemoveAll(a.dir)); err != nil {
+			t.Error(err)
+		}
+	})
+	if err := a.start(); err != nil {
+		t.Fatal(err)
+	}
+	return a
 }
 
 // lastPort counts the ports that were handed out.

@@ -1,8 +1,7 @@
 // Package e2e tests the built binary end to end: command lines as people type
-// them against real agents. The scripts are command/testdata/script (all of them
-// share one dev agent and run at once, each with job names of its own) and
-// command/testdata/script-own (for what changes a whole cluster: each starts its
-// own agents).
+// them against real agents. The scripts are command/testdata/script (each gets a new
+// dev agent) and command/testdata/script-own (each starts its own agents). No two
+// scripts share an agent.
 //
 // Besides the commands of testscript, scripts have:
 //
@@ -22,7 +21,7 @@
 // and the conditions [container] (the exec driver works here), [cgroup1], [exists:PATH], and
 // [keepsmemory] (the kernel keeps memory for tasks that have memory_max).
 //
-// As root, all of it runs in a network namespace of its own. An agent's ports are chosen when it is first started and are $PORT_HTTP,
+// As root, each script runs in a network namespace of its own. An agent's ports are chosen when it is first started and are $PORT_HTTP,
 // $PORT_RPC, $PORT_SERF of the last one; nobody listens on $PORT_FREE. Nothing sleeps; what has to happen is
 // waited for, generously.
 package e2e

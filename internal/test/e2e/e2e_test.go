@@ -21,9 +21,6 @@ import (
 // containers is how many outlive their agent in the script unit; "make accept" has 50.
 var containers = flag.Int("containers", 3, "containers in the script unit")
 
-// shared is the dev agent of all tests that do not start their own.
-var shared *agent
-
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {
@@ -31,6 +28,7 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
+	flag.Parse()
 	dir := os.Getenv(apartVar)
 	if dir == "" {
 		var err error
@@ -48,50 +46,13 @@ func run(m *testing.M) int {
 		return fail(err)
 	}
 	binary = filepath.Join(dir, "steppe")
-	if os.Getenv(aloneVar) != "" {
-		code := m.Run()
-		if err := nothingLeft(); err != nil {
-			return fail(err)
-		}
-		return code
-	}
-	var err error
-	if shared, err = newAgent(filepath.Join(dir, "shared"), true, ""); err != nil {
-		return fail(err)
-	}
-	if err := shared.start(); err != nil {
-		return fail(err)
-	}
 	code := m.Run()
-	if !shared.running() {
-		return fail(fmt.Errorf("the agent of all tests ended among them: %v\n%s", shared.cmd.ProcessState, shared.log.tail()))
-	}
-	if err := shared.close(); err != nil {
-		return fail(err)
-	}
 	if os.Getenv(apartVar) != "" {
 		if err := nothingLeft(); err != nil {
 			return fail(err)
 		}
 	}
 	return code
-}
-
-// scriptTime bounds all scripts of a test: what hangs is then told with its log.
-const scriptTime = 5 * time.Minute
-
-func TestScripts(t *testing.T) { scripts(t, "../../../command/testdata/script", shared.addr()) }
-
-// Each of these starts its own agents.
-func TestScriptsWithOwnAgents(t *testing.T) {
-	scripts(t, "../../../command/testdata/script-own", "")
-}
-
-func scripts(t *testing.T, dir, addr string) {
-	testscript.Run(t, testscript.Params{
-		Dir: dir, RequireUniqueNames: true, Cmds: commands(), Setup: setup(addr), Deadline: time.Now().Add(scriptTime),
-		Condition: condition,
-	})
 }
 
 // condition is what a script can ask of the machine.
@@ -118,12 +79,12 @@ type agents map[string]*agent
 
 type agentsKey struct{}
 
-func setup(addr string) func(*testscript.Env) error {
+// setup prepares a script's environment. With dev, it also starts a dev agent for that script alone.
+func setup(dev bool) func(*testscript.Env) error {
 	return func(env *testscript.Env) error {
 		all := agents{}
 		env.Values[agentsKey{}] = all
 		env.Setenv("PATH", filepath.Dir(binary)+string(os.PathListSeparator)+env.Getenv("PATH"))
-		env.Setenv("STEPPE_ADDR", addr)
 		env.Setenv("CONTAINERS", strconv.Itoa(*containers))
 		free, err := freePorts()
 		if err != nil {
@@ -144,13 +105,28 @@ func setup(addr string) func(*testscript.Env) error {
 			}
 			_ = os.RemoveAll(dir) // below the system's directory for such
 		})
-		return nil
+		if !dev {
+			return nil
+		}
+		a, err := newAgent(filepath.Join(dir, "dev"), true, "")
+		if err != nil {
+			return err
+		}
+		all["dev"] = a
+		env.Setenv("STEPPE_ADDR", a.addr())
+		env.Defer(func() {
+			if !a.running() {
+				env.T().Fatal("the agent ended during the script:\n", a.log.tail())
+			}
+		})
+		return a.start()
 	}
 }
 
 func commands() map[string]func(*testscript.TestScript, bool, []string) {
 	return map[string]func(*testscript.TestScript, bool, []string){
 		"registry": cmdRegistry, "nowhere": cmdNowhere, "receiver": cmdReceiver,
+		"fill": cmdFill, "examples": cmdExamples, "csiplugin": cmdCSIPlugin, "busybox": cmdBusybox, "page": cmdPage,
 		"code": cmdCode, "until": cmdUntil, "set": cmdSet, "archive": cmdArchive, "agent": cmdAgent, "end": ending(syscall.SIGINT), "crash": ending(syscall.SIGKILL), "terminate": ending(syscall.SIGTERM), "killplugins": cmdKillPlugins,
 	}
 }

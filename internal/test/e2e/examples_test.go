@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-func steppe(args ...string) (string, int) {
+func (a *agent) steppe(args ...string) (string, int) {
 	cmd := exec.Command(binary, args...)
-	cmd.Env = append(cmd.Environ(), "STEPPE_ADDR="+shared.addr())
+	cmd.Env = append(cmd.Environ(), "STEPPE_ADDR="+a.addr())
 	out, _ := cmd.CombinedOutput() // the exit code says it
 	return string(out), cmd.ProcessState.ExitCode()
 }
@@ -20,11 +20,12 @@ func TestExamplesRun(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%v, %v", files, err)
 	}
+	a := devAgent(t)
 	for _, f := range files {
 		name := strings.TrimSuffix(filepath.Base(f), ".hcl")
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			out, code := steppe("job", "run", f)
+			out, code := a.steppe("job", "run", f)
 			want := 0
 			if name == "too-large" {
 				want = 2
@@ -41,13 +42,13 @@ func TestExamplesRun(t *testing.T) {
 			if code != want {
 				t.Errorf("exit %d, want %d:\n%s", code, want, out)
 			}
-			id, code := steppe("job", "run", "-output", f)
+			id, code := a.steppe("job", "run", "-output", f)
 			if code != 0 {
 				t.Fatal(id)
 			}
 			_, id, _ = strings.Cut(id, `"ID": "`)
 			id, _, _ = strings.Cut(id, `"`)
-			if out, code := steppe("job", "stop", "-purge", id); code != 0 {
+			if out, code := a.steppe("job", "stop", "-purge", id); code != 0 {
 				t.Errorf("stopping: exit %d:\n%s", code, out)
 			}
 		})

@@ -133,10 +133,7 @@ func (d *described) fill(a *agent) {
 
 func TestAnswersMatchTheOpenAPIDescription(t *testing.T) {
 	t.Parallel()
-	a := succeed(newAgent(succeed(os.MkdirTemp("", "oa")), true, ""))
-	defer os.RemoveAll(a.dir)
-	succeed(0, a.start())
-	defer func() { succeed(0, a.close()) }()
+	a := devAgent(t)
 	d := newDescribed(t, a.addr())
 	d.fill(a)
 	answered := 0

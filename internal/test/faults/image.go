@@ -12,7 +12,7 @@ import (
 )
 
 // WriteImage writes an image with one static program in /bin, as docker save does. Each name
-// gets a digest of its own, because tests share an agent.
+// gets a digest of its own.
 func WriteImage(file, name, program string, volumes ...string) error {
 	content, err := os.ReadFile(program)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/sys/unix"
@@ -19,28 +20,48 @@ import (
 // cniRounds is how often the script cni repeats its round; "make accept" has 50.
 var cniRounds = flag.Int("cni-rounds", 2, "rounds with a killed agent in the script cni")
 
-// aloneVar marks a test process that runs one script of testdata/alone, and names the script.
+// aloneVar marks a test process that runs one script, and names the script.
 const aloneVar = "STEPPE_E2E_ALONE"
 
-// Each of these scripts has a network namespace to itself, because it makes links that other agents would take for
-// their machine's. The lines between "# Round" and "# End of round" are repeated.
+// scriptTime bounds a script, so that one that hangs is reported with its log.
+const scriptTime = 5 * time.Minute
+
+// Each of these gets a new dev agent.
+func TestScripts(t *testing.T) { scripts(t, "../../../command/testdata/script", true) }
+
+// Each of these starts its own agents.
+func TestScriptsWithOwnAgents(t *testing.T) {
+	scripts(t, "../../../command/testdata/script-own", false)
+}
+
+// These change the network of their machine.
 func TestScriptsAlone(t *testing.T) {
-	if file := os.Getenv(aloneVar); file != "" {
-		runAlone(t, file)
-		return
-	}
 	if os.Getenv(apartVar) == "" {
 		t.Skip("it needs root, for a network namespace of its own")
 	}
-	t.Parallel()
-	files, err := filepath.Glob("testdata/alone/*.txtar")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("%v, %v", files, err)
+	scripts(t, "testdata/alone", false)
+}
+
+// scripts runs the scripts of a directory. As root, each gets a process and a network namespace of its own.
+func scripts(t *testing.T, dir string, dev bool) {
+	if file := os.Getenv(aloneVar); file != "" {
+		runScript(t, file, dev)
+		return
 	}
+	t.Parallel()
+	files, err := filepath.Glob(filepath.Join(dir, "*.txtar"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no scripts in %s: %v", dir, err)
+	}
+	args := []string{"-test.run=^" + t.Name() + "$", fmt.Sprint("-cni-rounds=", *cniRounds), fmt.Sprint("-containers=", *containers)}
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
 			t.Parallel()
-			cmd := exec.Command("/proc/self/exe", "-test.run=^TestScriptsAlone$", fmt.Sprint("-cni-rounds=", *cniRounds))
+			if os.Getenv(apartVar) == "" {
+				runScript(t, file, dev)
+				return
+			}
+			cmd := exec.Command("/proc/self/exe", args...)
 			cmd.Env = append(os.Environ(), aloneVar+"="+file)
 			cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET, Pdeathsig: unix.SIGKILL}
 			if out, err := cmd.CombinedOutput(); err != nil {
@@ -50,7 +71,8 @@ func TestScriptsAlone(t *testing.T) {
 	}
 }
 
-func runAlone(t *testing.T, file string) {
+// runScript runs one script. The lines between "# Round" and "# End of round" are repeated.
+func runScript(t *testing.T, file string, dev bool) {
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -64,13 +86,11 @@ func runAlone(t *testing.T, file string) {
 	if err := os.WriteFile(filepath.Join(dir, filepath.Base(file)), []byte(before), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	all := commands()
-	all["fill"] = cmdFill
-	all["examples"] = cmdExamples
-	all["csiplugin"] = cmdCSIPlugin
-	all["busybox"] = cmdBusybox
-	all["page"] = cmdPage
-	testscript.Run(t, testscript.Params{Dir: dir, Cmds: all, Setup: setup(""), Condition: condition})
+	params := testscript.Params{Dir: dir, RequireUniqueNames: true, Cmds: commands(), Setup: setup(dev), Condition: condition}
+	if !found && os.Getenv(aloneVar) != "" { // in a shared process, the wait for a turn would count too
+		params.Deadline = time.Now().Add(scriptTime)
+	}
+	testscript.Run(t, params)
 }
 
 // cmdFill replaces @WORK@ in files with the script's directory.
@@ -81,14 +101,10 @@ func cmdFill(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// cmdCSIPlugin builds the strict CSI plugin, and writes an image that has it.
+// cmdCSIPlugin copies the strict CSI plugin, and writes an image that has it.
 func cmdCSIPlugin(ts *testscript.TestScript, neg bool, args []string) {
 	usage(ts, neg, args, 3, "csiplugin PROGRAM ARCHIVE IMAGE")
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", ts.MkAbs(args[0]), "../csiplugin")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		ts.Fatalf("%v\n%s", err, out)
-	}
+	ts.Check(ts.Exec("cp", filepath.Join(filepath.Dir(binary), "csiplugin"), args[0]))
 	ts.Check(faults.WriteImage(ts.MkAbs(args[1]), args[2], ts.MkAbs(args[0])))
 }
 
