@@ -2,7 +2,7 @@
 # Ubuntu machine with git, make and Go; `make setup` installs the rest.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo cluster package console docs check test test-race test-upgrade accept accept-hosts test-cgroup2 race bench fuzz generate clean soak sim matrix mutants crash
+.PHONY: help setup build demo cluster package console docs check test test-full test-cluster test-race test-upgrade accept accept-hosts test-cgroup2 race bench fuzz generate clean soak sim matrix mutants crash
 
 GO        ?= go
 TAGS      := seccomp,netgo,osusergo,runc_nocriu
@@ -11,7 +11,9 @@ TAGS      := seccomp,netgo,osusergo,runc_nocriu
 export GOFLAGS := -buildvcs=false -trimpath -tags=$(TAGS) -gcflags=all=-dwarf=false
 export CGO_ENABLED := 1
 TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
-TEST_TIMEOUT ?= 15m
+# Property tests draw the same cases in every run. make accept sets 0, which takes a new seed.
+export RAPID_SEED ?= 1
+TEST_TIMEOUT ?= 20m
 FUZZTIME  ?= 20s
 SEEDS     ?= 1000
 FROM      ?= 1
@@ -44,10 +46,14 @@ docs: setup ## build the manual as a static site in dist/docs
 check: setup ## format, vet, staticcheck, tidy, import rules, generated files, the console's linter and types
 	@./internal/check/check.sh
 
-test: setup ## run the tests
-	@[ "$$(uname -m)" != x86_64 ] || ./internal/setup/setup.sh user-mode-linux kmod || true
-	@[ "$$(id -u)" != 0 ] || ./website/console/build.sh browser
-	@./internal/check/test.sh "$(TEST_TIMEOUT)"
+test: build ## the quick tests: all packages, a few simulated clusters, and the README's first commands on a real agent
+	@./internal/check/test.sh "$(TEST_TIMEOUT)" quick
+
+test-full: setup ## the tests of all packages and the simulator, also the slow ones
+	@./internal/check/test.sh "$(TEST_TIMEOUT)" full
+
+test-cluster: setup ## the tests of real agents, most of which need root (AREA=volumes: only these)
+	@./internal/check/test.sh "$(TEST_TIMEOUT)" cluster $(AREA)
 
 test-race: setup ## run the tests of the concurrent packages with the race detector
 	@./internal/check/test.sh "$(TEST_TIMEOUT)" race
@@ -56,24 +62,23 @@ test-upgrade: setup ## build the first release, and upgrade a cluster from it un
 	$(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout $(TEST_TIMEOUT)
 
 accept: accept-hosts test-upgrade ## what takes long: virtual machines, a thousand simulated clusters, many purges, containers and upgrades, the API client's suite
+	RAPID_SEED=0 RAPID_CHECKS=3000 ./internal/check/test.sh 2h properties
+	$(GO) test ./internal/test/chaos -run '^Test(Linearizable|Soak)$$' -count=1 -v -timeout 30m -seed 0
 	GOGC=400 $(GO) test ./sim -run '^TestSeeds$$' -count=1 -timeout 30m -sim.seeds=1000
 	$(GO) test ./internal/test/faults -run '^TestLargeJobs$$' -count=1 -timeout 30m -v -large-jobs 2000
 	$(GO) test ./internal/test/e2e -run '^TestScriptsWithOwnAgents$$/^unit$$' -count=1 -timeout 30m -containers 50
 	$(GO) test ./internal/test/e2e -run '^TestScriptsAlone$$/^cni$$' -count=1 -timeout 30m -cni-rounds 50
 	$(GO) test ./internal/test/faults -run '^TestServices$$' -count=1 -v -timeout 30m -service-load 30s -service-kills 20
 	$(GO) test ./internal/test/faults -run '^TestRoutes$$' -count=1 -v -timeout 30m -route-upgrades 10
-	$(GO) test ./internal/test/faults -run '^TestToZeroAndBack$$' -count=1 -v -timeout 30m -idle
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout 30m
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestNetworkAfterUpgrade$$' -count=1 -v -timeout 30m -network-upgrade
 	$(GO) test ./internal/test/faults -run '^TestKubernetesPolicies$$' -count=1 -v -timeout 30m -kubernetes-policies
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestManifestsAfterUpgrade$$' -count=1 -timeout 30m -objects-upgrade
 	./internal/test/csiplugin/sanity.sh
 	./internal/setup/setup.sh postgresql
-	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50
+	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50 -volume-seed 0
 	./internal/setup/setup.sh rsyslog
 	$(GO) test ./internal/test/faults -run '^TestRsyslog$$' -count=1 -v -timeout 30m -rsyslog-lines 1000000
-	$(GO) test ./internal/test/faults -run '^TestAlerts$$' -count=1 -v -timeout 30m -alerts
-	$(GO) test ./internal/test/faults -run '^TestAutoscaling$$' -count=1 -v -timeout 30m -autoscale-window 40s
 	./website/console/build.sh browser
 	$(GO) test ./internal/test/faults -run '^TestConsole$$' -count=1 -v -timeout 30m -console-shots $(CURDIR)/dist/screenshots
 	./compat/suite.sh
@@ -108,7 +113,7 @@ crash: setup ## crash a server, a client and a task's shim at every change of th
 	$(GO) test ./internal/test/crash -run '^TestMatrix$$' -count=1 -timeout 2h -crash.full
 
 soak: setup ## have a cluster suffer faults at random for MINUTES (default 5); needs root
-	$(GO) test ./internal/test/chaos -run '^TestSoak$$' -count=1 -v -timeout 24h -soak $(or $(MINUTES),5)m $(if $(SEED),-seed $(SEED))
+	$(GO) test ./internal/test/chaos -run '^TestSoak$$' -count=1 -v -timeout 24h -soak $(or $(MINUTES),5)m -seed $(or $(SEED),0)
 
 fuzz: setup ## run every fuzzer for FUZZTIME each (default 20s)
 	@./internal/check/fuzz.sh $(FUZZTIME)

@@ -40,6 +40,14 @@ var volumeAndAddressCounters = map[string]int{
 	watch.AddressUpdated: 60, watch.AddressReturned: 60, watch.AddressReused: 60, watch.OrdinalAddress: 60, watch.AddressRestarted: 400,
 }
 
+// defaultSeeds returns how many seeds a test runs: all, or a few with -short.
+func defaultSeeds(all int) int {
+	if testing.Short() {
+		return max(all/20, 1)
+	}
+	return all
+}
+
 // TestSeeds runs 60 seeds, or as many as -sim.seeds says. It also fails if a check had nothing to check.
 func TestSeeds(t *testing.T) {
 	if *seedFlag != 0 {
@@ -56,7 +64,7 @@ func TestSeeds(t *testing.T) {
 	}
 	n := *seedsFlag
 	if n == 0 {
-		n = 60
+		n = defaultSeeds(60)
 	}
 	seeds := make(chan uint64)
 	var wg sync.WaitGroup
@@ -218,7 +226,7 @@ var controlPlane = []string{
 
 // TestControlPlane checks that faults of the servers alone never get a node marked down or a task restarted.
 func TestControlPlane(t *testing.T) {
-	n := max(*seedsFlag, 40)
+	n := max(*seedsFlag, defaultSeeds(40))
 	if *seedFlag != 0 {
 		cfg := Config{Seed: *seedFlag, Faults: controlPlane, NoLoss: true}
 		if *traceFlag {
@@ -248,7 +256,7 @@ func TestControlPlane(t *testing.T) {
 
 // TestReplay checks that a seed gives the same trace each time.
 func TestReplay(t *testing.T) {
-	for seed := uint64(1); seed <= 6; seed++ {
+	for seed := uint64(1); seed <= uint64(defaultSeeds(6)); seed++ {
 		var a, b strings.Builder
 		_, errA := Run(Config{Seed: seed, Trace: &a})
 		_, errB := Run(Config{Seed: seed, Trace: &b})

@@ -1,70 +1,133 @@
 #!/usr/bin/env bash
-# make test: every package once, and the module of compatibility tests. All parts run,
-# whatever fails. It leaves out what make check and make test-upgrade run.
-# make test-race gives "race" as a second argument.
-# shellcheck disable=SC2086 # lists of packages
+# test.sh TIMEOUT TIER [AREA] runs one tier of the tests; CONTRIBUTING.md describes them.
+# All parts of a tier run, whatever fails.
+# shellcheck disable=SC2046,SC2086 # lists of packages and flags
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
-timeout=${1:-15m}
+timeout=$1 tier=$2 area=${3:-}
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 
-# make check vets.
-run() { go test -vet=off -timeout "$timeout" "$@" 2>&1 | tee -a "$tmp/log" || touch "$tmp/failed"; }
+logged() { "$@" 2>&1 | tee -a "$tmp/log" || touch "$tmp/failed"; }
+# make check vets and runs the generators, and make test-upgrade upgrades.
+run() { logged go test -vet=off -timeout "$timeout" -skip '^Test(Generated|Upgrade)$' "$@"; }
 say() { echo "test: ${SECONDS}s: $*"; }
 
-# Logs of agents are long, so the causes are repeated at the end.
-finish() {
-  wait
-  say "done"
-  [ -e "$tmp/failed" ] || exit 0
-  say "what failed"
-  grep -E -- '--- FAIL|FAIL: |^FAIL.+|^panic: |DATA RACE|^ +[a-z0-9_]+\.go:[0-9]+: |^ +not ok ' "$tmp/log" | cut -c1-300 | head -n 25
-  exit 1
+# packages lists those that have tests and start no real agents.
+packages() {
+  go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... |
+    grep -vE '/internal/test/(chaos|crash|e2e|faults)$' || touch "$tmp/failed"
 }
 
-all=$(go list ./...) || exit 1
-if [ "${2:-}" = race ]; then
-  # Only packages with goroutine shells: the state machine, control loops and templates are pure.
-  shells=$(grep -E '/steppe/(agent|plugins|fsm|command/(top|ui))(/|$)' <<<"$all" | grep -vE '/(fsm|agent/(server|render|jobcheck|server/control))$')
-  say "packages under the race detector"
+quick() {
+  # The cache of results does not know the agent's binary, hence -count=1.
+  STEPPE_BIN=$PWD/bin/steppe run -short -count=1 -run '^TestScripts$/^readme$' ./internal/test/e2e &
+  GOGC=400 run -short -p 6 $(packages)
+}
+
+full() {
+  run ./agent/server & # it waits for elections
+  run -p 4 $(packages | grep -vE '/steppe/(sim|agent/server)$')
+  GOGC=400 run ./sim
+}
+
+# Only packages with goroutine shells: the state machine, control loops and templates are pure.
+race() {
+  local shells
+  shells=$(packages | grep -E '/steppe/(agent|plugins|fsm|command/(top|ui))(/|$)' |
+    grep -vE '/(fsm|agent/(server|render|jobcheck|server/control))$')
   GOGC=400 go list -race -export $shells >/dev/null # compiles
   run -race ./agent/server & # it waits for elections
-  GORACE=atexit_sleep_ms=0 run -p 3 -race -skip '^TestGenerated$' $shells
-  finish
-fi
-plain=$(grep -vE '/steppe/(sim|agent/server|internal/(test/(chaos|faults|e2e)|deptest|tidy))$' <<<"$all")
+  GORACE=atexit_sleep_ms=0 run -p 3 -race $shells
+}
 
-say "building the agent"
-export STEPPE_BIN=$tmp/steppe
-GOGC=400 go build -tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults -ldflags='-s -w -linkmode external -extldflags "-static"' -o "$STEPPE_BIN" . || exit 1
+properties() {
+  run -count=1 $(go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/pgregory.net\/rapid/ {print $1}')
+}
 
-# Tests of real agents mostly wait, so they run side by side. Work that no clock judges
-# takes the idle processor time, here and in the next parts. The cache of results does not know the agent: -count=1.
-say "real agents, and the simulator"
-(
-  renice -n 19 $BASHPID >/dev/null
-  export GOGC=400
-  run ./sim
-) &
-run -count=1 -parallel 4 ./internal/test/e2e &
-e2e=$!
-run -count=1 -parallel 3 -skip '^TestUpgrade$' ./internal/test/chaos &
-chaos=$!
-run -count=1 -parallel 3 ./internal/test/faults
-(cd compat && run -count=1 ./...)
-wait $e2e $chaos
+areas="api console images jobs kubernetes network scaling security servers volumes"
+
+# area_of names the area of a test file or a script. It goes by the name, so that a new file needs no entry.
+area_of() {
+  case ${1##*/} in
+    *volume* | *backup* | *restore* | csi* | move* | excluded* | archives* | trash* | undo*) echo volumes ;;
+    *image* | registry* | container*) echo images ;;
+    *network* | *polic* | routes* | https* | services* | cni*) echo network ;;
+    kube* | manifests* | applied*) echo kubernetes ;;
+    alerts* | autoscale* | idle* | scaling* | stats*) echo scaling ;;
+    acl* | admin* | boundary* | identity* | keyring* | secure* | socket* | tenancy* | tls* | trust*) echo security ;;
+    console*) echo console ;;
+    openapi* | upload*) echo api ;;
+    bounds* | clock* | cluster* | disk* | hold* | loss* | members* | region* | repair*) echo servers ;;
+    *) if [[ $1 = */chaos/* || $1 = */crash/* ]]; then echo servers; else echo jobs; fi ;;
+  esac
+}
+
+wanted() { [ -z "$area" ] || [ "$area" = "$1" ]; }
+
+# tests_in prints the alternatives of a pattern for -run that select a package's tests in the wanted area.
+tests_in() {
+  local file
+  for file in "internal/test/$1"/*_test.go; do
+    if [[ $file != */scripts_test.go ]] && wanted "$(area_of "$file")"; then
+      sed -nE 's/^func (Test\w+)\(t .*/^\1$/p' "$file"
+    fi
+  done
+  [ "$1" = e2e ] || return 0
+  for file in command/testdata/script*/*.txtar internal/test/e2e/testdata/alone/*.txtar; do
+    if wanted "$(area_of "$file")"; then echo "^TestScripts/^$(basename "$file" .txtar)\$"; fi
+  done
+}
+
+# agents PACKAGE FLAG... runs a package's tests in the wanted area.
+agents() {
+  local pattern=.
+  [ -z "$area" ] || pattern=$(tests_in "$1" | paste -sd'|')
+  [ -z "$pattern" ] || run -count=1 -run "$pattern" "./internal/test/$1" "${@:2}"
+}
+
+cluster() {
+  if [[ -n $area && " $areas " != *" $area "* ]]; then
+    echo "test: there is no area $area; choose one of: $areas" >&2
+    exit 1
+  fi
+  if wanted console && [ "$(id -u)" = 0 ]; then ./website/console/build.sh browser || exit 1; fi
+  say "building the agent"
+  export STEPPE_BIN=$tmp/steppe
+  GOGC=400 go build -tags=seccomp,netgo,osusergo,runc_nocriu,steppe_faults \
+    -ldflags='-s -w -linkmode external -extldflags "-static"' -o "$STEPPE_BIN" . || exit 1
+
+  # Tests of real agents mostly wait, so they run side by side.
+  say "real agents"
+  agents e2e -parallel 4 &
+  agents chaos -parallel 3 &
+  # These take minutes, and the autoscaler measures processor time, so they get a quiet machine.
+  local patient='^Test(Alerts|Autoscaling|ToZeroAndBack)$'
+  agents faults -parallel 3 -skip "$patient"
+  wait
+  if wanted scaling; then run -count=1 -parallel 3 -run "$patient" ./internal/test/faults; fi
+  if wanted api; then (cd compat && run -count=1 ./...) & fi
+  agents crash
+  wait
+  if wanted images; then stock_kernel; fi
+}
 
 # This machine's kernel may be newer than those of servers. Debian 12's User-Mode-Linux is 6.1.
-if command -v linux.uml >/dev/null; then
-  say "containers on the distribution's kernel, with cgroup v2"
-  ./internal/test/cgroup2/run.sh -run '^(TestWhoTheTaskIs|TestVolumes|TestLimits|TestStopSignalAndExec)$' ./drivers/container 2>&1 |
-    tee -a "$tmp/log" || touch "$tmp/failed"
-else
-  say "left out: containers on the distribution's kernel, which need user-mode-linux (amd64 only)"
-fi
+stock_kernel() {
+  if [ "$(uname -m)" = x86_64 ] && ./internal/setup/setup.sh user-mode-linux kmod; then
+    say "containers on the distribution's kernel, with cgroup v2"
+    logged ./internal/test/cgroup2/run.sh -run '^(TestWhoTheTaskIs|TestVolumes|TestLimits|TestStopSignalAndExec)$' ./drivers/container
+  else
+    say "left out: containers on the distribution's kernel, which need user-mode-linux (amd64 only)"
+  fi
+}
 
-say "packages"
-run ./agent/server & # it waits for elections
-run -p 4 -skip '^TestGenerated$' $plain # make check runs the generators
-finish
+"$tier" || touch "$tmp/failed"
+wait
+say "done"
+[ -e "$tmp/failed" ] || exit 0
+# Logs of agents are long, so the causes are repeated at the end.
+say "what failed"
+grep -E -- '--- FAIL|FAIL: |^FAIL.+|^panic: |DATA RACE|^ +[a-z0-9_]+\.go:[0-9]+: |^ +not ok ' "$tmp/log" |
+  grep -vF '[rapid] draw' | cut -c1-300 | head -n 25
+exit 1

@@ -16,7 +16,7 @@ func TestMain(m *testing.M) {
 }
 
 var (
-	seedFlag = flag.Uint64("seed", 0, "seed of the faults; 0 takes a new one")
+	seedFlag = flag.Uint64("seed", 1, "seed of the faults; 0 takes a new one")
 	onlyFlag = flag.String("fault", "", "do only this kind of fault")
 )
 

@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
-	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -24,8 +23,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 )
-
-var provokeAlerts = flag.Bool("alerts", false, "run TestAlerts, which takes about three minutes")
 
 // inbox is a webhook that counts the notifications by type and kind of alert.
 type inbox struct {
@@ -82,9 +79,7 @@ func (in *inbox) hasOnce(types ...string) error {
 // TestAlerts: each kind of alert about jobs, agents, disks and certificates is provoked once. Its beginning and its end arrive once each, although two leaders are
 // killed and another receiver hangs.
 func TestAlerts(t *testing.T) {
-	if !*provokeAlerts {
-		t.Skip("make accept runs it, with -alerts")
-	}
+	t.Parallel()
 	s := NewSite(t, Loopback)
 	servers := []*Agent{s.Agent("s1", ""), s.Agent("s2", ""), s.Agent("s3", "")}
 	for _, a := range servers {

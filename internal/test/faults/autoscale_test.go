@@ -19,7 +19,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 )
 
-var autoscaleWindow = flag.Duration("autoscale-window", 0, "run TestAutoscaling with this down window; it takes some minutes")
+var autoscaleWindow = flag.Duration("autoscale-window", 40*time.Second, "the down window in TestAutoscaling")
 
 // workerManifest takes the address of the queue, the mark of the site's tasks, and the window in seconds.
 const workerManifest = `apiVersion: apps/v1
@@ -109,10 +109,8 @@ func applyWorker(t *testing.T, s *Site, a *Agent, queue string) time.Duration {
 // TestAutoscaling: a Deployment with a HorizontalPodAutoscaler follows a step of load up and down, without flapping,
 // although the leader is killed when the count has begun to rise.
 func TestAutoscaling(t *testing.T) {
+	t.Parallel()
 	window := *autoscaleWindow
-	if window == 0 {
-		t.Skip("make accept runs it, with -autoscale-window")
-	}
 	s, servers, clients := cluster(t)
 	a := clients[0]
 	queue, load := startQueue(t, s)

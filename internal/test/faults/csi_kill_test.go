@@ -16,7 +16,7 @@ import (
 
 var (
 	volumeRounds = flag.Int("volume-rounds", 3, "how often TestVolumeKills moves a volume and kills processes meanwhile")
-	volumeSeed   = flag.Uint64("volume-seed", 0, "the seed of TestVolumeKills; 0 for a new one")
+	volumeSeed   = flag.Uint64("volume-seed", 1, "the seed of TestVolumeKills; 0 for a new one")
 )
 
 // moveCalls are the calls that a plugin gets when a volume moves.

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,8 +11,6 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 )
-
-var runIdle = flag.Bool("idle", false, "run TestToZeroAndBack")
 
 // asleep waits until a job is idle and none of its tasks runs.
 func (s *shop) asleep(id string) {
@@ -49,9 +46,7 @@ func (s *shop) crowd(nodes []*Agent, url string) {
 // TestToZeroAndBack: a group stops without requests while a websocket keeps another running, and requests start it
 // again, also after its agents have restarted and while the leader dies.
 func TestToZeroAndBack(t *testing.T) {
-	if !*runIdle {
-		t.Skip("make accept runs it, with -idle")
-	}
+	t.Parallel()
 	s := newEmptyShop(t)
 	for _, id := range []string{"chat", "web"} {
 		s.run(fmt.Sprintf(routedJob, id, 2, 0, fmt.Sprintf("%q\nidle = \"10s\"", id+".test")))
