@@ -51,6 +51,10 @@ var levels = map[Kind]feature.Level{
 	KindPutVolume:    feature.Volumes,
 	KindDeleteVolume: feature.Volumes,
 
+	KindPutImage:    feature.Keeping,
+	KindTrackImage:  feature.Keeping,
+	KindRemoveImage: feature.Keeping,
+
 	KindBeginMove:      feature.Copies,
 	KindAdvanceMove:    feature.Copies,
 	KindSwitchVolumes:  feature.Copies,

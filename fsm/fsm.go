@@ -123,6 +123,10 @@ var kinds = map[Kind]kind{
 	KindPutVolume:    {func() command { return new(PutVolume) }, nil},
 	KindDeleteVolume: {func() command { return new(DeleteVolume) }, nil},
 
+	KindPutImage:    {func() command { return new(PutImage) }, nil},
+	KindTrackImage:  {func() command { return new(TrackImage) }, nil},
+	KindRemoveImage: {func() command { return new(RemoveImage) }, nil},
+
 	KindBeginMove:      {func() command { return new(BeginMove) }, nil},
 	KindAdvanceMove:    {func() command { return new(AdvanceMove) }, nil},
 	KindSwitchVolumes:  {func() command { return new(SwitchVolumes) }, nil},

@@ -465,6 +465,7 @@ var areas = map[string]func(draw) fsm.Body{
 	"config":       draw.settings,
 	"copies":       func(d draw) fsm.Body { return d.copies("v1") },
 	"deployments":  draw.rollout,
+	"images":       draw.imaging,
 	"jobs":         draw.body,
 	"joining":      draw.joining,
 	"network":      draw.networking,

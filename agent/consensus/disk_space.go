@@ -18,7 +18,7 @@ var removes = map[fsm.Kind]bool{
 	fsm.KindDeregisterJob: true, fsm.KindDeregisterNodes: true, fsm.KindDeleteEvals: true, fsm.KindCollect: true, fsm.KindDeleteRegistration: true,
 	fsm.KindWithdrawJoinToken: true, fsm.KindRevokeAgent: true, fsm.KindDeleteVariable: true, fsm.KindDeleteVolume: true, fsm.KindDeleteCSIVolume: true,
 	fsm.KindDeleteNodePool: true, fsm.KindDeleteNamespace: true, fsm.KindDeleteQuota: true, fsm.KindDeleteSigningKey: true, fsm.KindAutopilotConfig: true,
-	fsm.KindDeleteNetworkPolicy: true, fsm.KindDeleteObjects: true,
+	fsm.KindDeleteNetworkPolicy: true, fsm.KindDeleteObjects: true, fsm.KindRemoveImage: true,
 	fsm.KindRenewLock: true, fsm.KindReleaseLock: true, fsm.KindExpireLock: true, // a holder keeps its lock
 	fsm.KindUpdateAlerts: true, fsm.KindAlertDelivery: true, fsm.KindDeleteReceiver: true, fsm.KindDeleteSilences: true, // the alert about this disk must go out
 }

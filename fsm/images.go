@@ -1,0 +1,181 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// Command kinds for loaded images.
+const (
+	KindPutImage    Kind = 320
+	KindTrackImage  Kind = 321
+	KindRemoveImage Kind = 322
+)
+
+// maxFormerNames bounds the history of names in one image's record.
+const maxFormerNames = 256
+
+// PutImage records that a node holds a loaded image, and moves the names to it. No value.
+type PutImage struct {
+	Digest         string
+	Names          []string
+	Blobs          []images.Blob
+	Ports, Volumes []string `msg:",omitempty"`
+	NodeID, Arch   string
+}
+
+// Kind is KindPutImage.
+func (*PutImage) Kind() Kind { return KindPutImage }
+
+func (*PutImage) apart() string { return "images" }
+
+func (c *PutImage) apply(x *tx) (result, error) {
+	malformed := slices.ContainsFunc(c.Blobs, func(b images.Blob) bool { return !images.IsDigest(b.Digest) || b.Size < 0 })
+	if malformed || !images.IsDigest(c.Digest) || len(c.Blobs) == 0 || len(c.Names) == 0 || c.NodeID == "" {
+		return nil, model.Errorf(model.CodeInvalid, "an image needs a digest, a name, blobs and a node")
+	}
+	for _, other := range slices.Collect(x.Images()) {
+		if other.Digest != c.Digest {
+			x.endNames(other, func(n images.Name) bool { return n.Arch == c.Arch && slices.Contains(c.Names, n.Ref) })
+		}
+	}
+	next := images.Image{Digest: c.Digest, Ports: c.Ports, Volumes: c.Volumes, CreateIndex: x.index}
+	if now := x.Image(c.Digest); now != nil {
+		next = *now
+	}
+	next.Removed = false
+	next.LoadedAt = x.time
+	next.Holders = withHolder(next.Holders, c.NodeID)
+	for _, b := range c.Blobs { // archives of one multi-platform image may each have some of its platforms
+		if !slices.Contains(next.Blobs, b) {
+			next.Blobs = append(slices.Clip(next.Blobs), b)
+			next.SavedTo = ""
+		}
+	}
+	for _, ref := range c.Names {
+		if !slices.ContainsFunc(next.Names, func(n images.Name) bool { return n.Ref == ref && n.Arch == c.Arch && n.Until == 0 }) {
+			next.Names = withName(next.Names, images.Name{Ref: ref, Arch: c.Arch, Since: x.index})
+		}
+	}
+	x.putImage(next)
+	return nil, nil
+}
+
+func withHolder(holders []string, id string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(append(slices.Clip(holders), id))))
+}
+
+func withName(names []images.Name, name images.Name) []images.Name {
+	names = append(slices.Clip(names), name)
+	oldest := slices.IndexFunc(names, func(n images.Name) bool { return n.Until != 0 })
+	if len(names) > maxFormerNames && oldest >= 0 {
+		return slices.Delete(names, oldest, oldest+1)
+	}
+	return names
+}
+
+// putImage writes a record, or deletes that of a removed image which no node holds any more.
+func (x *tx) putImage(img images.Image) {
+	img.ModifyIndex = x.index
+	if img.Removed && len(img.Holders) == 0 {
+		x.Delete(&img)
+		return
+	}
+	x.Put(&img)
+}
+
+// endNames takes from an image those of its present names that match.
+func (x *tx) endNames(img *images.Image, match func(images.Name) bool) {
+	next := *img
+	next.Names = slices.Clone(img.Names)
+	for i, n := range next.Names {
+		if n.Until == 0 && match(n) {
+			next.Names[i].Until = x.index
+		}
+	}
+	if !slices.Equal(next.Names, img.Names) {
+		x.putImage(next)
+	}
+}
+
+// revertImages lets the version that a revert has just written run the images of the version that it copies, although
+// their names may have moved on.
+func (x *tx) revertImages(to *model.Job) {
+	all := slices.Values(slices.Collect(x.Images()))
+	for img, n := range images.NamedBy(all, to) {
+		if images.Resolve(all, n.Ref, nil, n.Arch) == img {
+			continue
+		}
+		next := *x.Image(img.Digest)
+		next.Names = withName(next.Names, images.Name{Ref: n.Ref, Arch: n.Arch, Since: x.index, Until: x.index, Job: images.JobKey(to)})
+		x.putImage(next)
+	}
+}
+
+// TrackImage records where an image is. Empty and nil fields change nothing, nor does an unknown digest. No value.
+type TrackImage struct {
+	Digest                string
+	AddHolder, DropHolder string  `msg:",omitempty"`
+	SavedTo, Problem      *string `msg:",omitempty"`
+}
+
+// Kind is KindTrackImage.
+func (*TrackImage) Kind() Kind { return KindTrackImage }
+
+func (c *TrackImage) apply(x *tx) (result, error) {
+	now := x.Image(c.Digest)
+	if now == nil {
+		return nil, nil
+	}
+	next := *now
+	next.Holders = slices.DeleteFunc(slices.Clone(now.Holders), func(id string) bool { return id == c.DropHolder })
+	if c.AddHolder != "" {
+		next.Holders = withHolder(next.Holders, c.AddHolder)
+	}
+	if len(next.Holders) == 0 {
+		next.Holders = nil // as after decoding
+	}
+	if c.SavedTo != nil {
+		next.SavedTo = *c.SavedTo
+	}
+	if c.Problem != nil {
+		next.Problem = *c.Problem
+	}
+	x.putImage(next)
+	return nil, nil
+}
+
+// RemoveImage takes names from an image. With Erase it gives up the image itself, whose record goes when its holders
+// have deleted it. It fails with not_found, and with conflict if IfIndex is set and is not its ModifyIndex. No value.
+type RemoveImage struct {
+	Digest  string
+	Names   []string `msg:",omitempty"`
+	Erase   bool     `msg:",omitempty"`
+	IfIndex uint64   `msg:",omitempty"`
+}
+
+// Kind is KindRemoveImage.
+func (*RemoveImage) Kind() Kind { return KindRemoveImage }
+
+func (*RemoveImage) apart() string { return "images" }
+
+func (c *RemoveImage) apply(x *tx) (result, error) {
+	now := x.Image(c.Digest)
+	switch {
+	case now == nil:
+		return nil, model.Errorf(model.CodeNotFound, "image not found")
+	case c.IfIndex != 0 && c.IfIndex != now.ModifyIndex:
+		return nil, changedMeanwhile("the image")
+	case c.Erase:
+		next := *now
+		next.Removed = true
+		next.Names = nil
+		next.SavedTo = ""
+		x.putImage(next)
+	default:
+		x.endNames(now, func(n images.Name) bool { return slices.Contains(c.Names, n.Ref) })
+	}
+	return nil, nil
+}

@@ -1,0 +1,23 @@
+package fsm_test
+
+import (
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// imaging draws a write of loaded images.
+func (d draw) imaging() fsm.Body {
+	digest := "sha256:" + strings.Repeat(d.of("a", "b"), 64)
+	names := []string{d.of("localhost/web:1", "localhost/web:2")}
+	put := &fsm.PutImage{Digest: digest, Names: names, Blobs: []images.Blob{{Digest: digest, Size: 1}}, NodeID: d.node(), Arch: d.of("amd64", "arm64")}
+	bodies := []fsm.Body{
+		put,
+		put,
+		&fsm.TrackImage{Digest: digest, AddHolder: d.node(), SavedTo: new(d.of("", "/b"))},
+		&fsm.TrackImage{Digest: digest, DropHolder: d.node(), Problem: new(d.of("", "full"))},
+		&fsm.RemoveImage{Digest: digest, Names: names, Erase: d.yes()},
+	}
+	return bodies[d.count(len(bodies)-1)]
+}

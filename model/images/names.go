@@ -1,0 +1,216 @@
+package images
+
+import (
+	"cmp"
+	"iter"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
+)
+
+const digestPrefix = "sha256:"
+
+// IsDigest reports whether a text is a whole digest.
+func IsDigest(text string) bool {
+	hex, ok := strings.CutPrefix(text, digestPrefix)
+	return ok && len(hex) == 64 && strings.Trim(hex, "0123456789abcdef") == ""
+}
+
+// Canonical returns the digest of a reference that has one, and otherwise its fully qualified form, by the rules of
+// the container driver. It does not validate the reference.
+func Canonical(ref string) string {
+	ref = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(ref), "\ufeff"))
+	for _, scheme := range []string{"docker://", "https://", "http://"} {
+		ref = strings.TrimPrefix(ref, scheme)
+	}
+	if digest := ref[strings.LastIndexByte(ref, '@')+1:]; ref == "" || IsDigest(digest) {
+		return digest
+	}
+	if !strings.Contains(path.Base(ref), ":") {
+		ref += ":latest"
+	}
+	host, rest, ok := strings.Cut(ref, "/")
+	switch {
+	case !ok || !strings.ContainsAny(host, ".:") && host != "localhost" && host == strings.ToLower(host):
+		rest = ref
+	case host != "docker.io" && host != "index.docker.io":
+		return ref
+	}
+	if !strings.Contains(rest, "/") {
+		rest = "library/" + rest
+	}
+	return "docker.io/" + rest
+}
+
+// Written returns a task's image setting, with the job's env and meta filled in. Only a node knows the values of the
+// ${...} references that remain.
+func Written(job *model.Job, g *model.TaskGroup, t *model.Task) string {
+	image, _ := t.Config["image"].(string)
+	overridden := slices.ContainsFunc(t.Templates, func(t *model.Template) bool { return t.Envvars })
+	if overridden || !isOpen(image) {
+		return image
+	}
+	var pairs []string
+	for k, v := range t.Env {
+		pairs = append(pairs, "${"+k+"}", v)
+	}
+	image = strings.NewReplacer(pairs...).Replace(image)
+	pairs = nil
+	for _, meta := range []map[string]string{t.Meta, g.Meta, job.Meta} {
+		for k, v := range meta {
+			pairs = append(pairs, "${NOMAD_META_"+k+"}", v)
+		}
+	}
+	return strings.NewReplacer(pairs...).Replace(image)
+}
+
+func isOpen(ref string) bool { return strings.Contains(ref, "${") }
+
+// Ref returns the reference by which a task may get a loaded image. It is "" for a task without an image, and for one
+// that insists on its registry or brings its own archive.
+func Ref(job *model.Job, g *model.TaskGroup, t *model.Task) string {
+	archive, _ := t.Config["load"].(string)
+	if footprint.Driver(t.Driver) != footprint.Container || archive != "" || t.Config["force_pull"] == true {
+		return ""
+	}
+	ref := Written(job, g, t)
+	if isOpen(ref) {
+		return ref
+	}
+	return Canonical(ref)
+}
+
+// Refs yields the Ref of each task of a job that has one.
+func Refs(job *model.Job) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, g := range job.TaskGroups {
+			for _, t := range g.Tasks {
+				if ref := Ref(job, g, t); ref != "" && !yield(ref) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Matches reports whether a Ref can stand for a canonical name. A ${...} in it matches any text.
+func Matches(ref, name string) bool {
+	if !isOpen(ref) {
+		return ref == name
+	}
+	ref = ref[strings.LastIndexByte(ref, '@')+1:]
+	for found := true; ref != ""; {
+		fixed, rest, _ := strings.Cut(ref, "${")
+		if _, name, found = strings.Cut(name, fixed); !found {
+			return false
+		}
+		_, ref, _ = strings.Cut(rest, "}")
+	}
+	return true
+}
+
+// JobKey is the form of Name.Job.
+func JobKey(job *model.Job) string { return job.Namespace + "/" + job.ID }
+
+// holdsFor reports whether a job version can mean this name: it was written before the name moved on. A nil job asks
+// for the present names.
+func (n Name) holdsFor(job *model.Job) bool {
+	switch {
+	case job == nil:
+		return n.Until == 0
+	case n.Job != "":
+		return n.Since == job.JobModifyIndex && n.Job == JobKey(job)
+	}
+	return n.Until == 0 || n.Until > job.JobModifyIndex
+}
+
+// rank orders the names that hold for a job; the lowest wins.
+func (n Name) rank(arch string) (rank int) {
+	if n.Arch != arch {
+		rank += 2
+	}
+	if n.Job == "" {
+		rank++
+	}
+	return rank
+}
+
+// Resolve returns the image that a canonical name means to a job version on a node of an architecture, or nil. With a
+// nil job it returns the image that has the name now.
+func Resolve(all iter.Seq[*Image], name string, job *model.Job, arch string) (found *Image) {
+	var best Name
+	for img := range all {
+		if img.Digest == name && !img.Removed {
+			return img
+		}
+		for _, n := range img.Names {
+			if n.Ref != name || !n.holdsFor(job) {
+				continue
+			}
+			if found == nil || cmp.Or(n.rank(arch)-best.rank(arch), cmp.Compare(n.Since, best.Since)) < 0 {
+				found, best = img, n
+			}
+		}
+	}
+	return found
+}
+
+// NamedBy yields the images that a job version can run on any node, with the name that leads to each.
+func NamedBy(all iter.Seq[*Image], job *model.Job) iter.Seq2[*Image, Name] {
+	return func(yield func(*Image, Name) bool) {
+		var names []Name
+		for ref := range Refs(job) {
+			add := func(n Name) {
+				if Matches(ref, n.Ref) && !slices.Contains(names, n) {
+					names = append(names, n)
+				}
+			}
+			for img := range all {
+				if ref == img.Digest {
+					add(Name{Ref: ref})
+				}
+				for _, n := range img.Names {
+					add(Name{Ref: n.Ref, Arch: n.Arch})
+				}
+			}
+		}
+		for _, n := range names {
+			if img := Resolve(all, n.Ref, job, n.Arch); img != nil && !yield(img, n) {
+				return
+			}
+		}
+	}
+}
+
+// PresentNames returns the sorted names that the image has now.
+func (i *Image) PresentNames() (names []string) {
+	for _, n := range i.Names {
+		if n.Until == 0 {
+			names = append(names, n.Ref)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// String names the image in messages.
+func (i *Image) String() string {
+	if names := i.PresentNames(); len(names) > 0 {
+		return names[0]
+	}
+	if len(i.Names) > 0 {
+		return i.Names[0].Ref + " (" + i.Digest[:len(digestPrefix)+12] + ")"
+	}
+	return i.Digest
+}
+
+// Size returns the bytes of all blobs.
+func (i *Image) Size() (bytes int64) {
+	for _, b := range i.Blobs {
+		bytes += b.Size
+	}
+	return bytes
+}
