@@ -68,6 +68,9 @@ func (s *setup) Run(ctx context.Context, o *base.IO, args []string) error {
 	if at.IsDirectory() {
 		o.Say("They are lost with machine %s, unless the directory is on another one's disk or is copied elsewhere.", base.Clean(at.MachineName))
 	}
+	for _, warning := range out.Warnings {
+		o.Say("Warning: %s", base.Clean(warning))
+	}
 	if out.Key != "" {
 		o.Say("\nThis is their key. It is shown only now, and nothing can be restored without it. Keep it outside the cluster:\n")
 		o.Print("%s", out.Key)
@@ -136,6 +139,9 @@ func (s *set) Run(ctx context.Context, o *base.IO, _ []string) error {
 			s3 = engine.S3Options{Endpoint: s.Endpoint, Region: s.Region, CACert: s3.CACert}
 		}
 		s.Access = new(AccessOf(s3))
+		if warning := s.Access.Warning(); warning != "" {
+			o.Say("Warning: %s", warning)
+		}
 	}
 	if s.Change == (backup.Change{}) {
 		return model.Errorf(model.CodeInvalid, "name a setting to change: see steppe help backup set")

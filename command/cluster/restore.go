@@ -111,6 +111,9 @@ func (c *initCmd) restoreCluster(ctx context.Context, o *base.IO) error {
 	if err := c.found(ctx, o, r.keys); err != nil {
 		return err
 	}
+	if warning := backups.AccessOf(r.opened.S3).Warning(); warning != "" {
+		o.Say("Warning: %s", warning)
+	}
 	o.Say("\nThe cluster is on hold: it runs nothing and writes no backups. Its old tokens work too. Next:")
 	o.Say("  - Join the other machines. One that has the name of an old node gets that node's volumes at once.")
 	o.Say("  - See which volumes are back: steppe backup status")

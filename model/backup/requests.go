@@ -17,6 +17,15 @@ type Access struct {
 	CACert string `json:",omitempty"`
 }
 
+// Warning says why backups with these credentials will stop working, or returns "".
+func (a Access) Warning() string {
+	if a.SessionToken == "" {
+		return ""
+	}
+	return "The credentials are temporary (AWS_SESSION_TOKEN), and all backups fail once they expire, usually within hours. " +
+		"Store a lasting access key with: steppe backup set -credentials"
+}
+
 // Setup asks to keep backups at an address.
 type Setup struct {
 	Address string
@@ -36,6 +45,8 @@ type Setup struct {
 type SetupResult struct {
 	Config *Config
 	Key    string `json:",omitempty"`
+	// Warnings name what works now and will cause trouble later.
+	Warnings []string `json:",omitempty"`
 }
 
 // Change changes the settings that it has. The fields of Access that are set replace the stored ones.

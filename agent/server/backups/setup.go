@@ -116,16 +116,21 @@ func (h *Handlers) setUp(ctx context.Context, r *msg.BackupSetupRequest) (*msg.B
 	if next.Sealed, err = h.seal(ctx, secret); err != nil { // first, so that no address is marked with a key that is then lost
 		return nil, err
 	}
-	runs, err := h.adopt(ctx, next.Destination, secret, in)
+	s, runs, err := h.adopt(ctx, next.Destination, secret, in)
 	if err != nil {
 		return nil, err
 	}
+	warnings := seq.Select([]string{in.Access.Warning(), s.VersionsWarning(ctx)}, func(text string) bool { return text != "" })
 	reschedule(&next, h.cfg.Now())
 	out, err := h.install(ctx, next, runs, func(c backup.Config) fsm.Body { return &fsm.PutBackupConfig{Config: c} })
-	if err == nil && in.Key == "" {
+	if err != nil {
+		return nil, err
+	}
+	out.Result.Warnings = warnings
+	if in.Key == "" {
 		out.Result.Key = secret.Key
 	}
-	return out, err
+	return out, nil
 }
 
 // install proposes the configuration of a new address, and records the runs that it has.
@@ -147,7 +152,7 @@ func (h *Handlers) install(ctx context.Context, next backup.Config, runs []*engi
 }
 
 // adopt makes this cluster the owner of an empty address, or of one whose key was given. It returns the runs there.
-func (h *Handlers) adopt(ctx context.Context, at backup.Destination, secret credentials, in *backup.Setup) ([]*engine.Run, error) {
+func (h *Handlers) adopt(ctx context.Context, at backup.Destination, secret credentials, in *backup.Setup) (*site, []*engine.Run, error) {
 	how := engine.Create
 	if in.Key != "" {
 		how = engine.OpenSite
@@ -155,27 +160,27 @@ func (h *Handlers) adopt(ctx context.Context, at backup.Destination, secret cred
 	s, err := h.openWith(ctx, at, secret, how)
 	switch {
 	case errors.Is(err, engine.ErrExists):
-		return nil, conflict("%v. To go on with them, give their key with -key-file. To restore them, see steppe init -restore", err)
+		return nil, nil, conflict("%v. To go on with them, give their key with -key-file. To restore them, see steppe init -restore", err)
 	case errors.Is(err, engine.ErrNoBackups) && in.Key != "":
-		return nil, invalid("%v. Check the address, or leave out the key to begin anew", err)
+		return nil, nil, invalid("%v. Check the address, or leave out the key to begin anew", err)
 	case err != nil:
-		return nil, invalid("%v", err)
+		return nil, nil, invalid("%v", err)
 	}
 	owner, err := s.Owner(ctx)
 	if err == nil && owner.ClusterID != "" && owner.ClusterID != h.clusterID() && !in.TakeOver {
-		return nil, conflict("%s belongs to another cluster (%s). With -take-over that one stops making backups, and its backups expire as this cluster makes new ones", at, owner.Name)
+		return nil, nil, conflict("%s belongs to another cluster (%s). With -take-over that one stops making backups, and its backups expire as this cluster makes new ones", at, owner.Name)
 	}
 	if err != nil && !in.TakeOver {
-		return nil, invalid("%s: %v", at, err)
+		return nil, nil, invalid("%s: %v", at, err)
 	}
 	runs, err := readableRuns(ctx, s)
 	if err == nil {
 		err = h.claim(ctx, s)
 	}
 	if err != nil {
-		return nil, invalid("%s: %v", at, err)
+		return nil, nil, invalid("%s: %v", at, err)
 	}
-	return runs, nil
+	return s, runs, nil
 }
 
 // readableRuns returns the runs whose records are not damaged, the oldest first.

@@ -15,7 +15,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"strings"
 	"sync"
@@ -32,7 +31,12 @@ const (
 	defaultStallTimeout = 20 * time.Second
 	// s3CallTimeout ends a transfer that trickles. It is shorter than callTimeout, so that the cause reaches a node.
 	s3CallTimeout = 8 * time.Minute
-	s3Attempts    = 5
+	// patientStalls is for how many stall timeouts a request is repeated: five minutes by default.
+	patientStalls = 15
+	// firstAttempts applies until the service has answered at all, so that a mistyped endpoint is reported soon.
+	firstAttempts = 5
+	// idleConnections is above the number of requests that a restore makes at a time.
+	idleConnections = 64
 )
 
 // S3Options say how to reach a bucket. No other source of credentials is ever asked.
@@ -61,10 +65,11 @@ func S3FromEnv() S3Options {
 }
 
 type s3Store struct {
-	client *minio.Core
-	bucket string
-	prefix string // empty, or with a slash at its end
-	stall  time.Duration
+	client   *minio.Core
+	bucket   string
+	prefix   string // empty, or with a slash at its end
+	stall    time.Duration
+	answered atomic.Bool
 }
 
 func openS3(address string, o S3Options) (*s3Store, error) {
@@ -80,9 +85,10 @@ func openS3(address string, o S3Options) (*s3Store, error) {
 		prefix += "/"
 	}
 	if o.AccessKeyID == "" || o.SecretAccessKey == "" {
-		return nil, fmt.Errorf("the bucket %s needs credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", bucket)
+		return nil, fmt.Errorf("the bucket %s needs credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to an access key. "+
+			"Profiles are not read, nor is an instance role, with which the machine's tasks could delete the backups", bucket)
 	}
-	endpoint, err := parseEndpoint(cmp.Or(o.Endpoint, "s3.amazonaws.com"))
+	endpoint, lookup, err := parseEndpoint(cmp.Or(o.Endpoint, "s3.amazonaws.com"), bucket)
 	if err != nil {
 		return nil, err
 	}
@@ -91,13 +97,15 @@ func openS3(address string, o S3Options) (*s3Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if endpoint.Path != "" {
+		transport = belowPath{next: transport, base: endpoint, options: o}
+	}
 	s.client, err = minio.NewCore(endpoint.Host, &minio.Options{
-		Creds:     credentials.NewStaticV4(o.AccessKeyID, o.SecretAccessKey, o.SessionToken),
-		Secure:    endpoint.Scheme == "https",
-		Region:    o.Region,
-		Transport: transport,
-		// It takes the path style, except for the few large providers that it knows to need the other.
-		BucketLookup: minio.BucketLookupAuto,
+		Creds:        credentials.NewStaticV4(o.AccessKeyID, o.SecretAccessKey, o.SessionToken),
+		Secure:       endpoint.Scheme == "https",
+		Region:       o.Region,
+		Transport:    transport,
+		BucketLookup: lookup,
 		MaxRetries:   1, // its retries do not cover the reading of an answer, and those of call do
 	})
 	if err != nil {
@@ -106,18 +114,7 @@ func openS3(address string, o S3Options) (*s3Store, error) {
 	return s, nil
 }
 
-func parseEndpoint(text string) (*url.URL, error) {
-	if !strings.Contains(text, "://") {
-		text = "https://" + text
-	}
-	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
-		return nil, errors.New("the endpoint must look like https://s3.example.com, without the bucket, a path or credentials")
-	}
-	return u, nil
-}
-
-func newTransport(caCert string, stall time.Duration) (*http.Transport, error) {
+func newTransport(caCert string, stall time.Duration) (http.RoundTripper, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if caCert != "" {
 		pool, err := x509.SystemCertPool()
@@ -139,9 +136,10 @@ func newTransport(caCert string, stall time.Duration) (*http.Transport, error) {
 			}
 			return &watchedConn{Conn: conn, stall: stall}, nil
 		},
-		TLSClientConfig:    config,
-		IdleConnTimeout:    stall / 2,
-		DisableCompression: true,
+		TLSClientConfig:     config,
+		MaxIdleConnsPerHost: idleConnections,
+		IdleConnTimeout:     stall / 2,
+		DisableCompression:  true,
 	}, nil
 }
 
@@ -174,22 +172,34 @@ func (c *watchedConn) outcome(n int, err error) (int, error) {
 	return n, err
 }
 
-// call tries a request several times, and explains its failure.
+// call repeats a request while the service stumbles, and explains its failure.
 func (s *s3Store) call(ctx context.Context, what string, request func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, s3CallTimeout)
 	defer cancel()
 	delays := backoff.NewExponentialBackOff()
 	delays.InitialInterval = s.stall / 40
 	delays.Multiplier = 2
+	delays.MaxInterval = s.stall / 2
 	var last error
+	attempts, began := 0, time.Now()
 	_, err := backoff.Retry(limited, func() (struct{}, error) {
+		attempts++
 		last = request(limited)
-		if last != nil && !mayPass(last) {
+		if last == nil || minio.ToErrorResponse(last).StatusCode != 0 {
+			s.answered.Store(true)
+		}
+		absent := !s.answered.Load() && (attempts >= firstAttempts || time.Since(began) > 2*s.stall)
+		if last != nil && (absent || !mayPass(last)) {
 			return struct{}{}, backoff.Permanent(last)
 		}
 		return struct{}{}, last
-	}, backoff.WithBackOff(delays), backoff.WithMaxTries(s3Attempts), backoff.WithMaxElapsedTime(s.stall*5/2))
-	if err == nil || ctx.Err() != nil {
+	}, backoff.WithBackOff(delays), backoff.WithMaxElapsedTime(patientStalls*s.stall))
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil && minio.ToErrorResponse(last).StatusCode != 0:
+		return fmt.Errorf("%w: bucket %s: %v", err, s.bucket, s.explain(last))
+	case ctx.Err() != nil:
 		return err
 	}
 	return fmt.Errorf("bucket %s at %s: %s: %w", s.bucket, s.client.EndpointURL().Host, what, s.explain(last))

@@ -60,7 +60,7 @@ func (s *s3Store) stallError() error {
 func likelyCause(answer minio.ErrorResponse) string {
 	switch answer.Code {
 	case "NoSuchBucket":
-		return "there is no such bucket; create it, or check its name and the endpoint"
+		return "there is no such bucket; create it, or check its name and the endpoint, which some services want as https://{bucket}.HOST"
 	case "InvalidAccessKeyId":
 		return "the service does not know the access key; check it and the endpoint"
 	case "SignatureDoesNotMatch":
@@ -71,6 +71,8 @@ func likelyCause(answer minio.ErrorResponse) string {
 		return "this machine's clock differs too much from the service's; set it right"
 	case "AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion", "IllegalLocationConstraintException":
 		return "the region is probably wrong; name the bucket's with -s3-region"
+	case "SecondLevelDomainForbidden", "PathStyleDomainForbidden", "VirtualHostDomainRequired":
+		return "the service wants the bucket in the host name; write the endpoint as https://{bucket}.HOST"
 	case "InvalidObjectState":
 		return "the object was moved to an archive class; restore it there, and exempt the backups from that rule"
 	case "QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "InsufficientStorage":
