@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"path/filepath"
 	"time"
@@ -20,12 +19,11 @@ import (
 	"github.com/steppe-project/steppe/agent/server/auth"
 	"github.com/steppe-project/steppe/agent/server/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/control"
-	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // serverRole holds the parts that an agent has only if it is a server.
@@ -107,6 +105,10 @@ func (a *Agent) newServer() error {
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
 		Logger: a.log, Metrics: a.registry, LeaderTasks: func() []loop.Task { return []loop.Task{front.CollectorTask(auth.AsRoot)} },
+		PlanRestore: a.planRestore,
+		Revive: func(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) ([]string, error) {
+			return front.Revive(ctx, now, withValues, item, write)
+		},
 	})
 	if err != nil {
 		return err
@@ -128,58 +130,6 @@ func (a *Agent) newServer() error {
 	return a.registry.Register(newJobCollector(s.store, func() bool { return s.host.Leadership().Self }))
 }
 
-// checkState restores a snapshot into a scratch store, so that one which is unreadable or from another region is
-// refused before anything is replaced.
-func (a *Agent) checkState(ctx context.Context, r io.Reader) error {
-	s := state.New()
-	if err := fsm.NewAt(s, newestLevel()).Restore(r); err != nil {
-		return err
-	}
-	for j := range s.Snapshot().Jobs(state.Range{}) {
-		if j.Region != "" && j.Region != a.cfg.Region {
-			return model.Errorf(model.CodeInvalid, "the snapshot is of region %q, as its job %q tells, and this is region %q", j.Region, j.ID, a.cfg.Region)
-		}
-	}
-	return a.srv.server.Secrets().CheckSnapshot(ctx, s.Snapshot())
-}
-
-// adoptState prepares a snapshot's state for restoring. If it comes from another cluster, scheduling is paused,
-// because that cluster may still run the same jobs. The pause is recorded in the restored state, so no leader sees
-// that state without it.
-func (a *Agent) adoptState(ctx context.Context, r io.Reader) (io.WriterTo, error) {
-	s := state.New()
-	if err := fsm.NewAt(s, newestLevel()).Restore(r); err != nil {
-		return nil, err
-	}
-	adopted, err := a.srv.server.Secrets().AdoptSnapshot(ctx, s.Snapshot())
-	if err != nil {
-		return nil, err
-	}
-	kept := state.KeepAccess(s, a.srv.store.Snapshot())                                // restoring an old snapshot must not turn access control off
-	kept = state.KeepToken(s, a.srv.store.Snapshot(), rpc.PrincipalOf(ctx).ID) || kept // nor lock out the operator who restores it
-	kept = !adopted && fsm.KeepVariableKey(s, a.srv.store.Snapshot()) || kept
-	if a.cert.own.Load() != nil {
-		fsm.KeepTrust(s, a.srv.store.Snapshot())
-		kept = true
-	}
-	ours := a.srv.store.Snapshot().ClusterMetadata()
-	if ours == nil { // founded a moment ago
-		ours = &model.ClusterMetadata{ClusterID: proposal.RandomID(), CreateTime: a.srv.host.Now().UnixNano()}
-	}
-	if theirs := s.Snapshot().ClusterMetadata(); theirs != nil && theirs.ClusterID == ours.ClusterID {
-		if kept {
-			return s.Snapshot(), nil
-		}
-		return nil, nil
-	}
-	for _, m := range a.members() {
-		if m.Meta.Server && m.Status != gossip.StatusLeft && feature.Level(m.Meta.Level) < feature.Holds {
-			return nil, model.Errorf(model.CodeConflict, "the snapshot is of another cluster, and server %s is too old to keep its jobs on hold: upgrade that server first", m.Meta.Name)
-		}
-	}
-	return fsm.OnHold(s, ours), nil
-}
-
 func (a *Agent) serverConfig() server.Config {
 	s := a.cfg.Server
 	schedulers := 0
@@ -194,7 +144,7 @@ func (a *Agent) serverConfig() server.Config {
 		GC: control.GCConfig{
 			Interval: config.Duration(s.JobGCInterval), Eval: config.Duration(s.EvalGCThreshold),
 			BatchEval: config.Duration(s.BatchEvalGCThreshold), Job: config.Duration(s.JobGCThreshold),
-			Node: config.Duration(s.NodeGCThreshold), Deployment: config.Duration(s.DeploymentGC),
+			Node: config.Duration(s.NodeGCThreshold), Deployment: config.Duration(s.DeploymentGC), Trash: config.Duration(s.TrashGCThreshold),
 		},
 		Prometheus: autoscaler.PrometheusConfig{
 			URL: s.Autoscaling.Prometheus, CAFile: s.Autoscaling.CAFile, TokenFile: s.Autoscaling.TokenFile, Headers: s.Autoscaling.Headers,

@@ -75,7 +75,7 @@ func (v Variables) Put(ctx context.Context, in *model.Variable, cas *uint64, q *
 	return v.call(ctx, http.MethodPut, in.Path, withCAS(q, cas), bytes.NewReader(body))
 }
 
-// Delete removes a variable and its previous values; a missing one is CodeNotFound. cas is as for Put.
+// Delete moves a variable and its previous values to the trash (see Forever); a missing one is CodeNotFound. cas is as for Put.
 func (v Variables) Delete(ctx context.Context, path string, cas *uint64, q *Query) (Meta, error) {
 	_, m, err := v.call(ctx, http.MethodDelete, path, with(withCAS(q, cas), "strict", "true"), nil)
 	return m, err

@@ -25,7 +25,7 @@ var firstScreen = []helpSection{
 		{"run", "Run a container image or a job file"},
 		{"apply", "Run a directory of job, Compose or Kubernetes files"},
 		{"plan, validate", "Preview a change to a job; check a job file"},
-		{"stop, start", "Stop jobs; start them again"},
+		{"stop, start, undo", "Stop jobs; start them again; bring back deleted things"},
 		{"job", "Scale, restart, revert and inspect jobs"},
 	}},
 	{"See what is happening", []helpRow{

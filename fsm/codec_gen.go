@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/trash"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -2210,10 +2211,28 @@ func (z *DeleteEvals) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z DeleteNamespace) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 1
-	// string "Name"
-	o = append(o, 0x81, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
+	// check for omitted fields
+	zb0001Len := uint32(2)
+	var zb0001Mask uint8 /* 2 bits */
+	_ = zb0001Mask
+	if z.Forever == false {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Forever"
+			o = append(o, 0xa7, 0x46, 0x6f, 0x72, 0x65, 0x76, 0x65, 0x72)
+			o = msgp.AppendBool(o, z.Forever)
+		}
+	}
 	return
 }
 
@@ -2241,6 +2260,12 @@ func (z *DeleteNamespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Name")
 				return
 			}
+		case "Forever":
+			z.Forever, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Forever")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2255,7 +2280,7 @@ func (z *DeleteNamespace) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z DeleteNamespace) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name)
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + msgp.BoolSize
 	return
 }
 
@@ -2673,12 +2698,16 @@ func (z *DeleteSilences) Msgsize() (s int) {
 func (z *DeleteVariable) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.LockID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Forever == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2702,6 +2731,11 @@ func (z *DeleteVariable) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "LockID"
 			o = append(o, 0xa6, 0x4c, 0x6f, 0x63, 0x6b, 0x49, 0x44)
 			o = msgp.AppendString(o, z.LockID)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Forever"
+			o = append(o, 0xa7, 0x46, 0x6f, 0x72, 0x65, 0x76, 0x65, 0x72)
+			o = msgp.AppendBool(o, z.Forever)
 		}
 	}
 	return
@@ -2760,6 +2794,12 @@ func (z *DeleteVariable) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "LockID")
 				return
 			}
+		case "Forever":
+			z.Forever, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Forever")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2780,7 +2820,7 @@ func (z *DeleteVariable) Msgsize() (s int) {
 	} else {
 		s += msgp.Uint64Size
 	}
-	s += 7 + msgp.StringPrefixSize + len(z.LockID)
+	s += 7 + msgp.StringPrefixSize + len(z.LockID) + 8 + msgp.BoolSize
 	return
 }
 
@@ -3160,25 +3200,43 @@ func (z *DeploymentStatus) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *DeregisterJob) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
-	// string "Namespace"
-	o = append(o, 0x84, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
-	o = msgp.AppendString(o, z.Namespace)
-	// string "ID"
-	o = append(o, 0xa2, 0x49, 0x44)
-	o = msgp.AppendString(o, z.ID)
-	// string "Purge"
-	o = append(o, 0xa5, 0x50, 0x75, 0x72, 0x67, 0x65)
-	o = msgp.AppendBool(o, z.Purge)
-	// string "Eval"
-	o = append(o, 0xa4, 0x45, 0x76, 0x61, 0x6c)
-	if z.Eval == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Eval.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Eval")
-			return
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Forever == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Namespace"
+		o = append(o, 0xa9, 0x4e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65)
+		o = msgp.AppendString(o, z.Namespace)
+		// string "ID"
+		o = append(o, 0xa2, 0x49, 0x44)
+		o = msgp.AppendString(o, z.ID)
+		// string "Purge"
+		o = append(o, 0xa5, 0x50, 0x75, 0x72, 0x67, 0x65)
+		o = msgp.AppendBool(o, z.Purge)
+		// string "Eval"
+		o = append(o, 0xa4, 0x45, 0x76, 0x61, 0x6c)
+		if z.Eval == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Eval.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Eval")
+				return
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Forever"
+			o = append(o, 0xa7, 0x46, 0x6f, 0x72, 0x65, 0x76, 0x65, 0x72)
+			o = msgp.AppendBool(o, z.Forever)
 		}
 	}
 	return
@@ -3237,6 +3295,12 @@ func (z *DeregisterJob) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Forever":
+			z.Forever, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Forever")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -3257,6 +3321,7 @@ func (z *DeregisterJob) Msgsize() (s int) {
 	} else {
 		s += z.Eval.Msgsize()
 	}
+	s += 8 + msgp.BoolSize
 	return
 }
 
@@ -3760,6 +3825,81 @@ func (z *EndRecovery) Msgsize() (s int) {
 		} else {
 			s += z.Evals[za0002].Msgsize()
 		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *EraseTrash) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Items"
+	o = append(o, 0x81, 0xa5, 0x49, 0x74, 0x65, 0x6d, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Items)))
+	for za0001 := range z.Items {
+		o, err = z.Items[za0001].MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Items", za0001)
+			return
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *EraseTrash) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Items":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Items")
+				return
+			}
+			if cap(z.Items) >= int(zb0002) {
+				z.Items = (z.Items)[:zb0002]
+			} else {
+				z.Items = make([]trash.Ref, zb0002)
+			}
+			for za0001 := range z.Items {
+				bts, err = z.Items[za0001].UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Items", za0001)
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *EraseTrash) Msgsize() (s int) {
+	s = 1 + 6 + msgp.ArrayHeaderSize
+	for za0001 := range z.Items {
+		s += z.Items[za0001].Msgsize()
 	}
 	return
 }
@@ -9152,6 +9292,129 @@ func (z *TransitionAllocs) Msgsize() (s int) {
 		} else {
 			s += z.Evals[za0002].Msgsize()
 		}
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *Undelete) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 3
+	// string "Item"
+	o = append(o, 0x83, 0xa4, 0x49, 0x74, 0x65, 0x6d)
+	o, err = z.Item.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Item")
+		return
+	}
+	// string "Register"
+	o = append(o, 0xa8, 0x52, 0x65, 0x67, 0x69, 0x73, 0x74, 0x65, 0x72)
+	if z.Register == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o, err = z.Register.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Register")
+			return
+		}
+	}
+	// string "Effects"
+	o = append(o, 0xa7, 0x45, 0x66, 0x66, 0x65, 0x63, 0x74, 0x73)
+	if z.Effects == nil {
+		o = msgp.AppendNil(o)
+	} else {
+		o, err = z.Effects.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Effects")
+			return
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Undelete) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Item":
+			bts, err = z.Item.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Item")
+				return
+			}
+		case "Register":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Register = nil
+			} else {
+				if z.Register == nil {
+					z.Register = new(RegisterJob)
+				}
+				bts, err = z.Register.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Register")
+					return
+				}
+			}
+		case "Effects":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Effects = nil
+			} else {
+				if z.Effects == nil {
+					z.Effects = new(WriteObjects)
+				}
+				bts, err = z.Effects.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Effects")
+					return
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Undelete) Msgsize() (s int) {
+	s = 1 + 5 + z.Item.Msgsize() + 9
+	if z.Register == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Register.Msgsize()
+	}
+	s += 8
+	if z.Effects == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Effects.Msgsize()
 	}
 	return
 }

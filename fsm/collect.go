@@ -100,7 +100,7 @@ func (x *tx) collect(row any, id string, ended bool, count *int, out *Collected)
 	*count++
 }
 
-// collectJob purges a job if it is dead.
+// collectJob moves a job to the trash if it is dead.
 func (x *tx) collectJob(id model.NamespacedID, out *Collected) {
 	job := x.Job(id.Namespace, id.ID)
 	if job == nil {
@@ -109,6 +109,10 @@ func (x *tx) collectJob(id model.NamespacedID, out *Collected) {
 	if job.Status != model.JobStatusDead || x.hasLiveWork(job) {
 		out.Kept = append(out.Kept, id.ID)
 		return
+	}
+	if item := x.JobItem(job); item != nil {
+		item.Collected = true
+		x.discard(item)
 	}
 	x.purgeJob(job)
 	out.Jobs++

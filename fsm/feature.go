@@ -19,6 +19,9 @@ var levels = map[Kind]feature.Level{
 	KindUpsertQuota:  feature.Tenancy,
 	KindDeleteQuota:  feature.Tenancy,
 
+	KindEraseTrash: feature.Keeping,
+	KindUndelete:   feature.Keeping,
+
 	KindEnableACL: feature.Access,
 	KindPutACL:    feature.Access,
 	KindDeleteACL: feature.Access,

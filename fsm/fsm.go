@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/trash"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -146,6 +147,9 @@ var kinds = map[Kind]kind{
 
 	KindCollect: {func() command { return new(Collect) }, func() result { return new(Collected) }},
 
+	KindEraseTrash: {func() command { return new(EraseTrash) }, nil},
+	KindUndelete:   {func() command { return new(Undelete) }, func() result { return new(trash.Entry) }},
+
 	KindEnableACL: {func() command { return new(EnableACL) }, aclRow},
 	KindPutACL:    {func() command { return new(PutACL) }, aclRow},
 	KindDeleteACL: {func() command { return new(DeleteACL) }, nil},
@@ -217,6 +221,7 @@ func (x *tx) run(c *Command) Outcome {
 		if err == nil {
 			x.deriveRegistrations(x.Changes()[mark:])
 			x.dropOutlivedPolicies(x.Changes()[mark:])
+			err = x.boundTrash(x.Changes()[mark:])
 		}
 		return err
 	})

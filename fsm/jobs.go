@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state/message"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // RegisterJob creates a job or a new version of it, together with its evaluation and source text. If the
@@ -126,9 +127,12 @@ func (x *tx) putJob(next, now *model.Job) {
 }
 
 // firstVersion returns the version number for a new job. It is 0, unless a purged job of the same name still has
-// allocations, which must not be mistaken for instances of the new one.
+// allocations, which must not be mistaken for instances of the new one, or Undelete has brought back its versions.
 func (x *tx) firstVersion(namespace, id string) uint64 {
 	version := uint64(0)
+	for v := range x.JobVersions(namespace, id) {
+		version = max(version, v.Version+1)
+	}
 	for a := range x.AllocsByJob(namespace, id) {
 		version = max(version, a.JobVersion+1)
 	}
@@ -170,13 +174,16 @@ func (x *tx) jobResult(job *model.Job, eval *model.Evaluation) (result, error) {
 	return out, nil
 }
 
-// DeregisterJob stops a job by writing a new version with Stop set, or deletes it if Purge is set. The evaluation
-// stops its allocations. It fails with not_found. Value: *JobResult.
+// DeregisterJob stops a job by writing a new version with Stop set, or moves it to the trash if Purge is set. The
+// evaluation stops its allocations. It fails with not_found, and with conflict if it is too large for the trash.
+// Value: *JobResult.
 type DeregisterJob struct {
 	Namespace string
 	ID        string
 	Purge     bool
 	Eval      *model.Evaluation // nil: none
+	// Forever makes a purge erase the job, and what the trash has under its name.
+	Forever bool `msg:",omitempty"`
 }
 
 // Kind is KindDeregisterJob.
@@ -188,6 +195,11 @@ func (c *DeregisterJob) apply(x *tx) (result, error) {
 		return nil, model.Errorf(model.CodeNotFound, "job not found")
 	}
 	if c.Purge {
+		if c.Forever {
+			x.eraseNamed(c.Namespace, trash.Job, c.ID)
+		} else {
+			x.discard(x.JobItem(now))
+		}
 		x.purgeJob(now)
 		gone := *now
 		gone.JobModifyIndex = x.index

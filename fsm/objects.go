@@ -82,7 +82,7 @@ func (c *WriteObjects) apply(x *tx) (result, error) {
 		}
 	}
 	for _, ref := range c.Delete {
-		x.deleteObject(x.Object(ref.Key))
+		x.discardObject(x.Object(ref.Key))
 	}
 	for i := range c.Put {
 		if err := x.putObject(&c.Put[i]); err != nil {
@@ -128,7 +128,7 @@ func (x *tx) putObject(next *kube.Object) error {
 		return model.Errorf(model.CodeNotFound, "%s %q is in nonexistent namespace %q", key.Kind, key.Name, key.Namespace)
 	}
 	if other := x.ObjectOfJob(key.Namespace, next.Job); other != nil && other.Key != key {
-		x.Delete(other) // steppe apply has replaced its job with one of another kind
+		x.discardObject(other) // steppe apply has replaced its job with one of another kind
 	}
 	x.Put(next)
 	return nil
@@ -158,6 +158,12 @@ func (x *tx) revertObject(to *model.Job) {
 		x.stamp(next)
 		x.Put(next)
 	}
+}
+
+// discardObject moves an object, which may be nil, to the trash.
+func (x *tx) discardObject(o *kube.Object) {
+	x.discard(state.ObjectItem(o))
+	x.deleteObject(o)
 }
 
 // deleteObject deletes an object, which may be nil.

@@ -60,7 +60,7 @@ func (c *DeleteNetworkPolicy) apply(x *tx) (result, error) {
 	}
 	x.Delete(now)
 	x.handDown(now)
-	x.deleteObject(x.Object(kube.Key{Namespace: c.Namespace, Group: kube.Networking, Kind: "NetworkPolicy", Name: c.Name}))
+	x.discardObject(x.Object(kube.Key{Namespace: c.Namespace, Group: kube.Networking, Kind: "NetworkPolicy", Name: c.Name}))
 	return nil, nil
 }
 

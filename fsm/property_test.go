@@ -473,6 +473,7 @@ var areas = map[string]func(draw) fsm.Body{
 	"policies":     draw.guarding,
 	"routes":       func(d draw) fsm.Body { return d.routing(state.New().Snapshot()) },
 	"services":     draw.catalog,
+	"trash":        draw.trashing,
 	"variables":    draw.variable,
 	"volumes":      draw.volume,
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // UpsertNamespace creates or changes a namespace. Its rules apply to jobs that are registered or launched
@@ -72,10 +73,14 @@ func (x *tx) checkUse(next, now *tenancy.Quota) error {
 	return nil
 }
 
-// DeleteNamespace removes a namespace. It fails with not_found, with invalid for the default namespace, and with
+// DeleteNamespace moves a namespace to the trash. It fails with not_found, with invalid for the default namespace, and with
 // conflict while the namespace has jobs, volumes, variables, network policies or live allocations. From feature
 // level Tenancy, dead jobs do not count and are purged with it. No value.
-type DeleteNamespace struct{ Name string }
+type DeleteNamespace struct {
+	Name string
+	// Forever erases the namespace with its jobs and its trash.
+	Forever bool `msg:",omitempty"`
+}
 
 // Kind is KindDeleteNamespace.
 func (*DeleteNamespace) Kind() Kind { return KindDeleteNamespace }
@@ -89,7 +94,7 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 		return nil, model.Errorf(model.CodeNotFound, "namespace %q not found", c.Name)
 	}
 	if x.FeatureLevel() >= feature.Tenancy {
-		if err := x.emptyNamespace(c.Name); err != nil {
+		if err := x.emptyNamespace(c.Name, c.Forever); err != nil {
 			return nil, err
 		}
 	}
@@ -113,6 +118,12 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 	if err := x.dropNamespacePolicies(c.Name); err != nil {
 		return nil, err
 	}
+	if c.Forever {
+		x.eraseNamed("", trash.Namespace, c.Name)
+		x.eraseContent(c.Name, 0, x.index)
+	} else {
+		x.discard(x.NamespaceItem(now))
+	}
 	if err := x.dropNamespaceObjects(c.Name); err != nil {
 		return nil, err
 	}
@@ -121,7 +132,7 @@ func (c *DeleteNamespace) apply(x *tx) (result, error) {
 }
 
 // emptyNamespace purges a namespace's jobs if all are dead. Otherwise its error names the live ones.
-func (x *tx) emptyNamespace(name string) error {
+func (x *tx) emptyNamespace(name string, forever bool) error {
 	var live []string
 	ended := slices.Collect(x.Jobs(state.Range{Namespace: name}))
 	for _, j := range ended {
@@ -133,6 +144,9 @@ func (x *tx) emptyNamespace(name string) error {
 		return model.Errorf(model.CodeConflict, "namespace %q has %s: stop them first (steppe job stop -namespace %s JOB)", name, tenancy.Live(live), name)
 	}
 	for _, j := range ended {
+		if !forever {
+			x.discard(x.JobItem(j))
+		}
 		x.purgeJob(j)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // Command kinds for variables.
@@ -80,11 +81,14 @@ func (c *PutVariable) apply(x *tx) (result, error) {
 	return out, nil
 }
 
-// DeleteVariable removes a variable with its previous values and its lock, if it exists. Value: *VariableResult.
+// DeleteVariable moves a variable with its previous values to the trash, if it exists, and removes its lock.
+// Value: *VariableResult.
 type DeleteVariable struct {
 	Namespace, Path string
 	CAS             *uint64
 	LockID          string `msg:",omitempty"`
+	// Forever erases the variable, and what the trash has under its path.
+	Forever bool `msg:",omitempty"`
 }
 
 // Kind is KindDeleteVariable.
@@ -94,7 +98,15 @@ func (c *DeleteVariable) apart() string { return "variable " + c.Namespace + " "
 
 func (c *DeleteVariable) apply(x *tx) (result, error) {
 	now, out := x.checkVariable(c.Namespace, c.Path, c.CAS, c.LockID)
+	if c.Forever && !out.Conflict {
+		if erased := x.eraseNamed(c.Namespace, trash.Variable, c.Path); erased != nil && now == nil {
+			out.Variable = erased.Variable.Variable
+		}
+	}
 	if now != nil && !out.Conflict {
+		if !c.Forever {
+			x.discard(x.VariableItem(now))
+		}
 		x.Delete(now)
 		if lock := x.Lock(c.Namespace, c.Path); lock != nil {
 			x.Delete(lock)

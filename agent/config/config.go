@@ -173,6 +173,7 @@ type Server struct {
 	EvalGCThreshold      string  `hcl:"eval_gc_threshold,optional"`       // default 1h
 	BatchEvalGCThreshold string  `hcl:"batch_eval_gc_threshold,optional"` // default 24h
 	DeploymentGC         string  `hcl:"deployment_gc_threshold,optional"` // default 1h
+	TrashGCThreshold     string  `hcl:"trash_gc_threshold,optional"`      // default 168h
 	// EventBufferSize is the number of change batches kept for the event stream.
 	EventBufferSize int `hcl:"event_buffer_size,optional"`
 	// RaftLogStore chooses how the Raft log is stored.

@@ -375,7 +375,7 @@ func (k *checker) durations() {
 		"server.retry_interval": s.RetryInterval, "server.server_join.retry_interval": s.ServerJoin.RetryInterval,
 		"server.heartbeat_grace": s.HeartbeatGrace, "server.min_heartbeat_ttl": s.MinHeartbeatTTL,
 		"server.failover_heartbeat_ttl": s.FailoverHeartbeatTTL, "server.node_gc_threshold": s.NodeGCThreshold,
-		"server.job_gc_interval": s.JobGCInterval, "server.job_gc_threshold": s.JobGCThreshold,
+		"server.job_gc_interval": s.JobGCInterval, "server.job_gc_threshold": s.JobGCThreshold, "server.trash_gc_threshold": s.TrashGCThreshold,
 		"server.eval_gc_threshold": s.EvalGCThreshold, "server.batch_eval_gc_threshold": s.BatchEvalGCThreshold,
 		"server.deployment_gc_threshold": s.DeploymentGC, "server.job_version_max_age": s.JobVersionMaxAge,
 		"client.max_kill_timeout": cl.MaxKillTimeout, "client.gc_interval": cl.GCInterval, "client.gc_max_age": cl.GCMaxAge,

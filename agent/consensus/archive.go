@@ -260,10 +260,20 @@ func (h *Host) RestoreSnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, e
 	if !h.Leadership().Self {
 		return ArchiveMeta{}, errNotLeader
 	}
-	return h.unpack(ctx, r, func(meta ArchiveMeta, state *os.File) error {
+	return h.unpack(ctx, r, h.cfg.CheckState, func(meta ArchiveMeta, state *os.File) error {
+		// Adopt carries rows over from the present state, so no write may be acknowledged between it and the restore.
+		resume, err := h.batch.pause(ctx)
+		if err != nil {
+			return err
+		}
+		defer resume()
+		before := h.Leadership()
 		size, err := h.adopt(ctx, state)
 		if err != nil {
 			return err
+		}
+		if !before.Self || h.raft.CurrentTerm() != before.Term {
+			return model.Errorf(model.CodeUnavailable, "the leader changed during the restore, and nothing was restored; try again")
 		}
 		sm := &raft.SnapshotMeta{Version: raft.SnapshotVersion(meta.Version), Index: meta.Index, Term: meta.Term, Size: size}
 		if err := h.raft.Restore(sm, io.NewSectionReader(state, 0, size), restoreTimeout); err != nil {
@@ -293,12 +303,20 @@ func (h *Host) adopt(ctx context.Context, spool *os.File) (size int64, err error
 
 // VerifySnapshot runs all checks of RestoreSnapshot without restoring anything. It works on any server.
 func (h *Host) VerifySnapshot(ctx context.Context, r io.Reader) (ArchiveMeta, error) {
-	return h.unpack(ctx, r, func(ArchiveMeta, *os.File) error { return nil })
+	return h.ReadSnapshot(ctx, r, h.cfg.CheckState)
+}
+
+// StateReader loads the state of an archive.
+type StateReader = func(ctx context.Context, state io.Reader) error
+
+// ReadSnapshot verifies an archive, and passes its state to load.
+func (h *Host) ReadSnapshot(ctx context.Context, r io.Reader, load StateReader) (ArchiveMeta, error) {
+	return h.unpack(ctx, r, load, func(ArchiveMeta, *os.File) error { return nil })
 }
 
 // unpack extracts an archive's state to a temporary file, checks that it can be loaded, and passes the file to
 // use.
-func (h *Host) unpack(ctx context.Context, r io.Reader, use func(meta ArchiveMeta, state *os.File) error) (meta ArchiveMeta, err error) {
+func (h *Host) unpack(ctx context.Context, r io.Reader, load StateReader, use func(meta ArchiveMeta, state *os.File) error) (meta ArchiveMeta, err error) {
 	spool, err := os.CreateTemp(h.cfg.Dir, spoolPrefix+"*")
 	if err != nil {
 		return meta, model.Errorf(model.CodeUnavailable, "restore: %w", err)
@@ -312,11 +330,11 @@ func (h *Host) unpack(ctx context.Context, r io.Reader, use func(meta ArchiveMet
 	if meta, err = readArchive(contextReader{ctx, r}, spool); err != nil {
 		return meta, err
 	}
-	if h.cfg.CheckState != nil {
+	if load != nil {
 		if _, err := spool.Seek(int64(headerBytes), io.SeekStart); err != nil {
 			return meta, fmt.Errorf("restore: %w", err)
 		}
-		if err := h.cfg.CheckState(ctx, spool); err != nil {
+		if err := load(ctx, spool); err != nil {
 			return meta, badArchive("its state cannot be loaded", err)
 		}
 	}

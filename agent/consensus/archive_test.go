@@ -17,6 +17,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/steppe-project/steppe/agent/consensus/checksum"
+	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -206,4 +207,26 @@ func FuzzVerifySnapshot(f *testing.F) {
 			t.Errorf("accepted format %d", meta.Format)
 		}
 	})
+}
+
+// A write that arrives after Adopt has read the state must follow the restore, or it would be acknowledged and lost.
+func TestNoWriteFallsBetweenAdoptAndRestore(t *testing.T) {
+	archive, _ := archiveOf(t, 3)
+	parts, _ := split(t.Context(), []fsm.Command{command("meanwhile")})
+	var host *Host
+	m := startAlone(t, "", func(c *Config) {
+		c.Adopt = func(context.Context, io.Reader) (io.WriterTo, error) {
+			if free := cap(host.batch.slots) - len(host.batch.slots); free != 0 {
+				t.Errorf("%d entries could be written during Adopt, want 0", free)
+			}
+			return nil, host.batch.enqueue(parts)
+		}
+	})
+	host = m.Host
+	if _, err := m.RestoreSnapshot(testCtx(t), bytes.NewReader(archive)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := parts[0].wait(testCtx(t)); err != nil || len(m.all()) != 4 {
+		t.Errorf("%d commands (%v), want the 3 restored and one more", len(m.all()), err)
+	}
 }

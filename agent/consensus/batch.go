@@ -49,6 +49,7 @@ type batcher struct {
 	commands int
 	wake     chan struct{} // has a token while the queue may be non-empty
 
+	turn    chan struct{} // has a token while gather or pause collects slots
 	slots   chan struct{} // one token per entry given to raft
 	flight  chan flight
 	stamped int64 // timestamp of the last entry; only gather uses it
@@ -64,7 +65,7 @@ type flight struct {
 func newBatcher(apply func([]byte) raft.ApplyFuture, now func() time.Time, last func() int64, disk func() *error, ended <-chan struct{}) *batcher {
 	return &batcher{
 		apply: apply, now: now, last: last, disk: disk, ended: ended, open: errNotLeader, hung: make(chan struct{}),
-		wake:  make(chan struct{}, 1),
+		wake: make(chan struct{}, 1), turn: make(chan struct{}, 1),
 		slots: make(chan struct{}, maxEntriesInFlight), flight: make(chan flight, maxEntriesInFlight),
 	}
 }
@@ -253,17 +254,44 @@ func (b *batcher) acquireSlot(ctx context.Context) bool {
 		free = maxEntriesInFlight
 	}
 	b.mu.Unlock()
-	for range free {
+	if !b.takeSlots(ctx, free) {
+		return false
+	}
+	b.releaseSlots(free - 1)
+	return true
+}
+
+// takeSlots takes n slots, or none if ctx is done first.
+func (b *batcher) takeSlots(ctx context.Context, n int) bool {
+	select {
+	case b.turn <- struct{}{}:
+		defer func() { <-b.turn }()
+	case <-ctx.Done():
+		return false
+	}
+	for taken := range n {
 		select {
 		case b.slots <- struct{}{}:
 		case <-ctx.Done():
+			b.releaseSlots(taken)
 			return false
 		}
 	}
-	for range free - 1 {
+	return true
+}
+
+func (b *batcher) releaseSlots(n int) {
+	for range n {
 		<-b.slots
 	}
-	return true
+}
+
+// pause waits until no entry is in flight, and keeps proposals in the queue until resume is called.
+func (b *batcher) pause(ctx context.Context) (resume func(), err error) {
+	if !b.takeSlots(ctx, maxEntriesInFlight) {
+		return nil, ctx.Err()
+	}
+	return func() { b.releaseSlots(maxEntriesInFlight) }, nil
 }
 
 // gather builds entries and submits them to Raft until ctx is done. It acquires a slot before it reads the queue,

@@ -10,6 +10,7 @@ import (
 var bringsWork = map[fsm.Kind]bool{
 	fsm.KindPutVariable: true, fsm.KindPutVolume: true, fsm.KindPutCSIVolume: true, fsm.KindPutNetworkPolicy: true, fsm.KindWriteObjects: true,
 	fsm.KindRegisterJob: true, fsm.KindScaleJob: true, fsm.KindUpsertNodePool: true, fsm.KindUpsertNamespace: true, fsm.KindUpsertQuota: true,
+	fsm.KindUndelete: true,
 }
 
 // removes lists the commands that are accepted even when disk space is scarce, for as long as writes succeed.
@@ -18,7 +19,7 @@ var removes = map[fsm.Kind]bool{
 	fsm.KindDeregisterJob: true, fsm.KindDeregisterNodes: true, fsm.KindDeleteEvals: true, fsm.KindCollect: true, fsm.KindDeleteRegistration: true,
 	fsm.KindWithdrawJoinToken: true, fsm.KindRevokeAgent: true, fsm.KindDeleteVariable: true, fsm.KindDeleteVolume: true, fsm.KindDeleteCSIVolume: true,
 	fsm.KindDeleteNodePool: true, fsm.KindDeleteNamespace: true, fsm.KindDeleteQuota: true, fsm.KindDeleteSigningKey: true, fsm.KindAutopilotConfig: true,
-	fsm.KindDeleteNetworkPolicy: true, fsm.KindDeleteObjects: true, fsm.KindRemoveImage: true,
+	fsm.KindDeleteNetworkPolicy: true, fsm.KindDeleteObjects: true, fsm.KindEraseTrash: true, fsm.KindRemoveImage: true,
 	fsm.KindRenewLock: true, fsm.KindReleaseLock: true, fsm.KindExpireLock: true, // a holder keeps its lock
 	fsm.KindUpdateAlerts: true, fsm.KindAlertDelivery: true, fsm.KindDeleteReceiver: true, fsm.KindDeleteSilences: true, // the alert about this disk must go out
 }

@@ -249,6 +249,13 @@ func (s *Server) deregisterJob(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	forever, err := q.flag("forever")
+	if err != nil {
+		return nil, err
+	}
+	if forever && !purge {
+		return nil, bad("forever erases a purged job: give purge=true too")
+	}
 	noDelay, err := q.flag("no_shutdown_delay")
 	if err != nil {
 		return nil, err
@@ -258,7 +265,7 @@ func (s *Server) deregisterJob(q *request) (any, error) {
 		return nil, err
 	}
 	out, err := msg.JobDeregister.Call(q.r.Context(), q.servers(), &msg.JobDeregisterRequest{
-		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Purge: purge, NoShutdownDelay: noDelay, EvalPriority: int(priority),
+		WriteOptions: q.writeOptions(), JobID: q.r.PathValue("id"), Purge: purge, Forever: forever, NoShutdownDelay: noDelay, EvalPriority: int(priority),
 	})
 	if model.CodeOf(err) == model.CodeNotFound && !q.strict() {
 		q.index(0)

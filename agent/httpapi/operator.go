@@ -28,6 +28,8 @@ func (s *Server) operatorRoutes() []Route {
 		get("/v1/operator/autopilot/health", "Read autopilot's view of the servers.", s.autopilotHealth),
 		stream("/v1/operator/snapshot", "Save the state, or restore it.", s.saveSnapshot).with(http.MethodPut, s.restoreSnapshot),
 		put("/v1/operator/snapshot/verify", "Tell whether a saved state could be restored.", s.verifySnapshot),
+		put("/v1/operator/snapshot/plan", "Say what restoring a saved state would undo, and what it would keep.", s.planSnapshot),
+		put("/v1/operator/snapshot/take", "Bring back one job, variable, namespace or Kubernetes object of a saved state.", s.takeFromSnapshot),
 		put("/v1/operator/snapshot/release", "Start scheduling after another cluster's snapshot was restored.", s.releaseSnapshot),
 		put("/v1/system/gc", "Run garbage collection now.", s.systemGC),
 		put("/v1/system/reconcile/summaries", "Recompute the job summaries.", s.reconcileSummaries),

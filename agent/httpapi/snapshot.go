@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // saveSnapshot spools the archive to a file first, because clients want its digest in a header, and so that a
@@ -63,6 +64,29 @@ func (s *Server) verifySnapshot(q *request) (any, error) { return s.upload(q, ms
 
 // upload sends the request's archive to a server.
 func (s *Server) upload(q *request, to rpc.StreamMethod[msg.Chunk, msg.WriteMeta]) (any, error) {
+	out, err := uploadArchive(q, to, nil)
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return struct{ Index uint64 }{out.Index}, nil
+}
+
+func (s *Server) planSnapshot(q *request) (any, error) {
+	plan, err := uploadArchive(q, msg.SnapshotPlan, nil)
+	return plan, err
+}
+
+func (s *Server) takeFromSnapshot(q *request) (any, error) {
+	out, err := uploadArchive(q, msg.SnapshotTake, &trash.Ref{Namespace: q.query.RequestNamespace(), Kind: q.param("kind"), Name: q.param("name")})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return out.Restored, nil
+}
+
+func uploadArchive[Resp any](q *request, to rpc.StreamMethod[msg.Chunk, Resp], take *trash.Ref) (*Resp, error) {
 	ctx, cancel := context.WithCancel(q.r.Context())
 	defer cancel()
 	st, err := to.Open(ctx, q.servers())
@@ -70,16 +94,11 @@ func (s *Server) upload(q *request, to rpc.StreamMethod[msg.Chunk, msg.WriteMeta
 		return nil, err
 	}
 	defer st.Close()
-	if err := sendArchive(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes), q.r.Header.Get(api.VariableKeyHeader)); err != nil {
+	if err := sendArchive(st, http.MaxBytesReader(q.w, q.r.Body, MaxSnapshotBytes), q.r.Header.Get(api.VariableKeyHeader), take); err != nil {
 		return nil, bad("the snapshot ended early, nothing was restored: %v", err)
 	}
 	_ = st.CloseSend()
-	out, err := st.Recv()
-	if err != nil {
-		return nil, err
-	}
-	q.index(out.Index)
-	return struct{ Index uint64 }{out.Index}, nil
+	return st.Recv()
 }
 
 func (s *Server) releaseSnapshot(q *request) (any, error) {
@@ -99,15 +118,15 @@ type archiveSender interface{ Send(*msg.Chunk) error }
 
 // sendArchive streams a snapshot archive to a server. The server discards an archive whose last
 // chunk is not Done. Only read errors are returned: the server's reply explains a failed send.
-func sendArchive(to archiveSender, r io.Reader, key string) error {
-	for ; ; key = "" {
+func sendArchive(to archiveSender, r io.Reader, key string, take *trash.Ref) error {
+	for ; ; key, take = "", nil {
 		buf := make([]byte, archiveChunkBytes) // a sent one may be shared with the receiver
 		n, err := io.ReadFull(r, buf)
 		end := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if err != nil && !end {
 			return err
 		}
-		if to.Send(&msg.Chunk{Data: buf[:n], Done: end, VariableKey: key}) != nil || end {
+		if to.Send(&msg.Chunk{Data: buf[:n], Done: end, VariableKey: key, Take: take}) != nil || end {
 			return nil
 		}
 	}

@@ -188,7 +188,13 @@ func (s *Server) deletePool(q *request) (any, error) {
 }
 
 func (s *Server) deleteNamespace(q *request) (any, error) {
-	return q.written(msg.NamespaceDelete.Call(q.r.Context(), q.servers(), q.nameRequest()))
+	forever, err := q.flag("forever")
+	if err != nil {
+		return nil, err
+	}
+	r := q.nameRequest()
+	r.Forever = forever
+	return q.written(msg.NamespaceDelete.Call(q.r.Context(), q.servers(), r))
 }
 
 func (s *Server) deleteQuota(q *request) (any, error) {

@@ -156,6 +156,9 @@ func (s *Server) deleteVariable(q *request) (any, error) {
 		return nil, err
 	}
 	r.Lock = body.Lock
+	if r.Forever, err = q.flag("forever"); err != nil {
+		return nil, err
+	}
 	v, err := q.variableWritten(msg.VariableDelete.Call(q.r.Context(), q.servers(), r))
 	if err != nil {
 		return nil, err

@@ -122,7 +122,7 @@ func (c Config) Validate() error {
 	}
 	for name, age := range map[string]time.Duration{
 		"gc interval": c.GC.Interval, "eval_gc_threshold": c.GC.Eval, "batch_eval_gc_threshold": c.GC.BatchEval,
-		"job_gc_threshold": c.GC.Job, "node_gc_threshold": c.GC.Node, "deployment_gc_threshold": c.GC.Deployment,
+		"job_gc_threshold": c.GC.Job, "node_gc_threshold": c.GC.Node, "deployment_gc_threshold": c.GC.Deployment, "trash_gc_threshold": c.GC.Trash,
 	} {
 		if age < 0 {
 			return model.Errorf(model.CodeInvalid, "server: %s must not be negative", name)
@@ -155,6 +155,10 @@ type Deps struct {
 	Now func() time.Time
 	// LeaderTasks, if set, returns further work for each of this server's terms.
 	LeaderTasks func() []loop.Task
+	// Revive, if set, converts a Kubernetes object that comes back from the trash.
+	Revive objects.Reviver
+	// PlanRestore says what restoring the state of a snapshot would change.
+	PlanRestore operator.Planner
 }
 
 // Server is the server role of an agent.
@@ -260,7 +264,7 @@ func withDefaults(c control.GCConfig) control.GCConfig {
 	d := control.DefaultGC()
 	return control.GCConfig{
 		Interval: cmp.Or(c.Interval, d.Interval), Eval: cmp.Or(c.Eval, d.Eval), BatchEval: cmp.Or(c.BatchEval, d.BatchEval),
-		Job: cmp.Or(c.Job, d.Job), Node: cmp.Or(c.Node, d.Node), Deployment: cmp.Or(c.Deployment, d.Deployment),
+		Job: cmp.Or(c.Job, d.Job), Node: cmp.Or(c.Node, d.Node), Deployment: cmp.Or(c.Deployment, d.Deployment), Trash: cmp.Or(c.Trash, d.Trash),
 	}
 }
 
@@ -272,18 +276,18 @@ func (s *Server) register() {
 		Queries: s.cfg.Prometheus.URL != "", AwaitNodes: s.awaitNodes,
 	}
 	admit.New(admission).Register(srv)
-	s.objects = objects.New(objects.Config{Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now})
+	s.objects = objects.New(objects.Config{Store: d.Store, Host: d.Host, Secrets: s.secrets, Admission: admission, Now: d.Now, Revive: d.Revive})
 	s.objects.Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
 		Autoscaling: s.scaler.Explain,
 	}).Register(srv)
-	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless}).Register(srv)
+	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash}).Register(srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)
 	route.New(route.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.logins.Login}).Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
-		Reach: s.reach, Caller: srv.Caller(), Leaving: s.autopilot.Leaving, ReleaseBackup: s.backups.Release,
+		Reach: s.reach, Caller: srv.Caller(), Leaving: s.autopilot.Leaving, ReleaseBackup: s.backups.Release, PlanRestore: d.PlanRestore, Take: s.objects.Take,
 	}).Register(srv)
 	(&enroll.Handlers{ID: s.cfg.ID, Addr: s.cfg.Addr, Region: s.cfg.Region, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Reach: s.reach, Node: srv.Node}).Register(srv)
 	s.features.Register(srv)

@@ -4,12 +4,9 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -48,39 +45,13 @@ func (r *recovery) fetch(ctx context.Context, o *base.IO) (err error) {
 	if r.opened, err = r.Open(ctx, o, r.address); err != nil {
 		return err
 	}
-	runs, err := r.opened.Runs(ctx)
-	if errors.Is(err, engine.ErrDamaged) {
-		o.Say("Warning: %v", err)
-	} else if err != nil {
-		return err
-	}
-	if r.run, err = r.at.Run(runs); err != nil {
-		return err
-	}
-	dir, err := os.MkdirTemp("", "steppe-restore-")
+	saved, err := r.opened.State(ctx, o, r.at)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	dir = filepath.Join(dir, "state") // the restore sets the mode of its directory
-	if err := r.opened.Repository(engine.StateRepository).Restore(ctx, r.run.State, dir, nil); err != nil {
-		return fmt.Errorf("the state in the backup of %s: %w. -at chooses an earlier backup", r.time(), err)
-	}
-	region, err := os.ReadFile(filepath.Join(dir, backup.RegionFile))
-	if err != nil {
-		return err
-	}
-	r.region, r.keys = strings.TrimSpace(string(region)), map[string][]byte{}
-	files, err := os.ReadDir(filepath.Join(dir, backup.KeysDir))
-	for _, f := range files {
-		if err == nil && backup.IsSavedKey(f.Name()) {
-			r.keys[f.Name()], err = os.ReadFile(filepath.Join(dir, backup.KeysDir, f.Name()))
-		}
-	}
-	if err == nil {
-		r.snapshot, err = os.Open(filepath.Join(dir, backup.SnapshotFile))
-	}
-	return err
+	r.run, r.region = saved.Run, saved.Region
+	r.keys, r.snapshot = saved.Keys, saved.Snapshot
+	return nil
 }
 
 func (r *recovery) time() string { return base.Time(time.Unix(0, r.run.Started)) }

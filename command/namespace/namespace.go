@@ -15,6 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 var resource = base.Resource[tenancy.Namespace]{
@@ -102,9 +103,26 @@ func warnUnguarded(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
 // Delete is "namespace delete".
 var Delete = &base.Command{
 	Name: "namespace delete", Synopsis: "Delete a namespace", Args: "NAME", MinArgs: 1, MaxArgs: 1,
-	Long:    "This is refused while the namespace has jobs that have not ended. Jobs that have ended are deleted with it.",
+	Long:    "This is refused while the namespace has jobs that have not ended. Jobs that have ended go to the trash with it; see steppe undo.",
 	Example: "steppe namespace delete team-a",
-	New:     resource.Delete,
+	New:     func() base.Runner { return &remove{} },
+}
+
+type remove struct{ base.TrashOptions }
+
+func (r *remove) Flags(fs *flag.FlagSet) { r.TrashFlags(fs) }
+
+func (r *remove) Run(ctx context.Context, o *base.IO, args []string) error {
+	send := o.Client.Namespaces().Delete
+	if r.Forever {
+		send = o.Client.Namespaces().Erase
+	}
+	if err := send(ctx, args[0]); err != nil {
+		return err
+	}
+	o.Say("Namespace %s is deleted", base.Clean(args[0]))
+	r.SayTrashed(ctx, o, trash.Ref{Kind: trash.Namespace, Name: args[0]})
+	return nil
 }
 
 // List is "namespace list".

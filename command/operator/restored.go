@@ -3,22 +3,45 @@ package operator
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/command/volume"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/rewind"
 )
 
+// sayPlan lists what a restore is about to change.
+func sayPlan(o *base.IO, plan *rewind.Plan) {
+	whose := "this"
+	if plan.Foreign {
+		whose = "another"
+	}
+	o.Say("The snapshot is of %s cluster, from %s (%s).", whose, base.Time(time.Unix(0, plan.SavedAt)), base.Ago(plan.SavedAt))
+	if len(plan.Changes) == 0 {
+		o.Say("Restoring it will undo no change to a job, variable or setting.")
+	} else {
+		o.Say("Restoring it will undo what has changed since:")
+		o.Table([]string{"Effect", "Kind", "Name", "Note"}, base.Rows(plan.Changes, func(c rewind.Change) []string {
+			return []string{c.Effect, c.Kind, c.Name, base.Dash(c.Note)}
+		}))
+	}
+	for _, group := range base.Keys(plan.Unlisted) {
+		o.Print("%s: %d more", base.Clean(group), plan.Unlisted[group])
+	}
+	o.Say("Instances that started after the snapshot are replaced, unless they use volumes. Batch work that was under way then may run again.")
+}
+
 // sayNextSteps tells the operator what follows a restore.
-func sayNextSteps(ctx context.Context, o *base.IO) {
+func sayNextSteps(ctx context.Context, o *base.IO, otherTokens bool) {
 	config, _, err := o.Client.Cluster().SchedulerConfig(ctx)
 	if model.CodeOf(err) == model.CodeDenied { // older servers do not keep the operator's token across a restore
 		o.Say("The snapshot's tokens have replaced yours: set STEPPE_TOKEN to one of them. " +
 			"If the snapshot is of another cluster, nothing is scheduled until you run: steppe operator snapshot release")
 		return
 	}
-	if o.Client.Config().Token != "" {
+	if otherTokens && o.Client.Config().Token != "" {
 		o.Say("Your token still works. All other tokens are those of the snapshot.")
 	}
 	if err != nil {

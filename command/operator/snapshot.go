@@ -67,20 +67,51 @@ func writeWhole(path string, r io.Reader) (int64, error) {
 // SnapshotRestore is "operator snapshot restore".
 var SnapshotRestore = &base.Command{
 	Name: "operator snapshot restore", Synopsis: "Replace the cluster's state by a saved one", Args: "FILE", MinArgs: 1, MaxArgs: 1,
-	Long:    "The snapshot is verified before anything is replaced. Running tasks that are not part of the restored state are stopped. The token that you use for the restore stays valid. If the snapshot comes from another cluster, scheduling is paused until you run steppe operator snapshot release.",
+	Long: `First lists what the restore undoes, and asks if there is a terminal. To get a single job or variable back, use steppe undo instead.
+Jobs, variables and settings return to the snapshot, and tasks that it does not have are stopped. Volumes and loaded images stay as they are now.
+So do tokens and policies, unless the snapshot is another cluster's. Then yours is the only present token that stays valid,
+and scheduling is paused until you run steppe operator snapshot release.`,
 	Example: "steppe operator snapshot restore backup.snap",
 	New:     func() base.Runner { return &snapshotRestore{} },
 }
 
-type snapshotRestore struct{ keyOptions }
+type snapshotRestore struct {
+	keyOptions
+	yes, dryRun bool
+}
+
+func (s *snapshotRestore) Flags(fs *flag.FlagSet) {
+	s.keyOptions.Flags(fs)
+	fs.BoolVar(&s.yes, "yes", false, "Do not ask.")
+	fs.BoolVar(&s.dryRun, "dry-run", false, "Only list what the restore would undo.")
+}
 
 func (s *snapshotRestore) Run(ctx context.Context, o *base.IO, args []string) error {
-	if err := s.upload(ctx, o, args[0], o.Client.Cluster().RestoreSnapshotWithKey); err != nil {
-		return err
-	}
-	o.Say("Restored the state of %s", args[0])
-	sayNextSteps(ctx, o)
-	return nil
+	return s.upload(ctx, o, args[0], func(ctx context.Context, archive io.Reader, key string) error {
+		plan, err := o.Client.Cluster().PlanSnapshot(ctx, archive, key)
+		switch {
+		case model.CodeOf(err) == model.CodeNotFound && !s.dryRun:
+			o.Say("Warning: the agent or the leader is too old to say what the restore undoes. An old leader also takes back tokens and the places of volumes.")
+		case err != nil:
+			return err
+		default:
+			sayPlan(o, plan)
+		}
+		if s.dryRun {
+			return nil
+		}
+		if !s.yes && base.Terminal(o.In) != nil {
+			if err := o.Confirm(ctx); err != nil {
+				return err
+			}
+		}
+		if err := withArchive(args[0], func(r io.Reader) error { return o.Client.Cluster().RestoreSnapshotWithKey(ctx, r, key) }); err != nil {
+			return err
+		}
+		o.Say("Restored the state of %s", args[0])
+		sayNextSteps(ctx, o, plan == nil || plan.Foreign)
+		return nil
+	})
 }
 
 // SnapshotRelease is "operator snapshot release".

@@ -142,7 +142,7 @@ func logout(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
-	_, err = o.Client.Variables().Delete(ctx, model.RegistryLoginPath(host), nil, &api.Query{Namespace: model.DefaultNamespace})
+	_, err = o.Client.Variables().Delete(ctx, model.RegistryLoginPath(host), nil, api.Forever(&api.Query{Namespace: model.DefaultNamespace}))
 	if model.CodeOf(err) == model.CodeNotFound {
 		return model.Errorf(model.CodeNotFound, "there is no login for %s: see steppe registry list", host)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // Commands lists the commands of this package.
@@ -138,24 +139,31 @@ func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
 
 var purgeCommand = &base.Command{
 	Name: "var purge", Synopsis: "Delete a variable and its previous values", Args: "PATH", MinArgs: 1, MaxArgs: 1,
-	Long:    "It is not an error if the variable does not exist.",
+	Long:    "The variable stays in the trash for seven days, still encrypted, and steppe undo var PATH brings it back.\nIt is not an error if it does not exist.",
 	Example: "steppe var purge db/main",
 	New:     func() base.Runner { return &purge{} },
 }
 
-type purge struct{ cas *uint64 }
+type purge struct {
+	base.TrashOptions
+	cas *uint64
+}
 
-func (p *purge) Flags(fs *flag.FlagSet) { checkIndexFlag(fs, &p.cas) }
+func (p *purge) Flags(fs *flag.FlagSet) {
+	checkIndexFlag(fs, &p.cas)
+	p.TrashFlags(fs)
+}
 
 func (p *purge) Run(ctx context.Context, o *base.IO, args []string) error {
 	path := cleanPath(args[0])
-	_, err := o.Client.Variables().Delete(ctx, path, p.cas, nil)
+	_, err := o.Client.Variables().Delete(ctx, path, p.cas, p.TrashQuery(nil))
 	if model.CodeOf(err) == model.CodeNotFound {
 		o.Say("Nothing was purged: %v", named(o, path, err))
 		return nil
 	}
 	if err == nil {
 		o.Say("Purged variable %q", path)
+		p.SayTrashed(ctx, o, trash.Ref{Kind: trash.Variable, Name: path})
 	}
 	return err
 }

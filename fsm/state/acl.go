@@ -123,7 +123,9 @@ func KeepAccess(scratch *Store, ours *Snapshot) bool {
 		return false
 	}
 	x := scratch.Begin(scratch.Snapshot().Index())
-	x.Put(ours.Feature())
+	if ours.FeatureLevel() > x.FeatureLevel() {
+		x.Put(ours.Feature())
+	}
 	for _, sec := range sections {
 		if strings.HasPrefix(sec.name, "acl_") {
 			_ = sec.visit(ours, copier{x}) // a copier does not fail

@@ -223,3 +223,11 @@ func (s *Snapshot) Request(id string) *Request {
 func (s *Snapshot) Requests() iter.Seq[*Request] {
 	return requestSchema.tree(s, requestsByAge).Scan(nil, nil, false)
 }
+
+// StoppedJobs counts the stopped jobs of a namespace, without launches.
+func (s *Snapshot) StoppedJobs(namespace string) (count int) {
+	for range jobSchema.tree(s, jobsStopped).Scan(func(j *model.Job) int { return strings.Compare(j.Namespace, namespace) }, nil, false) {
+		count++
+	}
+	return count
+}

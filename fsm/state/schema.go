@@ -54,6 +54,7 @@ const (
 	jobsByParent   = 1
 	jobsByToken    = 2
 	jobsByNodePort = 3
+	jobsStopped    = 4
 	nodesByPool    = 1
 	evalsByCreate  = 1
 	evalsByJob     = 2
@@ -164,6 +165,10 @@ var jobSchema = declare(schema[model.Job]{
 			has: func(j *model.Job) bool { return j.ParentID != "" && j.DispatchIdempotencyToken != "" },
 		},
 		{order: func(a, b *model.Job) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) }, has: hasNodePort},
+		{
+			order: func(a, b *model.Job) int { return comparePair(a.Namespace, a.ID, b.Namespace, b.ID) },
+			has:   func(j *model.Job) bool { return j.Stop && !j.IsChild() },
+		},
 	},
 })
 

@@ -84,6 +84,8 @@ func declarations() map[string]declaration {
 		"GET /v1/operator/join-tokens":             {answer: "[]join.Token"},
 		"DELETE /v1/operator/join-token/{id}":      {answer: none},
 		"PUT /v1/operator/snapshot":                {rawBody: archive},
+		"PUT /v1/operator/snapshot/plan":           {rawBody: archive},
+		"PUT /v1/operator/snapshot/take":           {rawBody: archive},
 		"PUT /v1/operator/snapshot/verify":         {rawBody: archive},
 	}
 	declareResources(all)

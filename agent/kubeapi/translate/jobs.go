@@ -134,6 +134,14 @@ func (t *translation) register(list *[]msg.JobRegisterRequest, file []byte, have
 		r.KeepScaled = !t.Rescales && slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).Autoscaled)
 		keepSet(job, have)
 	}
+	if old := t.Revived; old != nil && old.ID == job.ID {
+		keepSet(job, old)
+		for _, g := range job.TaskGroups {
+			if was := old.Group(g.Name); was != nil && t.Key.Scalable() {
+				g.Count = g.ClampCount(was.Count)
+			}
+		}
+	}
 	*list = append(*list, r)
 	return nil
 }

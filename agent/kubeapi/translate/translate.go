@@ -6,7 +6,7 @@
 //   - A job is written only if its file changes, or its workload has been waiting.
 //   - A job that was changed by other means since its manifest was applied is overwritten only by a change to its own
 //     workload. A finished batch job is never run again.
-//   - A deletion is never refused.
+//   - A deletion is never refused for what it does to other objects.
 package translate
 
 import (
@@ -43,6 +43,8 @@ type Change struct {
 	Source []byte
 	// Rescales is set if the client has changed the number of replicas. Otherwise a job keeps its count.
 	Rescales bool
+	// Revived is the earlier job of a workload that comes back from the trash, whose count and set it keeps.
+	Revived *model.Job
 }
 
 // Refusal is the error for an object that cannot be converted.

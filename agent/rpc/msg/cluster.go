@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 //go:generate go tool msgp -file cluster.go -tests=false -io=false
@@ -296,6 +297,8 @@ type Chunk struct {
 	Done bool
 	// VariableKey, in the first chunk of an upload, is the key of the archive's variables, or "none".
 	VariableKey string `msg:",omitempty"`
+	// Take, in the first chunk for SnapshotTake, names the item.
+	Take *trash.Ref `msg:",omitempty"`
 }
 
 // SystemGCRequest garbage-collects all finished objects now, regardless of their age.

@@ -4,6 +4,7 @@ package msg
 
 import (
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/trash"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -1293,12 +1294,16 @@ func (z *CASResponse) Msgsize() (s int) {
 func (z *Chunk) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.VariableKey == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Take == nil {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1318,6 +1323,19 @@ func (z *Chunk) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "VariableKey"
 			o = append(o, 0xab, 0x56, 0x61, 0x72, 0x69, 0x61, 0x62, 0x6c, 0x65, 0x4b, 0x65, 0x79)
 			o = msgp.AppendString(o, z.VariableKey)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Take"
+			o = append(o, 0xa4, 0x54, 0x61, 0x6b, 0x65)
+			if z.Take == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Take.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Take")
+					return
+				}
+			}
 		}
 	}
 	return
@@ -1365,6 +1383,23 @@ func (z *Chunk) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "VariableKey")
 				return
 			}
+		case "Take":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Take = nil
+			} else {
+				if z.Take == nil {
+					z.Take = new(trash.Ref)
+				}
+				bts, err = z.Take.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Take")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1379,7 +1414,12 @@ func (z *Chunk) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Chunk) Msgsize() (s int) {
-	s = 1 + 5 + msgp.BytesPrefixSize + len(z.Data) + 4 + msgp.StringPrefixSize + len(z.Err) + 5 + msgp.BoolSize + 12 + msgp.StringPrefixSize + len(z.VariableKey)
+	s = 1 + 5 + msgp.BytesPrefixSize + len(z.Data) + 4 + msgp.StringPrefixSize + len(z.Err) + 5 + msgp.BoolSize + 12 + msgp.StringPrefixSize + len(z.VariableKey) + 5
+	if z.Take == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Take.Msgsize()
+	}
 	return
 }
 

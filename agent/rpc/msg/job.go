@@ -40,6 +40,8 @@ type JobDeregisterRequest struct {
 	Purge           bool
 	EvalPriority    int
 	NoShutdownDelay bool
+	// Forever erases a purged job instead of moving it to the trash.
+	Forever bool `msg:",omitempty"`
 }
 
 // JobEvaluateRequest makes the scheduler look at a job again.

@@ -95,26 +95,44 @@ func (z *EvalDeleteRequest) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *JobDeregisterRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 5
-	// string "WriteOptions"
-	o = append(o, 0x85, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
-	o, err = z.WriteOptions.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "WriteOptions")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.Forever == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
-	// string "JobID"
-	o = append(o, 0xa5, 0x4a, 0x6f, 0x62, 0x49, 0x44)
-	o = msgp.AppendString(o, z.JobID)
-	// string "Purge"
-	o = append(o, 0xa5, 0x50, 0x75, 0x72, 0x67, 0x65)
-	o = msgp.AppendBool(o, z.Purge)
-	// string "EvalPriority"
-	o = append(o, 0xac, 0x45, 0x76, 0x61, 0x6c, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
-	o = msgp.AppendInt(o, z.EvalPriority)
-	// string "NoShutdownDelay"
-	o = append(o, 0xaf, 0x4e, 0x6f, 0x53, 0x68, 0x75, 0x74, 0x64, 0x6f, 0x77, 0x6e, 0x44, 0x65, 0x6c, 0x61, 0x79)
-	o = msgp.AppendBool(o, z.NoShutdownDelay)
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "WriteOptions"
+		o = append(o, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+		o, err = z.WriteOptions.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "WriteOptions")
+			return
+		}
+		// string "JobID"
+		o = append(o, 0xa5, 0x4a, 0x6f, 0x62, 0x49, 0x44)
+		o = msgp.AppendString(o, z.JobID)
+		// string "Purge"
+		o = append(o, 0xa5, 0x50, 0x75, 0x72, 0x67, 0x65)
+		o = msgp.AppendBool(o, z.Purge)
+		// string "EvalPriority"
+		o = append(o, 0xac, 0x45, 0x76, 0x61, 0x6c, 0x50, 0x72, 0x69, 0x6f, 0x72, 0x69, 0x74, 0x79)
+		o = msgp.AppendInt(o, z.EvalPriority)
+		// string "NoShutdownDelay"
+		o = append(o, 0xaf, 0x4e, 0x6f, 0x53, 0x68, 0x75, 0x74, 0x64, 0x6f, 0x77, 0x6e, 0x44, 0x65, 0x6c, 0x61, 0x79)
+		o = msgp.AppendBool(o, z.NoShutdownDelay)
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Forever"
+			o = append(o, 0xa7, 0x46, 0x6f, 0x72, 0x65, 0x76, 0x65, 0x72)
+			o = msgp.AppendBool(o, z.Forever)
+		}
+	}
 	return
 }
 
@@ -166,6 +184,12 @@ func (z *JobDeregisterRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NoShutdownDelay")
 				return
 			}
+		case "Forever":
+			z.Forever, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Forever")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -180,7 +204,7 @@ func (z *JobDeregisterRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *JobDeregisterRequest) Msgsize() (s int) {
-	s = 1 + 13 + z.WriteOptions.Msgsize() + 6 + msgp.StringPrefixSize + len(z.JobID) + 6 + msgp.BoolSize + 13 + msgp.IntSize + 16 + msgp.BoolSize
+	s = 1 + 13 + z.WriteOptions.Msgsize() + 6 + msgp.StringPrefixSize + len(z.JobID) + 6 + msgp.BoolSize + 13 + msgp.IntSize + 16 + msgp.BoolSize + 8 + msgp.BoolSize
 	return
 }
 

@@ -23,6 +23,8 @@ type NodePoolUpsertRequest struct {
 type NameRequest struct {
 	WriteOptions
 	Name string
+	// Forever erases a namespace instead of moving it to the trash.
+	Forever bool `msg:",omitempty"`
 }
 
 // NamespacesResponse lists namespaces.

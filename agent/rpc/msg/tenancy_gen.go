@@ -11,17 +11,35 @@ import (
 // MarshalMsg implements msgp.Marshaler
 func (z *NameRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
-	// string "WriteOptions"
-	o = append(o, 0x82, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
-	o, err = z.WriteOptions.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "WriteOptions")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Forever == false {
+		zb0001Len--
+		zb0001Mask |= 0x4
 	}
-	// string "Name"
-	o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
-	o = msgp.AppendString(o, z.Name)
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "WriteOptions"
+		o = append(o, 0xac, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4f, 0x70, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+		o, err = z.WriteOptions.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "WriteOptions")
+			return
+		}
+		// string "Name"
+		o = append(o, 0xa4, 0x4e, 0x61, 0x6d, 0x65)
+		o = msgp.AppendString(o, z.Name)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Forever"
+			o = append(o, 0xa7, 0x46, 0x6f, 0x72, 0x65, 0x76, 0x65, 0x72)
+			o = msgp.AppendBool(o, z.Forever)
+		}
+	}
 	return
 }
 
@@ -55,6 +73,12 @@ func (z *NameRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Name")
 				return
 			}
+		case "Forever":
+			z.Forever, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Forever")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -69,7 +93,7 @@ func (z *NameRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *NameRequest) Msgsize() (s int) {
-	s = 1 + 13 + z.WriteOptions.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Name)
+	s = 1 + 13 + z.WriteOptions.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Name) + 8 + msgp.BoolSize
 	return
 }
 

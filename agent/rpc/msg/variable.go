@@ -60,6 +60,8 @@ type VariableRequest struct {
 	Items map[string]string
 	CAS   *uint64
 	Lock  *model.VariableLock `msg:",omitempty"`
+	// Forever erases a deleted variable instead of moving it to the trash.
+	Forever bool `msg:",omitempty"`
 }
 
 // VariableResponse is the variable as written or, if Conflict is set, the current one that failed the

@@ -563,12 +563,16 @@ func (z VariableKeyResponse) Msgsize() (s int) {
 func (z *VariableRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Lock == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.Forever == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -611,6 +615,11 @@ func (z *VariableRequest) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Forever"
+			o = append(o, 0xa7, 0x46, 0x6f, 0x72, 0x65, 0x76, 0x65, 0x72)
+			o = msgp.AppendBool(o, z.Forever)
 		}
 	}
 	return
@@ -708,6 +717,12 @@ func (z *VariableRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Forever":
+			z.Forever, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Forever")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -741,6 +756,7 @@ func (z *VariableRequest) Msgsize() (s int) {
 	} else {
 		s += z.Lock.Msgsize()
 	}
+	s += 8 + msgp.BoolSize
 	return
 }
 

@@ -127,7 +127,22 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := cmp.Or(checkMeshPort(snap, job), checkPolicies(job)); err != nil {
 		return err
 	}
-	return checkPlace(snap, job)
+	return cmp.Or(checkPlace(snap, job), checkStopped(snap, job))
+}
+
+// maxStoppedJobs is the number of stopped jobs at which a namespace takes no new job. Nothing collects them, and a stop
+// must never be refused.
+const maxStoppedJobs = 5000
+
+func checkStopped(snap *state.Snapshot, job *model.Job) error {
+	if snap.Job(job.Namespace, job.ID) != nil {
+		return nil
+	}
+	if stopped := snap.StoppedJobs(job.Namespace); stopped >= maxStoppedJobs {
+		return model.Errorf(model.CodeConflict, "namespace %q has %d stopped jobs, and takes no new job while it has %d or more: "+
+			"delete those that are not needed with steppe job stop -purge -namespace %[1]s JOB", job.Namespace, stopped, maxStoppedJobs)
+	}
+	return nil
 }
 
 func checkPriority(p int) error {
@@ -237,7 +252,7 @@ func (h *Handlers) jobDeregister(ctx context.Context, r *msg.JobDeregisterReques
 		}
 	}
 	out, err := h.propose(ctx, r.RequestID, &fsm.DeregisterJob{
-		Namespace: ns, ID: r.JobID, Purge: r.Purge, Eval: h.eval(job, model.TriggerJobDeregister, r.EvalPriority, r.RequestID),
+		Namespace: ns, ID: r.JobID, Purge: r.Purge, Forever: r.Forever, Eval: h.eval(job, model.TriggerJobDeregister, r.EvalPriority, r.RequestID),
 	}, before...)
 	if err != nil {
 		return nil, err

@@ -39,7 +39,7 @@ func (h *Handlers) namespaceUpsert(ctx context.Context, r *msg.NamespaceUpsertRe
 }
 
 func (h *Handlers) namespaceDelete(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
-	return h.tenancy(ctx, r.RequestID, &fsm.DeleteNamespace{Name: r.Name})
+	return h.tenancy(ctx, r.RequestID, &fsm.DeleteNamespace{Name: r.Name, Forever: r.Forever})
 }
 
 // quotaUpsert creates or changes a quota. A limit that names no region is for this one.

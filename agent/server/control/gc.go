@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/standing"
+	"github.com/steppe-project/steppe/model/trash"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -28,19 +31,21 @@ type GCConfig struct {
 	Eval time.Duration
 	// BatchEval is for those of batch jobs; default 24 h.
 	BatchEval time.Duration
-	// Job is for jobs that are stopped, or batch jobs that are done; default 4 h.
+	// Job is for batch jobs and launches that are done; default 4 h.
 	Job time.Duration
 	// Node is for nodes that are down; default 24 h.
 	Node time.Duration
 	// Deployment is for deployments that have ended; default 1 h.
 	Deployment time.Duration
+	// Trash is for the items in the trash; default 7 days. With 0 they stay, so a forced collection does not empty it.
+	Trash time.Duration
 }
 
 // DefaultGC returns the default ages.
 func DefaultGC() GCConfig {
 	return GCConfig{
 		Interval: 5 * time.Minute, Eval: time.Hour, BatchEval: 24 * time.Hour, Job: 4 * time.Hour,
-		Node: 24 * time.Hour, Deployment: time.Hour,
+		Node: 24 * time.Hour, Deployment: time.Hour, Trash: trash.DefaultRetention,
 	}
 }
 
@@ -48,7 +53,7 @@ func DefaultGC() GCConfig {
 //
 //   - an evaluation while one of its allocations stays;
 //   - an allocation until it has ended on its node and the scheduler no longer needs it;
-//   - a job while it has a live evaluation or allocation;
+//   - every job but a finished launch, or a finished batch job that nothing refers to, which goes to the trash;
 //   - a node while an allocation may run on it.
 //
 // The state machine checks the choices again when it applies them.
@@ -94,6 +99,7 @@ func collectGarbage(snap *state.Snapshot, now time.Time, cfg GCConfig) []fsm.Com
 	s.deployments()
 	s.nodes()
 	s.flush()
+	s.expireTrash()
 	return s.cmds
 }
 
@@ -130,19 +136,73 @@ func (s *gcPass) old(unixNano int64, age time.Duration) bool {
 	return s.now.Sub(time.Unix(0, unixNano)) >= age
 }
 
-// jobs chooses dead jobs. A job is collected with all its evaluations and allocations, or not at
-// all.
-func (s *gcPass) jobs() {
-	for job := range s.snap.Jobs(state.Range{}) {
-		batch := job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch
-		if job.Status != model.JobStatusDead || !job.Stop && (!batch || job.IsTemplate()) {
-			continue
+// expireTrash erases the items that have been in the trash for long enough.
+func (s *gcPass) expireTrash() {
+	var expired []trash.Ref
+	for item := range s.snap.Trash(model.AllNamespaces) {
+		if s.cfg.Trash > 0 && s.old(item.DeleteTime, s.cfg.Trash) {
+			expired = append(expired, item.Ref)
 		}
-		s.job(job)
+	}
+	for some := range slices.Chunk(expired, maxCollect) {
+		s.cmds = append(s.cmds, proposal.Of(&fsm.EraseTrash{Items: some}))
 	}
 }
 
-func (s *gcPass) job(job *model.Job) {
+// jobs chooses finished jobs. A job is collected with all its evaluations and allocations, or not at
+// all.
+func (s *gcPass) jobs() {
+	awaited := awaitedJobs(s.snap)
+	for job := range s.snap.Jobs(state.Range{}) {
+		batch := job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch
+		switch {
+		case job.Status != model.JobStatusDead:
+		case job.IsChild():
+			s.job(job, s.cfg.Job)
+		case batch && !job.Stop && !awaited[model.NamespacedID{Namespace: job.Namespace, ID: job.ID}]:
+			if age, expires := s.lifetime(job); expires {
+				s.job(job, age)
+			}
+		}
+	}
+}
+
+// awaitedJobs returns the jobs that others depend on, which could not start again without them.
+func awaitedJobs(snap *state.Snapshot) map[model.NamespacedID]bool {
+	awaited := map[model.NamespacedID]bool{}
+	for job := range seq.Filter(snap.Jobs(state.Range{}), (*model.Job).HasDependencies) {
+		for _, g := range job.TaskGroups {
+			for _, d := range job.DependenciesOf(g) {
+				if !job.IsLocalDependency(d) {
+					awaited[job.DependencyTarget(d)] = true
+				}
+			}
+		}
+	}
+	return awaited
+}
+
+// lifetime returns how long a finished batch job stays. One with a tagged version stays until it is deleted. So does one
+// that was applied, because the next apply would run it again, unless its manifest asks for its removal.
+func (s *gcPass) lifetime(job *model.Job) (age time.Duration, expires bool) {
+	if seq.Any(s.snap.JobVersions(job.Namespace, job.ID), func(v *model.Job) bool { return v.VersionTag != nil }) {
+		return 0, false
+	}
+	o := s.snap.ObjectOfJob(job.Namespace, job.ID)
+	if o == nil {
+		return s.cfg.Job, job.Meta[standing.SetMeta] == ""
+	}
+	var manifest struct {
+		Spec struct{ TTLSecondsAfterFinished json.Number }
+	}
+	if json.Unmarshal(o.Manifest, &manifest) != nil {
+		return 0, false
+	}
+	ttl, err := time.ParseDuration(manifest.Spec.TTLSecondsAfterFinished.String() + "s")
+	return max(s.cfg.Job, ttl), err == nil
+}
+
+func (s *gcPass) job(job *model.Job, age time.Duration) {
 	last := job.SubmitTime
 	var evals, allocs []string
 	for e := range s.snap.EvalsByJob(job.Namespace, job.ID) {
@@ -159,7 +219,10 @@ func (s *gcPass) job(job *model.Job) {
 		last = max(last, a.ModifyTime)
 		allocs = append(allocs, a.ID)
 	}
-	if !s.old(last, s.cfg.Job) {
+	if !s.old(last, age) {
+		return
+	}
+	if item := s.snap.JobItem(job); item != nil && item.Weight() > trash.MaxBytes {
 		return
 	}
 	for _, id := range append(evals, allocs...) {

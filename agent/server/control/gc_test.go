@@ -11,6 +11,8 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/standing"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -116,7 +118,7 @@ func newGCWorld(t *testing.T) *gcWorld {
 func TestCollect(t *testing.T) {
 	needed := []string{
 		"alloc ending-running", "alloc half-complete", "alloc half-running", "alloc live-failed", "alloc live-running",
-		"job ending", "job half", "job live", "node n1",
+		"job ending", "job gone", "job half", "job live", "node n1",
 	}
 	t.Run("young things stay", func(t *testing.T) {
 		w := newGCWorld(t)
@@ -227,5 +229,48 @@ func missingStays(t *testing.T, kind string) {
 	w.collect(late, DefaultGC())
 	if w.Store.Snapshot().Alloc("lost") != nil {
 		t.Fatal("what has something in its place is kept")
+	}
+}
+
+func TestCollectorKeepsWhatUsersMade(t *testing.T) {
+	w := &gcWorld{memlog.New(), t}
+	w.Must(&fsm.FeatureLevel{Level: feature.Newest})
+	w.Must(&fsm.RegisterNode{Node: &model.Node{ID: "n1", Status: model.NodeStatusReady}})
+	const ns = model.DefaultNamespace
+	for _, kind := range []string{model.JobTypeService, model.JobTypeSystem, model.JobTypeBatch} {
+		w.Must(&fsm.DeregisterJob{Namespace: ns, ID: w.job(kind, kind).ID})
+	}
+	template := w.Store.Snapshot().Job(ns, model.JobTypeBatch).Copy()
+	template.ID, template.ParameterizedJob = "template", &model.ParameterizedJobConfig{}
+	template.TaskGroups[0].DependsOn = []*model.Dependency{{Job: "awaited"}}
+	w.Must(&fsm.RegisterJob{Job: template})
+	for _, id := range []string{"applied", "awaited", "object", "plain", "tagged", "ttl"} {
+		job := w.job(id, model.JobTypeBatch).Copy()
+		if id == "applied" {
+			job.Meta = map[string]string{standing.SetMeta: "shop"}
+			w.Must(&fsm.RegisterJob{Job: job})
+		}
+		w.place(w.Store.Snapshot().Job(ns, id), id)
+		w.report(id, model.ClientComplete)
+	}
+	w.Must(&fsm.TagVersion{Namespace: ns, ID: "tagged", Name: "good"})
+	for id, manifest := range map[string]string{"object": `{}`, "ttl": `{"spec":{"ttlSecondsAfterFinished":"0"}}`} {
+		w.Must(&fsm.WriteObjects{Put: []kube.Object{{Key: kube.Key{Namespace: ns, Kind: "Job", Name: id}, Job: id, Manifest: []byte(manifest)}}})
+	}
+	const day = 24 * time.Hour
+	for _, pass := range []struct {
+		after   time.Duration
+		cfg     GCConfig
+		trashed int
+	}{{0, GCConfig{}, 2}, {day, GCConfig{}, 2}, {6 * day, DefaultGC(), 2}, {30 * day, DefaultGC(), 0}} {
+		w.collect(w.Now().Add(pass.after), pass.cfg)
+		const want = "[alloc applied alloc awaited alloc object alloc tagged " +
+			"job applied job awaited job batch job object job service job system job tagged job template node n1]"
+		if got := fmt.Sprint(w.left()); got != want {
+			t.Errorf("after %s: left %s, want %s", pass.after, got, want)
+		}
+		if got := w.Store.Snapshot().Count(state.TableTrash); got != pass.trashed {
+			t.Errorf("after %s: %d items in the trash, want %d", pass.after, got, pass.trashed)
+		}
 	}
 }

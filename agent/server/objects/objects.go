@@ -1,5 +1,5 @@
 // Package objects writes Kubernetes objects on the leader, each change with its jobs, variables and policies in one
-// log entry.
+// log entry. An undo takes the same way, since what comes back from the trash may be any of these.
 //
 // Contract and invariants:
 //
@@ -36,6 +36,8 @@ type Config struct {
 	// Admission is that of the server. Its Store and Proposer are replaced for each rehearsal.
 	Admission admit.Config
 	Now       func() time.Time
+	// Revive may be nil on a server without the Kubernetes API.
+	Revive Reviver
 }
 
 // Handlers answers the calls of this package.
@@ -52,6 +54,8 @@ func New(cfg Config) *Handlers { return &Handlers{cfg: cfg, turn: make(chan stru
 func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.ObjectsWrite, h.Write)
 	rpc.Handle(srv, msg.ObjectsIndex, h.index)
+	rpc.Handle(srv, msg.TrashUndo, h.undo)
+	rpc.Handle(srv, msg.TrashErase, h.erase)
 }
 
 func (h *Handlers) index(ctx context.Context, _ *msg.Empty) (*msg.WriteMeta, error) {

@@ -23,6 +23,9 @@ func (h *Handlers) WriteRecord(ctx context.Context, r *msg.VariableRequest) (*ms
 	if r.CAS != nil || r.Lock != nil {
 		return nil, model.Errorf(model.CodeInvalid, "%q stands for a Kubernetes object, and takes neither a check index nor a lock: use kubectl or steppe apply", r.Path)
 	}
+	if r.Forever {
+		return nil, model.Errorf(model.CodeInvalid, "%q stands for a Kubernetes object: delete it without -forever, and then run steppe undo -erase", r.Path)
+	}
 	v := &model.Variable{Namespace: r.RequestNamespace(), Path: r.Path, Items: r.Items}
 	write := &msg.ObjectsWriteRequest{WriteOptions: r.WriteOptions}
 	if len(r.Items) > 0 {

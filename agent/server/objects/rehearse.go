@@ -44,6 +44,14 @@ func (r *rehearsal) apply(ctx context.Context, body fsm.Body) (any, error) {
 	return outcomes[0].Value, outcomes[0].Err
 }
 
+// stage returns a fork of a state, and the admission that writes to it.
+func (h *Handlers) stage(snap *state.Snapshot) (*rehearsal, *admit.Handlers) {
+	stage := &rehearsal{machine: fsm.NewAt(h.cfg.Store.Fork(snap), h.cfg.Store.MaxLevel()), now: h.cfg.Now()}
+	cfg := h.cfg.Admission
+	cfg.Store, cfg.Proposer = stage.machine.Store(), stage
+	return stage, admit.New(cfg)
+}
+
 // rehearse returns the command for a request, and the response as far as it is known before the commit.
 func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.ObjectsWriteRequest) (*fsm.WriteObjects, *msg.ObjectsWriteResponse, error) {
 	write := &fsm.WriteObjects{Bases: r.Bases, Delete: r.Delete}
@@ -69,10 +77,7 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 	if write.Stale(snap) || slices.ContainsFunc(r.Jobs, func(j msg.JobRegisterRequest) bool { return jobChanged(snap, &j, r.Purge) }) {
 		return nil, stale, nil
 	}
-	stage := &rehearsal{machine: fsm.NewAt(h.cfg.Store.Fork(snap), h.cfg.Store.MaxLevel()), now: h.cfg.Now()}
-	cfg := h.cfg.Admission
-	cfg.Store, cfg.Proposer = stage.machine.Store(), stage
-	admission := admit.New(cfg)
+	stage, admission := h.stage(snap)
 	out, err := admission.WriteParts(ctx, r)
 	if err != nil {
 		return nil, nil, err
@@ -94,8 +99,14 @@ func (h *Handlers) rehearse(ctx context.Context, snap *state.Snapshot, r *msg.Ob
 			return nil, nil, err
 		}
 	}
+	if len(r.Purge)+len(r.Delete)+len(r.Variables) > 1 { // deletions that fit the trash one by one may not fit together
+		whole, _ := h.stage(snap)
+		if _, err := whole.apply(ctx, write); err != nil {
+			return nil, nil, err
+		}
+	}
 	out.Index = snap.Index()
-	return write, out, checkNamespaces(cfg.Store.Snapshot(), write.Put)
+	return write, out, checkNamespaces(stage.machine.Store().Snapshot(), write.Put)
 }
 
 func (h *Handlers) variableCommands(ctx context.Context, list []msg.VariableRequest) (commands []fsm.Body, err error) {

@@ -28,12 +28,16 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // Config is what Handlers needs. All fields are required.
 type Config struct {
 	// ReleaseBackup ends the hold of a cluster that was restored from a backup.
 	ReleaseBackup func(context.Context, *msg.BackupReleaseRequest) (*msg.BackupReleaseResponse, error)
+	PlanRestore   Planner
+	// Take brings one item of a saved state back.
+	Take func(context.Context, *state.Snapshot, trash.Ref) (*msg.TrashResponse, error)
 	// ID is this server's ID.
 	ID    string
 	Store *state.Store
@@ -83,6 +87,8 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.HandleStream(srv, msg.SnapshotSave, h.snapshotSave)
 	rpc.HandleStream(srv, msg.SnapshotRestore, h.snapshotRestore)
 	rpc.HandleStream(srv, msg.SnapshotVerify, h.snapshotVerify)
+	rpc.HandleStream(srv, msg.SnapshotPlan, h.snapshotPlan)
+	rpc.HandleStream(srv, msg.SnapshotTake, h.snapshotTake)
 }
 
 // meta returns the QueryMeta for a response that is not read from a table of the state.

@@ -10,7 +10,10 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/secrets"
+	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/rewind"
+	"github.com/steppe-project/steppe/model/trash"
 )
 
 // chunkBytes is how much of an archive one message carries.
@@ -96,8 +99,45 @@ func (h *Handlers) snapshotVerify(ctx context.Context, st *rpc.Stream[msg.WriteM
 	return st.Send(&msg.WriteMeta{Index: meta.Index})
 }
 
+// Planner says what restoring the state of a snapshot would change.
+type Planner func(ctx context.Context, state io.Reader) (*rewind.Plan, error)
+
+func (h *Handlers) snapshotPlan(ctx context.Context, st *rpc.Stream[rewind.Plan, msg.Chunk]) error {
+	ctx, archive := upload(ctx, st)
+	var plan *rewind.Plan
+	meta, err := h.cfg.Host.ReadSnapshot(ctx, archive, func(ctx context.Context, r io.Reader) (err error) {
+		plan, err = h.cfg.PlanRestore(ctx, r)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	plan.SavedAt = meta.Created.UnixNano()
+	return st.Send(plan)
+}
+
+func (h *Handlers) snapshotTake(ctx context.Context, st *rpc.Stream[msg.TrashResponse, msg.Chunk]) error {
+	ctx, archive := upload(ctx, st)
+	ref := archive.take
+	saved := state.New()
+	if _, err := h.cfg.Host.ReadSnapshot(ctx, archive, func(_ context.Context, r io.Reader) error { return saved.Restore(r) }); err != nil {
+		return err
+	}
+	if ref == nil || ref.Kind == "" || ref.Name == "" || ref.Namespace == model.AllNamespaces {
+		return model.Errorf(model.CodeInvalid, "give the kind, the name and one namespace of what to take out of the snapshot")
+	}
+	out, err := h.cfg.Take(ctx, saved.Snapshot(), *ref)
+	if err != nil {
+		return err
+	}
+	return st.Send(out)
+}
+
+// chunkSource is the receiving side of an upload.
+type chunkSource interface{ Recv() (*msg.Chunk, error) }
+
 // upload returns the archive, and a context with the key that came in its first message.
-func upload(ctx context.Context, st *rpc.Stream[msg.WriteMeta, msg.Chunk]) (context.Context, io.Reader) {
+func upload(ctx context.Context, st chunkSource) (context.Context, *chunkReader) {
 	r := &chunkReader{st: st}
 	_, r.err = r.Read(nil)
 	return secrets.WithKey(ctx, r.key), r
@@ -105,7 +145,8 @@ func upload(ctx context.Context, st *rpc.Stream[msg.WriteMeta, msg.Chunk]) (cont
 
 // chunkReader reads what arrives in messages.
 type chunkReader struct {
-	st   *rpc.Stream[msg.WriteMeta, msg.Chunk]
+	st   chunkSource
+	take *trash.Ref
 	rest []byte
 	done bool
 	key  string
@@ -133,6 +174,7 @@ func (r *chunkReader) Read(p []byte) (int, error) {
 		r.rest = c.Data
 		r.done = c.Done
 		r.key = c.VariableKey
+		r.take = c.Take
 	}
 	n := copy(p, r.rest)
 	r.rest = r.rest[n:]

@@ -28,6 +28,8 @@ type Config struct {
 	Secrets   *secrets.Handlers
 	// Leaderless, if set, returns the state for stale reads while no leader is known, and nil otherwise.
 	Leaderless func() *state.Snapshot
+	// TrashRetention is how long the trash keeps an item.
+	TrashRetention time.Duration
 }
 
 // Queries holds the read handlers.
@@ -85,6 +87,7 @@ func (q *Queries) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.IngressGet, q.ingressGet)
 	rpc.Handle(srv, msg.MeshStatus, q.meshStatus)
 	rpc.Handle(srv, msg.ObjectsList, q.objectsList)
+	rpc.Handle(srv, msg.TrashList, q.trashList)
 	rpc.Handle(srv, msg.ObjectRows, q.objectRows)
 	rpc.Handle(srv, msg.NetworkPolicyList, q.networkPolicies)
 	rpc.Handle(srv, msg.NetworkPolicyGet, q.networkPolicy)

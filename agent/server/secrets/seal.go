@@ -43,7 +43,11 @@ func (h *Handlers) OpenText(ctx context.Context, owner, text string) (string, er
 	if k == nil {
 		return "", errNoKey(id)
 	}
-	data, err := base64.RawStdEncoding.DecodeString(text[len(id)+1:])
+	return k.openText(owner, text)
+}
+
+func (k *key) openText(owner, text string) (string, error) {
+	data, err := base64.RawStdEncoding.DecodeString(text[len(k.id)+1:])
 	if err == nil {
 		data, err = k.aead.Open(nil, nil, data, []byte(owner))
 	}

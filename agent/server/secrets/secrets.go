@@ -203,9 +203,9 @@ func (h *Handlers) delete(ctx context.Context, r *msg.VariableRequest) (*msg.Var
 		return nil, model.Errorf(model.CodeInvalid, `variable %q needs one namespace, not "*"`, r.Path)
 	}
 	if h.isRecord(r) && h.cfg.Store.Snapshot().Variable(r.RequestNamespace(), r.Path) == nil {
-		return h.cfg.WriteRecord(ctx, &msg.VariableRequest{WriteOptions: r.WriteOptions, Path: r.Path, CAS: r.CAS})
+		return h.cfg.WriteRecord(ctx, &msg.VariableRequest{WriteOptions: r.WriteOptions, Path: r.Path, CAS: r.CAS, Forever: r.Forever})
 	}
-	return h.write(ctx, r, &fsm.DeleteVariable{Namespace: r.RequestNamespace(), Path: r.Path, CAS: r.CAS, LockID: lockID(r)})
+	return h.write(ctx, r, &fsm.DeleteVariable{Namespace: r.RequestNamespace(), Path: r.Path, CAS: r.CAS, LockID: lockID(r), Forever: r.Forever})
 }
 
 // write proposes a change. A conflict shows items only to a caller that may read them.

@@ -159,12 +159,17 @@ func (h *Handlers) importKey(ctx context.Context, r *msg.VariableKeyRequest) (*m
 		return nil, err
 	}
 	snap := h.cfg.Store.Snapshot()
-	if id := snap.VariableKeyID(); id != k.id && !seals(snap, k.id, acl.Tokens, acl.AuthMethods) && !sealsVolumes(snap, k.id) && !sealsReceivers(snap, k.id) && !sealsBackup(snap, k.id) {
+	if id := snap.VariableKeyID(); id != k.id && !seals(snap, k.id, acl.Tokens) && !sealsTrash(snap, k.id) && !sealsSettings(snap, k.id) {
 		return nil, model.Errorf(model.CodeInvalid, "this is key %q, and the cluster's is %q; a snapshot's key goes to steppe operator snapshot restore -key", k.id, id)
 	}
 	err = h.spread(ctx, k)
 	wake.Signal(h.imported)
 	return &msg.VariableKeyResponse{ID: k.id}, err
+}
+
+// sealsSettings reports whether logins, volumes, alerts or backups need the key.
+func sealsSettings(snap *state.Snapshot, id string) bool {
+	return seals(snap, id, acl.AuthMethods) || sealsVolumes(snap, id) || sealsReceivers(snap, id) || sealsBackup(snap, id)
 }
 
 type givenKey struct{}
@@ -194,7 +199,7 @@ func (h *Handlers) AdoptSnapshot(ctx context.Context, snap *state.Snapshot) (ado
 func (h *Handlers) keyOf(ctx context.Context, snap *state.Snapshot) (*key, error) {
 	text, _ := ctx.Value(givenKey{}).(string)
 	id := snap.VariableKeyID()
-	needed := snap.Count(state.TableVariables) > 0 || seals(snap, id, acl.AuthMethods) || sealsVolumes(snap, id) || sealsReceivers(snap, id) || sealsBackup(snap, id)
+	needed := snap.Count(state.TableVariables) > 0 || sealsSettings(snap, id)
 	if id == "" || text == "none" || text == "" && !needed {
 		return nil, nil
 	}

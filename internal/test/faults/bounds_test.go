@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -22,8 +23,8 @@ func (s *Site) largeJob(i int) *model.Job {
 }
 
 // purge purges a job through a.
-func (a *Agent) purge(id string) error {
-	_, err := a.API.Jobs().Deregister(a.site.t.Context(), id, true, true, nil)
+func (a *Agent) purge(id string, q *api.Query) error {
+	_, err := a.API.Jobs().Deregister(a.site.t.Context(), id, true, true, q)
 	return err
 }
 
@@ -62,7 +63,7 @@ func TestLargeJobs(t *testing.T) {
 	for i := range *largeJobs {
 		job := s.largeJob(i)
 		server.Register(job)
-		if err := server.purge(job.ID); err != nil {
+		if err := server.purge(job.ID, nil); err != nil {
 			t.Fatal(err)
 		}
 		m, d := server.footprint(t)
@@ -95,7 +96,7 @@ func TestOwnLogFillsNoDisk(t *testing.T) {
 	for ; register(jobs) == nil; jobs++ {
 	}
 	for i := range jobs {
-		s.Await("a job is purged", 2*Patience, func() error { return server.purge(s.largeJob(i).ID) })
+		s.Await("a job is purged", 2*Patience, func() error { return server.purge(s.largeJob(i).ID, api.Forever(nil)) })
 	}
 	s.Await("there is room again", 2*Patience, func() error {
 		if _, disk := server.footprint(t); disk > 20 {

@@ -9,6 +9,7 @@ import { network } from './network.js';
 import { objects } from './objects.js';
 import { recovery } from './recovery.js';
 import { text } from './text.js';
+import { trash } from './trash.js';
 import { views } from './views.js';
 import { work } from './work.js';
 
@@ -20,6 +21,7 @@ describe('the console', () => {
   backups();
   text();
   objects();
+  trash();
   views();
   network();
   access();

@@ -17,6 +17,7 @@ import {
   Network,
   Server,
   ShipWheel,
+  Trash2,
   Waypoints,
   type IconNode,
 } from 'lucide';
@@ -46,6 +47,7 @@ export function sections(): Section[] {
     ['Workloads', 'storage', 'Volumes', Database, anywhere('host-volume-read', 'csi-list-volume')],
     ['Workloads', 'variables', 'Variables', LockKeyhole, variables],
     ['Workloads', 'objects', 'Kubernetes objects', ShipWheel, jobs],
+    ['Workloads', 'trash', 'Trash', Trash2, jobs || variables],
     ['Machines', 'clients', 'Nodes', HardDrive, nodes],
     ['Machines', 'servers', 'Servers', Server, nodes],
     ['Machines', 'network', 'Network', Waypoints, nodes],

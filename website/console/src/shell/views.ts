@@ -25,6 +25,7 @@ import Services from '../pages/services/Services.svelte';
 import Namespaces from '../pages/tenants/Namespaces.svelte';
 import Quotas from '../pages/tenants/Quotas.svelte';
 import Tokens from '../pages/tokens/Tokens.svelte';
+import Trash from '../pages/trash/Trash.svelte';
 import Variable from '../pages/variables/Variable.svelte';
 import Variables from '../pages/variables/Variables.svelte';
 import VolumePage from '../pages/volumes/VolumePage.svelte';
@@ -57,6 +58,7 @@ const plain: Record<string, [section: string, component: Component]> = {
   routes: ['routes', Routes],
   services: ['services', Services],
   objects: ['objects', Objects],
+  trash: ['trash', Trash],
   clients: ['clients', Nodes],
   topology: ['clients', Nodes],
   join: ['clients', Join],

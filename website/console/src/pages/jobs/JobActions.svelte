@@ -101,6 +101,9 @@
   </Action>
 {:else if hasEnded && may('submit-job', 'purge-job')}
   <Action label="Delete" icon={Trash2} kind="danger" title="Delete {job.ID}?" run={purge}>
-    <p>The job and all of its versions are forgotten. This cannot be undone. Its volumes stay.</p>
+    <p>
+      {#if job.ParentID}This launch is forgotten.{:else}The job and its versions go to the trash, from which you can bring them
+        back.{/if} Its volumes stay.
+    </p>
   </Action>
 {/if}

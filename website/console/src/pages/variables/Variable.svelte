@@ -78,7 +78,9 @@
         onopen={() => (deleting = stub?.ModifyIndex)}
         run={destroy}
       >
-        <p>Its values are lost. Applications that need them cannot start until the variable is there again.</p>
+        <p>
+          Its values go to the trash, still encrypted. Applications that need them cannot start until the variable is there again.
+        </p>
       </Action>
     {/if}
   {/snippet}

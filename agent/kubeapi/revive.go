@@ -1,0 +1,84 @@
+package kubeapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/translate"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/trash"
+)
+
+// Revive prepares the object of a deleted item, which it changes, for its return to the state now. It adds to write
+// what the creation of that object would entail. withValues is now with the item's variable.
+func (f *Front) Revive(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) ([]string, error) {
+	key := *item.ObjectKey
+	if f.resourceOf(now, key.Group, key.Kind) == nil && !key.Converted() {
+		return nil, model.Errorf(model.CodeConflict, "the kind %s of %s is not defined: first bring back its CustomResourceDefinition", key.Kind, key.Group)
+	}
+	c := &collector{Front: f, ctx: ctx, snap: now}
+	q := c.requestFor(key)
+	row := cmp.Or(item.Object, &kube.Object{Key: key})
+	if row.DeleteTime != 0 { // its finalizers have done their work
+		row.Finalizers = nil
+	}
+	row.DeleteTime, row.Waiting = 0, ""
+	row.Owners = slices.DeleteFunc(row.Owners, func(owner kube.Owner) bool {
+		gone := !c.keeps(owner, row) // the collector would delete it again
+		if gone {
+			q.warn("its owner, the %s %s, is gone, so it no longer has that owner", owner.Kind, owner.Name)
+		}
+		return gone
+	})
+	if err := q.revive(row, withValues, item, write); err != nil {
+		return nil, model.Errorf(model.CodeConflict, "the %s %q cannot come back: %v", key.Kind, key.Name, err)
+	}
+	return q.warnings, nil
+}
+
+func (q *request) revive(row *kube.Object, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) error {
+	if err := q.checkWritable(nil); err != nil {
+		return err
+	}
+	if q.res.Group == kinds.Extensions {
+		return q.checkDefinition(row)
+	}
+	if !row.Key.Converted() {
+		return nil
+	}
+	if item.Object == nil { // a plain variable matters only to the workloads that wait for it
+		if due, err := q.refreshIsDue(); !due {
+			return err
+		}
+	}
+	change := translate.Change{Key: row.Key, Next: row, Source: row.Manifest}
+	if item.Variable != nil {
+		shown, err := q.viewOf(withValues).Get(q.res, q.viewName())
+		if err == nil {
+			change.Source, err = json.Marshal(shown)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(item.Jobs) > 0 {
+		change.Revived = item.Revived()
+	}
+	if err := q.translate(change, write); err != nil || change.Revived == nil {
+		return err
+	}
+	if row.Job != item.Name {
+		return fmt.Errorf("its job would be %q now, not %q: delete the other workload of that name first", row.Job, item.Name)
+	}
+	if change.Revived.Stop {
+		row.Waiting = "" // the end of a wait would start it
+	}
+	return nil
+}

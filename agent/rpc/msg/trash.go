@@ -1,0 +1,71 @@
+package msg
+
+import (
+	"fmt"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/rewind"
+	"github.com/steppe-project/steppe/model/trash"
+)
+
+// The trash. Each item needs what CheckTrash says.
+var (
+	TrashList  = rpc.Method[StatusRequest, TrashListResponse]{Name: "Trash.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
+	TrashUndo  = rpc.Method[TrashRequest, TrashResponse]{Name: "Trash.Undo", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	TrashErase = rpc.Method[TrashRequest, WriteMeta]{Name: "Trash.Erase", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
+	// SnapshotTake brings back the one item of an archive that its first chunk names.
+	SnapshotTake = rpc.StreamMethod[Chunk, TrashResponse]{Name: "Operator.SnapshotTake", Forward: rpc.Leader, Needs: rpc.Management}
+	// SnapshotPlan says what SnapshotRestore would change.
+	SnapshotPlan = rpc.StreamMethod[Chunk, rewind.Plan]{Name: "Operator.SnapshotPlan", Forward: rpc.Leader, Needs: rpc.Management}
+)
+
+// TrashListResponse has the entries of a namespace and of the whole cluster, newest first.
+type TrashListResponse struct {
+	QueryMeta
+	Entries []trash.Entry
+}
+
+// TrashRequest names an item of the trash. Noun is its kind, under the name that the audit log records.
+type TrashRequest struct {
+	WriteOptions
+	Noun, Name string
+	Index      uint64
+}
+
+// Ref returns what the request names.
+func (r *TrashRequest) Ref() trash.Ref {
+	return trash.Ref{Namespace: r.RequestNamespace(), Kind: r.Noun, Name: r.Name, Index: r.Index}
+}
+
+// TrashResponse is the outcome of an undo.
+type TrashResponse struct {
+	WriteMeta
+	Restored trash.Restored
+}
+
+// CheckTrash refuses a caller that may not see (acl.List), bring back (acl.Write) or erase (acl.Destroy) an item. That
+// takes what it would take to list, create or delete the original.
+func CheckTrash(who *acl.Principal, e *trash.Entry, c acl.Capability) error {
+	switch {
+	case who.Management:
+		return nil
+	case e.Kind == trash.Namespace:
+		return rpc.Denied(who, "a management token")
+	case e.Kind == trash.Variable:
+		if who.MayVariable(e.Namespace, e.Name, c) {
+			return nil
+		}
+		return rpc.Denied(who, fmt.Sprintf("variables:%s on %q in %q", c, e.Name, e.Namespace))
+	case e.Kind != trash.Job && e.ObjectKey != nil:
+		if c == acl.List {
+			c = acl.Read
+		}
+		return CheckObject(who, *e.ObjectKey, c)
+	case c == acl.List:
+		return named(acl.ListJobs, acl.ReadJob).Check(who, e.Namespace)
+	case c == acl.Destroy:
+		return named(acl.SubmitJob, acl.PurgeJob).Check(who, e.Namespace)
+	}
+	return JobRegister.Needs.Check(who, e.Namespace)
+}

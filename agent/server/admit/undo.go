@@ -1,0 +1,34 @@
+package admit
+
+import (
+	"context"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model"
+)
+
+// Readmit checks a deleted job, which it changes, as if the caller had submitted it now, and returns its registration.
+// A stopped job stays stopped.
+func (h *Handlers) Readmit(ctx context.Context, job *model.Job, source *model.JobSubmission) (*fsm.RegisterJob, error) {
+	snap := h.cfg.Store.Snapshot()
+	if snap.SchedulerConfig().RejectJobRegistration {
+		return nil, errRegistration
+	}
+	if err := h.checkJob(ctx, snap, job); err != nil {
+		return nil, err
+	}
+	stopped := job.Stop
+	clearServerFields(job)
+	job.Stop = stopped
+	job.SubmitTime = h.cfg.Now().UnixNano()
+	register := &fsm.RegisterJob{Job: job, Submission: source}
+	if !stopped && !job.IsTemplate() {
+		register.Eval = h.eval(job, model.TriggerJobRegister, 0, "")
+	}
+	return register, nil
+}
+
+// Undelete proposes the return of an item, and keeps the names of other teams' jobs out of a refusal.
+func (h *Handlers) Undelete(ctx context.Context, requestID string, command *fsm.Undelete) (fsm.Outcome, error) {
+	return h.propose(ctx, requestID, command)
+}

@@ -1,0 +1,225 @@
+package objects
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/trash"
+)
+
+// Reviver prepares the Kubernetes object of an item for its return to the state now, and adds to write what that
+// entails for jobs and policies. withValues is now with the item's variable.
+type Reviver func(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) (notes []string, err error)
+
+// find returns the items that a request names and its caller may act on, oldest first. Whether there are others does
+// not show in its error. It returns none for a request that was done before.
+func (h *Handlers) find(ctx context.Context, r *msg.TrashRequest, c acl.Capability) ([]*trash.Item, error) {
+	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
+		return nil, err
+	}
+	snap := h.cfg.Store.Snapshot()
+	if r.RequestID != "" && snap.Request(r.RequestID) != nil {
+		return nil, nil
+	}
+	who, ref := rpc.PrincipalOf(ctx), r.Ref()
+	if ref.Namespace == model.AllNamespaces {
+		return nil, model.Errorf(model.CodeInvalid, `the %s needs one namespace, not "*"`, ref.Label())
+	}
+	found := seq.Select(slices.AppendSeq(slices.Collect(snap.Trash("")), snap.Trash(ref.Namespace)), func(item *trash.Item) bool {
+		return item.Matches(ref) && msg.CheckTrash(who, &item.Entry, c) == nil && (who.Management || !snap.Inherited(item))
+	})
+	if len(found) > 0 {
+		return found, nil
+	}
+	if err := cmp.Or(msg.CheckTrash(who, &trash.Entry{Ref: ref}, c), fsm.Gate(feature.Keeping, snap.FeatureLevel())); err != nil {
+		return nil, err
+	}
+	return nil, model.Errorf(model.CodeNotFound, "no such %s is in the trash of namespace %q: steppe undo lists what is, and -from takes it out of a backup",
+		ref.Label(), ref.Namespace)
+}
+
+func (h *Handlers) erase(ctx context.Context, r *msg.TrashRequest) (*msg.WriteMeta, error) {
+	found, err := h.find(ctx, r, acl.Destroy)
+	if err != nil {
+		return nil, err
+	}
+	command := &fsm.EraseTrash{Items: seq.Map(found, func(item *trash.Item) trash.Ref { return item.Ref })}
+	out, err := proposal.Writer{Store: h.cfg.Store, Proposer: h.cfg.Host}.Propose(ctx, r.RequestID, command)
+	return &msg.WriteMeta{Index: out.Index}, err
+}
+
+func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashResponse, error) {
+	found, err := h.find(ctx, r, acl.Write)
+	if err != nil {
+		return nil, err
+	}
+	if len(found) == 0 { // a retry, which gets the first outcome
+		ref := r.Ref()
+		ref.Index = state.SeedIndex // at which nothing was deleted, in case that outcome is forgotten meanwhile
+		return h.commitUndo(ctx, r.RequestID, &fsm.Undelete{Item: trash.Item{Entry: trash.Entry{Ref: ref}}}, trash.Restored{})
+	}
+	return h.undelete(ctx, r.RequestID, found[len(found)-1])
+}
+
+// Take brings one item of a saved state back into the cluster.
+func (h *Handlers) Take(ctx context.Context, saved *state.Snapshot, ref trash.Ref) (*msg.TrashResponse, error) {
+	item := saved.ItemNamed(ref)
+	if item == nil {
+		return nil, model.Errorf(model.CodeNotFound, "the saved state has no %s in namespace %q: check the name and -namespace, or choose another time",
+			ref.Label(), ref.Namespace)
+	}
+	return h.undelete(ctx, "", item)
+}
+
+// undelete admits an item with the caller's rights, and commits it with all that it entails.
+func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash.Item) (*msg.TrashResponse, error) {
+	command := &fsm.Undelete{}
+	item := &command.Item
+	encoded, err := stored.MarshalMsg(nil) // for a deep copy
+	if err == nil {
+		_, err = item.UnmarshalMsg(encoded)
+	}
+	if err == nil {
+		err = h.cfg.Secrets.ResealItem(ctx, item)
+	}
+	if err != nil {
+		return nil, err
+	}
+	snap, err := h.begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer h.end()
+	if err := fsm.CheckUndelete(snap, item); err != nil {
+		return nil, err
+	}
+	parts, notes, err := h.entailed(ctx, snap, command)
+	if err != nil {
+		return nil, err
+	}
+	if err := h.rehearseUndo(ctx, snap, command, parts); err != nil {
+		return nil, err
+	}
+	missing := missingVariables(rpc.PrincipalOf(ctx), snap, item)
+	return h.commitUndo(ctx, requestID, command, trash.Restored{
+		Notes: slices.Concat(notes, remarks(snap, command), missing), Incomplete: len(missing)+len(parts.Later) > 0,
+	})
+}
+
+// entailed returns the jobs, policies and objects that change when an item comes back.
+func (h *Handlers) entailed(ctx context.Context, snap *state.Snapshot, command *fsm.Undelete) (parts *msg.ObjectsWriteRequest, notes []string, err error) {
+	item := &command.Item
+	parts = &msg.ObjectsWriteRequest{}
+	if item.ObjectKey != nil && h.cfg.Revive != nil {
+		stage, admission := h.stage(snap)
+		if item.Variable != nil {
+			if _, err := admission.Undelete(ctx, "", command); err != nil {
+				return nil, nil, err
+			}
+		}
+		if notes, err = h.cfg.Revive(ctx, snap, stage.machine.Store().Snapshot(), item, parts); err != nil {
+			return nil, nil, err
+		}
+	}
+	for _, p := range item.Policies {
+		switch {
+		case snap.NetworkPolicy(p.Namespace, p.Name) != nil:
+		case snap.MeshConfig().InUse():
+			parts.Policies = append(parts.Policies, p)
+			notes = append(notes, fmt.Sprintf("its network policy %q is back too", p.Name))
+		default:
+			notes = append(notes, fmt.Sprintf("its network policy %q is not back, because the cluster's network is off", p.Name))
+		}
+	}
+	return parts, notes, nil
+}
+
+// rehearseUndo completes a command with its job and its effects, each of which passes admission on a fork.
+func (h *Handlers) rehearseUndo(ctx context.Context, snap *state.Snapshot, command *fsm.Undelete, parts *msg.ObjectsWriteRequest) (err error) {
+	stage, admission := h.stage(snap)
+	if item := &command.Item; len(item.Jobs) > 0 {
+		own := msg.JobRegisterRequest{Job: item.Revived(), Submission: item.Jobs[0].Source}
+		if i := slices.IndexFunc(parts.Jobs, func(r msg.JobRegisterRequest) bool { return r.Job.ID == item.Name }); i >= 0 {
+			if !own.Job.Stop { // a workload follows the Services and other objects that exist now
+				own = parts.Jobs[i]
+			}
+			parts.Jobs = slices.Delete(parts.Jobs, i, i+1)
+		}
+		if command.Register, err = admission.Readmit(ctx, own.Job, own.Submission); err != nil {
+			return err
+		}
+	}
+	if _, err := admission.Undelete(ctx, "", command); err != nil {
+		return err
+	}
+	stage.steps = nil
+	if _, err := admission.WriteParts(ctx, parts); err != nil {
+		return err
+	}
+	command.Effects = &fsm.WriteObjects{Bases: parts.Bases, Steps: slices.Clone(stage.steps)}
+	for _, put := range parts.Put {
+		command.Effects.Put = append(command.Effects.Put, put.Object)
+	}
+	for _, later := range parts.Later {
+		later.EnforceIndex = false // the fork may have its job already
+		if _, err := admission.RegisterPart(ctx, later); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *Handlers) commitUndo(ctx context.Context, requestID string, command *fsm.Undelete, restored trash.Restored) (*msg.TrashResponse, error) {
+	out, err := admit.New(h.cfg.Admission).Undelete(ctx, requestID, command)
+	if err != nil {
+		return nil, err
+	}
+	restored.Entry = *out.Value.(*trash.Entry)
+	if command.Register != nil && command.Register.Eval != nil {
+		restored.EvalID = command.Register.Eval.ID
+	}
+	return &msg.TrashResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Restored: restored}, nil
+}
+
+// remarks names what does not come back with an item.
+func remarks(snap *state.Snapshot, command *fsm.Undelete) (notes []string) {
+	item := &command.Item
+	if item.Tenant != nil && seq.Any(snap.Trash(item.Name), func(*trash.Item) bool { return true }) {
+		return []string{"what was deleted in it is still in the trash: steppe undo -namespace " + item.Name}
+	}
+	if command.Register == nil {
+		return nil
+	}
+	job := command.Register.Job
+	if job.Stop {
+		notes = append(notes, "it was not running, so it is stopped: steppe job start "+job.ID)
+	}
+	if slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return len(g.VolumeRequests()) > 0 }) {
+		notes = append(notes, "it gets its volumes as they are now; the data of a deleted volume returns only with steppe volume restore")
+	}
+	return notes
+}
+
+// missingVariables has a note for each variable of a job that is still in the trash.
+func missingVariables(who *acl.Principal, snap *state.Snapshot, job *trash.Item) (notes []string) {
+	for other := range snap.Trash(job.Namespace) {
+		own := job.Kind == trash.Job && other.Variable != nil && strings.HasPrefix(other.Name+"/", "nomad/jobs/"+job.Name+"/")
+		if own && snap.Variable(job.Namespace, other.Name) == nil && !snap.Inherited(other) && msg.CheckTrash(who, &other.Entry, acl.List) == nil {
+			notes = append(notes, "its variable is in the trash too: steppe undo var "+other.Name)
+		}
+	}
+	return slices.Compact(notes)
+}

@@ -1,0 +1,76 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/model/rewind"
+	"github.com/steppe-project/steppe/model/trash"
+)
+
+// Trash is the API for deleted jobs, variables, namespaces and Kubernetes objects.
+type Trash struct{ c *Client }
+
+// Trash returns the API for the trash.
+func (c *Client) Trash() Trash { return Trash{c} }
+
+// Forever returns a copy of q, which may be nil, with which Variables.Delete and a purging Jobs.Deregister erase at
+// once, together with what the trash has under the same name.
+func Forever(q *Query) *Query { return with(q, "forever", "true") }
+
+// Erase deletes a namespace without a way back, together with its trash.
+func (n Namespaces) Erase(ctx context.Context, name string) error {
+	_, err := n.c.Delete(ctx, "/v1/namespace/"+esc(name), Forever(nil), nil)
+	return err
+}
+
+// List returns the entries of a namespace and of the whole cluster that the caller may see, newest first.
+func (t Trash) List(ctx context.Context, q *Query) ([]trash.Entry, Meta, error) {
+	return get[[]trash.Entry](ctx, t.c, "/v1/trash", q)
+}
+
+// Undo brings an item back, as a write with the caller's rights. It fails with CodeConflict if the name is taken.
+func (t Trash) Undo(ctx context.Context, ref trash.Ref) (*trash.Restored, error) {
+	path, q := trashRequest(ref)
+	return put[trash.Restored](ctx, t.c, path, q, nil)
+}
+
+// Erase removes an item for good. Without an index, it removes all of that name.
+func (t Trash) Erase(ctx context.Context, ref trash.Ref) error {
+	path, q := trashRequest(ref)
+	_, err := t.c.Delete(ctx, path, q, nil)
+	return err
+}
+
+func trashRequest(ref trash.Ref) (path string, q *Query) {
+	return "/v1/trash/" + esc(ref.Kind) + "/" + esc(ref.Name), with(&Query{Namespace: ref.Namespace}, "deleted", strconv.FormatUint(ref.Index, 10))
+}
+
+// Take is like Undo, but takes the item out of a snapshot's archive. A variable of another cluster needs its key among keys.
+func (t Trash) Take(ctx context.Context, ref trash.Ref, archive io.Reader, keys ...string) (*trash.Restored, error) {
+	q := with(&Query{Namespace: ref.Namespace}, "kind", ref.Kind, "name", ref.Name)
+	return askAboutArchive[trash.Restored](ctx, t.c, "/v1/operator/snapshot/take", q, archive, strings.Join(keys, " "))
+}
+
+// PlanSnapshot says what RestoreSnapshotWithKey would change, and changes nothing.
+func (c Cluster) PlanSnapshot(ctx context.Context, archive io.Reader, key string) (*rewind.Plan, error) {
+	return askAboutArchive[rewind.Plan](ctx, c.c, "/v1/operator/snapshot/plan", &Query{}, archive, key)
+}
+
+func askAboutArchive[T any](ctx context.Context, c *Client, path string, q *Query, archive io.Reader, key string) (*T, error) {
+	q.Header = http.Header{VariableKeyHeader: {key}}
+	resp, err := c.Do(ctx, http.MethodPut, path, q, archive)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	out := new(T)
+	if err := json.NewDecoder(resp.Body).Decode(out); err != nil {
+		return nil, answerFault(ctx, path, err)
+	}
+	return out, nil
+}

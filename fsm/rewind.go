@@ -1,0 +1,368 @@
+package fsm
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/fsm/state/message"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/trash"
+)
+
+//msgp:ignore Rewind rewinder
+
+// Rewind prepares a snapshot for replacing the state of a running cluster. A restore takes back what users asked for.
+// It cannot take back where data lies or who has lost access, so those rows are carried over from the running cluster.
+type Rewind struct {
+	// Live is the state of the running cluster.
+	Live *state.Snapshot
+	// Time is in Unix nanoseconds.
+	Time int64
+	// Eval returns a new evaluation of a job, which may be nil.
+	Eval func(model.NamespacedID, *model.Job) *model.Evaluation
+}
+
+// rewinder is a Rewind at work. Its transaction starts from saved.
+type rewinder struct {
+	Rewind
+	*tx
+	saved *state.Snapshot
+	// past is set if saved is an earlier state of this cluster, so that what only it has was deleted since.
+	past bool
+}
+
+var accessTables = []state.Table{
+	state.TableACLSettings, state.TableACLPolicies, state.TableACLRoles, state.TableACLTokens,
+	state.TableACLMethods, state.TableACLBindings, state.TableACLOneTime,
+}
+
+// SameCluster reports whether two states are of one cluster.
+func SameCluster(a, b *state.Snapshot) bool {
+	first, second := a.ClusterMetadata(), b.ClusterMetadata()
+	return first != nil && second != nil && first.ClusterID == second.ClusterID
+}
+
+// Merge changes a scratch store that holds the snapshot. It fails with conflict if the snapshot is another cluster's, and
+// one of its volumes has the name of a different one here.
+func (w Rewind) Merge(scratch *state.Store) error {
+	saved := scratch.Snapshot()
+	// Raft skips an index for a restore, so no entry has this one.
+	index := max(saved.Index(), w.Live.Index()) + 1
+	r := &rewinder{Rewind: w, tx: &tx{Txn: scratch.Begin(index), index: index, time: w.Time}, saved: saved}
+	// After servers were recovered from old disks, a snapshot may be ahead of its cluster.
+	r.past = SameCluster(saved, w.Live) && saved.Index() <= w.Live.Index()
+	defer r.Publish()
+	return r.Do(func() error {
+		if w.Live.FeatureLevel() > saved.FeatureLevel() { // the rows that are carried over need it
+			r.Put(w.Live.Feature())
+		}
+		r.keepAccess()
+		r.keepImages()
+		r.keepAddressBlocks()
+		if err := r.keepVolumes(); err != nil {
+			return err
+		}
+		for _, id := range r.jobsWithVolumes() {
+			r.keepInstances(id)
+		}
+		r.deriveRegistrations(r.Changes())
+		return r.keepTrash()
+	})
+}
+
+// carry gives tables the rows of the running cluster. Those that only the snapshot has stay, unless they were deleted.
+func (r *rewinder) carry(tables ...state.Table) {
+	for _, t := range tables {
+		r.carryRows(state.Diff(r.saved, r.Live, t))
+	}
+}
+
+func (r *rewinder) carryRows(changes []state.Change) {
+	for _, c := range changes { // first, because a name in a unique index may have passed to another row
+		if c.Before != nil && (r.past || c.After != nil) {
+			r.Delete(c.Before)
+		}
+	}
+	for _, c := range changes {
+		if c.After != nil {
+			r.Put(c.After)
+		}
+	}
+}
+
+// keepAccess keeps all of access control, since an old policy, login method or signing key would let somebody in just as
+// an old token would.
+func (r *rewinder) keepAccess() {
+	if r.past {
+		r.carryRows(seq.Select(state.Diff(r.saved, r.Live, state.TableConfig), func(c state.Change) bool {
+			return strings.HasPrefix(c.Key, state.KeySigningKey)
+		}))
+	}
+	switch {
+	case r.Live.ACLSettings() == nil && r.saved.ACLSettings() != nil: // the restore turns it on
+	case r.past:
+		r.carry(accessTables...)
+	case r.descends():
+		for _, c := range slices.Concat(state.Diff(r.saved, r.Live, state.TableACLTokens), state.Diff(r.saved, r.Live, state.TableACLOneTime)) {
+			if c.After == nil {
+				r.Delete(c.Before)
+			}
+		}
+	}
+}
+
+// descends reports whether the running cluster was once restored from the snapshot's, and so has had its tokens.
+func (r *rewinder) descends() bool {
+	sharesKey := seq.Any(r.saved.SigningKeys(), func(k *model.SigningKey) bool { return r.Live.SigningKey(k.KeyID) != nil })
+	sharesToken := seq.Any(r.saved.ACLRows(acl.Tokens, state.Range{}), func(row acl.Row) bool { return r.Live.ACLToken(row.Token.AccessorID) != nil })
+	return (sharesKey || sharesToken) && r.saved.Index() <= r.Live.Index()
+}
+
+// keepImages keeps the records of loaded images, without which their holders would delete the only copies.
+func (r *rewinder) keepImages() {
+	r.carry(state.TableImages)
+	for image := range r.Live.Images() {
+		for _, id := range image.Holders {
+			r.keepNode(id)
+		}
+	}
+}
+
+// keepAddressBlocks keeps the nodes' leases, in which running instances have their addresses, unless the network itself changes.
+func (r *rewinder) keepAddressBlocks() {
+	if !r.past || len(state.Diff(r.saved, r.Live, state.TableMeshConfig)) > 0 {
+		return
+	}
+	r.carry(state.TableMeshPeers)
+	for peer := range r.Live.MeshPeers() {
+		if r.Node(peer.NodeID) == nil {
+			r.keepNode(peer.NodeID)
+		}
+	}
+}
+
+// keepVolumes keeps the records of where data lies, with the namespaces and nodes that they refer to.
+func (r *rewinder) keepVolumes() error {
+	r.carry(state.TableVolumes, state.TableVolumeCopies, state.TableCSIVolumes, state.TableAttachments)
+	if r.past && r.Live.BackupConfig() != nil {
+		r.carry(state.TableBackupConfig, state.TableBackupRuns, state.TableBackupVolumes)
+	}
+	for v := range r.Live.Volumes(state.Range{}) {
+		saved := r.saved.Volume(v.ID)
+		if saved != nil && saved.Epoch > v.Epoch { // it is the cluster that has missed a move
+			r.Put(saved)
+			r.Put(new(r.saved.VolumeCopies(v.ID)))
+		}
+		for _, other := range r.VolumesNamed(v.Namespace, v.Name) {
+			if saved == nil && r.Live.Volume(other.ID) == nil {
+				return twoVolumes(v.Namespace, v.Name)
+			}
+		}
+		r.keepNamespace(v.Namespace)
+		r.keepNode(v.NodeID)
+	}
+	for copies := range r.Live.AllVolumeCopies() {
+		if copies.Standby != nil {
+			r.keepNode(copies.Standby.NodeID)
+		}
+	}
+	for v := range r.Live.CSIVolumes(state.Range{}) {
+		if saved := r.saved.CSIVolume(v.Namespace, v.ID); !r.past && saved != nil && saved.ExternalID != "" && saved.ExternalID != v.ExternalID {
+			return twoVolumes(v.Namespace, v.ID)
+		}
+		r.keepNamespace(v.Namespace)
+		for a := range r.Live.CSIAttachments(v) {
+			r.keepNode(a.NodeID)
+		}
+	}
+	return nil
+}
+
+func twoVolumes(namespace, name string) error {
+	return model.Errorf(model.CodeConflict, "this cluster and the snapshot have different volumes named %q in namespace %q, so a job could start on the wrong data. "+
+		"Nothing was changed. Restore into a new cluster, or save this one's data with steppe volume export and delete the volume", name, namespace)
+}
+
+func (r *rewinder) keepNamespace(name string) {
+	ns := r.Live.Namespace(name)
+	if ns == nil || r.Namespace(name) != nil {
+		return
+	}
+	r.Put(ns)
+	r.keepPool(ns.Pool())
+	if quota := r.Live.Quota(ns.Quota); quota != nil && r.Quota(ns.Quota) == nil {
+		r.Put(quota)
+	}
+	_ = r.deriveClosed(ns) // it stays closed even if the snapshot turns the network off
+}
+
+func (r *rewinder) keepPool(name string) {
+	if pool := r.Live.NodePool(name); pool != nil && r.NodePool(name) == nil {
+		r.Put(pool)
+	}
+}
+
+// keepNode keeps a node as it is now. If it were missing, down or draining again, its volumes would be moved or promoted.
+func (r *rewinder) keepNode(id string) {
+	n := r.Live.Node(id)
+	if n == nil || r.Node(id) == n {
+		return
+	}
+	r.Put(n)
+	r.keepPool(n.NodePool)
+	if serves(n) {
+		return
+	}
+	for a := range r.saved.AllocsByNode(id) { // no lease will expire and report them
+		if !a.ClientTerminal() {
+			r.evaluate(model.NamespacedID{Namespace: a.Namespace, ID: a.JobID})
+		}
+	}
+}
+
+func (r *rewinder) evaluate(id model.NamespacedID) {
+	r.putEval(r.Rewind.Eval(id, r.Job(id.Namespace, id.ID)))
+}
+
+// jobsWithVolumes returns the jobs that have claimed a volume of the running cluster, in either state.
+func (r *rewinder) jobsWithVolumes() (ids []model.NamespacedID) {
+	seen := map[model.NamespacedID]bool{}
+	for _, snap := range []*state.Snapshot{r.saved, r.Live} {
+		for a := range snap.Allocs(state.Range{}) {
+			id := model.NamespacedID{Namespace: a.Namespace, ID: a.JobID}
+			ours := func(c *model.VolumeClaim) bool { return r.past || hasVolume(r.Live, a, c) }
+			if slices.ContainsFunc(a.Volumes, ours) && !seen[id] {
+				seen[id] = true
+				ids = append(ids, id)
+			}
+		}
+	}
+	return ids
+}
+
+func hasVolume(snap *state.Snapshot, a *model.Allocation, c *model.VolumeClaim) bool {
+	if c.IsCSI() {
+		return snap.CSIVolume(a.Namespace, c.Name) != nil
+	}
+	return snap.Volume(c.ID) != nil
+}
+
+// keepInstances gives a job the allocations that it has now. Those of the snapshot name the node and path that a volume
+// had then, and a node would start them without asking. The snapshot's specification becomes an ordinary update.
+func (r *rewinder) keepInstances(id model.NamespacedID) {
+	saved, live := r.saved.Job(id.Namespace, id.ID), r.Live.Job(id.Namespace, id.ID)
+	lostData := false
+	for a := range r.saved.AllocsByJob(id.Namespace, id.ID) {
+		if live != nil || !a.ClientTerminal() {
+			r.Delete(a)
+		}
+		lostData = lostData || slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool {
+			return hasVolume(r.saved, a, c) && !hasVolume(&r.Snapshot, a, c) && len(r.VolumesNamed(a.Namespace, c.Name)) == 0
+		})
+	}
+	for a := range r.Live.AllocsByJob(id.Namespace, id.ID) {
+		r.keepAlloc(a)
+	}
+	if saved != nil && live != nil {
+		r.keepHistory(live)
+	}
+	finished := false
+	if saved != nil {
+		// A job whose volume was deleted would start empty, and a finished batch job would run again.
+		next := r.Job(id.Namespace, id.ID)
+		if !sameSpec(saved, next) {
+			next = (&trash.Item{Jobs: []trash.JobVersion{{Job: saved}}}).Revived()
+		}
+		if lostData && next != live {
+			next = next.Copy()
+			next.Stop = true
+		}
+		now := r.Job(id.Namespace, id.ID)
+		finished = sameSpec(now, next) && now.Status == model.JobStatusDead
+		r.update(now, next, saved)
+	}
+	if !finished {
+		r.evaluate(id)
+	}
+}
+
+func (r *rewinder) keepAlloc(a *model.Allocation) {
+	moved := slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool {
+		v := r.Volume(c.ID)
+		return v != nil && v.NodeID != a.NodeID
+	})
+	if moved && !a.Terminal() && a.Suspended == "" { // by a move that only the snapshot knows of
+		return
+	}
+	r.Put(a)
+	r.keepNode(a.NodeID)
+	if e := r.Live.Eval(a.EvalID); e != nil { // the collector finds an allocation through it
+		r.Put(e)
+	}
+}
+
+// update makes next the newest version of a job, with the source text of the snapshot's, unless it is that already.
+func (r *rewinder) update(now, next, saved *model.Job) {
+	if sameSpec(now, next) {
+		return
+	}
+	next.SubmitTime = r.time
+	r.putJob(next, now)
+	r.revertImages(saved)
+	if text := r.saved.Submission(saved.Namespace, saved.ID, saved.Version); text != nil {
+		r.Put(&state.Submission{Namespace: next.Namespace, JobID: next.ID, Version: next.Version, Index: r.index, Text: text.Text})
+	}
+}
+
+func sameSpec(a, b *model.Job) bool {
+	same, err := message.SameSpec(a, b)
+	return same && err == nil
+}
+
+// keepHistory replaces the rows that a job's allocations refer to with those of the running cluster.
+func (r *rewinder) keepHistory(job *model.Job) {
+	namespace, id := job.Namespace, job.ID
+	for v := range r.saved.JobVersions(namespace, id) {
+		r.dropVersion(v)
+	}
+	deleteAll(r.Txn, r.saved.DeploymentsByJob(namespace, id))
+	deleteAll(r.Txn, r.saved.EvalsByJob(namespace, id))
+	r.Put(job)
+	for v := range r.Live.JobVersions(namespace, id) {
+		r.PutVersion(v)
+	}
+	putAll(r.Txn, r.Live.Submissions(namespace, id))
+	putAll(r.Txn, r.Live.DeploymentsByJob(namespace, id))
+	putAll(r.Txn, r.Live.EvalsByJob(namespace, id))
+	r.updateRoutes(job)
+}
+
+func deleteAll[T any](x *state.Txn, rows iter.Seq[*T]) {
+	for row := range rows {
+		x.Delete(row)
+	}
+}
+
+// keepTrash keeps the trash, and adds what the restore removes or reverts, as far as that fits.
+func (r *rewinder) keepTrash() error {
+	r.carry(state.TableTrash)
+	mark := len(r.Changes())
+	used := map[string]int{}
+	for _, t := range []state.Table{state.TableNamespaces, state.TableVariables, state.TableJobs, state.TableObjects} {
+		for _, c := range state.Diff(r.Live, &r.Snapshot, t) {
+			item := undone(r.Live, &c)
+			if item == nil || used[item.Namespace]+item.Weight() > trash.MaxBytes {
+				continue
+			}
+			if item.Index = r.index; r.Trashed(item.Ref) == nil {
+				used[item.Namespace] += item.Weight()
+				r.discard(item)
+			}
+		}
+	}
+	return r.boundTrash(r.Changes()[mark:])
+}

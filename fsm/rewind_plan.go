@@ -1,0 +1,156 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/rewind"
+	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/trash"
+)
+
+// plannedTables are the tables that users write, with the name of their rows. The others are derived or observed.
+var plannedTables = []struct {
+	table state.Table
+	kind  string
+}{
+	{state.TableNamespaces, trash.Namespace}, {state.TableJobs, trash.Job}, {state.TableVariables, trash.Variable},
+	{state.TableObjects, "object"}, {state.TableNetworkPolicies, "network policy"}, {state.TableQuotas, "quota"},
+	{state.TableNodePools, "node pool"}, {state.TableNodes, "node"}, {state.TableCertificates, "certificate"},
+	{state.TableReceivers, "alert receiver"}, {state.TableSilences, "silence"}, {state.TableConfig, "settings"},
+	{state.TableIngressSettings, "ingress"}, {state.TableMeshConfig, "network"}, {state.TableServiceNetwork, "services"},
+	{state.TableBackupConfig, "backups"}, {state.TableVolumes, "volume"}, {state.TableCSIVolumes, "volume"},
+	{state.TableACLTokens, "token"}, {state.TableACLPolicies, "ACL policy"}, {state.TableACLRoles, "ACL role"},
+	{state.TableACLMethods, "auth method"}, {state.TableACLBindings, "binding rule"}, {state.TableImages, "image"},
+}
+
+// PlanRewind describes a restore: live is the running cluster's state, saved the snapshot's, and merged replaces both.
+func PlanRewind(live, saved, merged *state.Snapshot) *rewind.Plan {
+	plan := &rewind.Plan{Foreign: !SameCluster(live, saved), Unlisted: map[string]int{}}
+	listed := map[string]int{}
+	add := func(effect, kind string, c *state.Change, note string) {
+		group := effect + " " + kind
+		if listed[group]++; listed[group] > rewind.MaxListed {
+			plan.Unlisted[group]++
+			return
+		}
+		plan.Changes = append(plan.Changes, rewind.Change{Effect: effect, Kind: kind, Name: rowName(c), Note: note})
+	}
+	for _, t := range plannedTables {
+		changed := map[string]bool{}
+		for _, c := range state.Diff(live, merged, t.table) {
+			if matters(&c) {
+				changed[c.Key] = true
+				add(effectOf(&c), t.kind, &c, changeNote(live, saved, merged, &c))
+			}
+		}
+		for _, c := range state.Diff(saved, merged, t.table) {
+			if matters(&c) && !changed[c.Key] {
+				add(rewind.Keep, t.kind, &c, keptNote(&c))
+			}
+		}
+	}
+	return plan
+}
+
+// matters reports whether a change is more than the cluster's own bookkeeping.
+func matters(c *state.Change) bool {
+	both := c.Before != nil && c.After != nil
+	switch row := cmp.Or(c.Before, c.After).(type) {
+	case *model.Job:
+		return !both || !sameSpec(row, c.After.(*model.Job))
+	case *model.Node:
+		return both && row.SchedulingEligibility != c.After.(*model.Node).SchedulingEligibility
+	case *kube.Object:
+		return row.Key.Kind != "Event"
+	}
+	return c.Table != state.TableConfig || c.Key == state.KeyScheduler || c.Key == state.KeyAutopilot
+}
+
+func effectOf(c *state.Change) string {
+	switch {
+	case c.After == nil:
+		return rewind.Remove
+	case c.Before == nil:
+		return rewind.Revive
+	}
+	return rewind.Revert
+}
+
+func rowName(c *state.Change) string {
+	switch row := cmp.Or(c.After, c.Before).(type) {
+	case *model.HostVolume:
+		return row.Namespace + "/" + row.Name
+	case *model.Node:
+		return row.Name
+	case *kube.Object:
+		return strings.TrimPrefix(row.Key.Namespace+"/"+row.Key.Kind+"/"+row.Key.Name, "/")
+	case *acl.Token:
+		return strings.TrimSpace(fmt.Sprintf("%.8s %s", row.AccessorID, row.Name))
+	case *images.Image:
+		return cmp.Or(strings.Join(row.PresentNames(), ", "), row.Digest)
+	case *acl.Role:
+		return row.Name
+	}
+	return c.Key
+}
+
+// undone returns what a change takes from the running cluster as an item for the trash, or nil.
+func undone(live *state.Snapshot, c *state.Change) *trash.Item {
+	if !matters(c) {
+		return nil
+	}
+	switch row := c.Before.(type) {
+	case *model.Job:
+		return live.JobItem(row)
+	case *model.SealedVariable:
+		return live.VariableItem(row)
+	case *kube.Object:
+		return live.WholeItem(row)
+	case *tenancy.Namespace:
+		if c.After == nil {
+			return live.NamespaceItem(row)
+		}
+	}
+	return nil
+}
+
+func changeNote(live, saved, merged *state.Snapshot, c *state.Change) string {
+	var notes []string
+	switch row := c.After.(type) {
+	case *model.Node:
+		notes = append(notes, "becomes "+row.SchedulingEligibility)
+	case *model.Job:
+		then := saved.Job(row.Namespace, row.ID)
+		notes = append(notes, fmt.Sprintf("as in version %d", then.Version))
+		if row.Stop && !then.Stop {
+			notes = append(notes, "stopped, because it had finished or its volume is deleted")
+		} else if row.Stop {
+			notes = append(notes, "stopped")
+		}
+	}
+	if item := undone(live, c); item != nil {
+		if item.Index = merged.Index(); merged.Trashed(item.Ref) != nil {
+			notes = append(notes, "the present one goes to the trash")
+		} else {
+			notes = append(notes, "the present one is erased, as the trash cannot take it")
+		}
+	}
+	return strings.Join(notes, "; ")
+}
+
+func keptNote(c *state.Change) string {
+	if v, ok := c.After.(*model.HostVolume); ok {
+		return "stays on node " + v.NodeName + " with its present data"
+	}
+	if c.After == nil {
+		return "stays deleted"
+	}
+	return "stays as it is now"
+}

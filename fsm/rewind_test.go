@@ -1,0 +1,105 @@
+package fsm_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// rewound returns the state that restoring saved into m gives.
+func (m *machine) rewound(saved *machine) (*state.Snapshot, error) {
+	scratch, evals := saved.restored(), 0
+	err := fsm.Rewind{Live: m.snap(), Eval: func(id model.NamespacedID, _ *model.Job) *model.Evaluation {
+		evals++
+		return testEval(fmt.Sprint("rewind-", evals), id.ID)
+	}}.Merge(scratch.Store())
+	return scratch.restored().snap(), err
+}
+
+func (m *machine) found(id string) {
+	m.must(&fsm.FeatureLevel{Level: feature.Keeping}, &fsm.ClusterMetadata{Metadata: &model.ClusterMetadata{ClusterID: id}})
+}
+
+func TestRewindKeepsVolumes(t *testing.T) {
+	m, v := movingCluster(t)
+	m.found("ours")
+	saved := m.restored()
+	m.must(m.stopForMove(v))
+	m.must(&fsm.UpdateAllocs{Updates: []*model.AllocUpdate{{ID: "first", ClientStatus: model.ClientComplete}}})
+	m.tryPlace("second", "a", 0, 1, "first")
+	changed := m.snap().Job("default", "a").Copy()
+	changed.Meta = map[string]string{"release": "bad"}
+	m.must(&fsm.RegisterJob{Job: changed}, &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "new"}})
+	m.must(&fsm.PutVolume{Volume: model.HostVolume{ID: "newer", Namespace: "new", Name: "newer", NodeID: v.NodeID}})
+	m.must(&fsm.PutCSIVolume{Volume: model.CSIVolume{ID: "disk", Namespace: "new", PluginID: "p", ExternalID: "1"}})
+
+	got, err := m.rewound(saved)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, table := range []state.Table{state.TableVolumes, state.TableVolumeCopies, state.TableCSIVolumes, state.TableNamespaces, state.TableAllocs} {
+		if changes := state.Diff(m.snap(), got, table); len(changes) > 0 {
+			t.Errorf("changes of %s = %+v, want none", table, changes)
+		}
+	}
+	if job := got.Job("default", "a"); len(job.Meta) > 0 || job.Version != 2 || job.Stop {
+		t.Errorf("job has meta %v at version %d, stopped %t; want the saved one running as version 2", job.Meta, job.Version, job.Stop)
+	}
+
+	// Once the volume is deleted, its job must start neither on the old copy nor empty.
+	m.must(&fsm.DeregisterJob{Namespace: "default", ID: "a", Purge: true})
+	m.must(&fsm.UpdateAllocs{Updates: []*model.AllocUpdate{{ID: "second", ClientStatus: model.ClientComplete}}}, &fsm.DeleteVolume{ID: v.ID})
+	if got, err = m.rewound(saved); err != nil {
+		t.Fatal(err)
+	}
+	plan := fmt.Sprint(fsm.PlanRewind(m.snap(), saved.snap(), got).Changes)
+	for _, want := range []string{"bring back job default/a as in version 0; stopped, because", "keep volume default/v stays deleted"} {
+		if !strings.Contains(plan, want) {
+			t.Errorf("plan = %s, want it to have %q", plan, want)
+		}
+	}
+
+	other := newMachine(t)
+	other.found("other")
+	other.must(&fsm.PutVolume{Volume: model.HostVolume{ID: "namesake", Namespace: "default", Name: v.Name}})
+	if _, err := other.rewound(saved); model.CodeOf(err) != model.CodeConflict {
+		t.Errorf("with another cluster's volume of that name: got %v, want a conflict", err)
+	}
+}
+
+func TestRewindOfRandomHistories(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		d := draw{rt}
+		m, _ := movingCluster(t)
+		m.found("ours")
+		names := slices.Sorted(maps.Keys(areas))
+		var saved *machine
+		for range 2 {
+			saved = m.restored()
+			for range d.count(20) {
+				m.apply(areas[d.of(names...)](d))
+			}
+		}
+		got, err := m.rewound(saved)
+		if err != nil {
+			rt.Fatal(err)
+		}
+		checkState(rt, got)
+		checkMesh(rt, got)
+		for _, c := range fsm.PlanRewind(m.snap(), saved.snap(), got).Changes {
+			if c.Effect != "keep" && slices.Contains([]string{"volume", "token", "image"}, c.Kind) {
+				rt.Fatalf("got %+v, want every volume, token and image kept", c)
+			}
+		}
+	})
+}

@@ -1,0 +1,33 @@
+package state
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/tinylib/msgp/msgp"
+)
+
+// Diff returns the changes that would turn a table of one state into that of another, deletions first. The states may
+// be of different stores.
+func Diff(from, to *Snapshot, t Table) (changes []Change) {
+	before, after := map[string]any{}, map[string]any{}
+	for _, sec := range sections {
+		if sec.table == t {
+			sec.collect(from, before)
+			sec.collect(to, after)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(before)) {
+		if after[key] == nil {
+			changes = append(changes, Change{Table: t, Key: key, Before: before[key]})
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(after)) {
+		if old, row := before[key], after[key]; old == nil || old != row && digestOf(old) != digestOf(row) {
+			changes = append(changes, Change{Table: t, Key: key, Before: old, After: row})
+		}
+	}
+	return changes
+}
+
+func digestOf(row any) [32]byte { return (&hasher{last: new(Hasher)}).digest(row.(msgp.Marshaler)) }

@@ -1,0 +1,237 @@
+package fsm
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/trash"
+)
+
+// The commands of the trash.
+const (
+	KindEraseTrash Kind = 300
+	KindUndelete   Kind = 301
+)
+
+// discard puts an item, which may be nil, into the trash. The caller deletes its rows.
+func (x *tx) discard(item *trash.Item) {
+	if item != nil && x.FeatureLevel() >= feature.Keeping {
+		item.Index, item.DeleteTime = x.index, x.time
+		x.Put(item)
+	}
+}
+
+// erase removes an item from the trash. A namespace takes its own trash along, which keeps the total bounded.
+func (x *tx) erase(item *trash.Item) {
+	x.Delete(item)
+	if item.Tenant != nil {
+		x.eraseContent(item.Name, item.Tenant.CreateIndex, item.Index)
+	}
+}
+
+// eraseContent erases what was deleted in a namespace between two indexes.
+func (x *tx) eraseContent(namespace string, from, to uint64) {
+	for _, item := range slices.Collect(x.Trash(namespace)) {
+		if from <= item.Index && item.Index <= to {
+			x.Delete(item)
+		}
+	}
+}
+
+// eraseNamed erases the earlier deletions of a name, and returns the newest, or nil.
+func (x *tx) eraseNamed(namespace, kind, name string) (newest *trash.Item) {
+	for _, item := range slices.Collect(x.Trash(namespace)) {
+		if item.Kind == kind && item.Name == name && !x.Inherited(item) {
+			x.erase(item)
+			newest = item
+		}
+	}
+	return newest
+}
+
+// boundTrash makes room for what a command has put into the trash, and refuses the command if that alone is too much.
+func (x *tx) boundTrash(changes []state.Change) error {
+	var added map[string][]*trash.Item
+	for i := range changes {
+		if item, ok := changes[i].After.(*trash.Item); ok {
+			if added == nil {
+				added = map[string][]*trash.Item{}
+			}
+			added[item.Namespace] = append(added[item.Namespace], item)
+		}
+	}
+	if added == nil {
+		return nil
+	}
+	for _, namespace := range slices.Sorted(maps.Keys(added)) {
+		if err := x.makeRoom(namespace, added[namespace]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (x *tx) makeRoom(namespace string, added []*trash.Item) error {
+	stays := map[*trash.Item]bool{}
+	needed, total := 0, 0
+	for _, item := range added {
+		if !item.Collected {
+			stays[item] = true
+			needed += item.Weight()
+		}
+	}
+	if needed > trash.MaxBytes {
+		largest := slices.MaxFunc(added, func(a, b *trash.Item) int { return a.Bytes - b.Bytes })
+		return model.Errorf(model.CodeConflict, "nothing was deleted, because it could not be undone: it has %.1f MiB, and the trash of a namespace holds %d MiB. "+
+			"The largest part is the %s. Delete less at once, or erase it with -forever of steppe job stop -purge, var purge or namespace delete (?forever=true)",
+			float64(needed)/(1<<20), trash.MaxBytes>>20, largest.Label())
+	}
+	for item := range x.Trash(namespace) {
+		total += item.Weight()
+	}
+	if total > trash.MaxBytes {
+		candidates := slices.Collect(seq.Filter(x.Trash(namespace), func(item *trash.Item) bool { return !stays[item] }))
+		for _, item := range trash.Displaced(candidates, total-trash.MaxBytes) {
+			x.erase(item)
+		}
+	}
+	return nil
+}
+
+// EraseTrash removes items from the trash for good. Those that are gone already are ignored. No value.
+type EraseTrash struct{ Items []trash.Ref }
+
+// Kind is KindEraseTrash.
+func (*EraseTrash) Kind() Kind { return KindEraseTrash }
+
+func (c *EraseTrash) apply(x *tx) (result, error) {
+	for _, ref := range c.Items {
+		if item := x.Trashed(ref); item != nil {
+			x.erase(item)
+		}
+	}
+	return nil, nil
+}
+
+// Undelete brings an item back. It fails with not_found if the item has left the trash, with conflict as CheckUndelete
+// does, and otherwise as the creation of its content would. Value: *trash.Entry.
+type Undelete struct {
+	// Item is from the trash or, if its Index is 0, from a snapshot.
+	Item trash.Item
+	// Register is the admitted registration of the item's job, which follows its earlier versions.
+	Register *RegisterJob
+	// Effects, if set, has the changes to other jobs and policies that the item entails.
+	Effects *WriteObjects
+}
+
+// Kind is KindUndelete.
+func (*Undelete) Kind() Kind { return KindUndelete }
+
+func (c *Undelete) apart() string {
+	if c.Item.ObjectKey != nil {
+		return c.Effects.apart()
+	}
+	return c.Item.Kind + " " + c.Item.Namespace + " " + c.Item.Name
+}
+
+// CheckUndelete refuses an item whose name is taken, or whose namespace is gone.
+func CheckUndelete(snap *state.Snapshot, item *trash.Item) error {
+	const advice = "exists, and undo replaces nothing: delete it first, which moves it to the trash, and then choose the earlier one with -index or -from"
+	switch {
+	case item.Namespace != "" && snap.Namespace(item.Namespace) == nil:
+		return model.Errorf(model.CodeConflict, "the namespace %q of the %s is deleted too: first run steppe undo namespace %[1]s", item.Namespace, item.Label())
+	case item.Kind == trash.Job && snap.Job(item.Namespace, item.Name) != nil,
+		item.Kind == trash.Variable && snap.Variable(item.Namespace, item.Name) != nil,
+		item.Kind == trash.Namespace && snap.Namespace(item.Name) != nil:
+		return model.Errorf(model.CodeConflict, "a %s %s", item.Label(), advice)
+	case item.ObjectKey != nil && (snap.Object(*item.ObjectKey) != nil || snap.Variable(item.Namespace, item.ObjectKey.VariablePath()) != nil):
+		return model.Errorf(model.CodeConflict, "the %s %q %s", item.ObjectKey.Kind, item.ObjectKey.Name, advice)
+	}
+	return nil
+}
+
+func (c *Undelete) apply(x *tx) (result, error) {
+	item := &c.Item
+	if item.Index != 0 && x.Trashed(item.Ref) == nil {
+		return nil, model.Errorf(model.CodeNotFound, "the %s is no longer in the trash", item.Label())
+	}
+	if err := CheckUndelete(&x.Snapshot, item); err != nil {
+		return nil, err
+	}
+	if c.Effects != nil && c.Effects.Stale(&x.Snapshot) {
+		return nil, model.Errorf(model.CodeConflict, "the Kubernetes objects of the namespace have changed meanwhile; try again")
+	}
+	x.Delete(item)
+	if err := c.restoreContent(x); err != nil {
+		return nil, err
+	}
+	if c.Effects != nil {
+		if _, err := c.Effects.apply(x); err != nil {
+			return nil, err
+		}
+	}
+	if o := item.Object; o != nil {
+		o.CreateIndex = 0 // it is the newest, and takes no contested port from another
+		x.stamp(o)
+		return &item.Entry, x.putObject(o)
+	}
+	return &item.Entry, nil
+}
+
+func (c *Undelete) restoreContent(x *tx) error {
+	switch item := &c.Item; {
+	case c.Register != nil:
+		return c.restoreJob(x)
+	case item.Variable != nil:
+		v := item.Variable
+		if v.KeyID != x.VariableKeyID() {
+			return model.Errorf(model.CodeUnavailable, "the key of variables changed during the write; try again")
+		}
+		v.ModifyIndex = x.index
+		x.Put(v)
+		x.announceUsers(v.Namespace, v.Path, x.index)
+	case item.Tenant != nil:
+		if _, err := (&UpsertNamespace{Namespace: item.Tenant}).apply(x); err != nil {
+			return err
+		}
+		if item.Index != 0 { // it keeps its CreateIndex, and with that its trash
+			item.Tenant.ModifyIndex = x.index
+			x.Put(item.Tenant)
+		}
+	}
+	return nil
+}
+
+// restoreJob writes a job's history, and then registers it.
+func (c *Undelete) restoreJob(x *tx) error {
+	for i, v := range c.Item.Jobs {
+		if v.Job == nil || c.Register.Job == nil || v.Job.Namespace != c.Register.Job.Namespace || v.Job.ID != c.Register.Job.ID {
+			return model.Errorf(model.CodeInvalid, "the versions of the %s are not those of one job", c.Item.Label())
+		}
+		if i == 0 && v.Job.Stop && v.Job.VersionTag == nil && len(c.Item.Jobs) > 1 {
+			continue // the registration repeats the stop, and job start looks for the version just before that
+		}
+		// The job counts as a new one, so that the allocations of the deleted one are not taken for its own.
+		v.Job.CreateIndex, v.Job.ModifyIndex = x.index, x.index
+		x.PutVersion(v.Job)
+		if v.Source != nil {
+			x.Put(&state.Submission{Namespace: v.Job.Namespace, JobID: v.Job.ID, Version: v.Job.Version, Index: x.index, Text: v.Source})
+		}
+	}
+	if _, err := c.Register.apply(x); err != nil {
+		return err
+	}
+	if len(c.Item.Jobs) > 0 {
+		x.revertImages(c.Item.Jobs[0].Job)
+	}
+	if len(c.Item.Origins) > 0 {
+		x.Put(&state.ScalingEvents{
+			Namespace: c.Item.Namespace, JobID: c.Item.Name, Groups: map[string][]*model.ScalingEvent{}, Origins: c.Item.Origins, ModifyIndex: x.index,
+		})
+	}
+	return nil
+}

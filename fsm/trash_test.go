@@ -1,0 +1,62 @@
+package fsm_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/model/trash"
+)
+
+func (d draw) trashing() fsm.Body {
+	job := d.spec(d.namespace())
+	ref := trash.Ref{Namespace: job.Namespace, Kind: trash.Job, Name: job.ID}
+	switch d.of("register", "purge", "undelete", "erase") {
+	case "register":
+		return &fsm.RegisterJob{Job: job}
+	case "purge":
+		return &fsm.DeregisterJob{Namespace: job.Namespace, ID: job.ID, Purge: true, Forever: d.count(3) == 3}
+	case "undelete":
+		return &fsm.Undelete{Item: trash.Item{Entry: trash.Entry{Ref: ref}, Jobs: []trash.JobVersion{{Job: job}}}, Register: &fsm.RegisterJob{Job: job}}
+	}
+	ref.Index = uint64(d.count(20))
+	return &fsm.EraseTrash{Items: []trash.Ref{ref}}
+}
+
+func TestFullTrashDisplacesOnlyTheLargestShare(t *testing.T) {
+	m := newMachine(t)
+	discard := func(namespace, path string, bytes int) {
+		m.must(&fsm.PutVariable{Namespace: namespace, Path: path, Data: make([]byte, bytes)})
+		m.must(&fsm.DeleteVariable{Namespace: namespace, Path: path})
+	}
+	m.must(&fsm.FeatureLevel{Level: feature.Keeping - 1})
+	discard("default", "before-the-upgrade", 1)
+	m.must(&fsm.FeatureLevel{Level: feature.Keeping}, &fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: "other"}})
+	discard("other", "busy/other", 6<<20)
+	discard("default", "quiet/a", 1)
+	for i := range 4 {
+		discard("default", fmt.Sprint("busy/", i), 6<<20)
+	}
+	got := seq.Map(slices.Collect(m.snap().Trash(model.AllNamespaces)), func(i *trash.Item) string { return i.Name })
+	if want := []string{"quiet/a", "busy/2", "busy/3", "busy/other"}; !slices.Equal(got, want) {
+		t.Errorf("trash = %q, want %q", got, want)
+	}
+}
+
+func TestTooLargeForTheTrashIsRefused(t *testing.T) {
+	m := newMachine(t)
+	m.must(&fsm.FeatureLevel{Level: feature.Keeping})
+	m.must(&fsm.RegisterJob{Job: testJob("big", 1), Submission: &model.JobSubmission{Source: strings.Repeat("x", trash.MaxBytes)}})
+	m.fails(model.CodeConflict, &fsm.DeregisterJob{Namespace: "default", ID: "big", Purge: true})
+	m.must(&fsm.DeregisterJob{Namespace: "default", ID: "big", Purge: true, Forever: true})
+	if got := m.snap().Count(state.TableTrash); got != 0 {
+		t.Errorf("%d items in the trash, want 0", got)
+	}
+}

@@ -1,0 +1,61 @@
+// Package trash describes deleted jobs, variables, namespaces and Kubernetes objects, which can be brought back.
+//
+// Contract and invariants:
+//
+//   - Each namespace has a trash of its own, so that a deletion never displaces another namespace's items. Namespaces
+//     and objects of the whole cluster are in the trash of the namespace "".
+//   - A variable stays encrypted.
+package trash
+
+import (
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+//go:generate go tool msgp -file item.go -o codec_gen.go -tests=false -io=false
+
+// Ref names something that was deleted.
+type Ref struct {
+	Namespace string
+	// Kind is Job, Variable, Namespace, or the kind of a Kubernetes object.
+	Kind string
+	Name string
+	// Index is that of the deletion, which tells items of one name apart. In a request, 0 means the newest.
+	Index uint64
+}
+
+// Entry describes an item without its content. Times are Unix nanoseconds.
+type Entry struct {
+	Ref
+	// ObjectKey names the item's Kubernetes object, such as the Deployment of a job.
+	ObjectKey *kube.Key `msg:",omitempty" json:",omitempty"`
+	// Collected is set for a finished batch job that the garbage collector has removed.
+	Collected  bool `msg:",omitempty" json:",omitempty"`
+	Versions   int
+	Bytes      int
+	DeleteTime int64
+	// ExpireTime is only set in lists.
+	ExpireTime int64 `msg:",omitempty"`
+}
+
+// Item is an entry with its content.
+type Item struct {
+	Entry
+	// Jobs are the versions of a job, newest first.
+	Jobs []JobVersion `msg:",omitempty"`
+	// Policies are the network policies that named the job, without which it would come back unguarded.
+	Policies []policy.Policy `msg:",omitempty"`
+	// Origins are the counts that the job's groups had before they were scaled.
+	Origins  map[string]model.CountOrigin `msg:",omitempty"`
+	Variable *model.SealedVariable        `msg:",omitempty"`
+	Tenant   *tenancy.Namespace           `msg:",omitempty"`
+	Object   *kube.Object                 `msg:",omitempty"`
+}
+
+// JobVersion is a version of a job with its source text, which may be nil.
+type JobVersion struct {
+	Job    *model.Job
+	Source *model.JobSubmission `msg:",omitempty"`
+}

@@ -1,0 +1,119 @@
+package trash
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// The kinds of items, apart from those of Kubernetes.
+const (
+	Job       = "job"
+	Variable  = "variable"
+	Namespace = "namespace"
+)
+
+// DefaultRetention is how long an item stays unless the servers are configured otherwise.
+const DefaultRetention = 7 * 24 * time.Hour
+
+// Apply uses these limits, so changing one needs a feature level.
+const (
+	// MaxBytes bounds the trash of one namespace.
+	MaxBytes = 16 << 20
+	// minBytes is what the smallest item counts for, which bounds their number.
+	minBytes = 4 << 10
+)
+
+// Restored is the outcome of an undo.
+type Restored struct {
+	Entry Entry
+	// EvalID is set for a job that starts again.
+	EvalID string `json:",omitempty"`
+	// Incomplete is set if the job may wait for a variable or object that is still deleted.
+	Incomplete bool `json:",omitempty"`
+	// Notes say what differs from before the deletion, and what else to bring back.
+	Notes []string `json:",omitempty"`
+}
+
+// Label names the item in a message.
+func (r Ref) Label() string { return fmt.Sprintf("%s %q", r.Kind, r.Name) }
+
+// Compare orders by namespace, and then oldest first.
+func (r Ref) Compare(o Ref) int {
+	return cmp.Or(cmp.Compare(r.Namespace, o.Namespace), cmp.Compare(r.Index, o.Index), cmp.Compare(r.Kind, o.Kind), cmp.Compare(r.Name, o.Name))
+}
+
+// KindOf returns the kind of an item that is only a Kubernetes object.
+func KindOf(key kube.Key) string {
+	if key.Group == "" || key.Converted() {
+		return key.Kind
+	}
+	return key.Kind + "." + key.Group
+}
+
+// Names reports whether r has the name and kind of a Kubernetes object. The kind's case and group are optional.
+func (r Ref) Names(key kube.Key) bool {
+	return r.Name == key.Name && (strings.EqualFold(r.Kind, key.Kind) || strings.EqualFold(r.Kind, key.Kind+"."+key.Group))
+}
+
+// Matches reports whether a request means this entry, by its own name or that of its Kubernetes object.
+func (e *Entry) Matches(r Ref) bool {
+	named := r.Kind == e.Kind && r.Name == e.Name || e.ObjectKey != nil && r.Names(*e.ObjectKey)
+	return named && (r.Index == 0 || r.Index == e.Index) && (e.Namespace == "" || e.Namespace == r.Namespace)
+}
+
+// Weight is what the item counts against MaxBytes.
+func (e *Entry) Weight() int { return max(e.Bytes, minBytes) }
+
+// Revived returns the item's job as it comes back. A finished batch job is stopped, since it may be unsafe to repeat.
+func (i *Item) Revived() *model.Job {
+	job := i.Jobs[0].Job.Copy()
+	batch := job.Type == model.JobTypeBatch || job.Type == model.JobTypeSysbatch
+	job.Stop = job.Stop || batch && job.Status == model.JobStatusDead
+	return job
+}
+
+// share is the items of one kind, or the variables of one top directory, oldest first.
+type share struct {
+	items []*Item
+	bytes int
+}
+
+// Displaced returns the items that must go to free some bytes, given the candidates oldest first. Collected jobs go
+// first. Then the largest share gives up its oldest item, so that a program which keeps deleting things of one kind, or
+// a team that owns one directory of variables, displaces its own items.
+func Displaced(candidates []*Item, bytes int) (gone []*Item) {
+	var shares []*share
+	byName := map[[2]string]*share{}
+	for _, item := range candidates {
+		if item.Collected && bytes > 0 {
+			gone = append(gone, item)
+			bytes -= item.Weight()
+			continue
+		}
+		name := [2]string{item.Kind}
+		if dir, _, nested := strings.Cut(item.Name, "/"); nested && item.Kind == Variable {
+			name[1] = dir
+		}
+		if byName[name] == nil {
+			byName[name] = &share{}
+			shares = append(shares, byName[name])
+		}
+		byName[name].items = append(byName[name].items, item)
+		byName[name].bytes += item.Weight()
+	}
+	for bytes > 0 && len(gone) < len(candidates) {
+		largest := slices.MaxFunc(shares, func(a, b *share) int { return cmp.Compare(a.bytes, b.bytes) })
+		oldest := largest.items[0]
+		largest.items = largest.items[1:]
+		largest.bytes -= oldest.Weight()
+		bytes -= oldest.Weight()
+		gone = append(gone, oldest)
+	}
+	return gone
+}
