@@ -42,6 +42,8 @@ type Options struct {
 	Strip int
 	// Top has the owner and mode of the top directory, if the archive has no entry for that.
 	Top tree.Entry
+	// Room is called before so many bytes are written, and may refuse them with ENOSPC. It may be nil.
+	Room func(size int64) error
 }
 
 // Import unpacks a tar archive, which may be compressed with gzip or zstd, into an empty directory to which nobody else
@@ -55,6 +57,9 @@ func Import(ctx context.Context, r io.Reader, dir string, options Options) (Summ
 		return Summary{}, err
 	}
 	defer directories.Close()
+	if options.Room == nil {
+		options.Room = func(int64) error { return nil }
+	}
 	im := &importer{Options: options, root: tree.NewRoot(dir), directories: directories, buffer: make([]byte, bufferBytes), omitted: map[string]*omission{}}
 	defer im.root.Close()
 	if err := directories.Add(&options.Top); err != nil {
@@ -68,6 +73,7 @@ func Import(ctx context.Context, r io.Reader, dir string, options Options) (Summ
 		err = invalid("this is not a tar archive, or only the beginning of one")
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		err = invalid("the archive is cut off, in or after %q", im.last)
+	case errors.Is(err, unix.ENOSPC):
 	case err != nil && !errors.As(err, new(InvalidError)) && !errors.As(err, new(*fs.PathError)) && ctx.Err() == nil:
 		err = invalid("the archive cannot be read, in or after %q: %v", im.last, err)
 	case err == nil:
@@ -236,6 +242,9 @@ func (im *importer) add(ctx context.Context, h *tar.Header, data io.Reader) erro
 
 // create makes an entry with the directories above it. As with tar, it replaces a file of the same name.
 func (im *importer) create(e *tree.Entry) (*os.File, error) {
+	if err := im.Room(tree.EntryBytes); err != nil {
+		return nil, err
+	}
 	f, err := im.root.Create(e)
 	switch {
 	case errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP):
@@ -266,6 +275,9 @@ func (im *importer) fill(ctx context.Context, f *os.File, size int64, data io.Re
 	for offset := int64(0); offset < size; offset += bufferBytes {
 		part := im.buffer[:min(bufferBytes, size-offset)]
 		if _, err := io.ReadFull(data, part); err != nil {
+			return err
+		}
+		if err := im.Room(int64(len(part))); err != nil {
 			return err
 		}
 		if err := errors.Join(tree.WriteSparse(f, part, offset), ctx.Err()); err != nil {

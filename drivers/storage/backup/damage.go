@@ -99,10 +99,10 @@ func (r *Repository) mark(ctx context.Context, d *Damage) error {
 }
 
 // visitor receives the content of a backup.
-type visitor interface {
+type visitor struct {
 	// enter begins an entry, and returns the path to report its damage under, or "" to pass over its blocks.
-	enter(e *tree.Entry) (string, error)
-	visit(ctx context.Context, b block) error
+	enter func(e *tree.Entry) (string, error)
+	visit func(ctx context.Context, b block) error
 }
 
 // walk goes through a backup. It goes on after damage, and returns all of that in the end, or nil.
@@ -160,15 +160,6 @@ type blockError struct{ error }
 
 func (e blockError) Unwrap() error { return e.error }
 
-// content returns what a block holds, or a blockError if it is damaged.
-func (r *packReader) content(ctx context.Context, b block) ([]byte, error) {
-	data, _, err := r.read(ctx, b)
-	if isDamage(err) {
-		return nil, blockError{err}
-	}
-	return data, err
-}
-
 // Verify checks that a backup can be restored. It reads the manifest, and sees that each pack is there with its size.
 // With readData it also reads and authenticates every block. It returns a *Damage, or another error that matches
 // ErrDamaged if the head is lost, and marks damaged packs so that the next backup stores their data again.
@@ -177,33 +168,26 @@ func (r *Repository) Verify(ctx context.Context, id string, readData bool) error
 	if err != nil {
 		return err
 	}
-	v := &verifier{reader: newPackReader(r), want: h.Packs}
+	var trusted map[string]int64
 	if !readData {
-		v.trusted, err = packSizes(ctx, r.store)
+		trusted, err = packSizes(ctx, r.store)
 		if err != nil {
 			return err
 		}
 	}
-	damage, err := r.walk(ctx, h, v)
+	f := newFetcher(r, func(wanted, []byte) error { return nil })
+	name := func(e *tree.Entry) (string, error) { return e.Path, nil }
+	// Any pack that is in doubt is read, because only that shows which files are affected.
+	visit := func(ctx context.Context, b block) error {
+		pack := b.pack.String()
+		if size, ok := trusted[pack]; ok && size == h.Packs[pack] {
+			return nil
+		}
+		return f.add(ctx, wanted{block: b})
+	}
+	damage, err := f.run(ctx, h, visitor{name, visit}, name)
 	if damage != nil {
 		return errors.Join(damage, r.mark(ctx, damage))
 	}
-	return err
-}
-
-type verifier struct {
-	reader        *packReader
-	want, trusted map[string]int64
-}
-
-func (v *verifier) enter(e *tree.Entry) (string, error) { return e.Path, nil }
-
-// visit reads a block of any pack that is in doubt, because only that shows which files are affected.
-func (v *verifier) visit(ctx context.Context, b block) error {
-	pack := b.pack.String()
-	if size, ok := v.trusted[pack]; ok && size == v.want[pack] {
-		return nil
-	}
-	_, err := v.reader.content(ctx, b)
 	return err
 }

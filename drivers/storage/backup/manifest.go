@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"iter"
+	"sync"
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
@@ -46,9 +47,9 @@ func (r *Repository) records(ctx context.Context, h *head) iter.Seq2[record, err
 	return func(yield func(record, error) bool) {
 		s := newSealer(r.key)
 		var data []byte
-		for _, part := range h.Manifest {
+		for part := range r.fetchParts(ctx, h.Manifest) {
 			var err error
-			data, err = r.readPart(ctx, s, part, data[:0])
+			data, err = part.open(s, data[:0])
 			for rest := bytes.NewBuffer(data); err == nil && rest.Len() > 0; {
 				var next record
 				next, err = readRecord(rest)
@@ -66,16 +67,47 @@ func (r *Repository) records(ctx context.Context, h *head) iter.Seq2[record, err
 	}
 }
 
-func (r *Repository) readPart(ctx context.Context, s *sealer, part manifestPart, dst []byte) ([]byte, error) {
-	id, err := hex.DecodeString(part.Block)
+// fetchedPart is a part of a manifest as the store has it.
+type fetchedPart struct {
+	manifestPart
+	sealed []byte
+	err    error
+}
+
+// fetchParts yields parts in their order, and fetches several at a time.
+func (r *Repository) fetchParts(ctx context.Context, parts []manifestPart) iter.Seq[fetchedPart] {
+	return func(yield func(fetchedPart) bool) {
+		var reads sync.WaitGroup
+		defer reads.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		var ahead []chan fetchedPart
+		for i := range parts {
+			for _, part := range parts[i+len(ahead) : min(i+parallelReads, len(parts))] {
+				fetched := make(chan fetchedPart, 1)
+				ahead = append(ahead, fetched)
+				reads.Go(func() {
+					sealed, err := r.store.Get(ctx, packsPrefix+part.Pack, 0, -1)
+					fetched <- fetchedPart{part, sealed, err}
+				})
+			}
+			if !yield(<-ahead[0]) {
+				return
+			}
+			ahead = ahead[1:]
+		}
+	}
+}
+
+func (p fetchedPart) open(s *sealer, dst []byte) ([]byte, error) {
+	id, err := hex.DecodeString(p.Block)
 	if err != nil || len(id) != len(blockID{}) {
 		return nil, ErrDamaged
 	}
-	sealed, err := r.store.Get(ctx, packsPrefix+part.Pack, 0, -1)
-	if err != nil {
-		return nil, err
+	if p.err != nil {
+		return nil, p.err
 	}
-	return s.openBlock(dst, blockID(id), sealed)
+	return s.openBlock(dst, blockID(id), p.sealed)
 }
 
 func readRecord(part *bytes.Buffer) (record, error) {

@@ -79,13 +79,15 @@ func packSizes(ctx context.Context, s Store) (map[string]int64, error) {
 
 // packWriter collects sealed blocks. It stores one pack while it fills the next.
 type packWriter struct {
-	store Store
+	store  Store
+	sealer *sealer
 	// sizes receives the size of each pack, and stored their sum.
 	sizes  map[string]int64
 	stored int64
 
 	id            packID
 	filling, sent []byte
+	note          []byte     // the records of the blocks in filling
 	upload        chan error // nil if none is under way
 }
 
@@ -99,21 +101,36 @@ func (w *packWriter) add(ctx context.Context, b *block, sealed []byte) error {
 	}
 	b.pack, b.offset, b.length = w.id, uint32(len(w.filling)), uint32(len(sealed))
 	w.filling = append(w.filling, sealed...)
-	if len(w.filling) < packBytes {
+	w.note = b.append(w.note)
+	if !w.full() {
 		return nil
 	}
 	return w.send(ctx)
 }
+
+func (w *packWriter) full() bool { return max(len(w.filling), len(w.note)) >= packBytes }
 
 func (w *packWriter) send(ctx context.Context) error {
 	if err := w.wait(); err != nil || len(w.filling) == 0 {
 		return err
 	}
 	name, data, done := w.id.String(), w.filling, make(chan error, 1)
+	notedAs := noteName(name)
+	var note []byte
+	if w.full() {
+		note = w.sealer.seal(nil, []byte(notedAs), w.note)
+	}
+	w.note = w.note[:0]
 	w.filling, w.sent, w.upload = w.sent[:0], data, done
 	w.sizes[name] = int64(len(data))
 	w.stored += int64(len(data))
-	go func() { done <- w.store.Put(ctx, packsPrefix+name, data) }()
+	go func() {
+		err := w.store.Put(ctx, packsPrefix+name, data)
+		if err == nil && note != nil {
+			err = w.store.Put(ctx, notedAs, note)
+		}
+		done <- err
+	}()
 	return nil
 }
 
@@ -149,7 +166,7 @@ type window struct {
 	data   []byte
 }
 
-// packReader reads blocks with few requests.
+// packReader reads blocks in the order of a manifest, for a backup that moves them to new packs.
 type packReader struct {
 	store   Store
 	sealer  *sealer

@@ -65,11 +65,14 @@ func newWorkers(k Key) []*worker {
 }
 
 // process deals with the block at an index, where the previous manifest had old.
-func (w *worker) process(index uint64, old block, large *largeBlocks) {
+func (w *worker) process(index uint64, old block, s *saver) {
 	id := w.sealer.idOf(w.data)
 	w.block = old
 	if old.id != id {
-		w.block, _ = large.find(id)
+		w.block, _ = s.large.find(id)
+	}
+	if w.block.length == 0 {
+		w.block, _ = s.noted.find(id)
 	}
 	if w.block.length == 0 {
 		w.sealed = w.sealer.seal(w.sealed[:0], id[:], w.data)
@@ -216,9 +219,9 @@ func (p *pass) read(ctx context.Context, e *tree.Entry, oldBlocks *blockCursor) 
 		}
 		p.idle = p.idle[:len(p.idle)-1]
 		if len(w.data) < minParallelBytes {
-			w.process(index, old, p.large)
+			w.process(index, old, p.saver)
 		} else {
-			w.busy.Go(func() { w.process(index, old, p.large) })
+			w.busy.Go(func() { w.process(index, old, p.saver) })
 		}
 		if err := p.enqueue(ctx, queued{worker: w}); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -10,26 +11,35 @@ import (
 	"io/fs"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
-// A store on a connection answers one call at a time. A call is a request, answered by replies of which all but the
-// last have More set. Each is a frame of JSON followed by a frame of data, and a frame begins with its length.
+// A store on a connection takes calls. A call is a request, answered by replies of which all but the last have More
+// set. Each is a frame of JSON followed by a frame of data, and a frame begins with its length.
+//
+// Replies repeat the ID of their request, so reads may overtake each other. An older peer sends no IDs, and answers
+// in the order of the requests.
 
 const (
 	maxHeaderBytes  = 1 << 20
 	objectsPerReply = 1000
-	// callTimeout is generous, because it covers a pack on a slow line and the retries of a bucket behind the peer.
+	// callTimeout covers a pack on a slow line. It does not apply to a node's calls, which wait for as long as the
+	// leader retries a bucket.
 	callTimeout = 10 * time.Minute
 )
 
 type request struct {
+	ID             uint64 `json:",omitempty"`
 	Op             string
 	Name           string
 	Offset, Length int64
 }
 
 type reply struct {
+	ID      uint64   `json:",omitempty"`
 	Error   string   `json:",omitempty"`
 	Kind    string   `json:",omitempty"`
 	Objects []Object `json:",omitempty"`
@@ -37,7 +47,7 @@ type reply struct {
 }
 
 // errorKinds are the errors that keep their identity across a connection.
-var errorKinds = map[string]error{"missing": fs.ErrNotExist, "damaged": ErrDamaged, "no backups": ErrNoBackups}
+var errorKinds = map[string]error{"missing": fs.ErrNotExist, "damaged": ErrDamaged, "no backups": ErrNoBackups, "full": syscall.ENOSPC}
 
 type remoteError struct {
 	text string
@@ -96,6 +106,18 @@ func noEOF(err error) error {
 
 // Serve answers the calls of a Remote until conn ends. The peer need not be trusted.
 func Serve(ctx context.Context, s Store, conn io.ReadWriter) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var reads errgroup.Group
+	reads.SetLimit(parallelReads)
+	defer reads.Wait() // a connection that cannot be written to also fails the next read
+	defer cancel()
+	var writing sync.Mutex
+	respond := func(req request, body []byte) error {
+		objects, data, err := answer(ctx, s, req, body)
+		writing.Lock()
+		defer writing.Unlock()
+		return writeReplies(conn, req.ID, objects, data, err)
+	}
 	var buffer []byte
 	for {
 		var req request
@@ -107,8 +129,9 @@ func Serve(ctx context.Context, s Store, conn io.ReadWriter) error {
 		if err != nil {
 			return err
 		}
-		objects, data, err := answer(ctx, s, req, buffer)
-		if err := writeReplies(conn, objects, data, err); err != nil {
+		if req.Op == "get" && req.ID != 0 {
+			reads.Go(func() error { return respond(req, nil) })
+		} else if err := respond(req, buffer); err != nil {
 			return err
 		}
 	}
@@ -137,9 +160,9 @@ func answer(ctx context.Context, s Store, req request, body []byte) (objects []O
 	return objects, data, err
 }
 
-func writeReplies(w io.Writer, objects []Object, data []byte, failure error) error {
+func writeReplies(w io.Writer, id uint64, objects []Object, data []byte, failure error) error {
 	if failure != nil {
-		r := reply{Error: failure.Error()}
+		r := reply{ID: id, Error: failure.Error()}
 		for kind, err := range errorKinds {
 			if errors.Is(failure, err) {
 				r.Kind = kind
@@ -148,21 +171,35 @@ func writeReplies(w io.Writer, objects []Object, data []byte, failure error) err
 		return writeMessage(w, r, nil)
 	}
 	for part := range slices.Chunk(objects, objectsPerReply) {
-		if err := writeMessage(w, reply{Objects: part, More: true}, nil); err != nil {
+		if err := writeMessage(w, reply{ID: id, Objects: part, More: true}, nil); err != nil {
 			return err
 		}
 	}
-	return writeMessage(w, reply{}, data)
+	return writeMessage(w, reply{ID: id}, data)
 }
 
-// Remote returns the store that Serve offers at the other end of conn. If conn has a Close method, a call whose
-// context ends, or which gets no answer, closes it. Otherwise a call lasts as long as conn blocks.
+// Remote returns the store that Serve offers at the other end of conn. It reads from conn only while a request is
+// unanswered. If conn has a Close method, a call that gets no answer closes it, and so does one whose context ends
+// while its data is sent.
 func Remote(conn io.ReadWriter) Store { return &remoteStore{conn: conn} }
 
 type remoteStore struct {
-	mu     sync.Mutex
-	conn   io.ReadWriter
-	broken error
+	conn    io.ReadWriter
+	writing sync.Mutex
+
+	mu      sync.Mutex
+	lastID  uint64
+	pending []*remoteCall // in the order of their requests
+	broken  error
+}
+
+// remoteCall has its outcome once done is closed.
+type remoteCall struct {
+	id      uint64
+	done    chan struct{}
+	objects []Object
+	data    []byte
+	err     error
 }
 
 func (s *remoteStore) Put(ctx context.Context, name string, data []byte) error {
@@ -186,41 +223,116 @@ func (s *remoteStore) Delete(ctx context.Context, name string) error {
 }
 
 func (s *remoteStore) call(ctx context.Context, req request, body []byte) ([]Object, []byte, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := errors.Join(s.broken, ctx.Err()); err != nil {
+	timeout := time.AfterFunc(callTimeout, func() {
+		s.hangUp(fmt.Errorf("the machine with the backups has not answered for %s", callTimeout))
+	})
+	defer timeout.Stop()
+	c, err := s.send(ctx, req, body)
+	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, callTimeout, fmt.Errorf("the machine with the backups has not answered for %s", callTimeout))
-	defer cancel()
-	defer context.AfterFunc(ctx, s.hangUp)()
-
-	r, data, err := s.exchange(req, body)
-	if err != nil {
-		s.broken = errors.Join(context.Cause(ctx), err)
-		return nil, nil, s.broken
+	select {
+	case <-c.done:
+		return c.objects, c.data, c.err
+	case <-ctx.Done():
+		return nil, nil, context.Cause(ctx)
 	}
-	if r.Error != "" {
-		return nil, nil, &remoteError{text: r.Error, kind: errorKinds[r.Kind]}
-	}
-	return r.Objects, data, nil
 }
 
-func (s *remoteStore) hangUp() {
+func (s *remoteStore) send(ctx context.Context, req request, body []byte) (*remoteCall, error) {
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	c, err := s.expect()
+	if err != nil {
+		return nil, err
+	}
+	if len(body) > 0 {
+		defer context.AfterFunc(ctx, func() { s.hangUp(context.Cause(ctx)) })()
+	}
+	req.ID = c.id
+	// A stream that its peer has ended fails writes with io.EOF, and reading says why.
+	if err := writeMessage(s.conn, req, body); err != nil && !errors.Is(err, io.EOF) {
+		s.fail(err)
+	}
+	return c, nil
+}
+
+// expect adds a pending call.
+func (s *remoteStore) expect() (*remoteCall, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.broken != nil {
+		return nil, s.broken
+	}
+	s.lastID++
+	c := &remoteCall{id: s.lastID, done: make(chan struct{})}
+	s.pending = append(s.pending, c)
+	if len(s.pending) == 1 {
+		go s.receive()
+	}
+	return c, nil
+}
+
+// receive runs until no call is pending, or the connection ends.
+func (s *remoteStore) receive() {
+	for more := true; more; {
+		r, data, err := s.readReplies()
+		if err == nil {
+			more, err = s.deliver(r, data)
+		}
+		if err != nil {
+			s.fail(err)
+			return
+		}
+	}
+}
+
+// deliver ends the call that a reply is for, and reports whether others are pending.
+func (s *remoteStore) deliver(r reply, data []byte) (more bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.IndexFunc(s.pending, func(c *remoteCall) bool { return r.ID == 0 || r.ID == c.id })
+	if i < 0 {
+		return false, errors.New("the machine with the backups has answered a request that was not made")
+	}
+	c := s.pending[i]
+	s.pending = slices.Delete(s.pending, i, i+1)
+	c.objects, c.data = r.Objects, data
+	if r.Error != "" {
+		c.err = &remoteError{text: r.Error, kind: errorKinds[r.Kind]}
+	}
+	close(c.done)
+	return len(s.pending) > 0, nil
+}
+
+// fail ends all pending and later calls.
+func (s *remoteStore) fail(cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.broken = cmp.Or(s.broken, cause)
+	for _, c := range s.pending {
+		c.err = s.broken
+		close(c.done)
+	}
+	s.pending = nil
+}
+
+func (s *remoteStore) hangUp(cause error) {
 	switch conn := s.conn.(type) {
 	case io.Closer:
+		s.fail(cause)
 		_ = conn.Close()
 	case interface{ Close() }:
+		s.fail(cause)
 		conn.Close()
 	}
 }
 
-// exchange returns the last reply to a request, with the objects of all replies.
-func (s *remoteStore) exchange(req request, body []byte) (reply, []byte, error) {
-	// A stream that its peer has ended fails writes with io.EOF, and reading says why.
-	if err := writeMessage(s.conn, req, body); err != nil && !errors.Is(err, io.EOF) {
-		return reply{}, nil, err
-	}
+// readReplies returns the last reply to one request, with the objects of all of its replies.
+func (s *remoteStore) readReplies() (reply, []byte, error) {
 	var objects []Object
 	for len(objects) <= maxListed {
 		var r reply

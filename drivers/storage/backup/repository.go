@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"time"
 )
 
 const (
@@ -76,6 +77,12 @@ func (r *Repository) List(ctx context.Context) ([]*Info, error) {
 //
 // It never rewrites a pack: Save stops using those that are mostly dead, and they go with the last backup that needs them.
 func (r *Repository) Prune(ctx context.Context, keep []string) (freed int64, err error) {
+	return r.PruneSparing(ctx, keep, func(time.Time) bool { return false })
+}
+
+// PruneSparing is Prune for a repository whose last Save has failed. It leaves the packs that the next one can go on
+// from, if spare is true for the time at which they were stored.
+func (r *Repository) PruneSparing(ctx context.Context, keep []string, spare func(stored time.Time) bool) (freed int64, err error) {
 	needed := map[string]bool{}
 	for _, id := range keep {
 		h, err := r.head(ctx, id)
@@ -91,6 +98,13 @@ func (r *Repository) Prune(ctx context.Context, keep []string) (freed int64, err
 	objects, err := r.store.List(ctx, "")
 	if err != nil {
 		return 0, err
+	}
+	for _, o := range objects {
+		if pack, at, ok := parseNote(o.Name); ok && spare(at) {
+			needed[o.Name] = true
+			needed[packsPrefix+pack] = true
+			needed[damagedPrefix+pack] = true
+		}
 	}
 	// A pack outlives the heads that name it, and a mark of damage its pack.
 	stage := func(o Object) int {

@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
+	"sync"
 
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 )
@@ -19,6 +21,11 @@ type RestoreOptions struct {
 	Progress Progress
 	// MarkDamage has it note damaged packs as Verify does. Otherwise it writes nothing to the repository.
 	MarkDamage bool
+	// Resume allows the directory to have what an interrupted Extract of the same backup has left. Blocks that are
+	// found there, by their checksums, are not fetched again.
+	Resume bool
+	// Room is called before so many bytes are written, and may refuse them. It may be nil.
+	Room func(size int64) error
 }
 
 // Restored describes the outcome of Extract. Files and Size count what was restored.
@@ -41,14 +48,19 @@ func (r *Repository) Extract(ctx context.Context, id, dir string, options Restor
 	if err != nil {
 		return nil, err
 	}
-	x := &extractor{RestoreOptions: options, reader: newPackReader(r), total: h.Size, restored: Info{ID: h.ID, At: h.At}}
+	x := &extractor{RestoreOptions: options, total: h.Size, restored: Info{ID: h.ID, At: h.At}, unlinked: map[string]error{}}
+	x.fetcher, x.sealer = newFetcher(r, x.write), newSealer(r.key)
 	x.Path = cmp.Or(x.Path, ".")
 	if x.Path != "." {
 		if err := x.survey(ctx, r, h); err != nil {
 			return nil, err
 		}
 	}
-	x.writer, err = tree.NewWriter(dir)
+	begin := tree.NewWriter
+	if x.Resume {
+		begin = tree.ResumeWriter
+	}
+	x.writer, err = begin(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +70,7 @@ func (r *Repository) Extract(ctx context.Context, id, dir string, options Restor
 			return nil, err
 		}
 	}
-	damage, err := r.walk(ctx, h, x)
+	damage, err := x.fetcher.run(ctx, h, visitor{x.enter, x.visit}, x.name)
 	if err := errors.Join(err, x.closeFile()); err != nil {
 		return nil, err
 	}
@@ -77,14 +89,22 @@ func (r *Repository) Extract(ctx context.Context, id, dir string, options Restor
 
 type extractor struct {
 	RestoreOptions
-	reader *packReader
-	writer *tree.Writer
+	fetcher *fetcher
+	sealer  *sealer
+	writer  *tree.Writer
 	// renamed has a wanted name for each file whose first name is not wanted.
 	renamed  map[string]string
 	total    int64
 	restored Info
-	file     *os.File
-	size     int64 // of file
+	// unlinked has the hard links whose first name was in a lost part of the manifest.
+	unlinked map[string]error
+	// current is the last entry, and file is open if it has data.
+	current *tree.Entry
+	file    *os.File
+	buffer  []byte
+
+	mu   sync.Mutex // for done, Room and Progress
+	done int64
 }
 
 func (x *extractor) wants(name string) bool { return name == x.Path || tree.Below(name, x.Path) }
@@ -130,22 +150,43 @@ func (x *extractor) addDirectories(ctx context.Context, r *Repository, h *head) 
 	return nil
 }
 
-func (x *extractor) enter(listed *tree.Entry) (string, error) {
-	if err := x.closeFile(); err != nil {
-		return "", err
-	}
+// place returns an entry as it is to be made, or nil if it is not wanted.
+func (x *extractor) place(listed *tree.Entry) *tree.Entry {
 	e := *listed
 	switch {
 	case x.renamed[e.Path] != "":
 		e.Path = x.renamed[e.Path]
 	case e.LinkTo != "" && x.renamed[e.LinkTo] == e.Path:
-		return "", nil
+		return nil
 	case x.renamed[e.LinkTo] != "":
 		e.LinkTo = x.renamed[e.LinkTo]
 	case !x.wants(e.Path) && !tree.Below(x.Path, e.Path):
-		return "", nil
+		return nil
 	}
-	return e.Path, x.add(&e)
+	return &e
+}
+
+func (x *extractor) enter(listed *tree.Entry) (string, error) {
+	e := x.place(listed)
+	if err := x.closeFile(); err != nil || e == nil {
+		return "", err
+	}
+	if err := x.advance(0, tree.EntryBytes); err != nil {
+		return "", err
+	}
+	err := x.add(e)
+	if err != nil {
+		x.unlinked[e.Path] = err
+	}
+	return e.Path, err
+}
+
+// name returns what enter has returned for an entry.
+func (x *extractor) name(listed *tree.Entry) (string, error) {
+	if e := x.place(listed); e != nil {
+		return e.Path, x.unlinked[e.Path]
+	}
+	return "", nil
 }
 
 // add makes an entry, and its directory if that was in a lost part of the manifest.
@@ -155,8 +196,8 @@ func (x *extractor) add(e *tree.Entry) (err error) {
 		x.addParents(e.Path)
 		x.file, err = x.writer.Add(e)
 	}
+	x.current = e
 	if err == nil {
-		x.size = e.Size
 		x.restored.count(e)
 	}
 	return err
@@ -170,19 +211,77 @@ func (x *extractor) addParents(name string) {
 	}
 }
 
+// extent returns the block's part of its file, which is empty if the file has no such block.
+func (w wanted) extent() (offset, length int64) {
+	if w.index > uint64(w.size/blockBytes) {
+		return 0, 0
+	}
+	offset = int64(w.index) * blockBytes
+	return offset, min(blockBytes, w.size-offset)
+}
+
 func (x *extractor) visit(ctx context.Context, b block) error {
-	data, err := x.reader.content(ctx, b)
+	w := wanted{block: b, path: x.current.Path}
+	if x.file != nil {
+		w.size = x.current.Size
+	}
+	if offset, length := w.extent(); x.Resume && length > 0 {
+		found, err := x.holds(b.id, offset, length)
+		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
+			return err
+		}
+		if found {
+			return x.advance(length, 0)
+		}
+	}
+	return x.fetcher.add(ctx, w)
+}
+
+// holds reports whether a part of the current file is the block with an id. If not, it leaves zeros there.
+func (x *extractor) holds(id blockID, offset, length int64) (bool, error) {
+	if start, _ := tree.NextData(x.file, offset, offset+length); start == offset+length {
+		return false, nil
+	}
+	x.buffer = slices.Grow(x.buffer[:0], int(length))[:length]
+	if _, err := x.file.ReadAt(x.buffer, offset); err != nil || tree.AllZero(x.buffer) {
+		return false, err
+	}
+	if x.sealer.idOf(x.buffer) == id {
+		return true, nil
+	}
+	clear(x.buffer)
+	_, err := x.file.WriteAt(x.buffer, offset)
+	return false, err
+}
+
+// write is the fetcher's use.
+func (x *extractor) write(w wanted, data []byte) error {
+	offset, length := w.extent()
+	if length == 0 || int64(len(data)) != length {
+		return ErrDamaged
+	}
+	if err := x.advance(length, length); err != nil {
+		return err
+	}
+	f, err := x.writer.Open(w.path)
 	if err != nil {
 		return err
 	}
-	offset := int64(b.index) * blockBytes
-	if x.file == nil || b.index > uint64(x.size/blockBytes) || int64(len(data)) != min(blockBytes, x.size-offset) {
-		return blockError{ErrDamaged}
-	}
+	return errors.Join(tree.WriteSparse(f, data, offset), f.Close())
+}
+
+// advance counts bytes as done, and asks for room.
+func (x *extractor) advance(done, room int64) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.done += done
 	if x.Progress != nil {
-		x.Progress(x.restored.Size-x.size+offset+int64(len(data)), x.total)
+		x.Progress(x.done, x.total)
 	}
-	return tree.WriteSparse(x.file, data, offset)
+	if x.Room == nil {
+		return nil
+	}
+	return x.Room(room)
 }
 
 func (x *extractor) closeFile() error {

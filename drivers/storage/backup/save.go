@@ -40,7 +40,7 @@ func (r *Repository) SaveDir(ctx context.Context, dir string) (*Info, error) {
 }
 
 // Save makes a backup. It stores only what the newest backup lacks, or has in packs that are missing, cut, or marked
-// as damaged. After a failure there is no new backup, and the next Prune removes what was stored.
+// as damaged. After a failure there is no new backup, and the next Save uses the packs that were stored.
 func (r *Repository) Save(ctx context.Context, in Input) (*Info, error) {
 	info, err := r.save(ctx, in)
 	if errors.Is(err, ErrDamaged) { // that is marked now, so another try avoids it
@@ -59,6 +59,7 @@ type saver struct {
 	// parts has the pack of each part of the previous manifest.
 	parts    map[string]string
 	large    *largeBlocks
+	noted    notedBlocks
 	expected int64 // the size of the previous backup
 	reported int64
 }
@@ -72,7 +73,7 @@ func (r *Repository) save(ctx context.Context, in Input) (*Info, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &saver{Repository: r, Input: in, sizes: sizes, packs: &packWriter{store: r.store, sizes: sizes}}
+	s := &saver{Repository: r, Input: in, sizes: sizes, packs: &packWriter{store: r.store, sealer: newSealer(r.key), sizes: sizes}}
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
 		cancel()
@@ -84,6 +85,10 @@ func (r *Repository) save(ctx context.Context, in Input) (*Info, error) {
 		return nil, err
 	}
 	defer base.close()
+	s.noted, err = s.loadNotes(ctx)
+	if err != nil {
+		return nil, err
+	}
 	workers := newWorkers(r.key)
 	if in.Live != nil {
 		base, err = (&pass{saver: s, source: in.Live, live: true, base: base, idle: slices.Clone(workers)}).run(ctx)

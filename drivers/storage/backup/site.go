@@ -62,6 +62,8 @@ type Run struct {
 	// State is the id of a backup in StateRepository.
 	State   string
 	Volumes []RunVolume
+	// Unfinished is set until the run has dealt with every volume.
+	Unfinished bool `json:",omitempty"`
 }
 
 // RunVolume is a volume's part in a run.
@@ -73,6 +75,9 @@ type RunVolume struct {
 	At                  int64
 	Files, Size, Stored int64
 	Problem             string `json:",omitempty"`
+	// Set is the same for the volumes that were saved as of one instant, during a pause of the length Paused.
+	Set    string        `json:",omitempty"`
+	Paused time.Duration `json:",omitempty"`
 }
 
 const idLayout = "20060102T150405Z"

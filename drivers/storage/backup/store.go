@@ -9,7 +9,7 @@
 //   - A backup exists once its head is stored, which happens last. It names all that it needs, and no other backup.
 //   - A repository's objects are never changed. Prune only deletes: heads first, then what no head names.
 //   - Everything read is authenticated together with its name.
-//   - Memory does not depend on the number of files or bytes, but for one line for each pack.
+//   - Memory is bounded whatever the number of files or bytes, but for one line for each pack and each damaged block.
 package backup
 
 import (

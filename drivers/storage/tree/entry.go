@@ -6,7 +6,7 @@
 //   - No link below a tree's root is followed, also if a task swaps a directory for one at the worst moment.
 //   - A file whose Version and Size are those of an earlier Entry has the content that was read for that Entry.
 //   - Memory holds the names of the open directories, and one path for each file whose other hard links are yet to
-//     come. Everything else that grows with a tree is on disk.
+//     come. A Watch takes 20 bytes for each entry. Everything else that grows with a tree is on disk.
 package tree
 
 import (
@@ -38,6 +38,9 @@ const (
 	MaxDepth     = 1024
 	MaxPathBytes = 32 << 10
 )
+
+// EntryBytes is the room on a disk that is reckoned for a new entry.
+const EntryBytes = 4 << 10
 
 // Entry describes one name in a tree.
 type Entry struct {

@@ -30,6 +30,12 @@ type Writer struct{ warnings }
 // NewWriter fails on this system.
 func NewWriter(string) (*Writer, error) { return nil, errNeedsLinux }
 
+// ResumeWriter fails on this system.
+func ResumeWriter(string) (*Writer, error) { return nil, errNeedsLinux }
+
+// Open fails on this system.
+func (*Writer) Open(string) (*os.File, error) { return nil, errNeedsLinux }
+
 // Add fails on this system.
 func (*Writer) Add(*Entry) (*os.File, error) { return nil, errNeedsLinux }
 

@@ -18,9 +18,10 @@ import (
 type Writer struct {
 	root *Root
 	// added holds each entry followed by its length, so that Close can go backwards, from files to their directories.
-	added  *os.File
-	buffer *bufio.Writer
-	size   int64
+	added   *os.File
+	buffer  *bufio.Writer
+	size    int64
+	resumed bool
 }
 
 // NewWriter begins a tree in dir, which must be empty or missing. If the tree is one regular file, that file takes
@@ -39,11 +40,28 @@ func NewWriter(dir string) (*Writer, error) {
 	if err := os.Chmod(dir, 0o700); err != nil {
 		return nil, err
 	}
-	added, err := TempFile(dir)
+	return newWriter(dir, dir, false)
+}
+
+// ResumeWriter goes on with the tree at path, to which an earlier Writer has added some of the same entries. Regular
+// files keep their content. Only its user may be able to enter the directory above path.
+func ResumeWriter(path string) (*Writer, error) {
+	info, err := os.Lstat(path)
+	switch {
+	case err != nil:
+		return NewWriter(path)
+	case info.IsDir():
+		return newWriter(path, path, true)
+	}
+	return newWriter(path, filepath.Dir(path), true)
+}
+
+func newWriter(path, scratch string, resumed bool) (*Writer, error) {
+	added, err := TempFile(scratch)
 	if err != nil {
 		return nil, err
 	}
-	return &Writer{root: NewRoot(dir), added: added, buffer: bufio.NewWriterSize(added, 64<<10)}, nil
+	return &Writer{root: NewRoot(path), added: added, buffer: bufio.NewWriterSize(added, 64<<10), resumed: resumed}, nil
 }
 
 func checkEmpty(dir string) error {
@@ -70,11 +88,16 @@ func (w *Writer) Add(e *Entry) (*os.File, error) {
 		if !e.HasData() || w.size > 0 {
 			return nil, errors.New("the root of a volume must be a directory or a regular file")
 		}
-		if err := os.Remove(w.root.path); err != nil {
-			return nil, err
+		if w.root.Type(".") == TypeDir {
+			if err := os.Remove(w.root.path); err != nil {
+				return nil, err
+			}
 		}
 	}
 	f, err := w.root.Create(e)
+	if w.resumed && errors.Is(err, fs.ErrExist) {
+		f, err = w.createAgain(e)
+	}
 	if errors.Is(err, unix.EPERM) && (e.Type() == TypeChar || e.Type() == TypeBlock) {
 		w.root.warn("the device %q was left out, because only root can make it", e.Path)
 		return nil, nil
@@ -87,6 +110,31 @@ func (w *Writer) Add(e *Entry) (*os.File, error) {
 	w.size += int64(len(record))
 	_, _ = w.buffer.Write(record) // a failure shows in Close
 	return f, nil
+}
+
+// createAgain is Root.Create for an entry that an earlier Writer has made.
+func (w *Writer) createAgain(e *Entry) (*os.File, error) {
+	if !e.HasData() || w.root.Type(e.Path) != TypeRegular {
+		if err := w.root.Remove(e.Path); err != nil {
+			return nil, err
+		}
+		return w.root.Create(e)
+	}
+	f, err := w.root.OpenFile(e.Path)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Truncate(e.Size); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// Open opens a file that has been added. It may be called concurrently.
+func (w *Writer) Open(path string) (*os.File, error) {
+	root := NewRoot(w.root.path)
+	defer root.Close()
+	return root.OpenFile(path)
 }
 
 // Warnings names what could not be made as the entries describe it. It is complete after Close.
