@@ -33,6 +33,11 @@ func (b Backups) Run(ctx context.Context) (*backup.Config, error) {
 	return put[backup.Config](ctx, b.c, "/v1/backup/run", nil, nil)
 }
 
+// Cancel ends the backup that is under way or waits to be repeated. The volumes that it has saved stay saved.
+func (b Backups) Cancel(ctx context.Context) (*backup.Config, error) {
+	return put[backup.Config](ctx, b.c, "/v1/backup/cancel", nil, nil)
+}
+
 // Verify asks for a verification now. It is followed like Run, by Verifying.
 func (b Backups) Verify(ctx context.Context) (*backup.Config, error) {
 	return put[backup.Config](ctx, b.c, "/v1/backup/verify", nil, nil)
@@ -57,6 +62,11 @@ func (b Backups) Include(ctx context.Context, in *backup.Inclusion, q *Query) ([
 // Restore begins to restore a volume. Volumes shows how that goes on.
 func (b Backups) Restore(ctx context.Context, r *backup.RestoreRequest, q *Query) (*backup.RestorePlan, error) {
 	return put[backup.RestorePlan](ctx, b.c, "/v1/backup/restore", q, r)
+}
+
+// RestoreJob begins to restore the volumes of a job together. Canceling the restore of one of them cancels all.
+func (b Backups) RestoreJob(ctx context.Context, r *backup.JobRestoreRequest, q *Query) (*backup.JobRestorePlan, error) {
+	return put[backup.JobRestorePlan](ctx, b.c, "/v1/backup/restore/job", q, r)
 }
 
 // Release ends the hold of a cluster that was restored from a backup.

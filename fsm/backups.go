@@ -16,6 +16,7 @@ const (
 	KindAdvanceRestore  Kind = 203
 	KindBeginRecovery   Kind = 204
 	KindEndRecovery     Kind = 205
+	KindBeginRestores   Kind = 340
 )
 
 // PutBackupConfig stores the configuration of backups. It fails with conflict if ModifyIndex is stale. A CreateIndex
@@ -130,6 +131,21 @@ func (c *BeginRestore) apply(x *tx) (result, error) {
 		restore.LostNodeID = saved.Restore.LostNodeID
 	}
 	x.putRestore(v.ID, &restore)
+	return nil, nil
+}
+
+// BeginRestores begins the restores of several volumes, or fails as one of them does and begins none. No value.
+type BeginRestores struct{ Restores []BeginRestore }
+
+// Kind is KindBeginRestores.
+func (*BeginRestores) Kind() Kind { return KindBeginRestores }
+
+func (c *BeginRestores) apply(x *tx) (result, error) {
+	for i := range c.Restores {
+		if _, err := c.Restores[i].apply(x); err != nil {
+			return nil, err
+		}
+	}
 	return nil, nil
 }
 

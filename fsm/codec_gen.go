@@ -1371,6 +1371,129 @@ func (z *BeginRestore) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *BeginRestores) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// map header, size 1
+	// string "Restores"
+	o = append(o, 0x81, 0xa8, 0x52, 0x65, 0x73, 0x74, 0x6f, 0x72, 0x65, 0x73)
+	o = msgp.AppendArrayHeader(o, uint32(len(z.Restores)))
+	for za0001 := range z.Restores {
+		// map header, size 3
+		// string "Volume"
+		o = append(o, 0x83, 0xa6, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65)
+		o, err = z.Restores[za0001].Volume.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Restores", za0001, "Volume")
+			return
+		}
+		// string "NodeID"
+		o = append(o, 0xa6, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
+		o = msgp.AppendString(o, z.Restores[za0001].NodeID)
+		// string "Restore"
+		o = append(o, 0xa7, 0x52, 0x65, 0x73, 0x74, 0x6f, 0x72, 0x65)
+		o, err = z.Restores[za0001].Restore.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Restores", za0001, "Restore")
+			return
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *BeginRestores) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Restores":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Restores")
+				return
+			}
+			if cap(z.Restores) >= int(zb0002) {
+				z.Restores = (z.Restores)[:zb0002]
+			} else {
+				z.Restores = make([]BeginRestore, zb0002)
+			}
+			for za0001 := range z.Restores {
+				var zb0003 uint32
+				zb0003, bts, err = msgp.ReadMapHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Restores", za0001)
+					return
+				}
+				for zb0003 > 0 {
+					zb0003--
+					field, bts, err = msgp.ReadMapKeyZC(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Restores", za0001)
+						return
+					}
+					switch msgp.UnsafeString(field) {
+					case "Volume":
+						bts, err = z.Restores[za0001].Volume.UnmarshalMsg(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Restores", za0001, "Volume")
+							return
+						}
+					case "NodeID":
+						z.Restores[za0001].NodeID, bts, err = msgp.ReadStringBytes(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Restores", za0001, "NodeID")
+							return
+						}
+					case "Restore":
+						bts, err = z.Restores[za0001].Restore.UnmarshalMsg(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Restores", za0001, "Restore")
+							return
+						}
+					default:
+						bts, err = msgp.Skip(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Restores", za0001)
+							return
+						}
+					}
+				}
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *BeginRestores) Msgsize() (s int) {
+	s = 1 + 9 + msgp.ArrayHeaderSize
+	for za0001 := range z.Restores {
+		s += 1 + 7 + z.Restores[za0001].Volume.Msgsize() + 7 + msgp.StringPrefixSize + len(z.Restores[za0001].NodeID) + 8 + z.Restores[za0001].Restore.Msgsize()
+	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z CertificateVersion) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// map header, size 2

@@ -67,6 +67,7 @@ var levels = map[Kind]feature.Level{
 	KindPutBackupConfig: feature.Copies,
 	KindRecordBackups:   feature.Copies,
 	KindBeginRestore:    feature.Copies,
+	KindBeginRestores:   feature.Keeping,
 	KindAdvanceRestore:  feature.Copies,
 	KindBeginRecovery:   feature.Copies,
 	KindEndRecovery:     feature.Copies,

@@ -137,6 +137,7 @@ var kinds = map[Kind]kind{
 	KindPutBackupConfig: {func() command { return new(PutBackupConfig) }, nil},
 	KindRecordBackups:   {func() command { return new(RecordBackups) }, nil},
 	KindBeginRestore:    {func() command { return new(BeginRestore) }, nil},
+	KindBeginRestores:   {func() command { return new(BeginRestores) }, nil},
 	KindAdvanceRestore:  {func() command { return new(AdvanceRestore) }, nil},
 	KindBeginRecovery:   {func() command { return new(BeginRecovery) }, nil},
 	KindEndRecovery:     {func() command { return new(EndRecovery) }, nil},

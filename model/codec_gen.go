@@ -34183,16 +34183,20 @@ func (z *VolumeRequest) Msgsize() (s int) {
 func (z *VolumeStandby) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.At == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
-	if z.Problem == "" {
+	if z.Paused == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.Problem == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -34211,6 +34215,11 @@ func (z *VolumeStandby) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendInt64(o, z.At)
 		}
 		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Paused"
+			o = append(o, 0xa6, 0x50, 0x61, 0x75, 0x73, 0x65, 0x64)
+			o = msgp.AppendDuration(o, z.Paused)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
@@ -34258,6 +34267,12 @@ func (z *VolumeStandby) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "At")
 				return
 			}
+		case "Paused":
+			z.Paused, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Paused")
+				return
+			}
 		case "Problem":
 			z.Problem, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -34284,7 +34299,7 @@ func (z *VolumeStandby) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *VolumeStandby) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 3 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 6 + msgp.Int64Size
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.NodeName) + 3 + msgp.Int64Size + 7 + msgp.DurationSize + 8 + msgp.StringPrefixSize + len(z.Problem) + 6 + msgp.Int64Size
 	return
 }
 

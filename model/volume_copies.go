@@ -164,6 +164,8 @@ type VolumeStandby struct {
 	NodeID, NodeName string // "" while no node can have it
 	// At is the instant of the volume that the copy holds, in unix nanoseconds; 0 before the first pass has ended.
 	At int64 `msg:",omitempty" json:",omitempty"`
+	// Paused is for how long the volume's writers were paused for that instant.
+	Paused time.Duration `msg:",omitempty" json:",omitempty"`
 	// Problem is why the last pass failed; "" if it did not. Since is when the standby was first wanted.
 	Problem string `msg:",omitempty" json:",omitempty"`
 	Since   int64

@@ -14,11 +14,13 @@ func (s *Server) backupRoutes() []Route {
 		put("/v1/backup/init", "Try an address and keep backups there. The answer has a new key, which is never shown again.", s.setUpBackups),
 		put("/v1/backup/settings", "Change the schedule, the retention or the credentials of backups, or turn them off.", s.changeBackups),
 		put("/v1/backup/run", "Ask for a backup now.", startBackups(msg.BackupRun)),
+		put("/v1/backup/cancel", "Cancel the backup that is under way. The volumes that it has saved stay saved.", startBackups(msg.BackupCancel)),
 		put("/v1/backup/verify", "Ask for a verification of the backups now.", startBackups(msg.BackupVerify)),
 		get("/v1/backup/runs", "List the backups of the cluster.", s.listBackupRuns),
 		get("/v1/backup/volumes", "List the backups and restores of the namespace's volumes, also of deleted ones; `volume` selects by name or ID.", s.listBackupVolumes),
 		put("/v1/backup/include", "Include a volume or a path of a node in backups, or leave it out.", s.includeInBackups),
 		put("/v1/backup/restore", "Begin to restore a volume.", s.restoreVolume),
+		put("/v1/backup/restore/job", "Begin to restore the volumes of a job together.", s.restoreJob),
 		put("/v1/backup/release", "End the hold of a cluster that was restored from a backup.", s.releaseBackup),
 	}
 }
@@ -111,6 +113,19 @@ func (s *Server) restoreVolume(q *request) (any, error) {
 		return nil, err
 	}
 	out, err := msg.BackupRestore.Call(q.r.Context(), q.servers(), &msg.BackupRestoreRequest{WriteOptions: q.writeOptions(), Restore: in})
+	if err != nil {
+		return nil, err
+	}
+	q.index(out.Index)
+	return out.Plan, nil
+}
+
+func (s *Server) restoreJob(q *request) (any, error) {
+	var in backup.JobRestoreRequest
+	if err := q.body(&in, false); err != nil {
+		return nil, err
+	}
+	out, err := msg.BackupRestoreJob.Call(q.r.Context(), q.servers(), &msg.BackupRestoreJobRequest{WriteOptions: q.writeOptions(), Restore: in})
 	if err != nil {
 		return nil, err
 	}

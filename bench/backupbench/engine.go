@@ -50,7 +50,7 @@ func save(ctx context.Context, repository *backup.Repository, dir string) error 
 		Live: tree.Dir(dir), Scratch: filepath.Dir(dir),
 		Quiet: func(known tree.Listing) (_ tree.Source, _ time.Time, err error) {
 			noWriters := func(ctx context.Context, work func(context.Context) error) error { return work(ctx) }
-			staged, err = tree.Stage(ctx, tree.Dir(dir), must(os.MkdirTemp(filepath.Dir(dir), "stage")), known, noWriters)
+			staged, err = tree.Stage(ctx, tree.Dir(dir), must(os.MkdirTemp(filepath.Dir(dir), "stage")), known, tree.Writers{Pause: noWriters})
 			return staged, time.Now(), err
 		},
 	})

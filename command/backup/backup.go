@@ -1,4 +1,4 @@
-// Package backup has the commands for the cluster's backups, and steppe volume restore.
+// Package backup has the commands for the cluster's backups, and steppe volume restore and job restore.
 package backup
 
 import (
@@ -17,7 +17,7 @@ const pollEvery = 200 * time.Millisecond
 func Commands() []*base.Command {
 	return []*base.Command{
 		initCommand, setCommand, enableCommand, disableCommand, includeCommand, excludeCommand,
-		statusCommand, listCommand, runCommand, verifyCommand, restoreCommand, releaseCommand,
+		statusCommand, listCommand, runCommand, cancelCommand, verifyCommand, restoreCommand, jobRestoreCommand, releaseCommand,
 	}
 }
 

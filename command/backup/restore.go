@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/api"
@@ -20,6 +21,7 @@ import (
 var restoreCommand = &base.Command{
 	Name: "volume restore", Synopsis: "Bring a volume back from a backup", Args: "NAME", MinArgs: 1, MaxArgs: 1,
 	Long: `The node fetches the backup while the job runs. It then stops the tasks that use the volume, swaps the data, and starts them again. The data that was replaced is set aside, and the command says where. It asks before it replaces data.
+For a job that writes to several volumes, use steppe job restore, which brings them back together.
 With -as the backup becomes a new volume, and the original is not touched. With -node a volume whose node is lost comes back on another one, where its jobs follow it. A volume that was deleted comes back under its name. An included path may be given as NODE:/PATH.
 Ctrl-C and -cancel stop a restore in place, unless the swap has begun. Other restores go on, and -skip gives them up.`,
 	Example: "steppe volume restore pgdata\nsteppe volume restore -at '2026-12-24 18:00' -as pgdata-old pgdata\nsteppe volume restore -node m2 pgdata",
@@ -45,9 +47,7 @@ func (r *restore) Flags(fs *flag.FlagSet) {
 
 func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	r.Volume, r.PointID = args[0], r.at.RunID
-	if !r.at.Until.IsZero() {
-		r.At = max(r.at.Until.Unix(), 1)*1e9 + int64(r.at.Until.Nanosecond())
-	}
+	r.At = until(r.at)
 	if r.node != "" {
 		n, err := o.Node(ctx, r.node)
 		if err != nil {
@@ -64,6 +64,7 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	r.explain(o, plan)
+	warnOfOthers(o, plan)
 	if (plan.Replaces || r.Skip) && !r.yes {
 		if err := o.Confirm(ctx); err != nil {
 			return err
@@ -88,6 +89,24 @@ func (r *restore) Run(ctx context.Context, o *base.IO, args []string) error {
 	return ctx.Err()
 }
 
+// until returns the time of -at as a request has it.
+func until(at source.Moment) int64 {
+	if at.Until.IsZero() {
+		return 0
+	}
+	return max(at.Until.Unix(), 1)*1e9 + int64(at.Until.Nanosecond())
+}
+
+// warnOfOthers tells of the volumes that a restore of one leaves behind.
+func warnOfOthers(o *base.IO, plan *backup.RestorePlan) {
+	if len(plan.Others) == 0 {
+		return
+	}
+	o.Say("Warning: volume %s shares a writer with %s, which this command does not restore. A database that spans them needs all from one instant.",
+		plan.Volume.Name, base.Clean(strings.Join(plan.Others, ", ")))
+	o.Say("To restore them together: steppe job restore %s", base.Clean(cmp.Or(plan.Job, "JOB")))
+}
+
 // outlast returns a context that ends a few seconds after ctx.
 func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 	const grace = 5 * time.Second
@@ -100,7 +119,9 @@ func outlast(ctx context.Context) (context.Context, context.CancelFunc) {
 
 func cancelRestore(ctx context.Context, o *base.IO, r *backup.RestoreRequest) error {
 	plan, err := o.Client.Backups().Restore(ctx, r, nil)
-	if err == nil {
+	if err == nil && plan.Restore.Job != "" {
+		o.Say("The restore of job %s is canceled. Nothing was replaced.", base.Clean(plan.Restore.Job))
+	} else if err == nil {
 		o.Say("The restore of volume %s is canceled. Nothing was replaced.", plan.Volume.Name)
 	}
 	return err
@@ -141,9 +162,15 @@ func awaitRestore(ctx context.Context, o *base.IO, plan *backup.RestorePlan) err
 		r = volumes[0].Restore
 		return volumes, !r.Pending() || r.Problem != "", nil
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	return reportRestore(o, plan, r)
+}
+
+// reportRestore says what has become of a plan.
+func reportRestore(o *base.IO, plan *backup.RestorePlan, r *backup.Restore) error {
+	switch {
 	case r.Pending():
 		return fmt.Errorf("volume %s is not restored yet: %s. It stays closed, and the leader keeps trying: see steppe backup list %[1]s", plan.Volume.Name, base.Clean(r.Problem))
 	case r.Phase == backup.Failed:

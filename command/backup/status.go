@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
@@ -45,6 +46,8 @@ var statusCommand = &base.Command{
 func outcome(a backup.Activity, running bool, failure string) string {
 	text := when(a.Started)
 	switch {
+	case a.Canceled:
+		text += ", canceled"
 	case a.Problem != "":
 		text += ", failed: " + a.Problem
 	case a.Failed > 0:
@@ -110,6 +113,8 @@ func standing(v *backup.Volume) string {
 	switch {
 	case v.Progress != nil:
 		return progress(v.Progress)
+	case r.Phase == backup.Missing && r.Job != "":
+		return "closed until steppe job restore " + r.Job + " succeeds: " + r.Problem
 	case r.Phase == backup.Missing && v.Last() != nil:
 		return "closed, because the restored backup lacks it: steppe volume restore takes its backup of " + stamp(v.Last().At)
 	case r.Phase == backup.Missing:
@@ -169,10 +174,18 @@ func note(otherCluster string, damaged bool) string {
 	return strings.Join(notes, ", ")
 }
 
+// pause says for how long a backup has paused the volume's writers.
+func pause(p backup.Point) string {
+	if p.Paused == 0 {
+		return "-"
+	}
+	return max(p.Paused.Round(time.Millisecond), time.Millisecond).String()
+}
+
 func showVolumes(o *base.IO, volumes []*backup.Volume) {
-	o.Section("Volumes", []string{"Name", "Node", "Last Backup", "Size", "Status"}, base.Rows(volumes, func(v *backup.Volume) []string {
+	o.Section("Volumes", []string{"Name", "Node", "Last Backup", "Size", "Pause", "Status"}, base.Rows(volumes, func(v *backup.Volume) []string {
 		last := cmp.Or(v.Last(), &backup.Point{})
-		return []string{o.Name(v.Namespace, v.Name), v.NodeName, base.Ago(last.At), base.Bytes(last.Size), standing(v)}
+		return []string{o.Name(v.Namespace, v.Name), v.NodeName, base.Ago(last.At), base.Bytes(last.Size), pause(*last), standing(v)}
 	}))
 }
 
@@ -187,7 +200,7 @@ func showUncovered(o *base.IO, s *backup.Status) {
 
 var listCommand = &base.Command{
 	Name: "backup list", Synopsis: "List the backups of the cluster, or of one volume", Args: "[VOLUME]", MaxArgs: 1,
-	Long:    "A time or an ID from the list is what -at takes in steppe volume restore and steppe init -restore. The volume may have been deleted, and an included path may be given as NODE:/PATH.",
+	Long:    "A time or an ID from the list is what -at takes in steppe job restore, steppe volume restore and steppe init -restore. The volume may have been deleted, and an included path may be given as NODE:/PATH.",
 	Example: "steppe backup list\nsteppe backup list pgdata\nsteppe backup list -volumes",
 	New:     func() base.Runner { return &list{} },
 }
@@ -226,8 +239,11 @@ func (l *list) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	for _, v := range volumes {
 		o.Say("Volume %s (%s) on node %s: %s", base.Clean(v.Name), base.ShortID(v.ID, false), base.Clean(v.NodeName), base.Clean(standing(v)))
-		showBackups(o, "No backups.", []string{"ID", "Time", "Age", "Files", "Size", "Stored", "Note"}, base.Rows(v.Points, func(p backup.Point) []string {
-			return []string{p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored), note(p.OtherCluster, p.Damaged)}
+		showBackups(o, "No backups.", []string{"ID", "Time", "Age", "Files", "Size", "Stored", "Pause", "Note"}, base.Rows(v.Points, func(p backup.Point) []string {
+			return []string{
+				p.ID, stamp(p.At), base.Ago(p.At), strconv.FormatInt(p.Files, 10), base.Bytes(p.Size), base.Bytes(p.Stored),
+				pause(p), note(p.OtherCluster, p.Damaged),
+			}
 		}))
 	}
 	return nil
@@ -246,7 +262,11 @@ func (l *list) runs(ctx context.Context, o *base.IO) error {
 		if r.Failed > 0 {
 			volumes += fmt.Sprintf(" (%d not saved)", r.Failed)
 		}
-		return []string{r.ID, stamp(r.Started), base.Age(time.Duration(r.Ended - r.Started)), volumes, base.Bytes(r.Size), base.Bytes(r.Stored), note(r.OtherCluster, r.Damaged)}
+		took := base.Age(time.Duration(r.Ended - r.Started))
+		if r.Unfinished {
+			took = "unfinished"
+		}
+		return []string{r.ID, stamp(r.Started), took, volumes, base.Bytes(r.Size), base.Bytes(r.Stored), note(r.OtherCluster, r.Damaged)}
 	}))
 	return nil
 }
@@ -254,9 +274,23 @@ func (l *list) runs(ctx context.Context, o *base.IO) error {
 var runCommand = &base.Command{
 	Name: "backup run", Synopsis: "Make a backup now",
 	Long: "The command follows the backup, and then lists the volumes and all data that is not covered. It exits with 0 only if the state and every included volume were saved. " +
-		"If you interrupt it, the backup goes on.",
+		"If you interrupt it, the backup goes on; steppe backup cancel ends it.",
 	Example: "steppe backup run",
 	New:     func() base.Runner { return &work{} },
+}
+
+var cancelCommand = &base.Command{
+	Name: "backup cancel", Synopsis: "End the backup that is under way",
+	Long: "The volumes that it has saved stay saved, and the others keep their earlier backups. It is not repeated: " +
+		"the next backup is the scheduled one, or steppe backup run, and goes on from the data that is stored already.",
+	Example: "steppe backup cancel",
+	New: base.Plain(func(ctx context.Context, o *base.IO, _ []string) error {
+		c, err := o.Client.Backups().Cancel(ctx)
+		if err == nil {
+			o.Say("The backup is canceled. The next one is due at %s.", stamp(c.Saving.Next))
+		}
+		return err
+	}),
 }
 
 var verifyCommand = &base.Command{
@@ -311,6 +345,9 @@ func (w *work) Run(ctx context.Context, o *base.IO, _ []string) error {
 
 func reportRun(o *base.IO, s *backup.Status) error {
 	a := s.Config.Saving
+	if a.Canceled {
+		return errors.New("the backup was canceled: steppe backup status shows which volumes it has saved")
+	}
 	if a.Problem != "" {
 		return fmt.Errorf("the backup has failed: %s", base.Clean(a.Problem))
 	}

@@ -96,6 +96,9 @@ func copyFields(v *model.HostVolume) []string {
 		out = append(out, "Standby", "none")
 	} else {
 		out = append(out, "Standby", withProblem(standbyCell(v), v.Standby.Problem), "Standby Renewal", renewalText(v.Policy))
+		if paused := v.Standby.Paused; paused > 0 {
+			out = append(out, "Standby Pause", paused.Round(time.Millisecond).String())
+		}
 	}
 	if v.Move != nil {
 		out = append(out, "Move", MoveText(v.Move))

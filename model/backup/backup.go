@@ -3,7 +3,7 @@
 //
 // Contract and invariants:
 //
-//   - The address is the truth about which backups exist. Run and Volume.Points are a copy that is renewed after each run.
+//   - The address is the truth about which backups exist. Run and Volume.Points are a copy that is renewed as a run goes on.
 //   - The newest run is always kept. It names the last good backup of every volume that it failed to save.
 //
 // Example:
@@ -46,7 +46,7 @@ func IsSavedKey(name string) bool {
 const (
 	Waiting  = "waiting"
 	Running  = "running"
-	Missing  = "missing" // no backup has the data, and the volume stays closed
+	Missing  = "missing" // no backup has the data, or the restore of its job has failed, and the volume stays closed
 	Restored = "restored"
 	Skipped  = "skipped" // the volume was opened with what its node has
 	Failed   = "failed"

@@ -11,8 +11,8 @@ import (
 func (z *Activity) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.Problem == "" {
 		zb0001Len--
@@ -22,9 +22,13 @@ func (z *Activity) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Attempts == 0 {
+	if z.Canceled == false {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Attempts == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -60,6 +64,11 @@ func (z *Activity) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendInt(o, z.Failed)
 		}
 		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Canceled"
+			o = append(o, 0xa8, 0x43, 0x61, 0x6e, 0x63, 0x65, 0x6c, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Canceled)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Attempts"
 			o = append(o, 0xa8, 0x41, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74, 0x73)
 			o = msgp.AppendInt(o, z.Attempts)
@@ -134,6 +143,12 @@ func (z *Activity) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Failed")
 				return
 			}
+		case "Canceled":
+			z.Canceled, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Canceled")
+				return
+			}
 		case "Attempts":
 			z.Attempts, bts, err = msgp.ReadIntBytes(bts)
 			if err != nil {
@@ -154,7 +169,7 @@ func (z *Activity) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Activity) Msgsize() (s int) {
-	s = 1 + 10 + msgp.Int64Size + 7 + msgp.Int64Size + 5 + msgp.Int64Size + 8 + msgp.Int64Size + 6 + msgp.Int64Size + 10 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 7 + msgp.IntSize + 9 + msgp.IntSize
+	s = 1 + 10 + msgp.Int64Size + 7 + msgp.Int64Size + 5 + msgp.Int64Size + 8 + msgp.Int64Size + 6 + msgp.Int64Size + 10 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Problem) + 7 + msgp.IntSize + 9 + msgp.BoolSize + 9 + msgp.IntSize
 	return
 }
 
@@ -484,20 +499,28 @@ func (z *Destination) Msgsize() (s int) {
 func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(8)
-	var zb0001Mask uint8 /* 8 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
-	if z.RunID == "" {
+	if z.Set == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.OtherCluster == "" {
+	if z.Paused == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Damaged == false {
+	if z.RunID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
+	}
+	if z.OtherCluster == "" {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	if z.Damaged == false {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -520,16 +543,26 @@ func (z *Point) MarshalMsg(b []byte) (o []byte, err error) {
 		o = append(o, 0xa6, 0x53, 0x74, 0x6f, 0x72, 0x65, 0x64)
 		o = msgp.AppendInt64(o, z.Stored)
 		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "Set"
+			o = append(o, 0xa3, 0x53, 0x65, 0x74)
+			o = msgp.AppendString(o, z.Set)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Paused"
+			o = append(o, 0xa6, 0x50, 0x61, 0x75, 0x73, 0x65, 0x64)
+			o = msgp.AppendDuration(o, z.Paused)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "RunID"
 			o = append(o, 0xa5, 0x52, 0x75, 0x6e, 0x49, 0x44)
 			o = msgp.AppendString(o, z.RunID)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "OtherCluster"
 			o = append(o, 0xac, 0x4f, 0x74, 0x68, 0x65, 0x72, 0x43, 0x6c, 0x75, 0x73, 0x74, 0x65, 0x72)
 			o = msgp.AppendString(o, z.OtherCluster)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Damaged"
 			o = append(o, 0xa7, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Damaged)
@@ -586,6 +619,18 @@ func (z *Point) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Stored")
 				return
 			}
+		case "Set":
+			z.Set, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Set")
+				return
+			}
+		case "Paused":
+			z.Paused, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Paused")
+				return
+			}
 		case "RunID":
 			z.RunID, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -618,7 +663,7 @@ func (z *Point) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Point) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 3 + msgp.Int64Size + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 6 + msgp.StringPrefixSize + len(z.RunID) + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 8 + msgp.BoolSize
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 3 + msgp.Int64Size + 6 + msgp.Int64Size + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 4 + msgp.StringPrefixSize + len(z.Set) + 7 + msgp.DurationSize + 6 + msgp.StringPrefixSize + len(z.RunID) + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 8 + msgp.BoolSize
 	return
 }
 
@@ -796,32 +841,36 @@ func (z *Recovery) Msgsize() (s int) {
 func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(11)
-	var zb0001Mask uint16 /* 11 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
-	if z.LostNodeID == "" {
+	if z.Job == "" {
 		zb0001Len--
-		zb0001Mask |= 0x10
+		zb0001Mask |= 0x4
 	}
-	if z.Unplaced == false {
+	if z.LostNodeID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Problem == "" {
+	if z.Unplaced == false {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Swapping == false {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.SetAside == "" {
+	if z.Swapping == false {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
+	if z.SetAside == "" {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
 	if z.Ended == 0 {
 		zb0001Len--
-		zb0001Mask |= 0x400
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -834,6 +883,11 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Phase"
 		o = append(o, 0xa5, 0x50, 0x68, 0x61, 0x73, 0x65)
 		o = msgp.AppendString(o, z.Phase)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Job"
+			o = append(o, 0xa3, 0x4a, 0x6f, 0x62)
+			o = msgp.AppendString(o, z.Job)
+		}
 		// string "Source"
 		o = append(o, 0xa6, 0x53, 0x6f, 0x75, 0x72, 0x63, 0x65)
 		o = msgp.AppendString(o, z.Source)
@@ -844,27 +898,27 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 			err = msgp.WrapError(err, "Point")
 			return
 		}
-		if (zb0001Mask & 0x10) == 0 { // if not omitted
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
 			// string "LostNodeID"
 			o = append(o, 0xaa, 0x4c, 0x6f, 0x73, 0x74, 0x4e, 0x6f, 0x64, 0x65, 0x49, 0x44)
 			o = msgp.AppendString(o, z.LostNodeID)
 		}
-		if (zb0001Mask & 0x20) == 0 { // if not omitted
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "Unplaced"
 			o = append(o, 0xa8, 0x55, 0x6e, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Unplaced)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Swapping"
 			o = append(o, 0xa8, 0x53, 0x77, 0x61, 0x70, 0x70, 0x69, 0x6e, 0x67)
 			o = msgp.AppendBool(o, z.Swapping)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "SetAside"
 			o = append(o, 0xa8, 0x53, 0x65, 0x74, 0x41, 0x73, 0x69, 0x64, 0x65)
 			o = msgp.AppendString(o, z.SetAside)
@@ -872,7 +926,7 @@ func (z *Restore) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "Began"
 		o = append(o, 0xa5, 0x42, 0x65, 0x67, 0x61, 0x6e)
 		o = msgp.AppendInt64(o, z.Began)
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Ended"
 			o = append(o, 0xa5, 0x45, 0x6e, 0x64, 0x65, 0x64)
 			o = msgp.AppendInt64(o, z.Ended)
@@ -909,6 +963,12 @@ func (z *Restore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			z.Phase, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Phase")
+				return
+			}
+		case "Job":
+			z.Job, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Job")
 				return
 			}
 		case "Source":
@@ -979,7 +1039,7 @@ func (z *Restore) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Restore) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 7 + msgp.StringPrefixSize + len(z.Source) + 6 + z.Point.Msgsize() + 11 + msgp.StringPrefixSize + len(z.LostNodeID) + 9 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.Int64Size + 6 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 6 + msgp.StringPrefixSize + len(z.Phase) + 4 + msgp.StringPrefixSize + len(z.Job) + 7 + msgp.StringPrefixSize + len(z.Source) + 6 + z.Point.Msgsize() + 11 + msgp.StringPrefixSize + len(z.LostNodeID) + 9 + msgp.BoolSize + 8 + msgp.StringPrefixSize + len(z.Problem) + 9 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.SetAside) + 6 + msgp.Int64Size + 6 + msgp.Int64Size
 	return
 }
 
@@ -1066,16 +1126,20 @@ func (z *Retention) Msgsize() (s int) {
 func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.OtherCluster == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Damaged == false {
+	if z.Unfinished == false {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Damaged == false {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1109,6 +1173,11 @@ func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.OtherCluster)
 		}
 		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Unfinished"
+			o = append(o, 0xaa, 0x55, 0x6e, 0x66, 0x69, 0x6e, 0x69, 0x73, 0x68, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Unfinished)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Damaged"
 			o = append(o, 0xa7, 0x44, 0x61, 0x6d, 0x61, 0x67, 0x65, 0x64)
 			o = msgp.AppendBool(o, z.Damaged)
@@ -1183,6 +1252,12 @@ func (z *Run) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "OtherCluster")
 				return
 			}
+		case "Unfinished":
+			z.Unfinished, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Unfinished")
+				return
+			}
 		case "Damaged":
 			z.Damaged, bts, err = msgp.ReadBoolBytes(bts)
 			if err != nil {
@@ -1203,7 +1278,7 @@ func (z *Run) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Run) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 8 + msgp.Int64Size + 6 + msgp.Int64Size + 8 + msgp.IntSize + 7 + msgp.IntSize + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 8 + msgp.BoolSize
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 8 + msgp.Int64Size + 6 + msgp.Int64Size + 8 + msgp.IntSize + 7 + msgp.IntSize + 5 + msgp.Int64Size + 7 + msgp.Int64Size + 13 + msgp.StringPrefixSize + len(z.OtherCluster) + 11 + msgp.BoolSize + 8 + msgp.BoolSize
 	return
 }
 

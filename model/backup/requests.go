@@ -124,7 +124,7 @@ type RestoreRequest struct {
 	NodeID string `json:",omitempty"`
 	// Skip opens a volume that waits for its data, with what its node has.
 	Skip bool `json:",omitempty"`
-	// Cancel ends a restore in place that has not begun to swap the data.
+	// Cancel ends a restore in place that has not begun to swap the data, and those that were begun together with it.
 	Cancel bool `json:",omitempty"`
 	// DryRun only says what would be done.
 	DryRun bool `json:",omitempty"`
@@ -140,6 +140,31 @@ type RestorePlan struct {
 	LostNodeName string `json:",omitempty"`
 	// Occupied is set, with Replaces, if the volume is not on the node yet, and its path there is not known to be free.
 	Occupied bool `json:",omitempty"`
+	// Others names the volumes that share a writer with this one, and are not restored with it. Job is such a writer.
+	Others []string `json:",omitempty"`
+	Job    string   `json:",omitempty"`
+}
+
+// JobRestoreRequest asks to restore the volumes that a job writes to, and all that share a writer with them.
+type JobRestoreRequest struct {
+	Job string
+	// PointID names a run, or a backup of one of the volumes. Without it, the newest backups are used that are not
+	// after At, if that is set.
+	PointID string `json:",omitempty"`
+	At      int64  `json:",omitempty"`
+	// NodeID gets the volumes that were deleted, or whose node is lost.
+	NodeID string `json:",omitempty"`
+	// Expect has the IDs of the backups in the plan of a dry run. If it is set, any other plan is refused.
+	Expect []string `json:",omitempty"`
+	// DryRun only says what would be done.
+	DryRun bool `json:",omitempty"`
+}
+
+// JobRestorePlan says what a JobRestoreRequest does.
+type JobRestorePlan struct {
+	Volumes []RestorePlan
+	// Warnings names the data that stays as it is, and backups that are not of one instant.
+	Warnings []string `json:",omitempty"`
 }
 
 // Release asks to end the hold of a restored cluster.

@@ -70,6 +70,8 @@ type Activity struct {
 	// Problem is why the work failed as a whole. Failed counts the volumes for which it did.
 	Problem string `msg:",omitempty" json:",omitempty"`
 	Failed  int    `msg:",omitempty" json:",omitempty"`
+	// Canceled is set if an operator has ended the work, which is then not repeated before Next.
+	Canceled bool `msg:",omitempty" json:",omitempty"`
 	// Attempts counts the failures in a row.
 	Attempts int `msg:",omitempty" json:",omitempty"`
 }
@@ -95,6 +97,8 @@ type Run struct {
 	Size, Stored int64
 	// OtherCluster is the ID of the cluster that made the run, unless that is this one.
 	OtherCluster string `msg:",omitempty" json:",omitempty"`
+	// Unfinished is set while the run goes on, and stays if it was interrupted.
+	Unfinished bool `msg:",omitempty" json:",omitempty"`
 	// Damaged is set if the last verification found damage in the run's backup of the state.
 	Damaged bool `msg:",omitempty" json:",omitempty"`
 }
@@ -105,6 +109,10 @@ type Point struct {
 	// At is the instant of the data.
 	At                  int64
 	Files, Size, Stored int64
+	// Set is the same in the backups of all volumes that were saved as of this instant; "" for a volume by itself.
+	Set string `msg:",omitempty" json:",omitempty"`
+	// Paused is for how long the volume's writers were paused.
+	Paused time.Duration `msg:",omitempty" json:",omitempty"`
 	// RunID names the run that made the backup, and OtherCluster is as in that Run.
 	RunID        string `msg:",omitempty" json:",omitempty"`
 	OtherCluster string `msg:",omitempty" json:",omitempty"`
@@ -141,6 +149,8 @@ type Volume struct {
 type Restore struct {
 	ID    string
 	Phase string
+	// Job is set if the volumes of that job are restored together. Their restores have the same ID.
+	Job string `msg:",omitempty" json:",omitempty"`
 	// Source is the ID of the volume that Point is a backup of.
 	Source string
 	Point  Point

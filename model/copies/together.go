@@ -171,8 +171,15 @@ func (set *Set) Unfenced() *User {
 
 // TooOld reports whether a node's agent cannot copy volumes.
 func TooOld(n *model.Node) bool {
+	return levelOf(n) < feature.Copies || n.Attributes[model.AttrVolumesDir] == ""
+}
+
+// KnowsSets reports whether a node's agent can copy and restore several volumes as of one instant.
+func KnowsSets(n *model.Node) bool { return levelOf(n) >= feature.Keeping }
+
+func levelOf(n *model.Node) feature.Level {
 	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
-	return feature.Level(level) < feature.Copies || n.Attributes[model.AttrVolumesDir] == ""
+	return feature.Level(level)
 }
 
 // Refusal says why a node cannot take the volumes; "" if it can. It does not look at the jobs.

@@ -50,6 +50,10 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 	if err != nil {
 		return nil, err
 	}
+	others := c.setOf(start)
+	if _, err := others.agree(ctx, false); err != nil { // their commands may write to this volume
+		return nil, err
+	}
 	live, err := c.Live(ctx, v)
 	if err != nil {
 		return nil, err
@@ -63,7 +67,7 @@ func (c *Copier) backUp(ctx context.Context, start *msg.CopyStart, conn *msg.Cop
 		Live: live, Scratch: c.Dir, Progress: reporter(conn),
 		Quiet: func(known tree.Listing) (_ tree.Source, _ time.Time, err error) {
 			c.closeInstant(instant)
-			instant, err = c.Quiet(ctx, v, known)
+			instant, err = c.quietWith(ctx, others, v, known)
 			if err != nil {
 				return nil, time.Time{}, err
 			}
@@ -97,13 +101,16 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 		return nil, err
 	}
 	restored := &backup.Restored{Info: backup.Info{ID: start.BackupID}}
-	result, err := c.Replace(ctx, &start.Volume, start.BackupID, func(dir string) (err error) {
-		restored, err = repository.Extract(ctx, start.BackupID, dir, backup.RestoreOptions{Progress: reporter(conn), MarkDamage: true})
+	r := &replacement{Copier: c, volume: &start.Volume, backupID: start.BackupID, set: c.setOf(start), resumable: true}
+	r.fill = func(dir string) (err error) {
+		options := backup.RestoreOptions{Progress: reporter(conn), MarkDamage: true, Resume: true, Room: roomFor(r.volume, dir)}
+		restored, err = repository.Extract(ctx, start.BackupID, dir, options)
 		if err != nil {
 			return explainFull(err)
 		}
 		return conn.AwaitConsent() // the restore may have been canceled
-	})
+	}
+	result, err := r.run(ctx)
 	if errors.As(err, new(*backup.Damage)) {
 		return nil, model.Errorf(model.CodeConflict, "%w. Nothing was replaced. Restore an earlier backup, or save the other files with steppe backup extract", err)
 	}
@@ -117,9 +124,20 @@ func (c *Copier) restore(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 	return result, nil
 }
 
+// roomFor returns what keeps the reserve of the disk that a draft is on. An image has taken its room when it was made.
+func roomFor(v *model.HostVolume, draft string) func(int64) error {
+	if v.SizeMB > 0 {
+		return nil
+	}
+	return (&tree.Room{Dir: filepath.Dir(draft)}).Take
+}
+
+func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+
 func explainFull(err error) error {
-	if durable.OutOfSpace(err) {
-		return model.Errorf(model.CodeConflict, "there is no room for the new data beside the old, so nothing was replaced: %w", err)
+	if isFull(err) {
+		return model.Errorf(model.CodeConflict, "there is no room for the new data beside the old, so nothing was replaced: %w. "+
+			"Or use a new volume on another node, or delete this one first", err)
 	}
 	return err
 }
@@ -150,7 +168,7 @@ func (c *Copier) importArchive(ctx context.Context, start *msg.CopyStart, conn *
 	}
 	var sum archive.Summary
 	result, err := c.Replace(ctx, &start.Volume, "", func(dir string) (err error) {
-		sum, err = archive.Import(ctx, conn, dir, archive.Options{Strip: start.Strip, Top: top})
+		sum, err = archive.Import(ctx, conn, dir, archive.Options{Strip: start.Strip, Top: top, Room: roomFor(&start.Volume, dir)})
 		return explainFull(err)
 	})
 	if errors.As(err, new(archive.InvalidError)) {

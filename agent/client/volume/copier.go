@@ -43,8 +43,11 @@ type Copier struct {
 	locks keylock.Set[string]
 	// pausing is held during a pause, because the end of one would thaw the tasks that it shares with another.
 	pausing keylock.Set[struct{}]
-	mu      sync.Mutex
-	running map[string]*turn // by volume
+	// committing is held while the note of copies that are committed together is in use.
+	committing sync.Mutex
+	mu         sync.Mutex
+	sets       map[string]*set
+	running    map[string]*turn // by volume
 }
 
 // turn is the operation that has a volume.
@@ -70,6 +73,8 @@ func (c *Copier) operation(op string) operation {
 		return c.backUp
 	case msg.CopyRestore:
 		return c.restore
+	case msg.CopyDiscard:
+		return c.discard
 	case msg.CopyExport:
 		return c.export
 	case msg.CopyImport:
@@ -143,7 +148,7 @@ func (c *Copier) Handle(ctx context.Context, stream *rpc.Stream[msg.CopyMessage,
 	conn := msg.NewCopyConn(stream)
 	result, err := c.run(ctx, op, start, conn)
 	if err != nil {
-		return model.Errorf(model.CodeOf(err), "volume %q: %w", start.Volume.Name, err)
+		return about(&start.Volume, err)
 	}
 	return conn.Send(&msg.CopyMessage{Result: result})
 }
@@ -153,8 +158,11 @@ func (c *Copier) Handle(ctx context.Context, stream *rpc.Stream[msg.CopyMessage,
 func (c *Copier) run(ctx context.Context, op operation, start *msg.CopyStart, conn *msg.CopyConn) (*msg.CopyResult, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	release, err := c.take(ctx, start, cancel)
+	leave := c.join(start)
+	release, err := c.takeTogether(ctx, start, cancel)
 	if err != nil {
+		leave(err)
+		release()
 		return nil, err
 	}
 	var result *msg.CopyResult
@@ -162,6 +170,7 @@ func (c *Copier) run(ctx context.Context, op operation, start *msg.CopyStart, co
 	go func() { // stop waits for it
 		var err error
 		result, err = op(ctx, start, conn)
+		leave(err)
 		release()
 		done <- err
 	}()
@@ -180,6 +189,9 @@ func (c *Copier) Delete(ctx context.Context, v *model.HostVolume, remove func() 
 		return err
 	}
 	defer release()
+	if err := c.dropDraft(v.ID); err != nil {
+		return err
+	}
 	return remove()
 }
 
@@ -195,6 +207,7 @@ func (c *Copier) Recover() {
 	}
 	c.abandonScratch()
 	c.finishFilling()
+	c.finishSwaps()
 }
 
 // Run removes leftovers and expired data until ctx ends.

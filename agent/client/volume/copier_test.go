@@ -142,8 +142,16 @@ func (n *testNode) call(op string, v model.HostVolume, epoch uint64) (*msg.CopyR
 // sendTo runs a pass as the leader does.
 func (n *testNode) sendTo(to *testNode, v model.HostVolume, mode string) *msg.CopyResult {
 	n.t.Helper()
-	sender := n.open(msg.CopyStart{Op: msg.CopySend, Volume: v, Mode: mode})
-	receiver := to.open(msg.CopyStart{Op: msg.CopyReceive, Volume: v})
+	result, err := n.pass(to, msg.CopyStart{Volume: v, Mode: mode})
+	must(n.t, err)
+	return result
+}
+
+func (n *testNode) pass(to *testNode, start msg.CopyStart) (*msg.CopyResult, error) {
+	start.Op = msg.CopySend
+	sender := n.open(start)
+	start.Op = msg.CopyReceive
+	receiver := to.open(start)
 	var back sync.WaitGroup
 	back.Go(func() {
 		_, _ = io.Copy(sender, receiver)
@@ -154,8 +162,7 @@ func (n *testNode) sendTo(to *testNode, v model.HostVolume, mode string) *msg.Co
 	back.Wait()
 	result, err := sender.Result()
 	_, failure := receiver.Result()
-	must(n.t, err, failure)
-	return result
+	return result, errors.Join(err, failure)
 }
 
 func wantError(t *testing.T, err error, text string) {

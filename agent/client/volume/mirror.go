@@ -47,7 +47,7 @@ func (c *Copier) send(ctx context.Context, start *msg.CopyStart, conn *msg.CopyC
 	}
 	report := reporter(conn)
 	sender.Progress = func(done int64) { report(done, max(size, sender.Size)) }
-	p := &pause{copier: c, volume: v, path: path}
+	p := &pause{copier: c, volume: v, path: path, set: c.setOf(start)}
 	switch {
 	case start.Mode == msg.SendLive:
 		err = sender.Live(ctx, from)
@@ -56,11 +56,9 @@ func (c *Copier) send(ctx context.Context, start *msg.CopyStart, conn *msg.CopyC
 	case start.Mode != msg.SendInstant:
 		err = model.Errorf(model.CodeInvalid, "this node does not know the mode %q of a copy: upgrade its agent", start.Mode)
 	case v.SizeMB > 0:
-		p.at, err = c.sendSnapshot(ctx, v, sender)
+		err = sendSnapshot(ctx, p, sender)
 	default:
-		if err = tree.CatchUp(func() error { return sender.Live(ctx, from) }); err == nil {
-			err = sender.Paused(ctx, from, p.run)
-		}
+		err = sender.Instant(ctx, from, p.forCopy())
 	}
 	if err != nil {
 		return nil, err
@@ -109,16 +107,31 @@ func (c *Copier) sendStopped(ctx context.Context, v *model.HostVolume, sender *m
 	return at, nil
 }
 
-func (c *Copier) sendSnapshot(ctx context.Context, v *model.HostVolume, sender *mirror.Sender) (time.Time, error) {
-	s, err := takeSnapshot(ctx, c.home(v).image())
+func sendSnapshot(ctx context.Context, p *pause, sender *mirror.Sender) error {
+	s, err := p.snapshot(ctx)
 	if err != nil {
-		return time.Time{}, err
+		return err
 	}
 	err = sender.Snapshot(s.ctx, s.Directory)
 	if s.ctx.Err() != nil {
 		err = context.Cause(s.ctx)
 	}
-	return s.at, errors.Join(err, s.close())
+	return errors.Join(err, s.close())
+}
+
+// commitName is the note in Copier.Dir of copies that are being committed together.
+const commitName = ".commit"
+
+func (c *Copier) commitAll(passes []mirror.Prepared) error {
+	c.committing.Lock()
+	defer c.committing.Unlock()
+	return mirror.CommitAll(filepath.Join(c.Dir, commitName), passes)
+}
+
+func (c *Copier) finishCommit() error {
+	c.committing.Lock()
+	defer c.committing.Unlock()
+	return mirror.FinishCommit(filepath.Join(c.Dir, commitName))
 }
 
 // receive is msg.CopyReceive.
@@ -131,10 +144,14 @@ func (c *Copier) receive(ctx context.Context, start *msg.CopyStart, conn *msg.Co
 		return nil, err
 	}
 	into := home.below(copyName)
-	if err := into.make(ctx); err != nil {
+	if err := errors.Join(c.finishCommit(), into.make(ctx)); err != nil {
 		return nil, err
 	}
-	received, err := mirrorIn(into).Receive(ctx, conn)
+	receiver := mirrorIn(into)
+	if others := c.setOf(start); others != nil {
+		receiver.Commit = func(p mirror.Prepared) error { return meet(ctx, others, p, c.commitAll) }
+	}
+	received, err := receiver.Receive(ctx, conn)
 	if durable.OutOfSpace(err) {
 		// A part of a copy is not worth keeping on a disk that is nearly full.
 		if at, failure := mirrorIn(into).Settle(); failure == nil && at == 0 {
@@ -165,7 +182,7 @@ func (c *Copier) activate(ctx context.Context, start *msg.CopyStart, _ *msg.Copy
 	}
 	home := c.home(v)
 	from := home.below(copyName)
-	if err := from.open(ctx); err != nil {
+	if err := errors.Join(c.finishCommit(), from.open(ctx)); err != nil {
 		return nil, err
 	}
 	at, err := mirrorIn(from).Settle()

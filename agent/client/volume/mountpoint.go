@@ -81,13 +81,17 @@ func checkFilled(path string) error {
 
 // fillMountPoint is Replace for an empty mount point. Its tasks are stopped throughout, because they would see the
 // draft, and have no data to serve.
-func (c *Copier) fillMountPoint(ctx context.Context, v *model.HostVolume, path, backupID string, fill func(dir string) error) (err error) {
+func (r *replacement) fillMountPoint(ctx context.Context, path string) (err error) {
+	c, v, backupID := r.Copier, r.volume, r.backupID
+	r.resumable = r.resumable && v.Closed == model.VolumeRestoring // no task starts beside a draft
 	home, err := c.makeHome(v)
 	if err != nil {
 		return err
 	}
-	if err := settleAt(home.dir, path); err != nil {
-		return err
+	if !c.keepsDraft(v.ID) {
+		if err := settleAt(home.dir, path); err != nil {
+			return err
+		}
 	}
 	receipt := fmt.Sprintln(v.NodeID, v.CreateIndex, v.Epoch, backupID)
 	if err := checkVacant(v, path); err != nil {
@@ -106,7 +110,10 @@ func (c *Copier) fillMountPoint(ctx context.Context, v *model.HostVolume, path, 
 	if err := durable.WriteFile(filepath.Join(home.dir, fillingName), []byte(path), 0o600); err != nil {
 		return err
 	}
-	err = c.commitDraft(ctx, v, path, receipt, fill)
+	err = r.commitDraft(ctx, path, receipt)
+	if err != nil && c.keepsDraft(v.ID) {
+		return err
+	}
 	if err := errors.Join(err, settle(home.dir)); err != nil {
 		return err
 	}
@@ -114,12 +121,10 @@ func (c *Copier) fillMountPoint(ctx context.Context, v *model.HostVolume, path, 
 }
 
 // commitDraft writes a mount point's new data, up to the rename after which it counts.
-func (c *Copier) commitDraft(ctx context.Context, v *model.HostVolume, path, receipt string, fill func(dir string) error) error {
+func (r *replacement) commitDraft(ctx context.Context, path, receipt string) error {
+	c, v := r.Copier, r.volume
 	home, draft := c.home(v), filepath.Join(path, partialName)
-	if err := errors.Join(tree.CheckRoom(path, 0), os.Mkdir(draft, 0o700)); err != nil {
-		return err
-	}
-	if err := fill(draft); err != nil {
+	if err := r.fetch(path, draft); err != nil {
 		return err
 	}
 	if info, err := os.Lstat(draft); err == nil && !info.IsDir() {
@@ -142,6 +147,9 @@ func (c *Copier) commitDraft(ctx context.Context, v *model.HostVolume, path, rec
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
+	}
+	if err := meet(ctx, r.set, (*plannedSwap)(nil), c.swapAll); err != nil {
+		return err
 	}
 	return rename(draft, filepath.Join(path, wholeName))
 }

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,18 +9,30 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 )
 
-// pauseTries is how often a pause is tried while tasks keep starting.
-const pauseTries = 3
+const (
+	// pauseTries is how often a pause is tried while tasks keep starting.
+	pauseTries = 3
+	// minWatched is the number of files below which walking them takes no longer than asking what the writers have open.
+	minWatched = 5000
+)
 
-// pause pauses the writers of one volume, and describes the last time that it did.
+// pause pauses the writers of one volume together with those of its set, and describes the last time that it did.
 type pause struct {
 	copier *Copier
 	volume *model.HostVolume
 	path   string
+	set    *set
+	read   func(context.Context) error
+	// walked is why the whole tree had to be walked, or nil.
+	walked error
 
 	at       time.Time
 	took     time.Duration
@@ -29,6 +42,7 @@ type pause struct {
 // writers are the tasks that can write to a volume at some moment.
 type writers struct {
 	groups []string // the control groups of those that run
+	pids   []int    // in those groups
 	// loose are those that run outside a control group of Steppe's.
 	loose []string
 	// runs tells the runs of each task apart, also of those that are not running.
@@ -50,6 +64,7 @@ func (p *pause) writers() writers {
 		switch {
 		case dir != "" && u.writes:
 			w.groups = append(w.groups, dir)
+			w.pids = append(w.pids, pidsOf(groups, u.allocID(), u.task)...)
 		case dir != "": // its mounts do not reach the volume
 		case state.State == model.TaskRunning:
 			w.loose = append(w.loose, u.String())
@@ -74,45 +89,96 @@ func (w writers) joined(before writers) bool {
 
 var errJoined = model.Errorf(model.CodeUnavailable, "tasks that write to it kept starting or ending while it was copied: try again")
 
+// forCopy returns the writers as a copy needs them.
+func (p *pause) forCopy() tree.Writers {
+	out := tree.Writers{Pause: p.run, Agree: p.set.agree, MinWatched: minWatched, WalksAll: func(why error) { p.walked = why }}
+	out.Processes = func() ([]int, error) {
+		w := p.writers()
+		if len(w.loose) > 0 || w.idle() && p.set == nil { // in the second case, nobody waits for the walk
+			return nil, errors.New("its writers cannot all be paused")
+		}
+		return w.pids, nil
+	}
+	return out
+}
+
 // run implements tree.Pause.
-func (p *pause) run(ctx context.Context, read func(context.Context) error) (err error) {
+func (p *pause) run(ctx context.Context, read func(context.Context) error) error {
+	p.read = read
+	return meet(ctx, p.set, p, func(all []*pause) error { return pauses(all).run(ctx) })
+}
+
+// pauses are those of a set, which are one.
+type pauses []*pause
+
+// limit is the shortest max_pause that is set, so that raising it for one volume is enough.
+func (all pauses) limit() (limit time.Duration) {
+	for _, p := range all {
+		if policy := p.volume.Policy; policy != nil && policy.MaxPause > 0 {
+			limit = min(cmp.Or(limit, policy.MaxPause), policy.MaxPause)
+		}
+	}
+	return cmp.Or(limit, model.DefaultMaxPause)
+}
+
+func (all pauses) run(ctx context.Context) (err error) {
 	for range pauseTries {
-		if err = p.try(ctx, read); !errors.Is(err, errJoined) {
+		if err = all.try(ctx); !errors.Is(err, errJoined) {
 			break
 		}
 	}
-	if errors.Is(err, cgroup.ErrFreezeTimeout) {
-		return model.Errorf(model.CodeConflict, "its tasks were paused for %s, which was not enough to copy what they had changed, and they go on: "+
-			"give the volume a size, so that its copies need no pause, or raise its max_pause", p.volume.Policy.Pause())
+	if !errors.Is(err, cgroup.ErrFreezeTimeout) {
+		return err
 	}
-	return err
+	work, remedy := "copy what they had changed", "give the volume a size, so that its copies need no pause, or raise its max_pause"
+	if len(all) > 1 {
+		remedy = "raise the max_pause of the volumes that they write to, or give each a size, so that the pause only takes snapshots"
+	}
+	for _, p := range all {
+		if p.walked != nil {
+			work = fmt.Sprintf("check every file of %q (%v) and copy the changed ones", p.volume.Name, p.walked)
+		}
+	}
+	return model.Errorf(model.CodeConflict, "its tasks were paused for %s, which was not enough to %s, and they go on: %s", all.limit(), work, remedy)
 }
 
-func (p *pause) try(ctx context.Context, read func(context.Context) error) (err error) {
-	before := p.writers()
-	if len(before.groups) > 0 {
-		unlock, err := p.copier.pausing.Lock(ctx, struct{}{})
-		if err != nil {
-			return err
-		}
-		defer unlock()
+func (all pauses) try(ctx context.Context) error {
+	before := seq.Map(all, (*pause).writers)
+	var groups []string
+	for _, w := range before {
+		groups = append(groups, w.groups...)
 	}
+	slices.Sort(groups)
 	checked := func(ctx context.Context) error {
-		p.at = time.Now()
-		err := read(ctx)
-		after := p.writers()
-		if after.joined(before) {
-			return errJoined
+		at := time.Now()
+		var readers errgroup.Group
+		for _, p := range all {
+			p.at, p.took = at, 0
+			readers.Go(func() error { return about(p.volume, p.read(ctx)) })
 		}
-		p.warnings = nil
-		for _, task := range after.loose {
-			p.warnings = append(p.warnings, fmt.Sprintf("%s has no control group of Steppe's and could not be paused, so the copy may not be of one instant", task))
+		err := readers.Wait()
+		for i, p := range all {
+			after := p.writers()
+			if after.joined(before[i]) {
+				return errJoined
+			}
+			p.warnings = seq.Map(after.loose, func(task string) string {
+				return task + " has no control group of Steppe's and could not be paused, so the copy may not be of one instant"
+			})
 		}
 		return err
 	}
-	if len(before.groups) == 0 {
+	if len(groups) == 0 {
 		return checked(ctx)
 	}
-	p.took, err = cgroup.Detect().WhileFrozen(ctx, before.groups, p.volume.Policy.Pause(), checked)
+	unlock, err := all[0].copier.pausing.Lock(ctx, struct{}{})
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	took, err := cgroup.Detect().WhileFrozen(ctx, slices.Compact(groups), all.limit(), checked)
+	for _, p := range all {
+		p.took = took
+	}
 	return err
 }

@@ -27,9 +27,10 @@ const (
 	// data can only be swapped within a file system.
 	elsewhereName = "elsewhere"
 	homeSuffix    = ".steppe"
-	fillingName   = "filling" // has the path of a mount point while that gets new data
-	filledName    = "filled"  // says which restore has filled it
-	sourceName    = "source"  // see the type source
+	fillingName   = "filling"  // has the path of a mount point while that gets new data
+	filledName    = "filled"   // says which restore has filled it
+	fetchingName  = "fetching" // says which backup the draft has a part of
+	sourceName    = "source"   // see the type source
 )
 
 func isID(id string) bool { return id != "" && !strings.ContainsAny(id, "/.") }

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/steppe-project/steppe/drivers/storage/image"
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/internal/durable"
@@ -58,12 +60,18 @@ func (c *Copier) Live(ctx context.Context, v *model.HostVolume) (tree.Source, er
 // Quiet returns a volume as of one instant. Files that are Unchanged against known may not be opened. For the
 // others it needs room, unless the volume is an image, or has no writers and known is nil.
 func (c *Copier) Quiet(ctx context.Context, v *model.HostVolume, known tree.Listing) (*Instant, error) {
+	return c.quietWith(ctx, nil, v, known)
+}
+
+// quietWith is Quiet at the same instant as the other members of a set.
+func (c *Copier) quietWith(ctx context.Context, others *set, v *model.HostVolume, known tree.Listing) (*Instant, error) {
 	path, err := c.find(ctx, v)
 	if err != nil {
 		return nil, err
 	}
+	p := &pause{copier: c, volume: v, path: path, set: others}
 	if v.SizeMB > 0 {
-		return c.quietImage(ctx, v)
+		return quietImage(ctx, p)
 	}
 	if err := durable.MkdirAll(c.Dir, 0o711); err != nil {
 		return nil, err
@@ -76,12 +84,11 @@ func (c *Copier) Quiet(ctx context.Context, v *model.HostVolume, known tree.List
 		return nil, err
 	}
 	from := tree.Dir(path)
-	p := &pause{copier: c, volume: v, path: path}
 	var staged *tree.Staged
-	if known == nil && p.writers().idle() {
+	if known == nil && others == nil && p.writers().idle() {
 		staged, err = tree.StageIdle(ctx, from, scratch, p.run)
 	} else {
-		staged, err = tree.Stage(ctx, from, scratch, known, p.run)
+		staged, err = tree.Stage(ctx, from, scratch, known, p.forCopy())
 	}
 	if err != nil {
 		return nil, err
@@ -93,7 +100,6 @@ func (c *Copier) Quiet(ctx context.Context, v *model.HostVolume, known tree.List
 // snapshot is that of an image. It is dropped before it can make a task's writes fail.
 type snapshot struct {
 	*tree.Directory
-	at time.Time
 	// ctx ends when the snapshot is dropped.
 	ctx   context.Context
 	close func() error
@@ -118,7 +124,7 @@ func takeSnapshot(ctx context.Context, of image.Image) (*snapshot, error) {
 		}
 		dropped = of.DropSnapshot()
 	})
-	return &snapshot{Directory: tree.Snapshot(withoutLinks(path), begun), at: begun, ctx: ctx, close: func() error {
+	return &snapshot{Directory: tree.Snapshot(withoutLinks(path), begun), ctx: ctx, close: func() error {
 		cancel(nil)
 		watcher.Wait()
 		return dropped
@@ -152,12 +158,47 @@ func (s *snapshot) Open(e *tree.Entry) (*os.File, error) {
 	return f, err
 }
 
-func (c *Copier) quietImage(ctx context.Context, v *model.HostVolume) (*Instant, error) {
-	s, err := takeSnapshot(ctx, c.home(v).image())
+// snapshot takes one of the pause's volume. Only a set needs the pause for that, because each image has its own.
+func (p *pause) snapshot(ctx context.Context) (s *snapshot, err error) {
+	of := p.copier.home(p.volume).image()
+	if p.set == nil {
+		p.at = time.Now()
+		return takeSnapshot(ctx, of)
+	}
+	// A snapshot waits for all that is not on disk yet.
+	err = p.forCopy().CatchUp(ctx, func() error { return syncFileSystem(p.path) }, func(context.Context) bool { return true })
 	if err != nil {
 		return nil, err
 	}
-	return &Instant{Source: s, At: s.at, warnings: s.Warnings, close: s.close}, nil
+	err = p.run(ctx, func(context.Context) (err error) {
+		if s != nil {
+			_ = s.close() // it is of an earlier try, and the next one drops it too
+		}
+		s, err = takeSnapshot(ctx, of)
+		return err
+	})
+	if err != nil && s != nil {
+		return nil, errors.Join(err, s.close())
+	}
+	return s, err
+}
+
+func syncFileSystem(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return os.NewSyscallError("syncfs", unix.Syncfs(int(f.Fd())))
+}
+
+func quietImage(ctx context.Context, p *pause) (*Instant, error) {
+	s, err := p.snapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	warnings := func() []string { return append(s.Warnings(), p.warnings...) }
+	return &Instant{Source: s, At: p.at, Paused: p.took, warnings: warnings, close: s.close}, nil
 }
 
 // BeforeBackup runs the volume's command, if it has one, in a running task that mounts the volume. Without such a

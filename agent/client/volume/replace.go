@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 )
@@ -20,6 +19,26 @@ import (
 // Replace gives a volume new data, and makes it if the node lacks it. fill writes the data into an empty directory
 // and syncs it. If that is a backup, backupID names it, and fill is not called if it is known to be in place.
 func (c *Copier) Replace(ctx context.Context, v *model.HostVolume, backupID string, fill func(dir string) error) (*msg.CopyResult, error) {
+	return (&replacement{Copier: c, volume: v, backupID: backupID, fill: fill}).run(ctx)
+}
+
+// replacement is one run of Replace.
+type replacement struct {
+	*Copier
+	volume   *model.HostVolume
+	backupID string
+	fill     func(dir string) error
+	// set has the volumes whose data is swapped together.
+	set *set
+	// resumable is set if fill can go on from what an earlier try with the same backup has left in the directory.
+	resumable bool
+}
+
+func (r *replacement) run(ctx context.Context) (*msg.CopyResult, error) {
+	c, v := r.Copier, r.volume
+	if err := r.dropOtherDraft(); err != nil {
+		return nil, err
+	}
 	path, err := c.pathOf(v)
 	if err != nil {
 		return nil, err
@@ -30,9 +49,9 @@ func (c *Copier) Replace(ctx context.Context, v *model.HostVolume, backupID stri
 	}
 	result := &msg.CopyResult{HostPath: path}
 	if v.SizeMB == 0 && isMountPoint(real) {
-		err = c.fillMountPoint(ctx, v, real, backupID, fill)
+		err = r.fillMountPoint(ctx, real)
 	} else {
-		result.SetAside, err = c.swapIn(ctx, v, real, fill)
+		result.SetAside, err = r.swapIn(ctx, real)
 	}
 	if err != nil {
 		return nil, err
@@ -46,7 +65,8 @@ func (c *Copier) Replace(ctx context.Context, v *model.HostVolume, backupID stri
 
 // swapIn fills a draft while the volume's tasks go on, and only stops them for the swap. It returns where it has set
 // the old data aside.
-func (c *Copier) swapIn(ctx context.Context, v *model.HostVolume, path string, fill func(dir string) error) (aside string, err error) {
+func (r *replacement) swapIn(ctx context.Context, path string) (aside string, err error) {
+	c, v := r.Copier, r.volume
 	home, err := c.makeHome(v)
 	target := home.content()
 	if err == nil && !v.Managed() {
@@ -58,12 +78,15 @@ func (c *Copier) swapIn(ctx context.Context, v *model.HostVolume, path string, f
 	}
 	draft := home.below(draftName)
 	defer func() {
+		if c.keepsDraft(v.ID) {
+			return
+		}
 		if err := draft.remove(); err != nil {
 			c.Logger.Warn("cannot remove the draft of a volume", "path", draft.dir, "error", err)
 		}
 		_ = unix.Rmdir(home.dir) // fails, as intended, unless it is empty
 	}()
-	if err := fillDraft(ctx, draft, fill); err != nil {
+	if err := r.fillDraft(ctx, draft); err != nil {
 		return "", err
 	}
 	resume, err := c.suspend(ctx, v, withoutLinks(path))
@@ -79,14 +102,12 @@ func (c *Copier) swapIn(ctx context.Context, v *model.HostVolume, path string, f
 			return "", err
 		}
 	}
-	err = home.image().Unmounted(func() (err error) {
-		aside, err = swap(home, draft, target)
-		return err
-	})
-	if err := errors.Join(err, serve(context.WithoutCancel(ctx), home)); err != nil || aside == "" {
+	own := &plannedSwap{Home: home.dir, SizeMB: home.sizeMB, Target: target, Inode: inodeAt(draft.content())}
+	err = meet(ctx, r.set, own, c.swapAll)
+	if err := errors.Join(err, serve(context.WithoutCancel(ctx), home)); err != nil || own.aside == "" {
 		return "", err
 	}
-	return aside, c.restartUsers(ctx, v, withoutLinks(aside))
+	return own.aside, c.restartUsers(ctx, v, withoutLinks(own.aside))
 }
 
 // restartUsers is for a task that has started since the others were stopped, and may not have got the new data.
@@ -126,20 +147,16 @@ func checkHome(dir string) error {
 	return nil
 }
 
-func fillDraft(ctx context.Context, draft holder, fill func(dir string) error) error {
-	if err := draft.remove(); err != nil {
-		return err
+func (r *replacement) fillDraft(ctx context.Context, draft holder) error {
+	if !r.keepsDraft(r.volume.ID) {
+		if err := draft.remove(); err != nil {
+			return err
+		}
 	}
 	if err := draft.make(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(tree.CheckRoom(draft.dir, 0), os.MkdirAll(draft.data(), 0o700)); err != nil {
-		return err
-	}
-	if err := fill(draft.data()); err != nil {
-		return err
-	}
-	return draft.image().Unmount()
+	return errors.Join(r.fetch(draft.dir, draft.data()), draft.image().Unmount())
 }
 
 // suspend stops the allocations that use a volume at path.

@@ -61,7 +61,7 @@ func (c *Copier) sweep(ctx context.Context, now time.Time) (err error) {
 }
 
 func hasLeftovers(home string) bool {
-	for _, name := range []string{draftName, asideName, elsewhereName, fillingName, image.FileName} {
+	for _, name := range []string{draftName, asideName, elsewhereName, fillingName, fetchingName, image.FileName} {
 		if exists(filepath.Join(home, name)) {
 			return true
 		}
@@ -77,6 +77,17 @@ func (c *Copier) sweepVolume(ctx context.Context, id string, now time.Time) erro
 		return nil // the volume is busy, and has its turn at the next sweep
 	}
 	defer unlock()
+	if note, err := os.Stat(c.fetchingPath(id)); err == nil && now.Sub(note.ModTime()) < keepDraft {
+		return nil
+	}
+	return c.tidy(id, now)
+}
+
+// tidy sweeps a volume that the caller has to itself.
+func (c *Copier) tidy(id string, now time.Time) error {
+	if err := os.RemoveAll(c.fetchingPath(id)); err != nil {
+		return err
+	}
 	home := filepath.Join(c.Dir, id)
 	link := filepath.Join(home, elsewhereName)
 	if other, err := os.Readlink(link); err == nil {

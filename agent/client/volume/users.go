@@ -132,9 +132,13 @@ func locate(path string) *location {
 
 func sameFileSystem(a, b *mountinfo.Info) bool { return a.Major == b.Major && a.Minor == b.Minor }
 
+func pidsOf(groups *cgroup.Tree, allocID, task string) []int {
+	return append(groups.Scope(allocID, task, false).PIDs(), groups.Scope(allocID, task, true).PIDs()...)
+}
+
 // accessOf says what a running task can do at the location.
 func (l *location) accessOf(allocID, task string) (reads, writes bool) {
-	pids := append(l.groups.Scope(allocID, task, false).PIDs(), l.groups.Scope(allocID, task, true).PIDs()...)
+	pids := pidsOf(l.groups, allocID, task)
 	for _, pid := range pids {
 		mounts := mountsOf(pid)
 		if len(mounts) == 0 { // it has just ended

@@ -16,12 +16,17 @@ var (
 	BackupSetup   = rpc.Method[BackupSetupRequest, BackupSetupResponse]{Name: "Backup.Setup", Forward: rpc.Leader, Needs: rpc.Management}
 	BackupChange  = rpc.Method[BackupChangeRequest, BackupConfigResponse]{Name: "Backup.Change", Forward: rpc.Leader, Idempotent: true, Needs: operatorWrite}
 	BackupRun     = rpc.Method[BackupStartRequest, BackupConfigResponse]{Name: "Backup.Run", Forward: rpc.Leader, Idempotent: true, Needs: operatorWrite}
+	BackupCancel  = rpc.Method[BackupStartRequest, BackupConfigResponse]{Name: "Backup.Cancel", Forward: rpc.Leader, Needs: operatorWrite}
 	BackupVerify  = rpc.Method[BackupStartRequest, BackupConfigResponse]{Name: "Backup.Verify", Forward: rpc.Leader, Idempotent: true, Needs: operatorWrite}
 	BackupRelease = rpc.Method[BackupReleaseRequest, BackupReleaseResponse]{Name: "Backup.Release", Forward: rpc.Leader, Idempotent: true, Needs: rpc.Management}
 
-	// The handlers of these two ask for more if data is replaced, or if the operator chose the volume's path.
+	// The handlers of these ask for more if data is replaced, or if the operator chose the volume's path.
 	BackupInclude = rpc.Method[BackupIncludeRequest, VolumesResponse]{Name: "Backup.Include", Forward: rpc.Leader, Idempotent: true, Needs: named(acl.HostVolumeCreate)}
 	BackupRestore = rpc.Method[BackupRestoreRequest, BackupRestoreResponse]{Name: "Backup.Restore", Forward: rpc.Leader, Needs: named(acl.HostVolumeCreate)}
+
+	BackupRestoreJob = rpc.Method[BackupRestoreJobRequest, BackupRestoreJobResponse]{
+		Name: "Backup.RestoreJob", Forward: rpc.Leader, Needs: named(acl.HostVolumeCreate),
+	}
 )
 
 // ServerBackupDir and ClientBackupDir have an agent serve one of its directories as a store of backups. Start has the
@@ -73,7 +78,7 @@ type BackupChangeRequest struct {
 	Change backup.Change
 }
 
-// BackupStartRequest asks for a run or a verification.
+// BackupStartRequest asks for a run or a verification, or cancels a run.
 type BackupStartRequest struct{ WriteOptions }
 
 // BackupConfigResponse has the configuration as it was written, without its secrets.
@@ -110,4 +115,16 @@ type BackupRestoreRequest struct {
 type BackupRestoreResponse struct {
 	WriteMeta
 	Plan backup.RestorePlan
+}
+
+// BackupRestoreJobRequest begins the restore of a job's volumes.
+type BackupRestoreJobRequest struct {
+	WriteOptions
+	Restore backup.JobRestoreRequest
+}
+
+// BackupRestoreJobResponse says what the restore does.
+type BackupRestoreJobResponse struct {
+	WriteMeta
+	Plan backup.JobRestorePlan
 }

@@ -27,6 +27,8 @@ const (
 	// on the stream. A restore calls CopyConn.AwaitConsent before it replaces anything.
 	CopyBackup  = "backup"
 	CopyRestore = "restore"
+	// CopyDiscard removes what an interrupted CopyRestore has kept for its next try.
+	CopyDiscard = "discard"
 	// CopyExport sends the volume as a tar archive. CopyImport replaces it with one.
 	CopyExport = "export"
 	CopyImport = "import"
@@ -57,6 +59,11 @@ type CopyStart struct {
 	NodeID string
 	Op     string
 	Volume model.HostVolume
+	// Set is the same in SetSize operations of one kind, which the server runs on this node at the same time. They
+	// read their volumes as of one instant, or put all of their new data in place at once. If one fails before that,
+	// all do. Nodes below feature.Keeping ignore it.
+	Set     string `msg:",omitempty"`
+	SetSize int    `msg:",omitempty"`
 	// Mode is for CopySend, and KeepCopy for CopyRetire.
 	Mode     string `msg:",omitempty"`
 	KeepCopy bool   `msg:",omitempty"`

@@ -491,32 +491,40 @@ func (z *CopyResult) Msgsize() (s int) {
 func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
-	if z.Mode == "" {
+	if z.Set == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8
 	}
-	if z.KeepCopy == false {
+	if z.SetSize == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.Lossless == false {
+	if z.Mode == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Key == nil {
+	if z.KeepCopy == false {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.BackupID == "" {
+	if z.Lossless == false {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Strip == 0 {
+	if z.Key == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.BackupID == "" {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	if z.Strip == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -537,31 +545,41 @@ func (z *CopyStart) MarshalMsg(b []byte) (o []byte, err error) {
 			return
 		}
 		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Set"
+			o = append(o, 0xa3, 0x53, 0x65, 0x74)
+			o = msgp.AppendString(o, z.Set)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "SetSize"
+			o = append(o, 0xa7, 0x53, 0x65, 0x74, 0x53, 0x69, 0x7a, 0x65)
+			o = msgp.AppendInt(o, z.SetSize)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
 			// string "Mode"
 			o = append(o, 0xa4, 0x4d, 0x6f, 0x64, 0x65)
 			o = msgp.AppendString(o, z.Mode)
 		}
-		if (zb0001Mask & 0x10) == 0 { // if not omitted
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "KeepCopy"
 			o = append(o, 0xa8, 0x4b, 0x65, 0x65, 0x70, 0x43, 0x6f, 0x70, 0x79)
 			o = msgp.AppendBool(o, z.KeepCopy)
 		}
-		if (zb0001Mask & 0x20) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "Lossless"
 			o = append(o, 0xa8, 0x4c, 0x6f, 0x73, 0x73, 0x6c, 0x65, 0x73, 0x73)
 			o = msgp.AppendBool(o, z.Lossless)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "Key"
 			o = append(o, 0xa3, 0x4b, 0x65, 0x79)
 			o = msgp.AppendBytes(o, z.Key)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "BackupID"
 			o = append(o, 0xa8, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70, 0x49, 0x44)
 			o = msgp.AppendString(o, z.BackupID)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Strip"
 			o = append(o, 0xa5, 0x53, 0x74, 0x72, 0x69, 0x70)
 			o = msgp.AppendInt(o, z.Strip)
@@ -604,6 +622,18 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 			bts, err = z.Volume.UnmarshalMsg(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Volume")
+				return
+			}
+		case "Set":
+			z.Set, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Set")
+				return
+			}
+		case "SetSize":
+			z.SetSize, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SetSize")
 				return
 			}
 		case "Mode":
@@ -656,6 +686,6 @@ func (z *CopyStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *CopyStart) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 6 + msgp.IntSize
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 3 + msgp.StringPrefixSize + len(z.Op) + 7 + z.Volume.Msgsize() + 4 + msgp.StringPrefixSize + len(z.Set) + 8 + msgp.IntSize + 5 + msgp.StringPrefixSize + len(z.Mode) + 9 + msgp.BoolSize + 9 + msgp.BoolSize + 4 + msgp.BytesPrefixSize + len(z.Key) + 9 + msgp.StringPrefixSize + len(z.BackupID) + 6 + msgp.IntSize
 	return
 }

@@ -28,7 +28,7 @@ func (p *pass) backups(namespace string) report {
 	switch {
 	case c.Displaced:
 		add(alert.BackupFailed, alert.Critical, c.Saving.Problem)
-	case c.Saving.Problem != "":
+	case c.Saving.Problem != "" && !c.Saving.Canceled:
 		add(alert.BackupFailed, alert.Warning, "no backup was made: "+c.Saving.Problem)
 	case c.Unpruned != "":
 		add(alert.BackupFailed, alert.Warning, "old backups were not removed: "+c.Unpruned)

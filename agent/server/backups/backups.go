@@ -9,8 +9,9 @@
 //   - A node gets the key and the store of one volume's repository, for one operation.
 //   - Nothing is written to the address, or deleted there, while the cluster is on hold or the address names another
 //     cluster as its owner.
-//   - A run exists once its record is stored, which happens last. It names a backup of every volume that has one, so
-//     the last good backup of a volume that keeps failing is never pruned.
+//   - A run exists once its record is stored, which happens after the state is saved and again after each set. It
+//     names a backup of every volume that has one, so the last good backup of a volume that keeps failing is never pruned.
+//   - Volumes that share a writer are a set. A run has a new backup of all of them, as of one instant, or of none.
 //   - A volume without its data is closed. Its restore is in the state, and is repeated until it has succeeded.
 //     A restore in place is never repeated, because tasks may have written since.
 //   - A node only swaps data once the state says so. A restore that has ended before that has replaced nothing.
@@ -100,9 +101,11 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	rpc.Handle(srv, msg.BackupSetup, h.setUp)
 	rpc.Handle(srv, msg.BackupChange, h.change)
 	rpc.Handle(srv, msg.BackupRun, h.requestRun)
+	rpc.Handle(srv, msg.BackupCancel, h.cancelRun)
 	rpc.Handle(srv, msg.BackupVerify, h.requestVerification)
 	rpc.Handle(srv, msg.BackupInclude, h.include)
 	rpc.Handle(srv, msg.BackupRestore, h.requestRestore)
+	rpc.Handle(srv, msg.BackupRestoreJob, h.requestJobRestore)
 	rpc.Handle(srv, msg.BackupRelease, h.Release)
 	rpc.HandleStream(srv, msg.ServerBackupDir, ServeDirectory)
 }

@@ -62,7 +62,7 @@ func (r *run) pruneRepositories(ctx context.Context, kept []*engine.Run) error {
 		if err := r.mayWrite(ctx, r.site, r.config); err != nil {
 			return err
 		}
-		if _, failed := r.site.Repository(name).Prune(ctx, needed[name]); failed != nil && err == nil {
+		if _, failed := r.site.Repository(name).PruneSparing(ctx, needed[name], r.spares(name)); failed != nil && err == nil {
 			err = fmt.Errorf("%s: %w", name, failed)
 		}
 	}

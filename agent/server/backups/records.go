@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
@@ -23,7 +24,7 @@ const (
 )
 
 // recordRuns makes the state list the given runs and their backups, and no others. outcomes are those of the run that
-// has just ended, if any.
+// is under way, if any.
 func (h *Handlers) recordRuns(ctx context.Context, c *backup.Config, runs []*engine.Run, outcomes []*outcome) error {
 	h.writing.Lock()
 	defer h.writing.Unlock()
@@ -76,6 +77,7 @@ func (h *Handlers) otherCluster(run *engine.Run) string {
 
 func (h *Handlers) summarize(run *engine.Run) backup.Run {
 	out := backup.Run{ID: run.ID, Started: run.Started, Ended: run.Ended, Volumes: len(run.Volumes), OtherCluster: h.otherCluster(run)}
+	out.Unfinished = run.Unfinished && h.keeping()
 	for _, v := range run.Volumes {
 		out.Size += v.Size
 		out.Stored += v.Stored
@@ -87,8 +89,15 @@ func (h *Handlers) summarize(run *engine.Run) backup.Run {
 }
 
 func (h *Handlers) pointOf(run *engine.Run, v engine.RunVolume) backup.Point {
-	return backup.Point{ID: v.BackupID, At: v.At, Files: v.Files, Size: v.Size, Stored: v.Stored, RunID: run.ID, OtherCluster: h.otherCluster(run)}
+	p := backup.Point{ID: v.BackupID, At: v.At, Files: v.Files, Size: v.Size, Stored: v.Stored, RunID: run.ID, OtherCluster: h.otherCluster(run)}
+	if h.keeping() {
+		p.Set, p.Paused = v.Set, v.Paused
+	}
+	return p
 }
+
+// keeping reports whether all servers know the fields of feature.Keeping.
+func (h *Handlers) keeping() bool { return h.cfg.Store.Snapshot().FeatureLevel() >= feature.Keeping }
 
 // keptPoint prefers what the state knows of a backup, which includes its damage, and a run that has been pruned since.
 func (h *Handlers) keptPoint(snap *state.Snapshot, run *engine.Run, v engine.RunVolume) backup.Point {

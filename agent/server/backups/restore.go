@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -32,6 +33,8 @@ type restoreRequest struct {
 	// live is the volume that exists, or nil. sources have the backups to choose from, those of live first.
 	live    *model.HostVolume
 	sources []*backup.Volume
+	// runID is set if the request has been found to stand for that run.
+	runID string
 }
 
 // requestRestore records a restore, which the leader's restorer then carries out.
@@ -58,12 +61,42 @@ func (h *Handlers) requestRestore(ctx context.Context, r *msg.BackupRestoreReque
 	if _, begins := body.(*fsm.BeginRestore); begins && h.occupied(ctx, q, out.Plan.Volume) {
 		out.Plan.Replaces, out.Plan.Occupied = true, true
 	}
+	if !q.Cancel && q.As == "" {
+		q.noteOthers(&out.Plan)
+	}
 	if q.DryRun {
 		return out, nil
 	}
 	written, err := h.writer.Propose(ctx, "", body)
 	out.Index = written.Index
+	if err == nil && (q.Cancel || q.Skip) {
+		h.discard(ctx, snap, together(snap, recordOf(snap, q.live)))
+	}
 	return out, err
+}
+
+// discardTime bounds the wait for nodes to remove what they have fetched. Without an answer, their sweep does it.
+const discardTime = 3 * time.Second
+
+// discard tells nodes that restores will not be tried again.
+func (h *Handlers) discard(ctx context.Context, snap *state.Snapshot, rows []*backup.Volume) {
+	ctx, cancel := context.WithTimeout(ctx, discardTime)
+	defer cancel()
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for _, row := range rows {
+		v := snap.Volume(row.ID)
+		if v == nil {
+			continue
+		}
+		calls.Go(func() {
+			conn, err := msg.OpenCopy(ctx, h.cfg.Node(v.NodeID), &msg.CopyStart{NodeID: v.NodeID, Op: msg.CopyDiscard, Volume: *v})
+			if err == nil {
+				defer conn.Close()
+				_, _ = conn.Result()
+			}
+		})
+	}
 }
 
 // lookTime bounds the question to a node whether a path is free.
@@ -124,7 +157,7 @@ func (q *restoreRequest) admission() func(backup.Point) bool {
 	ofVolume := slices.ContainsFunc(q.sources, func(v *backup.Volume) bool {
 		return slices.ContainsFunc(v.Points, func(p backup.Point) bool { return backup.IsListedAs(p.At, q.At) })
 	})
-	runID := ""
+	runID := q.runID
 	for run := range q.snap.BackupRuns() {
 		if run.ID == q.PointID || q.PointID == "" && !ofVolume && backup.IsListedAs(run.Started, q.At) {
 			runID = run.ID

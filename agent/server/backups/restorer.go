@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -36,10 +37,11 @@ type restorer struct {
 	attempts map[string]*attempt
 }
 
-// attempt is one try at a restore.
+// attempt is one try at a restore, or at several that were begun together.
 type attempt struct {
-	// setting is what the attempt depends on. If that changes, it is canceled and the next one need not wait.
-	setting setting
+	// settings has what the attempt depends on, by volume ID. If that changes, it is canceled and the next one need
+	// not wait.
+	settings map[string]setting
 	// config is the ModifyIndex of the configuration. New credentials and the release end the pause after a failure.
 	config uint64
 	count  int
@@ -79,6 +81,9 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 	slices.SortStableFunc(pending, func(a, b *backup.Volume) int { return cmp.Compare(urgency(snap, b), urgency(snap, a)) })
 	for _, row := range pending {
 		v, last := snap.Volume(row.ID), r.attempts[row.ID]
+		all := together(snap, row)
+		lost := seq.Find(slices.Values(all), func(o *backup.Volume) bool { return o.Restore.Phase == backup.Failed })
+		all = seq.Select(all, func(o *backup.Volume) bool { return o.Restore.Pending() })
 		switch {
 		case last != nil && last.runs():
 		case v == nil || v.State != model.VolumeReady:
@@ -87,10 +92,17 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 		case row.Restore.Phase == backup.Running && v.Closed != model.VolumeRestoring:
 			why := whatIsLeft("the leader changed during the restore", row.Restore)
 			failed = cmp.Or(failed, r.advance(ctx, row, v, fsm.AdvanceRestore{Phase: backup.Failed, Problem: why}))
+		case lost != nil:
+			end := fsm.AdvanceRestore{Phase: backup.Failed, Problem: fmt.Sprintf("the restore of volume %q has failed: %s", lost.Name, lost.Restore.Problem)}
+			if v.Closed == model.VolumeRestoring {
+				end.Phase = backup.Missing // with its backup alone, the job would start on data of two times
+			}
+			failed = cmp.Or(failed, r.advance(ctx, row, v, end))
+		case slices.ContainsFunc(all, func(o *backup.Volume) bool { return !r.mayStart(snap, o) }):
 		case last != nil && last.config == c.ModifyIndex && time.Since(last.ended) < backoff(last.count, firstRestoreRetry, lastRestoreRetry):
 		case busy < parallelVolumes:
 			busy++
-			r.start(ctx, c, row, v)
+			r.start(ctx, c, snap, all)
 		}
 	}
 	if failed == nil && c.Recovering() && c.Recovery.ReleasedAt != 0 {
@@ -100,6 +112,15 @@ func (r *restorer) step(ctx context.Context, snap *state.Snapshot, c *backup.Con
 		return restoreLook, failed
 	}
 	return 0, failed
+}
+
+// mayStart reports whether a volume is ready for an attempt at its pending restore.
+func (r *restorer) mayStart(snap *state.Snapshot, row *backup.Volume) bool {
+	v, last := snap.Volume(row.ID), r.attempts[row.ID]
+	if v == nil || v.State != model.VolumeReady || last != nil && last.runs() {
+		return false
+	}
+	return row.Restore.Phase == backup.Waiting || row.Restore.Phase == backup.Running && v.Closed == model.VolumeRestoring
 }
 
 // whatIsLeft adds to the cause of an interrupted restore in place which data the volume has now.
@@ -118,20 +139,21 @@ func urgency(snap *state.Snapshot, row *backup.Volume) int {
 }
 
 // tidy cancels and forgets the attempts that are outdated, and returns how many run.
-func (r *restorer) tidy(snap *state.Snapshot) (busy int) {
+func (r *restorer) tidy(snap *state.Snapshot) int {
+	busy := map[*attempt]bool{}
 	for id, a := range r.attempts {
 		row, v := snap.BackupVolume(id), snap.Volume(id)
-		outdated := row == nil || v == nil || !row.Restore.Pending() || a.setting != setting{row.Restore.ID, fsm.EpochOf(v)}
+		outdated := row == nil || v == nil || !row.Restore.Pending() || a.settings[id] != setting{row.Restore.ID, fsm.EpochOf(v)}
 		if outdated {
 			a.cancel()
 		}
 		if a.runs() {
-			busy++
+			busy[a] = true
 		} else if outdated {
 			delete(r.attempts, id)
 		}
 	}
-	return busy
+	return len(busy)
 }
 
 // advance proposes a change of the restore in row, unless it would change nothing. A restore that has ended or been
@@ -146,68 +168,116 @@ func (h *Handlers) advance(ctx context.Context, row *backup.Volume, v *model.Hos
 	return err
 }
 
-func (r *restorer) start(ctx context.Context, c *backup.Config, row *backup.Volume, v *model.HostVolume) {
+// target is a volume that an attempt restores.
+type target struct {
+	part
+	row    *backup.Volume
+	volume *model.HostVolume
+}
+
+func (r *restorer) start(ctx context.Context, c *backup.Config, snap *state.Snapshot, rows []*backup.Volume) {
 	own, cancel := context.WithCancel(ctx)
-	a := &attempt{setting: setting{row.Restore.ID, fsm.EpochOf(v)}, config: c.ModifyIndex, count: 1, cancel: cancel, done: make(chan struct{})}
-	if last := r.attempts[v.ID]; last != nil {
+	a := &attempt{settings: map[string]setting{}, config: c.ModifyIndex, count: 1, cancel: cancel, done: make(chan struct{})}
+	if last := r.attempts[rows[0].ID]; last != nil {
 		a.count += last.count
 	}
-	r.attempts[v.ID] = a
+	targets := seq.Map(rows, func(row *backup.Volume) *target { return &target{row: row, volume: snap.Volume(row.ID)} })
+	for _, t := range targets {
+		a.settings[t.row.ID] = setting{t.row.Restore.ID, fsm.EpochOf(t.volume)}
+		r.attempts[t.row.ID] = a
+	}
 	r.running.Go(func() {
 		defer wake.Signal(r.wake)
 		defer close(a.done)
 		defer cancel()
-		result, err := r.restore(own, c, row, v)
-		end := fsm.AdvanceRestore{Phase: backup.Failed, Problem: problem(err)}
-		if err == nil {
-			end = fsm.AdvanceRestore{Phase: backup.Restored, HostPath: result.HostPath, SetAside: result.SetAside, Evals: r.systemEvals(r.cfg.Store.Snapshot(), v)}
-		} else if v.Closed == model.VolumeRestoring {
-			end.Phase = backup.Waiting
-		} else if now := r.cfg.Store.Snapshot().BackupVolume(v.ID); model.CodeOf(err) == model.CodeUnavailable && now != nil && now.Restore != nil {
-			end.Problem = whatIsLeft(end.Problem, now.Restore)
+		failure := r.restore(own, c, targets)
+		if failure != nil && own.Err() != nil {
+			failure = model.Errorf(model.CodeUnavailable, "it was canceled")
 		}
-		if err := r.advance(ctx, row, v, end); err != nil && ctx.Err() == nil {
-			r.cfg.Logger.Warn("cannot record the outcome of a restore", "volume", v.Name, "error", err)
+		for _, t := range targets {
+			if err := r.advance(ctx, t.row, t.volume, r.ending(t, failure)); err != nil && ctx.Err() == nil {
+				r.cfg.Logger.Warn("cannot record the outcome of a restore", "volume", t.volume.Name, "error", err)
+			}
 		}
 		a.ended = time.Now()
 	})
 }
 
-// restore has the volume's node fetch a backup.
-func (r *restorer) restore(ctx context.Context, c *backup.Config, row *backup.Volume, v *model.HostVolume) (*msg.CopyResult, error) {
+// ending returns what becomes of a volume's restore after an attempt. A closed volume only opens if all have their data.
+func (r *restorer) ending(t *target, failure error) fsm.AdvanceRestore {
+	snap := r.cfg.Store.Snapshot()
+	end := fsm.AdvanceRestore{Phase: backup.Failed, Problem: problem(failure)}
+	switch now := snap.BackupVolume(t.row.ID); {
+	case failure != nil && t.volume.Closed == model.VolumeRestoring:
+		end.Phase = backup.Waiting
+	case t.result != nil:
+		end = fsm.AdvanceRestore{Phase: backup.Restored, HostPath: t.result.HostPath, SetAside: t.result.SetAside, Evals: r.systemEvals(snap, t.volume)}
+	case model.CodeOf(failure) == model.CodeUnavailable && now != nil && now.Restore != nil:
+		end.Problem = whatIsLeft(end.Problem, now.Restore)
+	}
+	return end
+}
+
+// restore has the volumes' nodes fetch their backups. None replaces data before all have theirs.
+func (r *restorer) restore(ctx context.Context, c *backup.Config, targets []*target) (err error) {
 	r.reading.RLock()
 	defer r.reading.RUnlock()
-	snap := r.cfg.Store.Snapshot()
-	if !r.presence(snap)(snap.Node(v.NodeID)) {
-		return nil, model.Errorf(model.CodeUnavailable, "its node %s does not answer", v.NodeName)
-	}
-	target := withPresentPath(snap, *v)
-	if drill := c.Recovering() && c.Recovery.ReleasedAt == 0; drill && row.Restore.ID == c.Recovery.RunID && !v.Managed() {
-		if err := r.checkUnused(ctx, target); err != nil {
-			return nil, err
+	op := &operation{Handlers: r.Handlers, doing: "restoring"}
+	op.consent = func() error { return r.proceed(ctx, true, targets...) }
+	inUse := map[string][]*part{} // by node
+	for _, t := range targets {
+		if err := r.prepare(ctx, c, t); err != nil {
+			return err
+		}
+		op.parts = append(op.parts, &t.part)
+		if t.volume.Closed != model.VolumeRestoring {
+			inUse[t.volume.NodeID] = append(inUse[t.volume.NodeID], &t.part)
 		}
 	}
-	// Unlike advance, this fails if the restore has ended since the caller's look at the state.
-	proceed := func(swapping bool) error {
-		_, err := r.writer.Propose(ctx, "", &fsm.AdvanceRestore{Volume: fsm.EpochOf(v), RestoreID: row.Restore.ID, Phase: backup.Running, Swapping: swapping})
+	for _, parts := range inUse {
+		join(parts)
+	}
+	if op.site, err = r.openToRead(ctx, c); err != nil {
 		return err
 	}
-	if err := proceed(false); err != nil {
-		return nil, err
+	return op.run(ctx)
+}
+
+// proceed records that restores run. Unlike advance, it fails if one has ended since the caller's look at the state.
+func (r *restorer) proceed(ctx context.Context, swapping bool, targets ...*target) error {
+	for _, t := range targets {
+		next := &fsm.AdvanceRestore{Volume: fsm.EpochOf(t.volume), RestoreID: t.row.Restore.ID, Phase: backup.Running, Swapping: swapping}
+		if _, err := r.writer.Propose(ctx, "", next); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// prepare fills in a target's part.
+func (r *restorer) prepare(ctx context.Context, c *backup.Config, t *target) error {
+	snap, v, restore := r.cfg.Store.Snapshot(), t.volume, t.row.Restore
+	if !r.presence(snap)(snap.Node(v.NodeID)) {
+		return model.Errorf(model.CodeUnavailable, "its node %s does not answer", v.NodeName)
+	}
+	t.start = &msg.CopyStart{Op: msg.CopyRestore, Volume: withPresentPath(snap, *v), BackupID: restore.Point.ID}
+	t.repository = engine.VolumeRepository(restore.Source)
+	if drill := c.Recovering() && c.Recovery.ReleasedAt == 0; drill && restore.ID == c.Recovery.RunID && !v.Managed() {
+		if err := r.checkUnused(ctx, t.start.Volume); err != nil {
+			return err
+		}
+	}
+	if err := r.proceed(ctx, false, t); err != nil {
+		return err
 	}
 	if v.External() && v.Closed == model.VolumeRestoring {
-		made, err := r.callNode(ctx, &msg.ClientVolumeRequest{Volume: target})
+		made, err := r.callNode(ctx, &msg.ClientVolumeRequest{Volume: t.start.Volume})
 		if err != nil {
-			return nil, err
+			return err
 		}
-		target.HostPath = made.Volume.HostPath
+		t.start.Volume.HostPath = made.Volume.HostPath
 	}
-	s, err := r.openToRead(ctx, c)
-	if err != nil {
-		return nil, err
-	}
-	start := &msg.CopyStart{Op: msg.CopyRestore, Volume: target, BackupID: row.Restore.Point.ID}
-	return r.operate(ctx, s, engine.VolumeRepository(row.Restore.Source), start, "restoring", func() error { return proceed(true) })
+	return nil
 }
 
 var errAwaitsRelease = errors.New("its path may be in use, so it is only replaced after steppe backup release")

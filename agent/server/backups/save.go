@@ -5,12 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 
-	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	engine "github.com/steppe-project/steppe/drivers/storage/backup"
@@ -20,14 +24,19 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
-	// parallelVolumes bounds the volumes that are saved at a time, and those that are restored. All of their data
-	// passes through the leader.
+	// parallelVolumes bounds the sets of volumes that begin to be saved at a time, and the restores. All of their
+	// data passes through the leader.
 	parallelVolumes = 3
 	// nodeLook is the time between two looks at whether a volume that could not be saved is available again.
 	nodeLook = 10 * time.Second
+	// dueLook is the time between two looks at whether the next run is due while one waits for its volumes.
+	dueLook = time.Second
+	// resumeWithin is for how long the data of a failed backup is kept for the next try.
+	resumeWithin = 7 * 24 * time.Hour
 )
 
 // included returns the volumes that a run saves.
@@ -54,6 +63,13 @@ func unavailable(snap *state.Snapshot, v *model.HostVolume) error {
 	return nil
 }
 
+// anyAvailable reports whether a whole set of the volumes can be read now.
+func anyAvailable(snap *state.Snapshot, volumes []*model.HostVolume) bool {
+	return slices.ContainsFunc(setsOf(snap, volumes), func(set []*model.HostVolume) bool {
+		return !slices.ContainsFunc(set, func(v *model.HostVolume) bool { return unavailable(snap, v) != nil })
+	})
+}
+
 // owed reports whether the last run has left a volume without a new backup.
 func owed(snap *state.Snapshot, v *model.HostVolume) bool {
 	saved := snap.BackupVolume(v.ID)
@@ -69,18 +85,18 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 	scheduled := last.Requested > last.Served || now >= last.Next
 	switch waiting := seq.Select(included(snap), func(v *model.HostVolume) bool { return owed(snap, v) }); {
 	case scheduled:
-	case last.OK():
+	case last.OK() || last.Canceled:
 		return time.Duration(last.Next - now), nil
 	case now < retryAt(last):
 		return time.Duration(min(last.Next, retryAt(last)) - now), nil
-	case last.Problem == "" && len(waiting) > 0 && !slices.ContainsFunc(waiting, func(v *model.HostVolume) bool { return unavailable(snap, v) == nil }):
+	case last.Problem == "" && len(waiting) > 0 && !anyAvailable(snap, waiting):
 		return min(nodeLook, time.Duration(last.Next-now)), nil
 	}
 	h.saving.Store(true)
 	defer h.saving.Store(false)
 	r := &run{Handlers: h, config: c, partial: !scheduled && last.Problem == "", started: h.cfg.Now()}
 	fault := r.do(ctx)
-	if ctx.Err() != nil || errors.Is(fault, errReplaced) || errors.Is(fault, errOnHold) {
+	if ctx.Err() != nil || r.canceled(h.cfg.Store.Snapshot().BackupConfig()) || errors.Is(fault, errReplaced) || errors.Is(fault, errOnHold) {
 		return 0, nil
 	}
 	if fault != nil || r.failed > 0 || r.unpruned != nil {
@@ -89,6 +105,9 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 		h.cfg.Logger.Info("made a backup", "address", c.Destination.String(), "took", h.cfg.Now().Sub(r.started).Round(time.Millisecond))
 	}
 	_, err := h.update(ctx, c, func(next *backup.Config) {
+		if r.canceled(next) {
+			return
+		}
 		ended := h.cfg.Now()
 		conclude(&next.Saving, last, r.started, ended, r.failed, fault)
 		next.Displaced, next.Unpruned = errors.As(fault, new(*displacedError)), problem(r.unpruned)
@@ -105,7 +124,27 @@ func (h *Handlers) saveIfDue(ctx context.Context, snap *state.Snapshot, c *backu
 	return 0, err
 }
 
-// run is one backup of the cluster.
+var errCanceled = errors.New("it was canceled")
+
+// cancelRun answers msg.BackupCancel. It records the run as ended, so that no later leader repeats it.
+func (h *Handlers) cancelRun(ctx context.Context, _ *msg.BackupStartRequest) (*msg.BackupConfigResponse, error) {
+	saving := h.saving.Load()
+	snap, c, err := h.configured(ctx)
+	if err := cmp.Or(err, fsm.Gate(feature.Keeping, snap.FeatureLevel())); err != nil {
+		return nil, err
+	}
+	if a := c.Saving; !saving && a.Requested <= a.Served && (a.OK() || a.Canceled) {
+		return nil, conflict("no backup is under way")
+	}
+	return h.update(ctx, c, func(next *backup.Config) {
+		now := h.cfg.Now()
+		conclude(&next.Saving, next.Saving, now, now, 0, errCanceled)
+		next.Saving.Next = slotAfter(next.Settings, now.UnixNano())
+	})
+}
+
+// run is one backup of the cluster. If the next one is due while it waits for slow volumes, it makes that too, as a
+// further record to which the slow volumes then belong.
 type run struct {
 	*Handlers
 	config *backup.Config
@@ -113,26 +152,82 @@ type run struct {
 	partial bool
 	started time.Time
 
-	site     *site
-	failed   int
-	unpruned error
+	site    *site
+	earlier []*engine.Run
+	record  *engine.Run
+	// requested is the count of requests when the record was begun.
+	requested int64
+	outcomes  []*outcome
+
+	turns   turns
+	workers sync.WaitGroup
+	// busy has, for each volume that is being saved, whether it was begun for the first record.
+	busy     map[string]bool
+	finished chan []*outcome
+	full     atomic.Bool // the address has had no room
+
+	failed            int
+	unsaved, unpruned error
 }
 
 // outcome is what became of one volume in a run.
 type outcome struct {
 	volume *model.HostVolume
+	// tried is set once the run has a result or an error for it.
 	tried  bool
 	result *msg.CopyResult
+	set    string
 	err    error
+}
+
+// canceled reports whether a configuration, which may be nil, says that the run was canceled.
+func (r *run) canceled(now *backup.Config) bool {
+	return now != nil && now.Saving.Canceled && now.Saving.Ended != r.config.Saving.Ended
+}
+
+// awaitCancel returns once the run is canceled, or ctx has ended.
+func (r *run) awaitCancel(ctx context.Context) {
+	changed := r.cfg.Store.Watch(state.TopicTable(state.TableBackupConfig))
+	defer changed.Close()
+	for !r.canceled(r.cfg.Store.Snapshot().BackupConfig()) {
+		if changed.Wait(ctx) != nil {
+			return
+		}
+	}
 }
 
 // do returns an error if the run has not stored all of its record. Volumes that it could not save count in r.failed.
 func (r *run) do(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
+	defer r.workers.Wait()
 	defer cancel()
+	r.workers.Go(func() {
+		r.awaitCancel(ctx)
+		cancel()
+	})
+	r.turns.quick = semaphore.NewWeighted(parallelVolumes)
+	r.busy, r.finished = map[string]bool{}, make(chan []*outcome)
 	if r.site, err = r.open(ctx, r.config); err != nil {
 		return err
 	}
+	if err := r.beginRecord(ctx, r.config, r.started); err != nil {
+		return err
+	}
+	if err := r.awaitVolumes(ctx); err != nil {
+		return err
+	}
+	runs, stored, err := r.storeRecord(ctx)
+	if err != nil {
+		return err
+	}
+	if stored {
+		runs, r.unpruned = r.prune(ctx, runs, r.record)
+	}
+	return cmp.Or(r.recordRuns(ctx, r.config, runs, r.outcomes), r.unsaved)
+}
+
+// beginRecord saves the state, and starts to save the volumes.
+func (r *run) beginRecord(ctx context.Context, now *backup.Config, started time.Time) error {
 	if err := r.mayWrite(ctx, r.site, r.config); err != nil {
 		return err
 	}
@@ -140,30 +235,87 @@ func (r *run) do(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	record := &engine.Run{ID: engine.NewID(r.started), ClusterID: r.clusterID(), Started: r.started.UnixNano()}
+	record := &engine.Run{ID: engine.NewID(started), ClusterID: r.clusterID(), Started: started.UnixNano()}
 	// The state comes first, so that every volume that it has is among those saved below.
-	var unsaved error
-	if record.State, unsaved = r.saveState(ctx); unsaved != nil {
-		unsaved = fmt.Errorf("the cluster's state was not saved: %w", unsaved)
+	if record.State, r.unsaved = r.saveState(ctx); r.unsaved != nil {
+		r.unsaved = fmt.Errorf("the cluster's state was not saved: %w", r.unsaved)
 		if len(runs) == 0 {
-			return unsaved
+			return r.unsaved
 		}
 		record.State = runs[len(runs)-1].State
 	}
-	outcomes := r.saveVolumes(ctx)
-	record.Volumes = r.describe(outcomes, runs)
-	record.Ended = r.cfg.Now().UnixNano()
-	gained := slices.ContainsFunc(outcomes, func(o *outcome) bool { return o.result != nil })
-	if !r.partial || gained || r.failed == 0 {
-		if err := r.mayWrite(ctx, r.site, r.config); err != nil {
-			return err
+	r.startSets(ctx, r.record == nil)
+	r.earlier, r.record, r.requested = runs, record, now.Saving.Requested
+	return nil
+}
+
+// awaitVolumes records the sets as they are saved, until the last one has ended.
+func (r *run) awaitVolumes(ctx context.Context) error {
+	look := time.NewTicker(dueLook)
+	defer look.Stop()
+	for news := true; len(r.busy) > 0; {
+		if news {
+			runs, _, err := r.storeRecord(ctx)
+			if err == nil {
+				err = r.recordRuns(ctx, r.config, runs, r.outcomes)
+			}
+			if err != nil && !errors.Is(err, syscall.ENOSPC) { // only the pruning at the end makes room
+				return err
+			}
 		}
-		if err := r.site.PutRun(ctx, record); err != nil {
-			return fmt.Errorf("%s: %w", r.site.at, err)
+		select {
+		case set := <-r.finished:
+			r.collect(set)
+			news = true
+		case <-look.C:
+			now := r.cfg.Store.Snapshot().BackupConfig()
+			news = r.nextIsDue(now)
+			if news {
+				r.partial = false
+				if err := r.beginRecord(ctx, now, r.cfg.Now()); err != nil {
+					return err
+				}
+			}
+		case <-ctx.Done():
+			return context.Cause(ctx)
 		}
-		runs, r.unpruned = r.prune(ctx, append(runs, record), record)
 	}
-	return cmp.Or(r.recordRuns(ctx, r.config, runs, outcomes), unsaved)
+	return nil
+}
+
+// nextIsDue reports whether the run is to begin another record. Only the volumes of the first record are a reason for
+// that, or the run might never end and prune.
+func (r *run) nextIsDue(c *backup.Config) bool {
+	now := r.cfg.Now()
+	slow := now.Sub(time.Unix(0, r.record.Started)) > slowAfter && slices.Contains(slices.Collect(maps.Values(r.busy)), true)
+	return slow && c != nil && (c.Saving.Requested > r.requested || now.UnixNano() >= slotAfter(c.Settings, r.record.Started))
+}
+
+// storeRecord stores the record as it is now, unless it is that of a retry which has gained nothing. It returns the
+// runs that the address has then.
+func (r *run) storeRecord(ctx context.Context) (runs []*engine.Run, stored bool, err error) {
+	snap := r.cfg.Store.Snapshot()
+	r.outcomes = slices.DeleteFunc(r.outcomes, func(o *outcome) bool { return o.err != nil && snap.Volume(o.volume.ID) == nil })
+	r.record.Volumes = r.describe()
+	r.record.Ended, r.record.Unfinished = r.cfg.Now().UnixNano(), len(r.busy) > 0
+	gained := slices.ContainsFunc(r.outcomes, func(o *outcome) bool { return o.result != nil })
+	if r.partial && !gained && r.failed > 0 {
+		return r.earlier, false, nil
+	}
+	if err := r.mayWrite(ctx, r.site, r.config); err != nil {
+		return nil, false, err
+	}
+	if err := r.site.PutRun(ctx, r.record); err != nil {
+		return nil, false, fmt.Errorf("%s: %w", r.site.at, err)
+	}
+	return append(slices.Clip(r.earlier), r.record), true, nil
+}
+
+// spares returns which packs of failed backups stay in a repository, by the time at which they were stored. None do
+// if they would keep the address full.
+func (r *run) spares(repository string) func(time.Time) bool {
+	failed := slices.ContainsFunc(r.outcomes, func(o *outcome) bool { return o.err != nil && engine.VolumeRepository(o.volume.ID) == repository })
+	return func(stored time.Time) bool { return failed && !r.full.Load() && r.started.Sub(stored) < resumeWithin }
 }
 
 // saveState stores a snapshot with the keys that open its secrets. The certificate authority and the gossip key stay
@@ -202,93 +354,4 @@ func copyKeys(from, to string) error {
 		}
 	}
 	return err
-}
-
-func (r *run) saveVolumes(ctx context.Context) []*outcome {
-	snap := r.cfg.Store.Snapshot()
-	var outcomes []*outcome
-	var g errgroup.Group
-	g.SetLimit(parallelVolumes)
-	for _, v := range included(snap) {
-		o := &outcome{volume: v, tried: !r.partial || owed(snap, v)}
-		outcomes = append(outcomes, o)
-		if o.tried {
-			g.Go(func() error { r.saveVolume(ctx, o); return nil })
-		}
-	}
-	_ = g.Wait() // each outcome has its own error
-	snap = r.cfg.Store.Snapshot()
-	return slices.DeleteFunc(outcomes, func(o *outcome) bool { return o.err != nil && snap.Volume(o.volume.ID) == nil })
-}
-
-func (r *run) saveVolume(ctx context.Context, o *outcome) {
-	if o.err = r.mayWrite(ctx, r.site, r.config); o.err != nil {
-		return
-	}
-	snap := r.cfg.Store.Snapshot()
-	v := snap.Volume(o.volume.ID) // it may have moved while it waited for its turn
-	if v == nil || v.State != model.VolumeReady {
-		o.err = errors.New("it is being deleted") // its node would take it for one whose first use is yet to come
-		return
-	}
-	if o.err = unavailable(snap, v); o.err != nil {
-		return
-	}
-	o.volume = v
-	start := &msg.CopyStart{Op: msg.CopyBackup, Volume: withPresentPath(snap, *v)}
-	result, err := r.operate(ctx, r.site, engine.VolumeRepository(v.ID), start, "saving", nil)
-	if now := r.cfg.Store.Snapshot().Volume(v.ID); err == nil && now != nil && fsm.EpochOf(now) != fsm.EpochOf(v) {
-		err = fmt.Errorf("it has left node %s meanwhile", v.NodeName)
-	}
-	if err == nil {
-		err = r.checkStored(ctx, v, result.BackupID)
-	}
-	o.err = err
-	if err == nil {
-		o.result = result
-	}
-}
-
-// checkStored makes sure that a run names no backup that does not exist, because the ones before it would be pruned.
-func (r *run) checkStored(ctx context.Context, v *model.HostVolume, id string) error {
-	if _, ok := engine.TimeOf(id); !ok {
-		return fmt.Errorf("node %s has not named its backup", v.NodeName)
-	}
-	return r.site.Repository(engine.VolumeRepository(v.ID)).Verify(ctx, id, false)
-}
-
-// withPresentPath returns a volume with the path that its node uses, which for a static volume is up to the node.
-func withPresentPath(snap *state.Snapshot, v model.HostVolume) model.HostVolume {
-	if n := snap.Node(v.NodeID); v.Static && n != nil && n.HostVolumes[v.Name] != nil {
-		v.HostPath = filepath.Clean(n.HostVolumes[v.Name].Path)
-	}
-	return v
-}
-
-// describe returns the volumes of the run's record. One without a new backup gets its last good one.
-func (r *run) describe(outcomes []*outcome, earlier []*engine.Run) []engine.RunVolume {
-	lastGood := map[string]engine.RunVolume{}
-	for _, run := range earlier {
-		for _, v := range run.Volumes {
-			if v.BackupID != "" {
-				lastGood[v.ID] = v
-			}
-		}
-	}
-	var out []engine.RunVolume
-	for _, o := range outcomes {
-		v, entry := o.volume, lastGood[o.volume.ID]
-		entry.Stored = 0
-		if o.result != nil {
-			entry = engine.RunVolume{BackupID: o.result.BackupID, At: o.result.At, Files: o.result.Files, Size: o.result.Size, Stored: o.result.Transferred}
-		}
-		entry.ID, entry.Namespace, entry.Name = v.ID, v.Namespace, v.Name
-		entry.NodeID, entry.NodeName, entry.HostPath = v.NodeID, v.NodeName, v.HostPath
-		entry.Problem = problem(o.err)
-		if o.err != nil {
-			r.failed++
-		}
-		out = append(out, entry)
-	}
-	return out
 }

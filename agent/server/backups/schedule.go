@@ -2,6 +2,7 @@ package backups
 
 import (
 	"cmp"
+	"errors"
 	"time"
 
 	"github.com/steppe-project/steppe/model"
@@ -89,6 +90,7 @@ func retryAt(a backup.Activity) int64 {
 func conclude(a *backup.Activity, before backup.Activity, started, ended time.Time, failed int, err error) {
 	a.Served, a.Started, a.Ended = before.Requested, started.UnixNano(), ended.UnixNano()
 	a.Problem, a.Failed = problem(err), failed
+	a.Canceled = errors.Is(err, errCanceled)
 	a.Attempts++
 	if a.OK() {
 		a.Succeeded, a.Attempts = a.Ended, 0

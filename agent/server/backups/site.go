@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -19,9 +17,6 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/backup"
 )
-
-// silenceLimit ends an operation whose node has sent nothing for so long, so that it cannot hold up all later runs.
-const silenceLimit = time.Hour
 
 // credentials are the content of backup.Config.Sealed.
 type credentials struct {
@@ -189,46 +184,6 @@ func ServeDirectory(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, msg
 		return invalid("the request names no directory")
 	}
 	return engine.Serve(ctx, engine.Dir(first.Start.Volume.HostPath), msg.NewCopyConn(stream))
-}
-
-// operate has a volume's node back it up to a repository, or restore it from one. consent is nil for a
-// backup. A restore calls it when the node has all data, and replaces nothing if it fails.
-func (h *Handlers) operate(ctx context.Context, s *site, repository string, start *msg.CopyStart, doing string, consent func() error) (*msg.CopyResult, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	silence := time.AfterFunc(silenceLimit, func() { cancel(fmt.Errorf("its node has sent nothing for %s", silenceLimit)) })
-	defer silence.Stop()
-	h.progress.Store(start.Volume.ID, &backup.Progress{Doing: doing})
-	defer h.progress.Delete(start.Volume.ID)
-
-	start.NodeID, start.Key = start.Volume.NodeID, s.KeyOf(repository).Bytes()
-	conn, err := msg.OpenCopy(ctx, h.cfg.Node(start.NodeID), start)
-	if err != nil {
-		return nil, plainly(start.Volume.NodeName, err)
-	}
-	defer conn.Close()
-	conn.OnProgress = func(p msg.CopyProgress) {
-		silence.Reset(silenceLimit)
-		h.progress.Store(start.Volume.ID, &backup.Progress{Doing: doing, Done: p.Done, Size: p.Size})
-	}
-	err = engine.Serve(ctx, s.StoreOf(repository), conn)
-	if err == nil && consent != nil {
-		if err := consent(); err != nil {
-			return nil, err
-		}
-		err = conn.CloseWrite()
-	}
-	// Writing fails with io.EOF once the node has ended the stream, and its result then says why.
-	if err == nil || errors.Is(err, io.EOF) {
-		var result *msg.CopyResult
-		if result, err = conn.Result(); err == nil {
-			return result, nil
-		}
-	}
-	if ctx.Err() != nil {
-		return nil, context.Cause(ctx)
-	}
-	return nil, plainly(start.Volume.NodeName, err)
 }
 
 // displacedError says that another cluster writes to the address.

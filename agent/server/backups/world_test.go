@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -47,6 +48,10 @@ type world struct {
 	caller   rpc.Caller
 	// A restoring node calls fetched before it asks for consent, and swapping once it has that.
 	fetched, swapping func() error
+	// before is called when a node begins an operation, unless it is nil.
+	before    func(context.Context, *msg.CopyStart) error
+	instants  sync.Map // by set
+	operating sync.RWMutex
 }
 
 func (w *world) SaveSnapshot(_ context.Context, to io.Writer) (consensus.ArchiveMeta, error) {
@@ -89,7 +94,7 @@ func newWorld(t *testing.T, clusterID string) *world {
 		return &msg.VolumeResponse{Volume: &r.Volume, Copy: &msg.VolumeCopy{Files: 1}}, nil
 	})
 	w.members = []gossip.Member{{ID: "server", Status: gossip.StatusAlive, Meta: gossip.Meta{Name: "server", Server: true}}}
-	w.Must(&fsm.FeatureLevel{Level: feature.Copies})
+	w.Must(&fsm.FeatureLevel{Level: feature.Keeping})
 	w.Must(&fsm.ClusterMetadata{Metadata: &model.ClusterMetadata{ClusterID: clusterID}})
 	return w
 }
@@ -97,7 +102,21 @@ func newWorld(t *testing.T, clusterID string) *world {
 func (w *world) file(v *model.HostVolume) string { return filepath.Join(w.dir, v.NodeID, v.ID, "data") }
 
 func (w *world) copy(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, msg.CopyMessage]) error {
-	start := must(stream.Recv()).Start
+	w.operating.RLock()
+	defer w.operating.RUnlock()
+	first, err := stream.Recv()
+	if err := cmp.Or(err, ctx.Err()); err != nil {
+		return err
+	}
+	start := first.Start
+	if start.Op == msg.CopyDiscard {
+		return nil
+	}
+	if w.before != nil {
+		if err := w.before(ctx, start); err != nil {
+			return err
+		}
+	}
 	conn, dir := msg.NewCopyConn(stream), filepath.Dir(w.file(&start.Volume))
 	repository := engine.NewRepository(engine.Remote(conn), must(engine.KeyFrom(start.Key)))
 	result := &msg.CopyResult{}
@@ -116,13 +135,14 @@ func (w *world) copy(ctx context.Context, stream *rpc.Stream[msg.CopyMessage, ms
 	} else if info, err := repository.SaveDir(ctx, dir); err != nil {
 		return err
 	} else {
-		result = &msg.CopyResult{BackupID: info.ID, At: w.clock.Load(), Size: info.Size}
+		at, _ := w.instants.LoadOrStore(cmp.Or(start.Set, info.ID), w.clock.Load())
+		result = &msg.CopyResult{BackupID: info.ID, At: at.(int64), Size: info.Size, Paused: int64(time.Millisecond)}
 	}
 	return conn.Send(&msg.CopyMessage{Result: result})
 }
 
 func (w *world) node(id, name, pool string) {
-	attributes := map[string]string{model.AttrVolumesDir: "/volumes", model.AttrLevel: strconv.Itoa(int(feature.Copies))}
+	attributes := map[string]string{model.AttrVolumesDir: "/volumes", model.AttrLevel: strconv.Itoa(int(feature.Keeping))}
 	w.Must(&fsm.RegisterNode{Node: &model.Node{ID: id, Name: name, NodePool: pool, Status: model.NodeStatusReady, Attributes: attributes}})
 	w.members = append(w.members, gossip.Member{ID: id, Status: gossip.StatusAlive, Meta: gossip.Meta{Name: name}})
 }
@@ -174,14 +194,22 @@ func (w *world) do(s step) *backup.Config {
 	return w.Store.Snapshot().BackupConfig()
 }
 
+// awaitNodes waits for the operations that the leader has abandoned.
+func (w *world) awaitNodes() {
+	w.operating.Lock()
+	defer w.operating.Unlock()
+}
+
 // after lets time pass, and has the leader save what is due then.
 func (w *world) after(d time.Duration) *backup.Config {
+	defer w.awaitNodes()
 	w.clock.Add(int64(d))
 	return w.do(w.saveIfDue)
 }
 
 // settle has the leader restore what it can.
 func (w *world) settle() {
+	defer w.awaitNodes()
 	for range 4 {
 		w.do(w.restorer.step)
 		w.restorer.running.Wait()

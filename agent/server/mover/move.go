@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -175,7 +173,7 @@ func (a *attempt) livePass(ctx context.Context) error {
 	var before msg.CopyProgress // of the volumes that this pass has finished
 	recorded := time.Now()
 	for _, v := range a.volumes {
-		result, err := a.pass(ctx, v, a.to, msg.SendLive, func(p msg.CopyProgress) {
+		result, err := a.pass(ctx, v, a.to, msg.CopyStart{Mode: msg.SendLive}, func(p msg.CopyProgress) {
 			if time.Since(recorded) >= progressPause {
 				recorded = time.Now()
 				// If this fails, so does the next step.
@@ -269,15 +267,8 @@ func (a *attempt) lastPass(ctx context.Context) error {
 	if a.move.AsOf != 0 {
 		return nil
 	}
-	passes, ctx := errgroup.WithContext(ctx)
-	passes.SetLimit(wholeAtOnce)
-	for _, v := range a.volumes {
-		passes.Go(func() error {
-			_, err := a.pass(ctx, v, a.to, msg.SendStopped, nil)
-			return err
-		})
-	}
-	return passes.Wait()
+	_, err := a.passTogether(ctx, a.volumes, a.to, msg.SendStopped)
+	return err
 }
 
 // suspend closes the volumes, and returns once their node has confirmed that nothing writes to them.

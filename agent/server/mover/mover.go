@@ -12,7 +12,7 @@
 //     the last pass began. So no write is lost, whichever agent dies when.
 //   - A promotion that loses writes needs the operator's word, or a fence that has run out.
 //   - The state has all that a new leader needs. It repeats the step that was under way.
-//   - Volumes that an instance needs together move together, and have their standbys on one node.
+//   - Volumes that an instance needs together move together, and have their standbys on one node and of one instant.
 //   - A cluster without host volumes runs nothing but one waiting goroutine.
 //
 // Example:

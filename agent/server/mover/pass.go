@@ -10,8 +10,11 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
@@ -30,22 +33,26 @@ const (
 )
 
 // pass copies what has changed in a volume to its copy on another node, and returns the sender's result.
-func (m *Mover) pass(ctx context.Context, v *model.HostVolume, to *model.Node, mode string, progress func(msg.CopyProgress)) (*msg.CopyResult, error) {
+// how has the Mode, and the Set if there is one.
+func (m *Mover) pass(ctx context.Context, v *model.HostVolume, to *model.Node, how msg.CopyStart, progress func(msg.CopyProgress)) (*msg.CopyResult, error) {
+	send, receive := how, how
+	send.NodeID, send.Op, send.Volume = v.NodeID, msg.CopySend, *v
+	receive.NodeID, receive.Op, receive.Volume = to.ID, msg.CopyReceive, v.MovedTo(to)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	receiver, err := msg.OpenCopy(ctx, m.cfg.Node(to.ID), &msg.CopyStart{NodeID: to.ID, Op: msg.CopyReceive, Volume: v.MovedTo(to)})
+	receiver, err := msg.OpenCopy(ctx, m.cfg.Node(to.ID), &receive)
 	if err != nil {
 		return nil, onNode(to.Name, err)
 	}
 	defer receiver.Close()
-	sender, err := msg.OpenCopy(ctx, m.cfg.Node(v.NodeID), &msg.CopyStart{NodeID: v.NodeID, Op: msg.CopySend, Volume: *v, Mode: mode})
+	sender, err := msg.OpenCopy(ctx, m.cfg.Node(v.NodeID), &send)
 	if err != nil {
 		return nil, onNode(v.NodeName, err)
 	}
 	defer sender.Close()
 	sender.OnProgress = progress
 	rate := maxRate
-	if mode == msg.SendStopped {
+	if how.Mode == msg.SendStopped {
 		rate = math.MaxInt // the job is down meanwhile
 	}
 	var (
@@ -68,6 +75,20 @@ func (m *Mover) pass(ctx context.Context, v *model.HostVolume, to *model.Node, m
 	fail(v.NodeName, err)
 	wg.Wait()
 	return result, failure
+}
+
+// passTogether makes a pass for each of some volumes of one node. Afterwards all copies hold the new instant, or none.
+func (m *Mover) passTogether(ctx context.Context, volumes []*model.HostVolume, to *model.Node, mode string) ([]*msg.CopyResult, error) {
+	how := msg.CopyStart{Mode: mode, Set: proposal.RandomID(), SetSize: len(volumes)}
+	results := make([]*msg.CopyResult, len(volumes))
+	passes, ctx := errgroup.WithContext(ctx)
+	for i, v := range volumes {
+		passes.Go(func() (err error) {
+			results[i], err = m.pass(ctx, v, to, how, nil)
+			return err
+		})
+	}
+	return results, passes.Wait()
 }
 
 // relay passes the bytes of one node to another, and returns the result of the first. If the second no longer reads,

@@ -3,15 +3,17 @@ package mover
 import (
 	"cmp"
 	"context"
-	"errors"
+	"slices"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 const (
@@ -129,55 +131,64 @@ func (m *Mover) assign(ctx context.Context, set *copies.Set, to *model.Node, why
 	return nil
 }
 
-// renew makes one pass for each volume of a set, and records the results.
+// renew brings the standbys of a set to a new instant, and records the result.
 func (m *Mover) renew(ctx context.Context, set *copies.Set, to *model.Node) error {
-	var failures []error
-	for _, v := range set.Volumes {
-		before := m.cfg.Store.Snapshot().VolumeCopies(v.ID).Standby
-		if before == nil {
-			continue // the volume has been deleted
-		}
+	snap := m.cfg.Store.Snapshot()
+	// One without a standby has been deleted.
+	volumes := seq.Select(set.Volumes, func(v *model.HostVolume) bool { return snap.VolumeCopies(v.ID).Standby != nil })
+	if len(volumes) == 0 {
+		return nil
+	}
+	first := slices.ContainsFunc(volumes, func(v *model.HostVolume) bool { return snap.VolumeCopies(v.ID).Standby.At == 0 })
+	results, failure := m.renewTogether(ctx, volumes, to, first)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	var unrecorded error
+	for i, v := range volumes {
+		before := snap.VolumeCopies(v.ID).Standby
 		next := *before
-		at, err := m.renewOne(ctx, v, to, before)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err != nil {
-			next.Problem = problem(err)
+		if failure != nil {
+			next.Problem = problem(failure)
 		} else {
-			next.At, next.Problem = at, ""
+			next.At, next.Problem = results[i].At, ""
+			if snap.FeatureLevel() >= feature.Keeping {
+				next.Paused = time.Duration(results[i].Paused)
+			}
 		}
 		if next != *before {
-			_, recordErr := m.propose(ctx, &fsm.RecordStandby{Volume: fsm.EpochOf(v), Standby: &next})
-			err = cmp.Or(err, recordErr)
+			_, err := m.propose(ctx, &fsm.RecordStandby{Volume: fsm.EpochOf(v), Standby: &next})
+			unrecorded = cmp.Or(unrecorded, err)
 		}
-		failures = append(failures, err)
 	}
-	return errors.Join(failures...)
+	return cmp.Or(failure, unrecorded)
 }
 
-// renewOne makes a pass, and returns the instant that the standby then holds, by the cluster's clock.
-func (m *Mover) renewOne(ctx context.Context, v *model.HostVolume, to *model.Node, standby *model.VolumeStandby) (at int64, err error) {
+// renewTogether makes the passes. Their results have the instant that the standbys then hold, by the cluster's clock.
+func (m *Mover) renewTogether(ctx context.Context, volumes []*model.HostVolume, to *model.Node, first bool) ([]*msg.CopyResult, error) {
+	v := volumes[0]
 	ctx, stop := watched(ctx, func(context.Context) error {
 		return cmp.Or(m.absent(v.NodeID, v.NodeName), m.absent(to.ID, to.Name))
 	})
 	defer stop()
 	places := m.renewals
-	if standby.At == 0 {
+	if first {
 		places = m.whole
 	}
 	release, err := acquire(ctx, places)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer release()
 	began := m.cfg.Now().UnixNano()
-	result, err := m.pass(ctx, v, to, msg.SendInstant, nil)
+	results, err := m.passTogether(ctx, volumes, to, msg.SendInstant)
 	if err != nil {
-		return 0, cause(ctx, err)
+		return nil, cause(ctx, err)
 	}
-	if result.At < began || result.At > m.cfg.Now().UnixNano() { // the node's clock is off
-		return began, nil
+	for _, result := range results {
+		if result.At < began || result.At > m.cfg.Now().UnixNano() { // the node's clock is off
+			result.At = began
+		}
 	}
-	return result.At, nil
+	return results, nil
 }

@@ -42,7 +42,7 @@ type diff struct {
 	files, size, growth int64
 }
 
-func (d *diff) run(from *tree.Directory) error {
+func (d *diff) run(from tree.Walker) error {
 	d.buffer = make([]byte, runBytes)
 	if err := from.Walk(d.ctx, d.visit); err != nil {
 		return err

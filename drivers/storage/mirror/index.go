@@ -55,10 +55,14 @@ func (s *summer) of(block []byte) (sum, bool) {
 type indexWriter struct {
 	w      *bufio.Writer
 	inFile bool
+	out    *counter
+	// starts gets the offset of each entry and of the end, unless it is nil.
+	starts []int64
 }
 
 func newIndexWriter(w io.Writer, key sumKey) *indexWriter {
-	x := &indexWriter{w: bufio.NewWriterSize(w, bufferBytes)}
+	x := &indexWriter{out: &counter{Writer: w}}
+	x.w = bufio.NewWriterSize(x.out, bufferBytes)
 	_, _ = x.w.Write(key[:])
 	return x
 }
@@ -66,6 +70,9 @@ func newIndexWriter(w io.Writer, key sumKey) *indexWriter {
 func (x *indexWriter) endFile() {
 	if x.inFile {
 		_ = x.w.WriteByte(0)
+	}
+	if x.starts != nil {
+		x.starts = append(x.starts, x.out.written+int64(x.w.Buffered()))
 	}
 }
 

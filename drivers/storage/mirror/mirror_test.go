@@ -93,15 +93,16 @@ func (p *pair) stopped(s *Sender) (bool, error) {
 // instant changes the tree between its rounds, and between two tries of the pause.
 func (p *pair) instant(r *rand.Rand) func(*Sender) (bool, error) {
 	return func(s *Sender) (bool, error) {
-		if _, err := p.live(s); err != nil {
-			return false, err
-		}
-		return true, s.Paused(p.t.Context(), tree.Dir(p.from), func(ctx context.Context, read func(context.Context) error) error {
+		writers := tree.Writers{Pause: func(ctx context.Context, read func(context.Context) error) error {
 			treetest.Change(r, p.from, 4)
 			must(p.t, read(ctx))
 			treetest.Change(r, p.from, 8)
 			return read(ctx)
-		})
+		}}
+		if len(p.instants)%3 != 1 { // the pause reads only the changes
+			writers.Processes = func() ([]int, error) { return nil, nil }
+		}
+		return true, s.Instant(p.t.Context(), tree.Dir(p.from), writers)
 	}
 }
 
@@ -312,4 +313,44 @@ func TestBadRecordsChangeNothing(t *testing.T) {
 		p.check(1)
 	}
 	must(t, os.Remove(outside)) // it is still empty
+}
+
+func TestCopiesAreCommittedTogether(t *testing.T) {
+	pairs, note := []*pair{newPair(t, "50m"), newPair(t, "50m")}, filepath.Join(t.TempDir(), "note")
+	r := rand.New(rand.NewPCG(1, 1))
+	wantInstant := func(want int64) {
+		t.Helper()
+		must(t, FinishCommit(note))
+		for i, p := range pairs {
+			if got := p.check(0); got != want {
+				t.Fatalf("copy %d holds instant %d, want %d", i, got, want)
+			}
+		}
+	}
+	var held int64
+	for _, decided := range []bool{false, true, false, true} {
+		var passes []Prepared
+		for _, p := range pairs {
+			treetest.Change(r, p.from, 20)
+			p.copy.Commit = func(pass Prepared) error {
+				passes = append(passes, pass)
+				return errCut
+			}
+			if err := p.pass(p.stopped); !errors.Is(err, errCut) {
+				t.Fatalf("got %v, want the pass cut before its commit", err)
+			}
+		}
+		wantInstant(held)
+		if !decided {
+			continue
+		}
+		obstacle := pairs[1].copy.statePath() + ".new" // interrupts the commit between the two copies
+		must(t, os.MkdirAll(obstacle+"/x", 0o700))
+		if CommitAll(note, passes) == nil {
+			t.Fatal("the commit succeeded, want it interrupted")
+		}
+		must(t, os.RemoveAll(obstacle))
+		held = pairs[0].newest()
+		wantInstant(held)
+	}
 }

@@ -21,6 +21,8 @@ type Copy struct {
 	Dir string
 	// Data is the directory of the tree. Only root may be able to reach it.
 	Data string
+	// Commit is set for a copy that must hold the same instant as others. It has CommitAll called for all of them.
+	Commit func(Prepared) error
 
 	// step is called between the changes on disk, so that tests can fail there.
 	step func() error
@@ -235,7 +237,7 @@ func (c *Copy) receiveInPlace(records *recordReader, s *state) ([]string, error)
 			if err := a.sync(); err != nil {
 				return nil, err
 			}
-			return a.root.Warnings(), c.save(*s)
+			return a.root.Warnings(), c.commit(*s, 0)
 		case kindCreate, kindData:
 			err = room.Take(max(entryBytes, r.length))
 		}
@@ -261,8 +263,9 @@ func (c *Copy) receiveJournaled(records *recordReader, s *state) ([]string, erro
 		}
 		return nil, err
 	}
+	held := s.At
 	*s = next
-	if err := c.save(*s); err != nil || !s.Committed {
+	if err := c.commit(*s, held); err != nil || !s.Committed {
 		return nil, err
 	}
 	return c.replay(s)

@@ -13,6 +13,7 @@
 //
 //   - Once a copy has held one whole instant, it holds one whatever fails: later passes go to a journal, which is
 //     synced and committed before it is applied. Applying a round again has the same result.
+//   - Copies that are committed together hold the same instant whatever fails.
 //   - A sender can change nothing outside the copy, and cannot fill the receiver's disk.
 package mirror
 

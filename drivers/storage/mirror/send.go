@@ -45,6 +45,7 @@ type Sender struct {
 	key     sumKey
 	base    passID   // of the receiver's copy before this pass
 	index   *os.File // of what the receiver has been sent
+	starts  []int64  // of the entries in index and of its end, after a round with a watch
 }
 
 type counter struct {
@@ -179,8 +180,8 @@ func (s *Sender) newDraft() (*os.File, error) {
 	return os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 }
 
-// round writes what has changed to out, and returns the new index.
-func (s *Sender) round(ctx context.Context, from *tree.Directory, how reading, out io.Writer, progress func(int64)) (*os.File, error) {
+// round writes to out what has changed since old, and returns the new index.
+func (s *Sender) round(ctx context.Context, from tree.Walker, old *indexReader, how reading, out io.Writer, progress func(int64)) (*os.File, error) {
 	summer, err := newSummer(s.key)
 	if err != nil {
 		return nil, err
@@ -192,22 +193,29 @@ func (s *Sender) round(ctx context.Context, from *tree.Directory, how reading, o
 	if progress == nil {
 		progress = func(int64) {}
 	}
+	_, watched := from.(*tree.Watch)
+	if watched {
+		index.starts = []int64{}
+	}
 	d := &diff{
-		ctx: ctx, reading: how, old: readIndex(s.index), index: index, out: bufio.NewWriterSize(out, bufferBytes),
+		ctx: ctx, reading: how, old: old, index: index, out: bufio.NewWriterSize(out, bufferBytes),
 		summer: summer, progress: progress,
 	}
 	if err := d.run(from); err != nil {
 		return nil, errors.Join(err, next.Close())
 	}
+	if watched {
+		s.starts = index.starts
+	}
 	s.Files, s.Size = d.files, d.size
 	return next, nil
 }
 
-func (s *Sender) send(ctx context.Context, from *tree.Directory, how reading) error {
+func (s *Sender) send(ctx context.Context, from *tree.Directory, walker tree.Walker, how reading) error {
 	if err := s.sendRenames(ctx, from); err != nil {
 		return err
 	}
-	next, err := s.round(ctx, from, how, s.conn, s.Progress)
+	next, err := s.round(ctx, walker, readIndex(s.index), how, s.conn, s.Progress)
 	if err == nil {
 		_ = s.index.Close() // it has only been read since it was flushed
 		s.index = next
@@ -217,41 +225,17 @@ func (s *Sender) send(ctx context.Context, from *tree.Directory, how reading) er
 
 // Live sends a tree that is being written to. That shortens a later round, but is of no one instant.
 func (s *Sender) Live(ctx context.Context, from *tree.Directory) error {
-	return s.send(ctx, from, live)
+	return s.send(ctx, from, from, live)
 }
 
 // Snapshot sends a tree that cannot change.
 func (s *Sender) Snapshot(ctx context.Context, from *tree.Directory) error {
-	return s.send(ctx, from, settled)
+	return s.send(ctx, from, from, settled)
 }
 
 // Stopped sends a tree whose writers wait for the end of the pass.
 func (s *Sender) Stopped(ctx context.Context, from *tree.Directory) error {
-	return s.send(ctx, from, hurried)
-}
-
-// Paused sends a tree as it is during a pause. The changed blocks go to the local disk first, so that the network
-// has no part in the length of the pause.
-func (s *Sender) Paused(ctx context.Context, from *tree.Directory, pause tree.Pause) error {
-	if s.cramped {
-		return fmt.Errorf("the disk of %s has no room for the changes of a pause: free space there, or move the volume: %w", s.dir, unix.ENOSPC)
-	}
-	var spool, next *os.File
-	defer func() { _, _ = spool.Close(), next.Close() }() // both accept nil
-	err := pause(ctx, func(ctx context.Context) (err error) {
-		_, _ = spool.Close(), next.Close() // of an earlier try
-		if spool, err = tree.TempFile(s.dir); err != nil {
-			return err
-		}
-		next, err = s.round(ctx, from, hurried, &roomWriter{spool, tree.Room{Dir: s.dir}}, nil)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	s.index, next = next, s.index
-	_, err = io.CopyBuffer(s.conn, io.NewSectionReader(spool, 0, math.MaxInt64), make([]byte, bufferBytes))
-	return err
+	return s.send(ctx, from, from, hurried)
 }
 
 // Finish ends the pass, and waits until the receiver has it on disk. at is the instant of the last round, or zero

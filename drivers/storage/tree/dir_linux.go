@@ -98,9 +98,11 @@ type Found struct {
 	*Entry
 	// Inode is also set if the entry has no Version.
 	Inode uint64
-	tree  *Directory
-	dir   int
-	name  string
+	// foreign is set for a mount point, and for what is in another subvolume.
+	foreign bool
+	tree    *Directory
+	dir     int
+	name    string
 }
 
 // ReadXattrs completes the entry. It saves the system calls if the inode is as it was in earlier, which may be nil.
@@ -189,6 +191,11 @@ type walker struct {
 	// inMemory is set for file systems without writeback, where writes to mapped pages never show in ctime.
 	inMemory bool
 	linked   map[inode]firstName
+}
+
+// Walker is a tree, or a part of one, that can be walked.
+type Walker interface {
+	Walk(ctx context.Context, visit func(*Found) error) error
 }
 
 // Walk calls visit for each entry, in order. A Found can only be used during the call, but its Entry may be kept.
@@ -305,7 +312,8 @@ func (w *walker) describe(dir int, name, path string) (f *Found, mounted bool, e
 	if st.Nlink > 1 && !e.IsDir() && !mounted {
 		e.LinkTo = w.earlierName(inode{device, st.Ino, e.Type()}, path, st.Nlink)
 	}
-	return &Found{Entry: e, Inode: st.Ino, tree: w.Directory, dir: dir, name: name}, mounted && path != ".", nil
+	mounted = mounted && path != "."
+	return &Found{Entry: e, Inode: st.Ino, foreign: mounted || device != w.device, tree: w.Directory, dir: dir, name: name}, mounted, nil
 }
 
 func nanoseconds(t unix.StatxTimestamp) int64 { return Nanoseconds(t.Sec, int64(t.Nsec)) }

@@ -98,6 +98,7 @@ func (d *decoder) text() []byte {
 type List struct {
 	file *os.File
 	w    *bufio.Writer
+	size int64
 }
 
 // NewList returns an empty list on the file system of dir. The caller must close it.
@@ -123,7 +124,8 @@ func TempFile(dir string) (*os.File, error) {
 
 // Add appends an entry.
 func (l *List) Add(e *Entry) error {
-	_, err := l.w.Write(AppendEntry(l.w.AvailableBuffer(), e))
+	n, err := l.w.Write(AppendEntry(l.w.AvailableBuffer(), e))
+	l.size += int64(n)
 	return err
 }
 
@@ -142,5 +144,10 @@ func (l *List) All(yield func(*Entry, error) bool) {
 	}
 }
 
-// Close frees the list's space.
-func (l *List) Close() error { return l.file.Close() }
+// Close frees the list's space. It accepts nil.
+func (l *List) Close() error {
+	if l == nil {
+		return nil
+	}
+	return l.file.Close()
+}

@@ -2,6 +2,7 @@ package tree
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -13,7 +14,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
@@ -24,24 +24,7 @@ const (
 	chunkBytes = 128 << 10
 	// maxCopiers bounds the files that are copied at the same time.
 	maxCopiers = 4
-	// A round that took longer than longRound has left much to do, so another comes before the pause.
-	longRound     = time.Second
-	maxLiveRounds = 3
 )
-
-// Pause runs read while nobody writes to a tree. It may call read again if a writer got in the way.
-type Pause func(ctx context.Context, read func(context.Context) error) error
-
-// CatchUp runs round, which copies a tree that is being written to, until little is left for a pause.
-func CatchUp(round func() error) error {
-	for range maxLiveRounds {
-		begun := time.Now()
-		if err := round(); err != nil || time.Since(begun) < longRound {
-			return err
-		}
-	}
-	return nil
-}
 
 // Staged is a Source that holds a tree as of one instant.
 type Staged struct {
@@ -50,28 +33,37 @@ type Staged struct {
 	known   Listing
 	// onDemand is set if files that have a Version are only copied when they are opened.
 	onDemand bool
-	list     *List
+	// live lists the tree of the last round before the pause. paused lists changes, or the whole tree if that is nil.
+	live, paused *List
+	changes      *Changes
+	// recopied has the paths whose copies a pause has touched, which matters if it is tried again.
+	recopied map[string]bool
 }
 
 // Stage copies a tree that is being written to, and then pauses its writers to copy what they have changed. It
 // leaves out the files that are Unchanged against known, and those cannot be opened. The copies are kept in the
 // directory scratch, which Close removes.
-func Stage(ctx context.Context, from *Directory, scratch string, known Listing, pause Pause) (*Staged, error) {
+func Stage(ctx context.Context, from *Directory, scratch string, known Listing, writers Writers) (*Staged, error) {
 	s := &Staged{from: from, scratch: scratch, known: known}
-	return s.fill(ctx, pause)
+	return s.fill(ctx, writers)
 }
 
 // StageIdle is Stage for a tree that has no writers, and needs room only for the files that are open. If a writer
 // appears after all, Open fails for the files that it has changed.
 func StageIdle(ctx context.Context, from *Directory, scratch string, pause Pause) (*Staged, error) {
 	s := &Staged{from: from, scratch: scratch, onDemand: true}
-	return s.fill(ctx, pause)
+	return s.fill(ctx, Writers{Pause: pause})
 }
 
-func (s *Staged) fill(ctx context.Context, pause Pause) (*Staged, error) {
-	err := CatchUp(func() error { return s.round(ctx, false) })
+func (s *Staged) fill(ctx context.Context, writers Writers) (*Staged, error) {
+	s.recopied = map[string]bool{}
+	watch := s.from.Watch(s.scratch, writers)
+	defer watch.Close()
+	err := writers.CatchUp(ctx, func() error { return s.liveRound(ctx, watch) }, watch.Changed)
 	if err == nil {
-		err = pause(ctx, func(ctx context.Context) error { return s.round(ctx, true) })
+		err = writers.Pause(ctx, func(ctx context.Context) error {
+			return watch.Read(ctx, func(c *Changes) error { return s.pausedRound(ctx, c) })
+		})
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -80,7 +72,12 @@ func (s *Staged) fill(ctx context.Context, pause Pause) (*Staged, error) {
 }
 
 // Entries implements Source.
-func (s *Staged) Entries(context.Context) Listing { return s.list.All }
+func (s *Staged) Entries(context.Context) Listing {
+	if s.changes == nil {
+		return s.paused.All
+	}
+	return s.changes.merge(s.live.All, s.paused.All)
+}
 
 // Open implements Source.
 func (s *Staged) Open(e *Entry) (*os.File, error) {
@@ -117,9 +114,8 @@ func (s *Staged) Open(e *Entry) (*os.File, error) {
 
 // Close removes the copies.
 func (s *Staged) Close() error {
-	if s.list != nil {
-		_ = s.list.Close() // it has no name, so nothing can be lost
-	}
+	_ = s.live.Close() // they have no names, so nothing can be lost
+	_ = s.paused.Close()
 	return os.RemoveAll(s.scratch)
 }
 
@@ -131,7 +127,7 @@ func (s *Staged) copyOf(e *Entry) string {
 // stageRound is one walk that brings the copies up to date.
 type stageRound struct {
 	*Staged
-	paused          bool
+	hurried         bool // the writers are paused
 	known, previous *Cursor
 	next            *List
 	copiers         *errgroup.Group
@@ -139,30 +135,40 @@ type stageRound struct {
 	removed map[string]bool
 }
 
-func (s *Staged) round(ctx context.Context, paused bool) error {
-	next, err := NewList(s.scratch)
-	if err != nil {
-		return err
-	}
+func (s *Staged) liveRound(ctx context.Context, watch *Watch) (err error) {
 	var previous Listing
-	if s.list != nil {
-		previous = s.list.All
-		defer s.list.Close()
+	if s.live != nil {
+		previous = s.live.All
+		defer s.live.Close()
 	}
-	s.list = next
-	r := &stageRound{Staged: s, paused: paused, known: NewCursor(s.known), previous: NewCursor(previous), next: next, removed: map[string]bool{}}
+	s.live, err = (&stageRound{Staged: s}).run(ctx, watch, s.known, previous)
+	return err
+}
+
+func (s *Staged) pausedRound(ctx context.Context, c *Changes) (err error) {
+	_ = s.paused.Close() // of an earlier try
+	s.changes = c
+	r := &stageRound{Staged: s, hurried: true}
+	if c == nil {
+		s.paused, err = r.run(ctx, s.from, s.known, s.live.All)
+	} else {
+		s.paused, err = r.run(ctx, c, nil, c.earlier)
+	}
+	return err
+}
+
+// run returns the list of what it has walked, which must also be closed after an error.
+func (r *stageRound) run(ctx context.Context, from Walker, known, previous Listing) (_ *List, err error) {
+	if r.next, err = NewList(r.scratch); err != nil {
+		return nil, err
+	}
+	r.known, r.previous, r.removed = NewCursor(known), NewCursor(previous), map[string]bool{}
 	defer r.known.Close()
 	defer r.previous.Close()
 	r.copiers, ctx = errgroup.WithContext(ctx)
 	r.copiers.SetLimit(min(maxCopiers, runtime.GOMAXPROCS(0)))
-	err = s.from.Walk(ctx, func(f *Found) error { return r.visit(ctx, f) })
-	if failure := r.copiers.Wait(); failure != nil {
-		return failure
-	}
-	if err != nil {
-		return err
-	}
-	return next.w.Flush()
+	err = from.Walk(ctx, func(f *Found) error { return r.visit(ctx, f) })
+	return r.next, cmp.Or(r.copiers.Wait(), err, r.next.w.Flush())
 }
 
 func (r *stageRound) visit(ctx context.Context, f *Found) error {
@@ -172,20 +178,26 @@ func (r *stageRound) visit(ctx context.Context, f *Found) error {
 	}
 	previous, err := r.previous.Find(f.Path)
 	if err != nil || r.removed[f.LinkTo] {
+		f.Version = Version{} // it lacks its attributes
 		return err
 	}
-	if err := f.ReadXattrs(previous); err != nil {
+	if r.recopied[f.Path] {
+		previous = nil
+	}
+	if err := f.ReadXattrs(cmp.Or(previous, known)); err != nil {
 		return err
 	}
 	if !f.HasData() || f.Unchanged(known) || f.Unchanged(previous) || r.onDemand && f.Version != (Version{}) {
 		return r.next.Add(f.Entry)
 	}
-	if r.paused {
+	if r.hurried {
+		r.recopied[f.Path] = true
 		f.Version = Version{} // to keep it true, the pause would have to wait for the disk
 	}
 	from, err := f.Open()
 	if errors.Is(err, fs.ErrNotExist) {
 		r.removed[f.Path] = true
+		f.Version = Version{} // the watch must not take it for copied
 		return nil
 	}
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"io"
 	"io/fs"
 	"math/rand/v2"
@@ -23,7 +24,10 @@ import (
 
 func TestMain(m *testing.M) { treetest.Main(m) }
 
-var must = treetest.Must
+var (
+	must  = treetest.Must
+	seeds = flag.Uint64("seeds", 12, "how many random histories to stage")
+)
 
 func list(t *testing.T, s Source) (all []*Entry) {
 	t.Helper()
@@ -211,7 +215,7 @@ func TestWritesThroughAMappingShow(t *testing.T) {
 func TestStagedIsOfTheInstant(t *testing.T) {
 	disk := treetest.Disk(t, "200m")
 	skipped := 0
-	for seed := range uint64(8) {
+	for seed := range *seeds {
 		r := rand.New(rand.NewPCG(seed, 1))
 		from, to := t.TempDir(), filepath.Join(disk, strconv.Itoa(int(seed)))
 		treetest.Change(r, from, 60)
@@ -227,13 +231,17 @@ func TestStagedIsOfTheInstant(t *testing.T) {
 		treetest.Change(r, from, 6)
 		treetest.Age()
 		var want string
-		s, err := Stage(t.Context(), Dir(from), t.TempDir(), listing(earlier), func(ctx context.Context, read func(context.Context) error) error {
+		writers := Writers{Pause: func(ctx context.Context, read func(context.Context) error) error {
 			treetest.Change(r, from, 6)
 			must(t, read(ctx)) // a try that a writer has spoilt
 			treetest.Change(r, from, 6)
 			want = treetest.Describe(t, from)
 			return read(ctx)
-		})
+		}}
+		if seed%3 > 0 {
+			writers.Processes = thisProcess
+		}
+		s, err := Stage(t.Context(), Dir(from), t.TempDir(), listing(earlier), writers)
 		must(t, err)
 		treetest.Change(r, from, 30)
 		build(t, to, list(t, s), func(e *Entry) []byte {
@@ -244,7 +252,7 @@ func TestStagedIsOfTheInstant(t *testing.T) {
 			return read(t, s, e)
 		})
 		treetest.Equal(t, to, want)
-		must(t, s.Close())
+		must(t, s.Close(), os.RemoveAll(to))
 	}
 	if skipped == 0 {
 		t.Error("no file counted as unchanged")
@@ -256,10 +264,10 @@ func noPause(ctx context.Context, read func(context.Context) error) error { retu
 func TestStagingKeepsHolesAndLeavesRoom(t *testing.T) {
 	from, disk := t.TempDir(), treetest.Disk(t, "8m")
 	must(t, os.WriteFile(from+"/sparse", []byte("x"), 0o600), os.Truncate(from+"/sparse", 1<<40), os.Mkdir(disk+"/s", 0o700))
-	s, err := Stage(t.Context(), Dir(from), disk+"/s", nil, noPause)
+	s, err := Stage(t.Context(), Dir(from), disk+"/s", nil, Writers{Pause: noPause})
 	must(t, err)
 	must(t, s.Close(), os.WriteFile(from+"/large", bytes.Repeat([]byte("x"), 7900<<10), 0o600), os.Mkdir(disk+"/s", 0o700))
-	if _, err = Stage(t.Context(), Dir(from), disk+"/s", nil, noPause); !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "must stay free") {
+	if _, err = Stage(t.Context(), Dir(from), disk+"/s", nil, Writers{Pause: noPause}); !errors.Is(err, unix.ENOSPC) || !strings.Contains(err.Error(), "must stay free") {
 		t.Errorf("got %v", err)
 	}
 	must(t, checkEmpty(disk))
@@ -279,25 +287,6 @@ func TestIdleTreeIsNotCopiedAhead(t *testing.T) {
 	if _, err := s.Open(all[2]); err == nil || errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a changed file gave %v", err)
 	}
-}
-
-// BenchmarkPause measures the pause of a tree of 100,000 unchanged files.
-func BenchmarkPause(b *testing.B) {
-	from := b.TempDir()
-	for i := range 100_000 {
-		dir := filepath.Join(from, strconv.Itoa(i/500))
-		must(b, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), nil, 0o600))
-	}
-	treetest.Age()
-	s, err := Stage(b.Context(), Dir(from), b.TempDir(), Dir(from).Entries(b.Context()), noPause)
-	must(b, err)
-	known := s.list
-	s.known, s.list = known.All, nil
-	must(b, s.round(b.Context(), false))
-	for b.Loop() {
-		must(b, s.round(b.Context(), true))
-	}
-	must(b, s.Close(), known.Close())
 }
 
 func TestATimeThatDoesNotFitBecomesTheNearest(t *testing.T) {

@@ -1,0 +1,184 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/model/backup"
+)
+
+// silenceLimit ends an operation whose nodes have sent nothing for so long. It is a little above the limit of a
+// before_backup command, whose own error says more.
+const silenceLimit = 65 * time.Minute
+
+// part is one volume's part in an operation.
+type part struct {
+	start      *msg.CopyStart
+	repository string
+	result     *msg.CopyResult
+}
+
+// operation has nodes back up or restore some volumes at the same time. It fails as a whole.
+type operation struct {
+	*Handlers
+	site  *site
+	doing string
+	parts []*part
+	// admit is called before each use of the store, and may delay it. It may be nil.
+	admit func() error
+	// consent is nil for a backup. A restore calls it once the nodes have all data, and replaces nothing if it fails.
+	consent func() error
+
+	silence *time.Timer
+	// calls counts the nodes' calls that wait for the store. A bucket that is being retried is no silence of theirs.
+	calls atomic.Int32
+	// full is set if the store has had no room.
+	full atomic.Bool
+}
+
+// join makes a set of parts that are on one node.
+func join(parts []*part) {
+	if len(parts) < 2 {
+		return
+	}
+	id := proposal.RandomID()
+	for _, p := range parts {
+		p.start.Set, p.start.SetSize = id, len(parts)
+	}
+}
+
+// run sets the result of each part that succeeds.
+func (o *operation) run(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel(nil)
+	o.silence = time.NewTimer(silenceLimit)
+	watcher.Go(func() {
+		for ctx.Err() == nil {
+			select {
+			case <-o.silence.C:
+				if o.calls.Load() == 0 {
+					cancel(fmt.Errorf("its node has sent nothing for %s", silenceLimit))
+				}
+			case <-ctx.Done():
+			}
+		}
+	})
+	var fetching, running sync.WaitGroup
+	fetching.Add(len(o.parts))
+	var swapping atomic.Bool
+	consent := sync.OnceValue(func() error {
+		fetching.Wait()
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		err := o.consent()
+		swapping.Store(err == nil)
+		return err
+	})
+	failures := make([]error, len(o.parts))
+	for i, p := range o.parts {
+		running.Go(func() {
+			fetched := sync.OnceFunc(fetching.Done)
+			defer fetched()
+			p.result, failures[i] = o.runPart(ctx, p, func() error {
+				fetched()
+				return consent()
+			})
+			if failures[i] != nil && !swapping.Load() { // after the consent, the outcome of each part must be known
+				cancel(failures[i])
+			}
+		})
+	}
+	running.Wait()
+	if err := cmp.Or(failures...); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+func (o *operation) runPart(ctx context.Context, p *part, consent func() error) (*msg.CopyResult, error) {
+	v := &p.start.Volume
+	o.progress.Store(v.ID, &backup.Progress{Doing: o.doing})
+	defer o.progress.Delete(v.ID)
+
+	p.start.NodeID, p.start.Key = v.NodeID, o.site.KeyOf(p.repository).Bytes()
+	conn, err := msg.OpenCopy(ctx, o.cfg.Node(v.NodeID), p.start)
+	if err != nil {
+		return nil, plainly(v.NodeName, err)
+	}
+	defer conn.Close()
+	conn.OnProgress = func(p msg.CopyProgress) {
+		o.silence.Reset(silenceLimit)
+		o.progress.Store(v.ID, &backup.Progress{Doing: o.doing, Done: p.Done, Size: p.Size})
+	}
+	err = engine.Serve(ctx, servedStore{o.site.StoreOf(p.repository), o}, conn)
+	if err == nil && o.consent != nil {
+		if err := consent(); err != nil {
+			return nil, err
+		}
+		err = conn.CloseWrite()
+	}
+	// Writing fails with io.EOF once the node has ended the stream, and its result then says why.
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, plainly(v.NodeName, err)
+	}
+	result, err := conn.Result()
+	return result, plainly(v.NodeName, err)
+}
+
+// servedStore tells an operation of a node's calls.
+type servedStore struct {
+	engine.Store
+	of *operation
+}
+
+func (s servedStore) call(do func() error) error {
+	s.of.calls.Add(1)
+	defer s.of.calls.Add(-1)
+	defer s.of.silence.Reset(silenceLimit)
+	if s.of.admit != nil {
+		if err := s.of.admit(); err != nil {
+			return err
+		}
+	}
+	return do()
+}
+
+// Put implements engine.Store.
+func (s servedStore) Put(ctx context.Context, name string, data []byte) error {
+	err := s.call(func() error { return s.Store.Put(ctx, name, data) })
+	if errors.Is(err, syscall.ENOSPC) {
+		s.of.full.Store(true)
+	}
+	return err
+}
+
+// Get implements engine.Store.
+func (s servedStore) Get(ctx context.Context, name string, offset, length int64) (data []byte, err error) {
+	err = s.call(func() (err error) {
+		data, err = s.Store.Get(ctx, name, offset, length)
+		return err
+	})
+	return data, err
+}
+
+// List implements engine.Store.
+func (s servedStore) List(ctx context.Context, prefix string) (objects []engine.Object, err error) {
+	err = s.call(func() (err error) {
+		objects, err = s.Store.List(ctx, prefix)
+		return err
+	})
+	return objects, err
+}

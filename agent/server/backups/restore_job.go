@@ -1,0 +1,254 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/copies"
+)
+
+var mayReadJob = rpc.Can(acl.Namespace, acl.ReadJob)
+
+// requestJobRestore records the restores of a job's volumes under one ID.
+func (h *Handlers) requestJobRestore(ctx context.Context, r *msg.BackupRestoreJobRequest) (*msg.BackupRestoreJobResponse, error) {
+	in, body := r.Restore, &fsm.BeginRestores{}
+	snap, _, err := h.configured(ctx)
+	j := &jobRestore{JobRestoreRequest: in, who: rpc.PrincipalOf(ctx), snap: snap, namespace: r.RequestNamespace()}
+	if err := cmp.Or(err, mayReadJob.Check(j.who, j.namespace), h.writer.Gate(body)); err != nil {
+		return nil, err
+	}
+	if err := j.find(); err != nil {
+		return nil, err
+	}
+	j.chooseRun()
+	j.chooseNodes(h.presence(snap))
+	id := proposal.RandomID()
+	for _, q := range j.volumes {
+		var plan backup.RestorePlan
+		one, err := h.planRestore(q, &plan)
+		if err != nil {
+			return nil, err
+		}
+		if h.occupied(ctx, q, plan.Volume) {
+			plan.Replaces, plan.Occupied = true, true
+		}
+		if n := snap.Node(plan.Volume.NodeID); !copies.KnowsSets(n) {
+			return nil, conflict("node %s needs a newer agent to restore volumes together: upgrade it, or stop the job and restore each volume", n.Name)
+		}
+		plan.Restore.ID, plan.Restore.Job = id, in.Job
+		begin := one.(*fsm.BeginRestore)
+		begin.Restore = plan.Restore
+		body.Restores = append(body.Restores, *begin)
+		j.plan.Volumes = append(j.plan.Volumes, plan)
+	}
+	j.checkInstants()
+	points := seq.Map(j.plan.Volumes, func(p backup.RestorePlan) string { return p.Restore.Point.ID })
+	if len(in.Expect) > 0 && !slices.Equal(points, in.Expect) {
+		return nil, conflict("the volumes of job %q or their backups have changed since the plan was shown, so nothing was restored: try again", in.Job)
+	}
+	out := &msg.BackupRestoreJobResponse{Plan: j.plan}
+	if in.DryRun {
+		return out, nil
+	}
+	written, err := h.writer.Propose(ctx, "", body)
+	out.Index = written.Index
+	return out, err
+}
+
+// jobRestore is a request with what it has been found to be about.
+type jobRestore struct {
+	backup.JobRestoreRequest
+	who       *acl.Principal
+	snap      *state.Snapshot
+	namespace string
+
+	volumes []*restoreRequest
+	plan    backup.JobRestorePlan
+}
+
+func (j *jobRestore) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(j.plan.Warnings, text) {
+		j.plan.Warnings = append(j.plan.Warnings, text)
+	}
+}
+
+// find resolves the volumes that the job writes to, and those that share a writer with them.
+func (j *jobRestore) find() error {
+	job := j.snap.Job(j.namespace, j.Job)
+	if job == nil {
+		return model.Errorf(model.CodeNotFound, "no job %.128q. If it was deleted, bring it back first, or use steppe volume restore", j.Job)
+	}
+	own, wanted := j.written(job)
+	for _, v := range own {
+		if !v.BackedUp() && v.Namespace == j.namespace {
+			j.warn("Volume %s is not included in backups, and stays as it is.", v.Name)
+		}
+	}
+	for _, set := range setsOf(j.snap, included(j.snap)) {
+		if !slices.ContainsFunc(set, func(v *model.HostVolume) bool { return slices.Contains(own, v) }) {
+			continue
+		}
+		for _, v := range set {
+			if v.Namespace != j.namespace {
+				j.warn("A path that was saved with these volumes belongs to another namespace, and stays as it is.")
+				continue
+			}
+			if !slices.Contains(own, v) {
+				j.warn("Volume %s is restored too, because another job writes both to it and to these volumes.", v.Name)
+			}
+			wanted = append(wanted, v.ID)
+		}
+	}
+	for _, text := range wanted {
+		q := &restoreRequest{who: j.who, snap: j.snap, namespace: j.namespace}
+		q.Volume, q.PointID, q.At = text, j.PointID, j.At
+		if err := q.find(); err != nil {
+			return err
+		}
+		j.volumes = append(j.volumes, q)
+	}
+	if len(j.volumes) == 0 {
+		return model.Errorf(model.CodeNotFound, "job %q writes to no volume that backups include: see steppe backup status", j.Job)
+	}
+	slices.SortFunc(j.volumes, func(a, b *restoreRequest) int { return byName(a.sources[0], b.sources[0]) })
+	return nil
+}
+
+// written returns the volumes that a job writes to, and the names of deleted ones that have backups.
+func (j *jobRestore) written(job *model.Job) (live []*model.HostVolume, deleted []string) {
+	all := slices.Collect(j.snap.Volumes(state.Range{}))
+	allocs := slices.Collect(j.snap.AllocsByJob(job.Namespace, job.ID))
+	if active := seq.Select(allocs, func(a *model.Allocation) bool { return !a.Terminal() }); len(active) > 0 {
+		allocs = active
+	}
+	for names := range writtenNames(job) {
+		for _, name := range names {
+			named := j.snap.VolumesNamed(j.namespace, name)
+			switch {
+			case len(named) > 0:
+				live = append(live, nearest(named, allocs)...)
+			case len(matching(j.who, j.snap, j.namespace, name)) == 0:
+				j.warn("Volume %s has no backup, and stays as it is.", name)
+			case !slices.Contains(deleted, name):
+				deleted = append(deleted, name)
+			}
+		}
+	}
+	for _, g := range job.TaskGroups {
+		for _, path := range dataPaths(g) {
+			at := seq.Select(all, func(v *model.HostVolume) bool { return !v.Managed() && overlap(path, v.HostPath) })
+			at = seq.Select(at, func(v *model.HostVolume) bool { return len(allocs) == 0 || runsAt(allocs, v) })
+			if len(at) == 0 {
+				j.warn("The path %s is not included in backups, and stays as it is.", path)
+			}
+			live = append(live, at...)
+		}
+		for _, r := range g.VolumeRequests() {
+			if r.IsCSI() && !r.ReadOnly {
+				j.warn("The CSI or NFS volume %s is in no backup, and stays as it is.", r.Source)
+			}
+		}
+	}
+	return live, deleted
+}
+
+func runsAt(allocs []*model.Allocation, v *model.HostVolume) bool {
+	return slices.ContainsFunc(allocs, func(a *model.Allocation) bool { return a.NodeID == v.NodeID })
+}
+
+// nearest narrows the volumes of one name to the nodes of some allocations, if these have any.
+func nearest(named []*model.HostVolume, allocs []*model.Allocation) []*model.HostVolume {
+	if near := seq.Select(named, func(v *model.HostVolume) bool { return runsAt(allocs, v) }); len(near) > 0 {
+		return near
+	}
+	return named
+}
+
+// chooseRun makes an ID or a time from the list of one volume stand for that backup's run, for all volumes.
+func (j *jobRestore) chooseRun() {
+	runID := ""
+	for _, q := range j.volumes {
+		for _, v := range q.sources {
+			for _, p := range v.Points {
+				if p.ID == j.PointID || j.PointID == "" && backup.IsListedAs(p.At, j.At) {
+					runID = max(runID, p.RunID)
+				}
+			}
+		}
+	}
+	if runID == "" {
+		return
+	}
+	for _, q := range j.volumes {
+		q.runID, q.PointID, q.At = runID, runID, 0
+	}
+}
+
+// chooseNodes gives the request's node to the volumes that have none. If there is no such volume, all get it, and
+// their plans say why it cannot be.
+func (j *jobRestore) chooseNodes(present func(*model.Node) bool) {
+	homeless := seq.Select(j.volumes, func(q *restoreRequest) bool { return q.live == nil || !present(j.snap.Node(q.live.NodeID)) })
+	if len(homeless) == 0 {
+		homeless = j.volumes
+	}
+	for _, q := range homeless {
+		q.NodeID = j.NodeID
+	}
+}
+
+// checkInstants warns of volumes that share a writer, and whose backups were not made together.
+func (j *jobRestore) checkInstants() {
+	at := map[string]int64{}
+	for _, p := range j.plan.Volumes {
+		at[p.Volume.ID] = p.Restore.Point.At
+	}
+	for _, set := range setsOf(j.snap, seq.Map(j.plan.Volumes, func(p backup.RestorePlan) *model.HostVolume { return p.Volume })) {
+		if slices.ContainsFunc(set, func(v *model.HostVolume) bool { return at[v.ID] != at[set[0].ID] }) {
+			names := seq.Map(set, func(v *model.HostVolume) string { return v.Name })
+			j.warn("The backups of %s are not of one instant, so a database that spans them may not recover.", strings.Join(names, " and "))
+		}
+	}
+}
+
+// noteOthers adds to the plan for one volume those that share a writer with it, or did when its backup was made.
+func (q *restoreRequest) noteOthers(plan *backup.RestorePlan) {
+	v := cmp.Or(q.live, plan.Volume)
+	near := seq.Select(included(q.snap), func(o *model.HostVolume) bool { return o.Namespace == v.Namespace && o.ID != v.ID })
+	for _, w := range writersOf(q.snap, append(near, v)) {
+		if !slices.Contains(w.volumes, v) || len(w.volumes) < 2 {
+			continue
+		}
+		plan.Others = append(plan.Others, seq.Map(w.volumes, func(o *model.HostVolume) string { return o.Name })...)
+		if w.job.Namespace == v.Namespace && mayReadJob.Check(q.who, v.Namespace) == nil {
+			plan.Job = cmp.Or(plan.Job, w.job.ParentID, w.job.ID)
+		}
+	}
+	set := plan.Restore.Point.Set
+	for _, row := range matching(q.who, q.snap, q.namespace, "") {
+		if set != "" && slices.ContainsFunc(row.Points, func(p backup.Point) bool { return p.Set == set }) {
+			plan.Others = append(plan.Others, row.Name)
+		}
+	}
+	slices.Sort(plan.Others)
+	plan.Others = slices.DeleteFunc(slices.Compact(plan.Others), func(name string) bool { return name == v.Name })
+}
+
+// together returns the records of the volumes whose restores were begun together with that of row, and row itself.
+func together(snap *state.Snapshot, row *backup.Volume) []*backup.Volume {
+	if row.Restore.Job == "" {
+		return []*backup.Volume{row}
+	}
+	return slices.Collect(seq.Filter(snap.BackupVolumes(), func(v *backup.Volume) bool { return v.Restore != nil && v.Restore.ID == row.Restore.ID }))
+}

@@ -1,0 +1,203 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+)
+
+var errNotYet = errors.New("the run had not saved it yet")
+
+// startSets gives each included volume an outcome, and starts to save the sets that are due and not under way.
+func (r *run) startSets(ctx context.Context, first bool) {
+	snap := r.cfg.Store.Snapshot()
+	isBusy := func(v *model.HostVolume) bool {
+		_, ok := r.busy[v.ID]
+		return ok
+	}
+	r.outcomes = nil
+	for _, set := range setsOf(snap, included(snap)) {
+		due := !r.partial || slices.ContainsFunc(set, func(v *model.HostVolume) bool { return owed(snap, v) })
+		for _, v := range set {
+			o := &outcome{volume: v}
+			if due {
+				o.err = errNotYet
+			}
+			r.outcomes = append(r.outcomes, o)
+		}
+		if !due || slices.ContainsFunc(set, isBusy) {
+			continue
+		}
+		for _, v := range set {
+			r.busy[v.ID] = first
+		}
+		r.workers.Go(func() {
+			select {
+			case r.finished <- r.saveSet(ctx, set):
+			case <-ctx.Done():
+			}
+		})
+	}
+}
+
+// collect takes in the outcomes of a set, and of all others that have ended, so that one write records them.
+func (r *run) collect(set []*outcome) {
+	for {
+		for _, o := range set {
+			delete(r.busy, o.volume.ID)
+			if i := slices.IndexFunc(r.outcomes, func(old *outcome) bool { return old.volume.ID == o.volume.ID }); i >= 0 {
+				r.outcomes[i] = o
+			}
+		}
+		select {
+		case set = <-r.finished:
+		default:
+			return
+		}
+	}
+}
+
+// saveSet saves all volumes of a set or none, so that their newest backups are always of one instant.
+func (r *run) saveSet(ctx context.Context, set []*model.HostVolume) []*outcome {
+	parts, err := r.saveInTurn(ctx, set)
+	if err != nil {
+		if len(set) > 1 {
+			err = fmt.Errorf("%w (%d volumes share a writer, and are only saved together)", err, len(set))
+		}
+		return seq.Map(set, func(v *model.HostVolume) *outcome { return &outcome{volume: v, tried: true, err: err} })
+	}
+	apart := slices.ContainsFunc(parts, func(p *part) bool { return p.result.At != parts[0].result.At })
+	return seq.Map(parts, func(p *part) *outcome {
+		o := &outcome{volume: &p.start.Volume, tried: true, result: p.result, set: p.start.Set}
+		if apart {
+			o.set = ""
+			o.result.Warnings = slices.Insert(o.result.Warnings, 0,
+				"it is not of one instant with the other volumes of its writers: upgrade the agent of node "+o.volume.NodeName)
+		}
+		return o
+	})
+}
+
+func (r *run) saveInTurn(ctx context.Context, set []*model.HostVolume) ([]*part, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	admit, endTransfer := r.turns.transfer(ctx, set[0].Namespace)
+	defer endTransfer()
+	// A command may take an hour, so its set only takes a place when the node first uses the store.
+	if !slices.ContainsFunc(set, func(v *model.HostVolume) bool { return v.Policy != nil && len(v.Policy.BeforeBackup) > 0 }) {
+		if err := admit(); err != nil {
+			return nil, err
+		}
+	}
+	end, err := r.turns.begin(ctx, set[0].Namespace)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	op := &operation{Handlers: r.Handlers, doing: "saving", admit: admit}
+	if op.parts, err = backupParts(r.cfg.Store.Snapshot(), set); err != nil {
+		return nil, err
+	}
+	// The set has its own connection to a directory, which a failure in the middle of a pack closes.
+	if op.site, err = r.open(ctx, r.config); err != nil {
+		return nil, err
+	}
+	if err := r.mayWrite(ctx, op.site, r.config); err != nil {
+		return nil, err
+	}
+	if err := op.run(ctx); err != nil {
+		r.full.CompareAndSwap(false, op.full.Load())
+		return nil, err
+	}
+	for _, p := range op.parts {
+		v := &p.start.Volume
+		if now := r.cfg.Store.Snapshot().Volume(v.ID); now != nil && fsm.EpochOf(now) != fsm.EpochOf(v) {
+			return nil, fmt.Errorf("it has left node %s meanwhile", v.NodeName)
+		}
+		if err := checkStored(ctx, op.site, v, p.result.BackupID); err != nil {
+			return nil, err
+		}
+	}
+	return op.parts, nil
+}
+
+// backupParts looks the volumes up again, because they may have moved while they waited for their turn.
+func backupParts(snap *state.Snapshot, set []*model.HostVolume) (parts []*part, err error) {
+	for _, before := range set {
+		v := snap.Volume(before.ID)
+		switch {
+		case v == nil || v.State != model.VolumeReady:
+			err = errors.New("it is being deleted") // its node would take it for one whose first use is yet to come
+		case len(parts) > 0 && v.NodeID != parts[0].start.Volume.NodeID:
+			err = errors.New("it is on another node than the others now")
+		default:
+			err = unavailable(snap, v)
+		}
+		if err != nil && len(set) > 1 {
+			err = fmt.Errorf("volume %q: %w", before.Name, err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		start := &msg.CopyStart{Op: msg.CopyBackup, Volume: withPresentPath(snap, *v)}
+		parts = append(parts, &part{start: start, repository: engine.VolumeRepository(v.ID)})
+	}
+	join(parts)
+	return parts, nil
+}
+
+// checkStored makes sure that a run names no backup that does not exist, because the ones before it would be pruned.
+func checkStored(ctx context.Context, s *site, v *model.HostVolume, id string) error {
+	if _, ok := engine.TimeOf(id); !ok {
+		return fmt.Errorf("node %s has not named its backup", v.NodeName)
+	}
+	return s.Repository(engine.VolumeRepository(v.ID)).Verify(ctx, id, false)
+}
+
+// withPresentPath returns a volume with the path that its node uses, which for a static volume is up to the node.
+func withPresentPath(snap *state.Snapshot, v model.HostVolume) model.HostVolume {
+	if n := snap.Node(v.NodeID); v.Static && n != nil && n.HostVolumes[v.Name] != nil {
+		v.HostPath = filepath.Clean(n.HostVolumes[v.Name].Path)
+	}
+	return v
+}
+
+// describe returns the volumes of the run's record. One without a new backup gets its last good one.
+func (r *run) describe() []engine.RunVolume {
+	lastGood := map[string]engine.RunVolume{}
+	for _, run := range r.earlier {
+		for _, v := range run.Volumes {
+			if v.BackupID != "" {
+				lastGood[v.ID] = v
+			}
+		}
+	}
+	var out []engine.RunVolume
+	r.failed = 0
+	for _, o := range r.outcomes {
+		v, entry := o.volume, lastGood[o.volume.ID]
+		entry.Stored = 0
+		if o.result != nil {
+			entry = engine.RunVolume{BackupID: o.result.BackupID, At: o.result.At, Files: o.result.Files, Size: o.result.Size, Stored: o.result.Transferred}
+			entry.Set, entry.Paused = o.set, time.Duration(o.result.Paused)
+		}
+		entry.ID, entry.Namespace, entry.Name = v.ID, v.Namespace, v.Name
+		entry.NodeID, entry.NodeName, entry.HostPath = v.NodeID, v.NodeName, v.HostPath
+		entry.Problem = problem(o.err)
+		if o.err != nil {
+			r.failed++
+		}
+		out = append(out, entry)
+	}
+	return out
+}

@@ -1,0 +1,110 @@
+package mirror
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/storage/tree"
+)
+
+// Instant sends a tree that is being written to, and then what has changed, as it is during a pause. Those blocks go
+// to the local disk first, so that the network has no part in the length of the pause.
+func (s *Sender) Instant(ctx context.Context, from *tree.Directory, writers tree.Writers) error {
+	if s.cramped {
+		return fmt.Errorf("the disk of %s has no room for the changes of a pause: free space there, or move the volume: %w", s.dir, unix.ENOSPC)
+	}
+	watch := from.Watch(s.dir, writers)
+	defer watch.Close()
+	if err := writers.CatchUp(ctx, func() error { return s.send(ctx, from, watch, live) }, watch.Changed); err != nil {
+		return err
+	}
+	r := &pausedRound{Sender: s}
+	defer r.close()
+	err := writers.Pause(ctx, func(ctx context.Context) error {
+		return watch.Read(ctx, func(c *tree.Changes) error { return r.read(ctx, from, c) })
+	})
+	watch.Close()
+	if err == nil && r.changes != nil {
+		err = r.completeIndex()
+	}
+	if err != nil {
+		return err
+	}
+	s.index, r.next = r.next, s.index
+	_, err = io.CopyBuffer(s.conn, io.NewSectionReader(r.spool, 0, math.MaxInt64), make([]byte, bufferBytes))
+	return err
+}
+
+// pausedRound has the records and the index of changes, or of the whole tree if that is nil.
+type pausedRound struct {
+	*Sender
+	changes     *tree.Changes
+	spool, next *os.File
+}
+
+func (r *pausedRound) close() {
+	_ = r.spool.Close() // both accept nil
+	_ = r.next.Close()
+}
+
+func (r *pausedRound) read(ctx context.Context, from tree.Walker, c *tree.Changes) (err error) {
+	r.close() // what an earlier try has made
+	if r.spool, err = tree.TempFile(r.dir); err != nil {
+		return err
+	}
+	r.changes = c
+	old := readIndex(r.index)
+	if c != nil {
+		from, old = c, r.excerpt(c.Positions())
+	}
+	r.next, err = r.round(ctx, from, old, hurried, &roomWriter{r.spool, tree.Room{Dir: r.dir}}, nil)
+	return err
+}
+
+// excerpt returns an index with only some entries of the sender's.
+func (s *Sender) excerpt(positions []int) *indexReader {
+	parts := []io.Reader{bytes.NewReader(s.key[:])}
+	for _, i := range positions {
+		parts = append(parts, io.NewSectionReader(s.index, s.starts[i], s.starts[i+1]-s.starts[i]))
+	}
+	parts = append(parts, bytes.NewReader([]byte{0}))
+	return newIndexReader(bufio.NewReaderSize(io.MultiReader(parts...), bufferBytes))
+}
+
+// completeIndex adds the entries that have not changed to the round's index.
+func (r *pausedRound) completeIndex() error {
+	whole, to, err := r.draftIndex()
+	if err != nil {
+		return err
+	}
+	old, fresh := readIndex(r.index), readIndex(r.next)
+	defer r.next.Close()
+	r.next = whole
+	r.Files, r.Size = 0, 0
+	for old.entry != nil || fresh.entry != nil {
+		from := old
+		if old.entry == nil || fresh.entry != nil && tree.Compare(fresh.entry.Path, old.entry.Path) < 0 {
+			from = fresh
+		}
+		if e := from.entry; from == fresh || !r.changes.Replaces(e.Path) {
+			_ = to.entry(e) // a failure shows in close
+			from.copyBlocks(to)
+			if !e.IsDir() {
+				r.Files++
+			}
+			if e.HasData() {
+				r.Size += e.Size
+			}
+		}
+		from.nextEntry()
+	}
+	return errors.Join(old.err, fresh.err, to.close())
+}
