@@ -16,7 +16,8 @@ func (g *guarded) wantTrash(secret string, want ...string) {
 	for _, e := range answer[[]trash.Entry](g, secret, "GET /v1/trash?namespace=*", "") {
 		got = append(got, e.Kind+" "+e.Name)
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		g.t.Errorf("trash = %q, want %q", got, want)
 	}
 }

@@ -358,7 +358,8 @@ func (r *rewinder) keepTrash() error {
 			if item == nil || used[item.Namespace]+item.Weight() > trash.MaxBytes {
 				continue
 			}
-			if item.Index = r.index; r.Trashed(item.Ref) == nil {
+			item.Index = r.index
+			if r.Trashed(item.Ref) == nil {
 				used[item.Namespace] += item.Weight()
 				r.discard(item)
 			}

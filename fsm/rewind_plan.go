@@ -136,7 +136,8 @@ func changeNote(live, saved, merged *state.Snapshot, c *state.Change) string {
 		}
 	}
 	if item := undone(live, c); item != nil {
-		if item.Index = merged.Index(); merged.Trashed(item.Ref) != nil {
+		item.Index = merged.Index()
+		if merged.Trashed(item.Ref) != nil {
 			notes = append(notes, "the present one goes to the trash")
 		} else {
 			notes = append(notes, "the present one is erased, as the trash cannot take it")

@@ -19,10 +19,12 @@ func sayPlan(o *base.IO, plan *rewind.Plan) {
 		whose = "another"
 	}
 	o.Say("The snapshot is of %s cluster, from %s (%s).", whose, base.Time(time.Unix(0, plan.SavedAt)), base.Ago(plan.SavedAt))
-	if len(plan.Changes) == 0 {
+	if !slices.ContainsFunc(plan.Changes, func(c rewind.Change) bool { return c.Effect != rewind.Keep }) {
 		o.Say("Restoring it will undo no change to a job, variable or setting.")
 	} else {
 		o.Say("Restoring it will undo what has changed since:")
+	}
+	if len(plan.Changes) > 0 {
 		o.Table([]string{"Effect", "Kind", "Name", "Note"}, base.Rows(plan.Changes, func(c rewind.Change) []string {
 			return []string{c.Effect, c.Kind, c.Name, base.Dash(c.Note)}
 		}))
