@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 )
 
 // disconnected reports whether an allocation's state is unknown but it is not yet considered lost. Either its node
@@ -32,6 +33,17 @@ func (r *reconciler) irreplaceable(g *model.TaskGroup, a *model.Allocation) bool
 		return false
 	}
 	return g.StopAfter() == 0 && groupOf(a, g).StopAfter() == 0 && r.in.Tied(a, g)
+}
+
+// runsOn reports whether a stateful instance is presumed to run although its node is down, or has not reported since it
+// came back. Its volume allows no other node, so marking it lost would only restart it.
+func (r *reconciler) runsOn(g *model.TaskGroup, a *model.Allocation) bool {
+	n := r.in.Node(a.NodeID)
+	if n == nil || n.Status != model.NodeStatusDown && a.ClientStatus != model.ClientUnknown || n.Attributes[model.AttrUnknown] == "" {
+		return false
+	}
+	wanted := !a.Terminal() && !moving(a) && a.Index() < g.Count
+	return wanted && claims.NeedsNoFence(a, groupOf(a, g)) && r.in.Tied != nil && r.in.Tied(a, g)
 }
 
 // lostAt returns when a group's allocations on a down node are marked lost, or zero for never.

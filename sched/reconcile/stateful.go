@@ -85,6 +85,9 @@ func (s *statefulGroup) classify(a *model.Allocation) {
 		if a.NextAllocation == "" {
 			o.last, o.lost = a, a.ClientStatus == model.ClientLost
 		}
+	case s.runsOn(s.group, a):
+		s.markUnknown(s.out, a)
+		o.ending = append(o.ending, a)
 	case s.mayStillRun(a) || a.ClientTerminal():
 		o.ending = append(o.ending, a)
 	case s.lost(a) != "":
@@ -449,6 +452,9 @@ func (s *statefulGroup) untilEnded(list []*model.Allocation) string {
 	node := a.NodeName
 	if node == "" {
 		node = a.NodeID
+	}
+	if s.runsOn(s.group, a) {
+		return "until node " + node + ", which has its volume, is back"
 	}
 	if at := s.goneAt(a); at.After(s.in.Now) {
 		return "until node " + node + " has stopped it, which is lost: until " + at.UTC().Format(time.RFC3339)

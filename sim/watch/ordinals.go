@@ -6,6 +6,7 @@ import (
 
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/sched/reconcile"
 )
 
@@ -29,6 +30,9 @@ func (c *Watch) Clash(a *model.Allocation, other, task string, here bool) bool {
 	}
 	if o == nil || o.ID == a.ID || o.Job == nil || Poststop(reconcile.Find(o.Job, o.TaskGroup), task) {
 		return false
+	}
+	if !here && claims.NeedsNoFence(o, o.Job.Group(o.TaskGroup)) && (a.JobVersion != o.JobVersion || a.Job.CreateIndex != o.Job.CreateIndex) {
+		return false // its volume was its fence, and another version of the job may do without that volume
 	}
 	if o.Name == a.Name && o.Namespace == a.Namespace && o.JobID == a.JobID && o.IsStateful() && a.Job != nil && a.IsStateful() &&
 		c.Snapshot().Job(a.Namespace, a.JobID).Stateful(a.TaskGroup) != nil { // the guarantee ends with a version that is not stateful

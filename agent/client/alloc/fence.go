@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/task"
+	"github.com/steppe-project/steppe/model/claims"
 )
 
 // holdPause is how often an allocation that waits for the node's lease checks it again.
@@ -30,6 +31,9 @@ func (c *Core) fence(o Order) (stop, hold bool) {
 // stopAfter returns how long the allocation may run without a confirmed lease, or 0 for ever. It is never shorter
 // than the lease itself.
 func (c *Core) stopAfter(o Order) time.Duration {
+	if claims.NeedsNoFence(o.Assigned.Alloc, c.group) {
+		return 0
+	}
 	after := c.group.StopAfter()
 	if after > 0 {
 		after = max(after, o.Lasts)

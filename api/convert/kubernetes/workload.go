@@ -260,7 +260,8 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 // statefulness fills the stateful block, and returns how many instances are updated at a time.
 func (w *workload) statefulness(b *convert.Block, s *strategy) int {
 	r := s.RollingUpdate
-	w.note(0, differs, "an instance stops when its node has not reached the servers for 30s, so that it never runs twice")
+	w.note(0, differs, "an instance stops when its node has not reached the servers for 30s, so that it never runs twice, "+
+		"unless a host volume without a standby ties it to that node")
 	if r.Partition > 0 {
 		b.Set("partition", r.Partition)
 	}
