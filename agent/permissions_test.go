@@ -257,6 +257,7 @@ var routeBodies = map[string]string{
 	`/scale`:                      `"Target":{"Group":"g"}`,
 	`/evaluations$`:               `"EvalIDs":["x"]`,
 	`/pull|/inspect`:              `"Ref":"registry.invalid/x"`,
+	`/images/remove`:              `"Name":"x"`,
 	`/volumes$|/volume/csi/`:      `"Volumes":[{"ID":"x"}]`,
 	`/volumes/snapshot`:           `"Snapshots":[{"SourceVolumeID":"x"}]`,
 	`/whatif`:                     `"Lose":[{"Node":"x"}]`,

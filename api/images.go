@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // Images is the API for the container images stored on nodes. Its methods take a full node id, or "" for the node
@@ -90,8 +91,19 @@ func (i Images) Prune(ctx context.Context, node string, names []string, unusedFo
 	return put[PrunedImages](ctx, i.c, "/v1/client/images/prune", params("node_id", node), map[string]any{"Names": names, "UnusedFor": unusedFor})
 }
 
+// Loaded lists the images that the cluster holds.
+func (i Images) Loaded(ctx context.Context) ([]*images.Status, error) {
+	return withoutMeta(get[[]*images.Status](ctx, i.c, "/v1/images", nil))
+}
+
+// Remove takes a name, or all names of a digest, from a loaded image. It fails with CodeConflict if a job uses the name,
+// and the image stays while an earlier version of a job needs it. force overrides both.
+func (i Images) Remove(ctx context.Context, name string, force bool) (*images.Removal, error) {
+	return put[images.Removal](ctx, i.c, "/v1/images/remove", nil, map[string]any{"Name": name, "Force": force})
+}
+
 // Load uploads an image archive to a node. It accepts the output of docker save or a tar of an OCI layout,
-// optionally compressed.
+// optionally compressed. The cluster then holds its images, provided that it has a leader: see Loaded.
 func (i Images) Load(ctx context.Context, node string, archive io.Reader) ([]*Image, error) {
 	const path = "/v1/client/images/load"
 	resp, err := i.c.Do(ctx, http.MethodPut, path, params("node_id", node), struct{ io.Reader }{archive}) // hide Close: the caller closes the archive

@@ -90,6 +90,8 @@ type JobPlan struct {
 	Note               string // as in Registered
 	// Replaced lists all instances that the update will replace. Stops lists only those of its first step.
 	Replaced []PlannedStop
+	// DataLoss repeats those of the warnings that are about data which ends with the stopped and replaced instances.
+	DataLoss []string `json:",omitempty"`
 }
 
 // PlannedPlacement is an instance that would be placed.

@@ -82,6 +82,7 @@ type Client struct {
 	place      *network.Place // this agent's bridge, subnet and state directory
 	volumes    *volume.Attacher
 	copier     *volume.Copier
+	held       heldImages
 	csi        *csi.Manager
 	catalog    *catalog.Catalog
 	peering    *peering.Node
@@ -211,7 +212,7 @@ func (c *Client) assemble(ctx context.Context) error {
 	c.nets.Exposure = network.Exposure{Wildcard: cfg.BindWildcard, Cluster: cfg.ClusterAddr, Public: facts.Public}
 	c.watcher = watch.New(watch.Config{Node: msg.NodeProof{NodeID: id, SecretID: secret}, Server: c.server, Logger: c.log})
 	c.allocs = alloc.NewSet(alloc.Deps{
-		Devices: c.devices, CSI: c.csi, Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet),
+		Devices: c.devices, CSI: c.csi, Watcher: c.watcher, RegistryLogin: atServer(c, msg.RegistryLoginGet), FetchImage: c.fetchImage,
 		DB: c.store, Drivers: c.drivers, Reports: c.reports, Node: c.description.current, Region: cfg.Region, Base: cfg.AllocDir, Artifacts: cfg.Artifacts,
 		HostEnv: hook.HostEnv(cfg.environ(), cfg.deniedEnv()), MaxKillTimeout: cfg.MaxKillTimeout, ParallelStarts: max(minStarts, startsPerCore*runtime.NumCPU()),
 		Lease: c.lease.State, Foreign: c.lease.Foreign, Boot: c.gate.Booted(), Gate: c.gate, Attacher: attach.Set{c.volumes, c.nets, c.csi}, FetchDisk: c.fetchDisk,
@@ -256,6 +257,7 @@ func (c *Client) assembleDrivers(ctx context.Context, topology *plugins.Topology
 		return err
 	}
 	c.volumes = &volume.Attacher{Provider: local.Storage(c.cfg.VolumesDir), Static: c.cfg.HostVolumes, Seen: filepath.Join(c.cfg.StateDir, "volumes-seen")}
+	c.openHeldImages(local.ImageStore())
 	c.storage = found.Storage
 	c.builtIn = found.BuiltIn
 	c.networks.Changed(c.describe)

@@ -97,6 +97,9 @@ func (c *Client) pruneImages(ctx context.Context, req *msg.ImagePruneRequest) (*
 	if err != nil {
 		return nil, model.Errorf(model.CodeConflict, "%w", err)
 	}
+	if len(req.Names) > 0 {
+		c.dropOrphans(ctx, p.Images)
+	}
 	return &msg.ImagePruneResponse{Images: imagesOf(p.Images), Freed: p.Freed}, nil
 }
 
@@ -106,40 +109,21 @@ func (c *Client) loadImages(ctx context.Context, st *rpc.Stream[msg.ImagesRespon
 		return err
 	}
 	defer release()
-	list, err := k.LoadImage(ctx, &parts{recv: func() ([]byte, error) {
-		part, err := st.Recv()
-		if err != nil {
-			return nil, err
-		}
-		return part.Data, nil
-	}})
+	list, err := k.LoadImage(ctx, archiveFrom(st.Recv))
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "%w", err)
 	}
 	return st.Send(&msg.ImagesResponse{Images: imagesOf(list)})
 }
 
-// parts is an io.Reader over a stream of messages.
-type parts struct {
-	recv func() ([]byte, error)
-	rest []byte
-}
-
-// Read implements io.Reader.
-func (p *parts) Read(into []byte) (int, error) {
-	for len(p.rest) == 0 {
-		data, err := p.recv()
-		if errors.Is(err, io.EOF) {
-			return 0, io.EOF
-		}
+func archiveFrom(recv func() (*msg.ImageLoadPart, error)) io.Reader {
+	return &msg.PartReader{Next: func() ([]byte, error) {
+		part, err := recv()
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		p.rest = data
-	}
-	n := copy(into, p.rest)
-	p.rest = p.rest[n:]
-	return n, nil
+		return part.Data, nil
+	}}
 }
 
 func imagesOf(list []*plugins.Image) []*msg.Image {

@@ -145,7 +145,7 @@ func (c *Client) fetchDisk(ctx context.Context, allocID, from string, read func(
 	}
 	defer st.Close()
 	_ = st.Send(&msg.DiskRequest{NodeProof: msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}, AllocID: allocID, From: from}) // a failure shows in Recv
-	return read(&parts{recv: func() ([]byte, error) {
+	return read(&msg.PartReader{Next: func() ([]byte, error) {
 		part, err := st.Recv()
 		if err != nil {
 			return nil, err

@@ -36,7 +36,9 @@ func (s *Server) clientRoutes() []Route {
 		streamed(put("/v1/client/images/pull", "Have a node pull an image.", s.imagePull)),
 		put("/v1/client/images/inspect", "Read the ports and volumes of an image that the namespace may run; null if no node has it.", s.imageInspect),
 		put("/v1/client/images/prune", "Remove images of a node that no task uses.", s.imagePrune),
-		put("/v1/client/images/load", "Bring an archive of images to a node.", s.imageLoad),
+		put("/v1/client/images/load", "Bring an archive of images to a node, and have the cluster hold them.", s.imageLoad),
+		get("/v1/images", "List the loaded images that the cluster holds.", s.loadedImages),
+		put("/v1/images/remove", "Remove a loaded image, or one of its names.", s.imageRemove),
 		get("/v1/client/stats", "Read a node's resource usage.", s.nodeStats),
 		get("/v1/client/gc", "Remove the directories of ended allocations of a node.", writes(s.nodeGC)),
 	}

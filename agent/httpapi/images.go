@@ -136,19 +136,21 @@ func (s *Server) imagePrune(q *request) (any, error) {
 	return out, nil
 }
 
-// imageLoad takes an archive as the request's body.
+// imageLoad takes an archive as the request's body. Without a leader, or with older agents, only the node gets it.
 func (s *Server) imageLoad(q *request) (any, error) {
 	caller, id, err := s.callerForNode(q, q.param("node_id"))
 	if err != nil {
 		return nil, err
 	}
-	st, err := msg.ClientImageLoad.Open(q.r.Context(), caller)
+	st, err := q.loadIntoCluster(id)
+	if err != nil && model.CodeOf(err) != model.CodeDenied {
+		st, err = q.beginLoad(msg.ClientImageLoad, caller, id)
+	}
 	if err != nil {
 		return nil, err
 	}
 	defer st.Close()
-	err = q.sendArchive(st, &msg.ImageLoadStart{WriteOptions: q.writeOptions(), NodeID: id})
-	if err != nil {
+	if err := q.sendArchive(st); err != nil {
 		return nil, err
 	}
 	out, err := st.Recv()
@@ -161,12 +163,58 @@ func (s *Server) imageLoad(q *request) (any, error) {
 	return orEmpty(out.Images), nil
 }
 
+type loadStream = rpc.Stream[msg.ImageLoadPart, msg.ImagesResponse]
+
+func (q *request) beginLoad(m rpc.StreamMethod[msg.ImageLoadPart, msg.ImagesResponse], caller rpc.Caller, nodeID string) (*loadStream, error) {
+	st, err := m.Open(q.r.Context(), caller)
+	if err == nil {
+		_ = st.Send(&msg.ImageLoadPart{Start: &msg.ImageLoadStart{WriteOptions: q.writeOptions(), NodeID: nodeID}}) // a failure shows in Recv
+	}
+	return st, err
+}
+
+// loadIntoCluster returns once the leader is ready for the archive.
+func (q *request) loadIntoCluster(nodeID string) (*loadStream, error) {
+	st, err := q.beginLoad(msg.ImageLoad, q.servers(), nodeID)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := st.Recv(); err != nil {
+		st.Close()
+		return nil, err
+	}
+	return st, nil
+}
+
+func (s *Server) loadedImages(q *request) (any, error) {
+	out, err := msg.ImageList.Call(q.r.Context(), q.servers(), &msg.StatusRequest{QueryOptions: q.query})
+	if err != nil {
+		return nil, err
+	}
+	return orEmpty(out.Images), nil
+}
+
+func (s *Server) imageRemove(q *request) (any, error) {
+	var body struct {
+		Name  string
+		Force bool
+	}
+	if err := q.body(&body, false); err != nil {
+		return nil, err
+	}
+	if body.Name == "" {
+		return nil, bad("no image is named (Name)")
+	}
+	out, err := msg.ImageRemove.Call(q.r.Context(), q.servers(), &msg.ImageRemoveRequest{WriteOptions: q.writeOptions(), Name: body.Name, Force: body.Force})
+	if err != nil {
+		return nil, err
+	}
+	return &out.Removal, nil
+}
+
 // sendArchive streams the request body to the node. If the node ends the stream early, the caller's Recv returns
 // the reason.
-func (q *request) sendArchive(st *rpc.Stream[msg.ImageLoadPart, msg.ImagesResponse], start *msg.ImageLoadStart) error {
-	if err := st.Send(&msg.ImageLoadPart{Start: start}); err != nil {
-		return ended(err)
-	}
+func (q *request) sendArchive(st *loadStream) error {
 	body := http.MaxBytesReader(q.w, q.r.Body, MaxImageBytes)
 	for {
 		buf := make([]byte, archivePartBytes) // messages within a process are not copied

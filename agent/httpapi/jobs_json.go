@@ -15,7 +15,7 @@ import (
 	"github.com/steppe-project/steppe/model/jobdiff"
 )
 
-// jobReply answers a job plan. Placements, Stops, Replaced and Note are Steppe's own.
+// jobReply answers a job plan. Placements, Stops, Replaced, DataLoss and Note are Steppe's own.
 type jobReply struct {
 	Annotations        *model.PlanAnnotations
 	FailedTGAllocs     map[string]*model.AllocationMetric
@@ -27,7 +27,8 @@ type jobReply struct {
 	Placements         []*msg.PlannedPlacement
 	Stops              []*msg.PlannedStop
 	Replaced           []*msg.PlannedStop
-	Note               string `json:",omitempty"`
+	DataLoss           []string `json:",omitempty"`
+	Note               string   `json:",omitempty"`
 	Index              uint64
 	LastContact        int64
 	KnownLeader        bool
@@ -38,7 +39,7 @@ func jobReplyOf(out *msg.JobPlanResponse, warnings string) jobReply {
 	return jobReply{
 		Annotations: cmp.Or(out.Annotations, &model.PlanAnnotations{}), FailedTGAllocs: out.FailedTGAllocs, JobModifyIndex: out.JobModifyIndex, CreatedEvals: out.CreatedEvals,
 		Diff: out.Diff, NextPeriodicLaunch: out.NextPeriodicLaunch, Warnings: warnings,
-		Replaced: orEmpty(out.Replaced), Note: strings.Join(out.Notes, "\n"),
+		Replaced: orEmpty(out.Replaced), DataLoss: out.DataLoss, Note: strings.Join(out.Notes, "\n"),
 		Placements: orEmpty(out.Placements), Stops: orEmpty(out.Stops), Index: out.Index,
 	}
 }

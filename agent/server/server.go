@@ -55,6 +55,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/features"
 	"github.com/steppe-project/steppe/agent/server/identity"
 	"github.com/steppe-project/steppe/agent/server/idle"
+	"github.com/steppe-project/steppe/agent/server/imagestore"
 	"github.com/steppe-project/steppe/agent/server/liveness"
 	"github.com/steppe-project/steppe/agent/server/logins"
 	"github.com/steppe-project/steppe/agent/server/mover"
@@ -175,6 +176,7 @@ type Server struct {
 	objects   *objects.Handlers
 	watches   *watch.Handlers
 	logins    *logins.Handlers
+	images    *imagestore.Store
 	certs     *certificates.Handlers
 	volumes   *csi.Handlers
 	mover     *mover.Mover
@@ -216,6 +218,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Reach: s.reachPeer, WriteRecord: s.writeRecord, Logger: deps.Logger})
 	s.watches = watch.New(watch.Config{Store: deps.Store, Host: deps.Host, Open: s.secrets.OpenLocal, Logger: deps.Logger})
 	s.logins = &logins.Handlers{Store: deps.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
+	s.images = s.newImageStore()
 	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
 	s.mover = mover.New(mover.Config{
 		Region: cfg.Region, Store: deps.Store, Proposer: deps.Host, Node: deps.RPC.Node, Basis: s.worlds.Basis, Pull: s.newPuller().PullOn, Now: deps.Now, Logger: deps.Logger,
@@ -226,7 +229,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.alerts = alerts.New(alerts.Config{Region: cfg.Region, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Send: notify.Send, Now: deps.Now, Logger: deps.Logger})
 	s.backups = backups.New(backups.Config{
 		Region: cfg.Region, KeyDir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode,
-		Members: deps.Members, Reach: s.reach, Now: deps.Now, Logger: deps.Logger,
+		Members: deps.Members, Reach: s.reach, Images: s.images, Now: deps.Now, Logger: deps.Logger,
 	})
 	s.queries = autoscaler.NewPrometheus(cfg.Prometheus)
 	s.scaler = autoscaler.New(autoscaler.Config{Store: deps.Store, Usage: s.usage, Queries: s.queries})
@@ -280,7 +283,7 @@ func (s *Server) register() {
 	s.objects.Register(srv)
 	whatif.New(whatif.Config{
 		Source: s.worlds, Proposer: d.Host, Now: d.Now, Admit: s.admitIn, Region: s.cfg.Region, LeaseTTL: s.cfg.LeaseTTL, Contact: s.contact,
-		Autoscaling: s.scaler.Explain,
+		Autoscaling: s.scaler.Explain, Images: s.images,
 	}).Register(srv)
 	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash}).Register(srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)
@@ -295,6 +298,7 @@ func (s *Server) register() {
 	s.secrets.Register(srv)
 	s.watches.Register(srv)
 	s.logins.Register(srv)
+	s.images.Register(srv)
 	s.certs.Register(srv)
 	s.alerts.Register(srv)
 	s.backups.Register(srv)

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"io"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,11 +14,13 @@ import (
 	"github.com/steppe-project/steppe/agent/server/broker"
 	"github.com/steppe-project/steppe/agent/server/control"
 	"github.com/steppe-project/steppe/agent/server/fleet"
+	"github.com/steppe-project/steppe/agent/server/imagestore"
 	"github.com/steppe-project/steppe/agent/server/planner"
 	"github.com/steppe-project/steppe/agent/server/prepull"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/worker"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // evalBuffer is how many evaluations the broker delivers ahead of the workers. The broker delivers more only after
@@ -54,6 +57,7 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 	g.Go(func() error { s.certs.Lead(ctx); return nil })
 	g.Go(func() error { s.volumes.Lead(ctx); return nil })
 	g.Go(func() error { s.alerts.Lead(ctx); return nil })
+	g.Go(func() error { s.images.Lead(ctx); return nil })
 	g.Go(func() error { s.mover.Lead(ctx); return nil })
 	g.Go(func() error { s.newPuller().Run(ctx); return nil })
 	g.Go(func() error { s.backups.Lead(ctx); return nil })
@@ -71,6 +75,18 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 func (s *Server) newPuller() *prepull.Puller {
 	return prepull.New(prepull.Config{
 		Store: s.deps.Store, Proposer: s.deps.Host, Node: s.deps.RPC.ReadyNode, Login: s.logins.LoginAhead, Now: s.deps.Now, Logger: s.deps.Logger,
+		Deliver: s.images.Deliver,
+	})
+}
+
+// newImageStore makes the store of loaded images. Backups and pulls use it too, so it reaches them only when it runs.
+func (s *Server) newImageStore() *imagestore.Store {
+	return imagestore.New(imagestore.Config{
+		State: s.deps.Store, Host: s.deps.Host, Node: s.deps.RPC.Node, ReadyNode: s.deps.RPC.ReadyNode, Logger: s.deps.Logger,
+		Saved: func(ctx context.Context, blob images.Blob) (io.Reader, error) { return s.backups.OpenBlob(ctx, blob) },
+		Pull: func(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task, digest string) (string, error) {
+			return s.newPuller().PullDigest(ctx, nodeID, a, t, digest)
+		},
 	})
 }
 

@@ -12,12 +12,15 @@ import (
 
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // List is "image list".
 var List = &base.Command{
-	Name: "image list", Synopsis: "List the images that nodes keep",
-	Long:    "Lists each image once for all nodes that have the same digest. Size is the total size of the image's files. Layers that several images share are stored only once on a node.",
+	Name: "image list", Synopsis: "List the images of the nodes and of the cluster",
+	Long: "Lists each image once for all nodes that have the same digest. Size is the total size of the image's files. Layers that several images share are stored only once on a node.\n" +
+		"A second table has the loaded images, with the nodes that hold them for the cluster.",
 	Example: "steppe image list\nsteppe image list -node worker-3",
 	New:     func() base.Runner { return &list{} },
 }
@@ -25,11 +28,13 @@ var List = &base.Command{
 type list struct {
 	target
 	base.DataOptions
+	onlyLoaded bool
 }
 
 func (l *list) Flags(fs *flag.FlagSet) {
 	l.target.Flags(fs)
 	l.DataFlags(fs)
+	fs.BoolVar(&l.onlyLoaded, "loaded", false, "List only the loaded images that the cluster holds.")
 }
 
 const (
@@ -48,6 +53,9 @@ type entry struct {
 }
 
 func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
+	if l.onlyLoaded {
+		return l.runLoaded(ctx, o)
+	}
 	nodes, err := l.nodes(ctx, o)
 	if err != nil {
 		return err
@@ -75,7 +83,50 @@ func (l *list) Run(ctx context.Context, o *base.IO, _ []string) error {
 	if !done && (len(all) > 0 || failed == nil) {
 		l.table(o, all)
 	}
+	if !done && len(l.names) == 0 {
+		held := loaded(ctx, o)
+		o.Section("Loaded", loadedColumns, base.Rows(held, l.loadedRow))
+		warnOfProblems(o, held)
+	}
 	return cmp.Or(err, failed)
+}
+
+func (l *list) runLoaded(ctx context.Context, o *base.IO) error {
+	if len(l.names) > 0 {
+		return model.Errorf(model.CodeInvalid, "loaded images belong to the whole cluster: give either -loaded or -node")
+	}
+	held, err := o.Client.Images().Loaded(ctx)
+	if err != nil {
+		return err
+	}
+	if done, err := o.Data(l.DataOptions, held); done {
+		return err
+	}
+	o.TableOr("No loaded images", loadedColumns, base.Rows(held, l.loadedRow))
+	warnOfProblems(o, held)
+	return nil
+}
+
+var loadedColumns = []string{"Name", "Digest", "Size", "Held By", "In Backups", "Jobs"}
+
+func (l *list) loadedRow(i *images.Status) []string {
+	name := cmp.Or(strings.Join(i.Names, ", "), "formerly "+strings.Join(i.FormerNames, ", "))
+	digest, saved := i.Digest, "no"
+	if !l.Verbose {
+		digest = digest[:min(len(digest), shortDigest)]
+	}
+	if i.BackedUp {
+		saved = "yes"
+	}
+	return []string{name, digest, base.Bytes(i.Size), base.Dash(holdersOf(i)), saved, base.Dash(jobsOf(i))}
+}
+
+func warnOfProblems(o *base.IO, held []*images.Status) {
+	for _, i := range held {
+		if i.Problem != "" {
+			o.Say("Warning: %s", base.Clean(i.Problem))
+		}
+	}
 }
 
 // merge adds one node's image to the list of images by digest.

@@ -11,12 +11,14 @@ import (
 
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // Load is "image load".
 var Load = &base.Command{
-	Name: "image load", Synopsis: "Copy an image archive to the nodes", Args: "FILE|-", MinArgs: 1, MaxArgs: 1,
-	Long:    "Copies an image archive from docker save, podman save or buildah push to the nodes. Give a tar file, which may be compressed, or - for standard input. The command prints the names that tasks can use in their image setting.",
+	Name: "image load", Synopsis: "Add the images of an archive to the cluster", Args: "FILE|-", MinArgs: 1, MaxArgs: 1,
+	Long: "Copies an image archive from docker save, podman save or buildah push to the nodes. Give a tar file, which may be compressed, or - for standard input. The command prints the names that tasks can use in their image setting.\n" +
+		"The cluster keeps the images until you remove them: two nodes hold each, other nodes fetch it when they need it, and backups include it.",
 	Example: "docker save web:dev | steppe image load -\nsteppe image load -node worker-3 web.tar.gz",
 	New:     func() base.Runner { return &load{} },
 }
@@ -42,16 +44,17 @@ func (l *load) Run(ctx context.Context, o *base.IO, args []string) error {
 	}
 	b := newBoard(o, nodes)
 	var mu sync.Mutex
-	var names []string
+	var names, digests []string
 	failed := each(ctx, nodes, loadedAtOnce, func(n *node) error {
 		in := &counted{in: io.NewSectionReader(archive, 0, size.Size()), told: func(done int64) { b.progress(n, done, size.Size()) }}
-		images, err := o.Client.Images().Load(ctx, n.id, in)
+		list, err := o.Client.Images().Load(ctx, n.id, in)
 		if err != nil {
 			b.end(n, "failed", base.Red)
 			return err
 		}
 		mu.Lock()
-		for _, i := range images {
+		for _, i := range list {
+			digests = append(digests, i.Digest)
 			if len(i.Names) == 0 {
 				names = append(names, i.Digest)
 			}
@@ -65,7 +68,22 @@ func (l *load) Run(ctx context.Context, o *base.IO, args []string) error {
 	for _, name := range slices.Compact(names) {
 		o.Print("%s", base.Clean(name))
 	}
+	if len(digests) > 0 {
+		warnUnlessHeld(o, loaded(ctx, o), slices.Compact(slices.Sorted(slices.Values(digests))))
+	}
 	return failed
+}
+
+func warnUnlessHeld(o *base.IO, held []*images.Status, digests []string) {
+	for _, digest := range digests {
+		switch i := called(held, digest); {
+		case i == nil || len(i.Names) == 0:
+			o.Say("Warning: only these nodes have %.*s, and backups do not include it. Load it again when the cluster has a leader and is fully upgraded.",
+				shortDigest, digest)
+		case i.Problem != "":
+			o.Say("Warning: %s", base.Clean(i.Problem))
+		}
+	}
 }
 
 // open opens the archive. Standard input is spooled to a file, because it must be sent to each node.

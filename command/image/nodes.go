@@ -1,4 +1,4 @@
-// Package image has the commands for images that nodes keep: list, pull, load, prune.
+// Package image has the commands for images: list, pull, load, remove, prune.
 //
 // Contract: without -node a command is for all ready nodes that run containers. Nodes are
 // asked a few at a time, and one that fails does not keep the others from their work.

@@ -32,6 +32,9 @@ func (p *pull) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err != nil {
 		return err
 	}
+	if called(loaded(ctx, o), args[0]) != nil {
+		o.Say("Note: jobs get the image that was loaded as %s, until you run: steppe image remove %[1]s", base.Clean(args[0]))
+	}
 	b := newBoard(o, nodes)
 	return each(ctx, nodes, pulledAtOnce, func(n *node) error {
 		image, err := o.Client.Images().Pull(ctx, n.id, args[0], func(done, total int64) { b.progress(n, done, total) })

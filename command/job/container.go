@@ -23,6 +23,7 @@ import (
 type container struct {
 	image   string
 	command []string
+	kept    []string // the VOLUME paths of the image that get lasting volumes
 
 	name, memory, gpus, user, workDir, network, hostname string
 	ports, env, envFiles, volumes, domains               base.Strings
@@ -87,21 +88,9 @@ func (c *container) hcl(name string) ([]byte, error) {
 		set("update", "min_healthy_time", cty.StringVal("2s"))
 	}
 	if len(ports) > 0 || c.hostname != "" {
-		network := group.AppendNewBlock("network", nil).Body()
-		if c.hostname != "" {
-			network.SetAttributeValue("hostname", cty.StringVal(c.hostname))
-		}
-		for _, p := range ports {
-			b := network.AppendNewBlock("port", []string{p.label}).Body()
-			if p.host != 0 {
-				b.SetAttributeValue("static", cty.NumberIntVal(int64(p.host)))
-			}
-			b.SetAttributeValue("to", cty.NumberIntVal(int64(p.inside)))
-			if p.network != "" {
-				b.SetAttributeValue("host_network", cty.StringVal(p.network))
-			}
-		}
+		c.declareNetwork(group, ports)
 	}
+	c.declareVolumes(group, name)
 	group.AppendNewline()
 	task := group.AppendNewBlock("task", []string{name}).Body()
 	task.SetAttributeValue("driver", cty.StringVal("docker"))
@@ -111,6 +100,7 @@ func (c *container) hcl(name string) ([]byte, error) {
 	if err := c.config(task, ports); err != nil {
 		return nil, err
 	}
+	c.mountVolumes(task, name)
 	if len(env) > 0 {
 		task.AppendNewline()
 		values := make(map[string]cty.Value, len(env))
@@ -123,6 +113,23 @@ func (c *container) hcl(name string) ([]byte, error) {
 		return nil, err
 	}
 	return hclwrite.Format(f.Bytes()), nil
+}
+
+func (c *container) declareNetwork(group *hclwrite.Body, ports []port) {
+	network := group.AppendNewBlock("network", nil).Body()
+	if c.hostname != "" {
+		network.SetAttributeValue("hostname", cty.StringVal(c.hostname))
+	}
+	for _, p := range ports {
+		b := network.AppendNewBlock("port", []string{p.label}).Body()
+		if p.host != 0 {
+			b.SetAttributeValue("static", cty.NumberIntVal(int64(p.host)))
+		}
+		b.SetAttributeValue("to", cty.NumberIntVal(int64(p.inside)))
+		if p.network != "" {
+			b.SetAttributeValue("host_network", cty.StringVal(p.network))
+		}
+	}
 }
 
 // config writes the task's config block.

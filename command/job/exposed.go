@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // askedNodes bounds the nodes whose images are listed.
@@ -16,14 +17,16 @@ const askedNodes = 5
 
 // imageIndex looks up images on the nodes, lazily. Without an agent or the necessary permission, it finds nothing.
 type imageIndex struct {
-	ctx  context.Context
-	o    *base.IO
-	pull bool // a node may pull an image that none has
+	ctx   context.Context
+	o     *base.IO
+	pull  bool // a node may pull an image that none has
+	quiet bool // failures are not worth a message
 
 	listed bool
 	denied error // the token may not list nodes
 	nodes  []string
 	images []*api.Image
+	loaded []*images.Status
 	found  map[string]*api.Image
 }
 
@@ -37,6 +40,9 @@ func (x *imageIndex) list() {
 	all, _, err := x.o.Client.Nodes().List(ctx, nil)
 	if model.CodeOf(err) == model.CodeDenied {
 		x.denied = err
+	}
+	if err == nil {
+		x.loaded, _ = x.o.Client.Images().Loaded(ctx) // older servers hold none
 	}
 	for _, n := range all {
 		if d := n.Drivers["docker"]; n.Status == model.NodeStatusReady && d != nil && d.Healthy && len(x.nodes) < askedNodes {
@@ -56,9 +62,16 @@ func (x *imageIndex) find(ref string) *api.Image {
 		return image
 	}
 	x.found[ref] = nil
+	name := images.Canonical(ref)
+	if slices.ContainsFunc(x.loaded, func(i *images.Status) bool { return i.Digest == name || slices.Contains(i.Names, name) }) {
+		x.found[ref], _ = x.o.Client.Images().Inspect(x.ctx, ref, false) // if this fails, the nodes may know it
+	}
+	if image := x.found[ref]; image != nil && image.VolumesKnown {
+		return image
+	}
 	if i := slices.IndexFunc(x.images, func(i *api.Image) bool { return isCalled(i, ref) }); i >= 0 {
 		x.found[ref] = x.images[i]
-	} else if x.denied != nil {
+	} else if x.denied != nil || x.found[ref] != nil {
 		x.found[ref] = x.inspect(ref)
 	} else if x.pull && len(x.nodes) > 0 {
 		x.found[ref] = x.fetch(ref)
@@ -69,7 +82,7 @@ func (x *imageIndex) find(ref string) *api.Image {
 // inspect looks up an image through the servers, for a token that may not read nodes.
 func (x *imageIndex) inspect(ref string) *api.Image {
 	image, err := x.o.Client.Images().Inspect(x.ctx, ref, false)
-	if err != nil {
+	if err != nil && !x.quiet {
 		x.o.Say("The ports and volumes of %s cannot be read, so only those in the files count: %v", base.Clean(ref), err)
 		return nil
 	}

@@ -3,7 +3,6 @@ package job
 import (
 	"context"
 	"fmt"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert/compose"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/standing"
 )
 
@@ -27,29 +27,6 @@ func configTexts(t *model.Task, key string) []string {
 	return texts
 }
 
-// mountsOf maps each path that a task mounts to whether it is an anonymous volume of the allocation.
-func mountsOf(t *model.Task) map[string]bool {
-	mounts := map[string]bool{}
-	for _, text := range configTexts(t, "volumes") {
-		parts := strings.Split(text, ":")
-		mounts[path.Join("/", parts[min(1, len(parts)-1)])] = len(parts) == 1
-	}
-	for _, text := range configTexts(t, "tmpfs") {
-		target, _, _ := strings.Cut(text, ":")
-		mounts[path.Join("/", target)] = false
-	}
-	for _, m := range t.VolumeMounts {
-		mounts[path.Join("/", m.Destination)] = false
-	}
-	blocks, _ := t.Config["volume_path"].([]any)
-	for _, block := range blocks {
-		if settings, ok := block.(map[string]any); ok {
-			mounts[path.Join("/", fmt.Sprint(settings["destination"]))] = false
-		}
-	}
-	return mounts
-}
-
 // ephemeralPaths returns the paths at which a task's data is lost when its allocation ends. If its image cannot be
 // inspected, the image is assumed to declare the volumes in assumed.
 func (s *set) ephemeralPaths(t *model.Task, assumed []string) []string {
@@ -61,14 +38,7 @@ func (s *set) ephemeralPaths(t *model.Task, assumed []string) []string {
 	if !known {
 		declared = assumed
 	}
-	mounts := mountsOf(t)
-	for _, dir := range declared {
-		dir = path.Join("/", dir)
-		if _, mounted := mounts[dir]; !mounted {
-			mounts[dir] = true
-		}
-	}
-	return slices.DeleteFunc(base.Keys(mounts), func(dir string) bool { return !mounts[dir] })
+	return images.AnonymousPaths(t, declared)
 }
 
 // taskNamed is nil if there is no job, or its first group has no such task.

@@ -90,6 +90,9 @@ func (p *plan) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	warn(o, out.Warnings)
+	if len(out.DataLoss) == 0 {
+		noteAnonymous(ctx, o, l.job)
+	}
 	done, err := o.Data(p.data, out)
 	if !done {
 		p.print(o, l.job, out, args[0])

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -21,6 +22,7 @@ var RunAny = &base.Command{
 	Name: "run", Synopsis: "Run an image, or a job file", Args: "IMAGE [COMMAND [ARG...]] | FILE", MinArgs: 1, MaxArgs: -1, Verbatim: 2,
 	Long: `Runs a container on the cluster, and waits until it is running. The options are modelled on those of docker run. Put them before COMMAND, and put -- before a COMMAND that has options of its own. With -o, the command writes a job file instead, which you can edit and run later.
 The job is named after the image, such as web, and further jobs with the same image become web-2, web-3 and so on. With -name, you choose the name, and an existing job of that name is updated.
+Each VOLUME of the image at which -v mounts nothing gets a volume that keeps its data through updates, except with -once.
 If the argument is a file, or - for standard input, it is read as a job file. The command then acts as steppe job run, with all of its options.`,
 	Example: "steppe run -p 8080:80 nginx\nsteppe run nginx -domain shop.example.com\nsteppe run -e POSTGRES_PASSWORD=x -v data:/var/lib/postgresql/data -m 1g postgres:17\nsteppe run -once alpine ls -l /\nsteppe run -o web.hcl nginx -p 8080:80\nsteppe run web.hcl",
 	New:     func() base.Runner { return &runAny{} },
@@ -103,9 +105,10 @@ func (r *runAny) Run(ctx context.Context, o *base.IO, args []string) error {
 		return err
 	}
 	if r.write != "" {
+		r.findVolumes(images, nil)
 		return r.save(o)
 	}
-	return r.start(ctx, o)
+	return r.start(ctx, o, images)
 }
 
 // save writes the job file.
@@ -126,8 +129,15 @@ func (r *runAny) save(o *base.IO) error {
 }
 
 // start registers the job, under the next free name if none was given.
-func (r *runAny) start(ctx context.Context, o *base.IO) error {
+func (r *runAny) start(ctx context.Context, o *base.IO, images *imageIndex) error {
 	for name := range r.jobNames() {
+		if _, err := r.parse(o, name); err != nil { // before the pull, which may take long
+			return err
+		}
+		losses, err := r.keepVolumes(ctx, o, images, name)
+		if err := cmp.Or(err, acceptLosses(ctx, o, losses)); err != nil {
+			return err
+		}
 		l, err := r.load(o, name)
 		if err != nil {
 			return err

@@ -20,6 +20,10 @@ func TestDetachedRunOnlySubmits(t *testing.T) {
 			http.Error(w, "Permission denied", http.StatusForbidden)
 			return
 		}
+		if r.URL.Path == "/v1/client/images/inspect" {
+			w.Write([]byte(`{"VolumesKnown": true}`))
+			return
+		}
 		ids = append(ids, in.Job.ID)
 		if in.Job.ID == "nginx" {
 			http.Error(w, new(model.Job).CheckModifyIndex(0).Error(), http.StatusConflict)

@@ -285,6 +285,9 @@ func (s *set) job(ctx context.Context, l *loaded) error {
 		if plan.Diff.Type == jobdiff.None && !have.Stop {
 			return unchanged(ctx, &o, st, have)
 		}
+		if !isProjectJob(job) { // checkData speaks for Compose projects
+			warn(s.o, strings.Join(plan.DataLoss, "\n"))
+		}
 		st.verb = verbUpdate
 		st.unguards = unguards(have, job)
 		st.diff = diffText(s.o, plan.Diff, false)

@@ -174,6 +174,11 @@ func (u *uploadRun) readImage(ctx context.Context) (*bundle, error) {
 		if name, err = u.nameContainer(ctx, &r.container); err != nil {
 			return nil, err
 		}
+		if _, err := r.keepVolumes(ctx, u.o, b.images, name); err != nil { // the job's step warns of losses
+			return nil, err
+		}
+	} else {
+		r.findVolumes(b.images, nil)
 	}
 	l, err := r.parse(u.o, name)
 	b.jobs = []*loaded{l}

@@ -39,7 +39,7 @@ func (s *Set) PullAhead(ctx context.Context, r *msg.PullAheadRequest) (*msg.Pull
 	if err != nil {
 		return &msg.PullAheadResponse{Error: fmt.Sprintf("task %q: %v", r.Task, err)}, nil
 	}
-	want := &plugins.ImagePull{AskLogin: r.Login == nil, Task: &plugins.TaskConfig{
+	want := &plugins.ImagePull{Digest: r.Digest, AskLogin: r.Login == nil, Task: &plugins.TaskConfig{
 		ID: b.TaskID, Name: r.Task, AllocID: r.Alloc.ID, Namespace: r.Alloc.Namespace, JobID: r.Job.ID, JobName: r.Job.Name, GroupName: b.Group.Name,
 		Msgpack: encoded, Confined: r.Job.Confined,
 	}}
@@ -54,7 +54,7 @@ func (s *Set) PullAhead(ctx context.Context, r *msg.PullAheadRequest) (*msg.Pull
 	case want.AskLogin && image.Digest == "" && len(image.Names) == 1:
 		return &msg.PullAheadResponse{NeedsLogin: image.Names[0]}, nil
 	}
-	return &msg.PullAheadResponse{}, nil
+	return &msg.PullAheadResponse{Digest: image.Digest}, nil
 }
 
 // unknownToMirror reports whether a registry mirror answered that the image does not exist. On a node that can

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/plugins"
 )
 
 // Drivers gives access to the node's drivers. *driverset.Set implements it.
@@ -90,6 +91,9 @@ type Deps struct {
 	Watcher *watch.Watcher
 	// RegistryLogin asks the servers for the credentials to pull a task's image. It may be nil.
 	RegistryLogin func(context.Context, *msg.RegistryLoginRequest) (*msg.RegistryLogin, error)
+	// FetchImage has the servers send a task's image. It returns the digest of an image that belongs to the cluster, also
+	// with an error, and fails with CodeNotFound for any other. It may be nil.
+	FetchImage func(context.Context, *msg.ImageFetchRequest, func(plugins.ImageProgress)) (digest string, err error)
 	// FetchDisk streams the ephemeral disk of allocation from, which is on another node, into read.
 	FetchDisk func(ctx context.Context, allocID, from string, read func(io.Reader) error) error
 	// Sweep kills the processes that are left in a task's control group when no driver knows the task any more.

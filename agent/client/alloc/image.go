@@ -1,8 +1,10 @@
 package alloc
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -40,7 +42,7 @@ func (imagePull) Install(ctx context.Context, p *startPlan) error {
 			p.note(task.PullEvent(now, g.Ref, pullProgress(g)))
 		}
 	}
-	image, err := p.pullWithLogin(ctx, images, plugins.ImagePull{Task: p.config, Digest: p.r.deps.digestOf(p.assigned, p.task.Name)}, report)
+	image, err := p.obtain(ctx, images, plugins.ImagePull{Task: p.config, Digest: p.r.deps.digestOf(p.assigned, p.task.Name)}, report)
 	if err != nil {
 		return err
 	}
@@ -56,24 +58,56 @@ func (imagePull) Install(ctx context.Context, p *startPlan) error {
 // loginTimeout bounds asking the servers for a registry login.
 const loginTimeout = 3 * time.Second
 
-// pullWithLogin pulls an image. It asks the servers for credentials only if the driver has to contact a registry.
-func (p *startPlan) pullWithLogin(ctx context.Context, images plugins.ImageKeeper, want plugins.ImagePull, report func(plugins.ImageProgress)) (*plugins.Image, error) {
+// obtain finds an image on the node, or else gets it from the cluster or from its registry.
+func (p *startPlan) obtain(ctx context.Context, images plugins.ImageKeeper, want plugins.ImagePull, report func(plugins.ImageProgress)) (*plugins.Image, error) {
 	offer := want
 	offer.AskLogin = p.r.deps.RegistryLogin != nil
 	image, err := images.PullImage(ctx, &offer, report)
-	if err != nil || !offer.AskLogin || image.Digest != "" || len(image.Names) != 1 {
-		return image, err
+	name := ""
+	if err == nil {
+		if !offer.AskLogin || image.Digest != "" || len(image.Names) != 1 {
+			return image, nil
+		}
+		name = image.Names[0]
 	}
+	var loaded string
+	var unavailable error
+	if fetch := p.r.deps.FetchImage; fetch != nil {
+		loaded, unavailable = fetch(ctx, &msg.ImageFetchRequest{AllocID: p.assigned.alloc.ID, Task: p.task.Name, Name: cmp.Or(want.Digest, name)}, report)
+	}
+	want.Digest = cmp.Or(loaded, want.Digest)
+	switch {
+	case loaded != "" && unavailable == nil:
+		return images.PullImage(ctx, &want, report)
+	case loaded != "" && strings.HasPrefix(name, "localhost/"): // no registry has it
+		return nil, plugins.Recoverable(unavailable)
+	case name != "":
+		image, err = p.pullWithLogin(ctx, images, want, name, report)
+	}
+	switch {
+	case err == nil || unavailable == nil:
+	case loaded != "":
+		err = plugins.Recoverable(unavailable)
+	case name != "" && model.CodeOf(unavailable) != model.CodeNotFound && !plugins.IsRecoverable(err):
+		err = plugins.Recoverable(fmt.Errorf("%w; the servers did not say whether the cluster holds it: %v", err, unavailable))
+	}
+	return image, err
+}
+
+// pullWithLogin pulls the image with a name from its registry, with the cluster's credentials if there are any.
+func (p *startPlan) pullWithLogin(ctx context.Context, images plugins.ImageKeeper, want plugins.ImagePull, name string,
+	report func(plugins.ImageProgress),
+) (*plugins.Image, error) {
 	soon, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	node := p.r.deps.Node()
 	login, unknown := p.r.deps.RegistryLogin(soon, &msg.RegistryLoginRequest{
-		NodeProof: msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}, AllocID: p.assigned.alloc.ID, Task: p.task.Name, Image: image.Names[0],
+		NodeProof: msg.NodeProof{NodeID: node.ID, SecretID: node.SecretID}, AllocID: p.assigned.alloc.ID, Task: p.task.Name, Image: name,
 	})
 	if unknown == nil {
 		want.Username, want.Password = login.Username, login.Password
 	}
-	image, err = images.PullImage(ctx, &want, report)
+	image, err := images.PullImage(ctx, &want, report)
 	if err != nil && unknown != nil && model.CodeOf(unknown) != model.CodeNotFound { // older servers have no logins
 		err = plugins.Recoverable(fmt.Errorf("%w; the servers did not say whether there is a registry login: %v", err, unknown))
 	}

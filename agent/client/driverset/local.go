@@ -262,6 +262,14 @@ func isOn(v any) bool {
 	return err == nil && on
 }
 
+// ImageStore returns the directory in which the container driver keeps images.
+func (l *Local) ImageStore() string {
+	if dir, _ := l.config(container.Name)["data_dir"].(string); dir != "" {
+		return dir
+	}
+	return l.ImageDir
+}
+
 // config returns a built-in driver's plugin configuration, with the agent's defaults and options merged in.
 func (l *Local) config(name string) map[string]any {
 	config := maps.Clone(l.Blocks[name].Config)

@@ -93,6 +93,8 @@ type JobPlanResponse struct {
 	Notes              []string
 	// Replaced are the instances that the whole update replaces. Stops has only those that its first step stops.
 	Replaced []*PlannedStop
+	// DataLoss repeats those of the warnings that are about data which ends with the stopped and replaced instances.
+	DataLoss []string `msg:",omitempty"`
 }
 
 //msgp:ignore JobCheckRequest JobCheckResponse RefusedJob

@@ -583,119 +583,140 @@ func (z *JobPlanRequest) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *JobPlanResponse) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 12
-	// string "WriteMeta"
-	o = append(o, 0x8c, 0xa9, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4d, 0x65, 0x74, 0x61)
-	o, err = z.WriteMeta.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "WriteMeta")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
+	_ = zb0001Mask
+	if z.DataLoss == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
-	// string "JobModifyIndex"
-	o = append(o, 0xae, 0x4a, 0x6f, 0x62, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
-	o = msgp.AppendUint64(o, z.JobModifyIndex)
-	// string "Diff"
-	o = append(o, 0xa4, 0x44, 0x69, 0x66, 0x66)
-	if z.Diff == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Diff.MarshalMsg(o)
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "WriteMeta"
+		o = append(o, 0xa9, 0x57, 0x72, 0x69, 0x74, 0x65, 0x4d, 0x65, 0x74, 0x61)
+		o, err = z.WriteMeta.MarshalMsg(o)
 		if err != nil {
-			err = msgp.WrapError(err, "Diff")
+			err = msgp.WrapError(err, "WriteMeta")
 			return
 		}
-	}
-	// string "Annotations"
-	o = append(o, 0xab, 0x41, 0x6e, 0x6e, 0x6f, 0x74, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
-	if z.Annotations == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Annotations.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Annotations")
-			return
-		}
-	}
-	// string "FailedTGAllocs"
-	o = append(o, 0xae, 0x46, 0x61, 0x69, 0x6c, 0x65, 0x64, 0x54, 0x47, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x73)
-	o = msgp.AppendMapHeader(o, uint32(len(z.FailedTGAllocs)))
-	for za0001, za0002 := range z.FailedTGAllocs {
-		o = msgp.AppendString(o, za0001)
-		if za0002 == nil {
+		// string "JobModifyIndex"
+		o = append(o, 0xae, 0x4a, 0x6f, 0x62, 0x4d, 0x6f, 0x64, 0x69, 0x66, 0x79, 0x49, 0x6e, 0x64, 0x65, 0x78)
+		o = msgp.AppendUint64(o, z.JobModifyIndex)
+		// string "Diff"
+		o = append(o, 0xa4, 0x44, 0x69, 0x66, 0x66)
+		if z.Diff == nil {
 			o = msgp.AppendNil(o)
 		} else {
-			o, err = za0002.MarshalMsg(o)
+			o, err = z.Diff.MarshalMsg(o)
 			if err != nil {
-				err = msgp.WrapError(err, "FailedTGAllocs", za0001)
+				err = msgp.WrapError(err, "Diff")
 				return
 			}
 		}
-	}
-	// string "CreatedEvals"
-	o = append(o, 0xac, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x64, 0x45, 0x76, 0x61, 0x6c, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.CreatedEvals)))
-	for za0003 := range z.CreatedEvals {
-		if z.CreatedEvals[za0003] == nil {
+		// string "Annotations"
+		o = append(o, 0xab, 0x41, 0x6e, 0x6e, 0x6f, 0x74, 0x61, 0x74, 0x69, 0x6f, 0x6e, 0x73)
+		if z.Annotations == nil {
 			o = msgp.AppendNil(o)
 		} else {
-			o, err = z.CreatedEvals[za0003].MarshalMsg(o)
+			o, err = z.Annotations.MarshalMsg(o)
 			if err != nil {
-				err = msgp.WrapError(err, "CreatedEvals", za0003)
+				err = msgp.WrapError(err, "Annotations")
 				return
 			}
 		}
-	}
-	// string "Placements"
-	o = append(o, 0xaa, 0x50, 0x6c, 0x61, 0x63, 0x65, 0x6d, 0x65, 0x6e, 0x74, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Placements)))
-	for za0004 := range z.Placements {
-		if z.Placements[za0004] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Placements[za0004].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Placements", za0004)
-				return
+		// string "FailedTGAllocs"
+		o = append(o, 0xae, 0x46, 0x61, 0x69, 0x6c, 0x65, 0x64, 0x54, 0x47, 0x41, 0x6c, 0x6c, 0x6f, 0x63, 0x73)
+		o = msgp.AppendMapHeader(o, uint32(len(z.FailedTGAllocs)))
+		for za0001, za0002 := range z.FailedTGAllocs {
+			o = msgp.AppendString(o, za0001)
+			if za0002 == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = za0002.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "FailedTGAllocs", za0001)
+					return
+				}
 			}
 		}
-	}
-	// string "Stops"
-	o = append(o, 0xa5, 0x53, 0x74, 0x6f, 0x70, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Stops)))
-	for za0005 := range z.Stops {
-		if z.Stops[za0005] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Stops[za0005].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Stops", za0005)
-				return
+		// string "CreatedEvals"
+		o = append(o, 0xac, 0x43, 0x72, 0x65, 0x61, 0x74, 0x65, 0x64, 0x45, 0x76, 0x61, 0x6c, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.CreatedEvals)))
+		for za0003 := range z.CreatedEvals {
+			if z.CreatedEvals[za0003] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.CreatedEvals[za0003].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "CreatedEvals", za0003)
+					return
+				}
 			}
 		}
-	}
-	// string "NextPeriodicLaunch"
-	o = append(o, 0xb2, 0x4e, 0x65, 0x78, 0x74, 0x50, 0x65, 0x72, 0x69, 0x6f, 0x64, 0x69, 0x63, 0x4c, 0x61, 0x75, 0x6e, 0x63, 0x68)
-	o = msgp.AppendTime(o, z.NextPeriodicLaunch)
-	// string "Warnings"
-	o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
-	o = msgp.AppendString(o, z.Warnings)
-	// string "Notes"
-	o = append(o, 0xa5, 0x4e, 0x6f, 0x74, 0x65, 0x73)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Notes)))
-	for za0006 := range z.Notes {
-		o = msgp.AppendString(o, z.Notes[za0006])
-	}
-	// string "Replaced"
-	o = append(o, 0xa8, 0x52, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64)
-	o = msgp.AppendArrayHeader(o, uint32(len(z.Replaced)))
-	for za0007 := range z.Replaced {
-		if z.Replaced[za0007] == nil {
-			o = msgp.AppendNil(o)
-		} else {
-			o, err = z.Replaced[za0007].MarshalMsg(o)
-			if err != nil {
-				err = msgp.WrapError(err, "Replaced", za0007)
-				return
+		// string "Placements"
+		o = append(o, 0xaa, 0x50, 0x6c, 0x61, 0x63, 0x65, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Placements)))
+		for za0004 := range z.Placements {
+			if z.Placements[za0004] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Placements[za0004].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Placements", za0004)
+					return
+				}
+			}
+		}
+		// string "Stops"
+		o = append(o, 0xa5, 0x53, 0x74, 0x6f, 0x70, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Stops)))
+		for za0005 := range z.Stops {
+			if z.Stops[za0005] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Stops[za0005].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Stops", za0005)
+					return
+				}
+			}
+		}
+		// string "NextPeriodicLaunch"
+		o = append(o, 0xb2, 0x4e, 0x65, 0x78, 0x74, 0x50, 0x65, 0x72, 0x69, 0x6f, 0x64, 0x69, 0x63, 0x4c, 0x61, 0x75, 0x6e, 0x63, 0x68)
+		o = msgp.AppendTime(o, z.NextPeriodicLaunch)
+		// string "Warnings"
+		o = append(o, 0xa8, 0x57, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67, 0x73)
+		o = msgp.AppendString(o, z.Warnings)
+		// string "Notes"
+		o = append(o, 0xa5, 0x4e, 0x6f, 0x74, 0x65, 0x73)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Notes)))
+		for za0006 := range z.Notes {
+			o = msgp.AppendString(o, z.Notes[za0006])
+		}
+		// string "Replaced"
+		o = append(o, 0xa8, 0x52, 0x65, 0x70, 0x6c, 0x61, 0x63, 0x65, 0x64)
+		o = msgp.AppendArrayHeader(o, uint32(len(z.Replaced)))
+		for za0007 := range z.Replaced {
+			if z.Replaced[za0007] == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Replaced[za0007].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Replaced", za0007)
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "DataLoss"
+			o = append(o, 0xa8, 0x44, 0x61, 0x74, 0x61, 0x4c, 0x6f, 0x73, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.DataLoss)))
+			for za0008 := range z.DataLoss {
+				o = msgp.AppendString(o, z.DataLoss[za0008])
 			}
 		}
 	}
@@ -956,6 +977,25 @@ func (z *JobPlanResponse) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "DataLoss":
+			var zb0008 uint32
+			zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "DataLoss")
+				return
+			}
+			if cap(z.DataLoss) >= int(zb0008) {
+				z.DataLoss = (z.DataLoss)[:zb0008]
+			} else {
+				z.DataLoss = make([]string, zb0008)
+			}
+			for za0008 := range z.DataLoss {
+				z.DataLoss[za0008], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "DataLoss", za0008)
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1029,6 +1069,10 @@ func (z *JobPlanResponse) Msgsize() (s int) {
 		} else {
 			s += z.Replaced[za0007].Msgsize()
 		}
+	}
+	s += 9 + msgp.ArrayHeaderSize
+	for za0008 := range z.DataLoss {
+		s += msgp.StringPrefixSize + len(z.DataLoss[za0008])
 	}
 	return
 }

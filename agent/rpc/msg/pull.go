@@ -14,12 +14,16 @@ type PullAheadRequest struct {
 	Alloc  *model.Allocation
 	Job    *model.Job
 	Task   string
+	// Digest, if set, is the image that the task must run.
+	Digest string
 	// Login answers an earlier NeedsLogin. It is empty if the cluster has none.
 	Login *RegistryLogin
 }
 
-// PullAheadResponse is empty when the node has the image, or the task has none to pull ahead.
+// PullAheadResponse is empty if the task has no image to pull ahead.
 type PullAheadResponse struct {
+	// Digest is the image that the node has now. Older nodes leave it out.
+	Digest string
 	// NeedsLogin is the image's name, when its registry has to be asked and the request had no Login.
 	NeedsLogin string
 	// Error is why the pull failed. Temporary tells that another attempt may succeed.

@@ -67,6 +67,7 @@ type Config struct {
 	Store   *state.Store
 	Host    Host
 	Secrets Secrets
+	Images  Images
 	// Node calls a node. Reach calls any of the Members, also a server that is no node.
 	Node    func(id string) rpc.Caller
 	Members func() []gossip.Member

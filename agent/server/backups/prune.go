@@ -46,7 +46,7 @@ func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) (
 			return append(kept, runs[i:]...), err
 		}
 	}
-	return kept, r.pruneRepositories(ctx, kept)
+	return kept, cmp.Or(r.pruneRepositories(ctx, kept), r.pruneImages(ctx, kept))
 }
 
 func (r *run) pruneRepositories(ctx context.Context, kept []*engine.Run) error {

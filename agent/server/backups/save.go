@@ -245,6 +245,7 @@ func (r *run) beginRecord(ctx context.Context, now *backup.Config, started time.
 		record.State = runs[len(runs)-1].State
 	}
 	r.startSets(ctx, r.record == nil)
+	r.unsaved = cmp.Or(r.unsaved, r.saveImages(ctx, record))
 	r.earlier, r.record, r.requested = runs, record, now.Saving.Requested
 	return nil
 }

@@ -81,7 +81,7 @@ func (h *Handlers) status(ctx context.Context, _ *msg.StatusRequest) (*msg.Backu
 		out.Volumes = append(out.Volumes, shown)
 	}
 	slices.SortFunc(out.Volumes, byName)
-	all := uncovered(snap)
+	all := append(uncovered(snap), h.uncoveredOfImages(ctx, snap)...)
 	out.Uncovered = seq.Select(all, func(u backup.Uncovered) bool { return who.May(acl.Namespace, u.Namespace, acl.HostVolumeRead) })
 	out.Hidden += len(all) - len(out.Uncovered)
 	return &msg.BackupStatusResponse{QueryMeta: meta(snap), Status: out}, nil

@@ -103,7 +103,7 @@ func (h *Handlers) verify(ctx context.Context, c *backup.Config, found *findings
 			found.newest[v.ID] = problem(err)
 		}
 	}
-	return damage
+	return cmp.Or(h.verifyImages(ctx, s, found), damage)
 }
 
 // check notes the damaged backups of a repository. It returns the damage of the newest one, or why it could not go on.

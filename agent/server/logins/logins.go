@@ -6,7 +6,6 @@ package logins
 import (
 	"context"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -15,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/images"
 )
 
 // Handlers answers the calls of this package. All fields are required.
@@ -81,17 +81,7 @@ func registryOf(image string) string {
 // namesRegistry reports whether a task's image can come from a registry. The server interpolates the job's env and
 // meta in the image's name. Any other ${...} reference matches any text, because only the node knows their values.
 func namesRegistry(a *model.Allocation, t *model.Task, host string) bool {
-	image, _ := t.Config["image"].(string)
-	if !slices.ContainsFunc(t.Templates, func(t *model.Template) bool { return t.Envvars }) { // such a template can override env and meta
-		for k, v := range t.Env {
-			image = strings.ReplaceAll(image, "${"+k+"}", v)
-		}
-		for _, meta := range []map[string]string{t.Meta, a.Job.Group(a.TaskGroup).Meta, a.Job.Meta} {
-			for k, v := range meta {
-				image = strings.ReplaceAll(image, "${NOMAD_META_"+k+"}", v)
-			}
-		}
-	}
+	image := images.Written(a.Job, a.Job.Group(a.TaskGroup), t)
 	fixed, _, open := strings.Cut(scheme.ReplaceAllString(image, ""), "${")
 	if !open || strings.Contains(fixed, "/") {
 		return image != "" && registryOf(fixed) == host

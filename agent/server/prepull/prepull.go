@@ -27,6 +27,7 @@ import (
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/imagestore"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -52,9 +53,11 @@ type Config struct {
 	// Node returns a caller for a node.
 	Node func(id string) rpc.Caller
 	// Login returns the registry login that a task of the allocation may use for an image.
-	Login  func(ctx context.Context, a *model.Allocation, t *model.Task, image string) (*msg.RegistryLogin, error)
-	Now    func() time.Time
-	Logger *slog.Logger
+	Login func(ctx context.Context, a *model.Allocation, t *model.Task, image string) (*msg.RegistryLogin, error)
+	// Deliver brings a loaded image to a node, and does nothing for any other digest.
+	Deliver func(ctx context.Context, nodeID, digest string) error
+	Now     func() time.Time
+	Logger  *slog.Logger
 }
 
 // Puller has nodes pull the images that deployments wait for.
@@ -190,14 +193,23 @@ func (p *Puller) pullGroup(ctx context.Context, snap *state.Snapshot, d *model.D
 
 // PullOn has a node pull the image of a task. It fails with CodeInvalid if a retry would not help.
 func (p *Puller) PullOn(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task) error {
+	_, err := p.PullDigest(ctx, nodeID, a, t, imagestore.Digest(p.cfg.Store.Snapshot(), a, t, nodeID))
+	return err
+}
+
+// PullDigest is like PullOn for a given digest, or for the task's tag if that is empty. It returns what the node has got.
+func (p *Puller) PullDigest(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task, digest string) (string, error) {
 	n := p.cfg.Store.Snapshot().Node(nodeID)
 	if n == nil || n.Status != model.NodeStatusReady {
-		return nil
+		return "", nil
 	}
 	if level, _ := strconv.Atoi(n.Attributes[model.AttrLevel]); feature.Level(level) < feature.Rollouts {
-		return nil
+		return "", nil
 	}
-	r := &msg.PullAheadRequest{NodeID: nodeID, Alloc: a, Job: a.Job, Task: t.Name}
+	if err := p.cfg.Deliver(ctx, nodeID, digest); err != nil {
+		return "", model.Errorf(model.CodeUnavailable, "node %s: %v", n.Name, err)
+	}
+	r := &msg.PullAheadRequest{NodeID: nodeID, Alloc: a, Job: a.Job, Task: t.Name, Digest: digest}
 	resp, err := msg.ClientPullAhead.Call(ctx, p.cfg.Node(nodeID), r)
 	if err == nil && resp.NeedsLogin != "" {
 		r.Login, err = p.cfg.Login(ctx, a, t, resp.NeedsLogin)
@@ -207,11 +219,11 @@ func (p *Puller) PullOn(ctx context.Context, nodeID string, a *model.Allocation,
 	}
 	switch {
 	case err != nil:
-		return model.Errorf(model.CodeUnavailable, "node %s: %v", n.Name, err)
+		return "", model.Errorf(model.CodeUnavailable, "node %s: %v", n.Name, err)
 	case resp.Temporary:
-		return model.Errorf(model.CodeUnavailable, "node %s: %s", n.Name, resp.Error)
+		return "", model.Errorf(model.CodeUnavailable, "node %s: %s", n.Name, resp.Error)
 	case resp.Error != "":
-		return model.Errorf(model.CodeInvalid, "node %s: %s", n.Name, resp.Error)
+		return "", model.Errorf(model.CodeInvalid, "node %s: %s", n.Name, resp.Error)
 	}
-	return nil
+	return resp.Digest, nil
 }

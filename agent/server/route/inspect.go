@@ -10,6 +10,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/tenancy/footprint"
 )
 
@@ -40,6 +41,11 @@ func (t *Routes) findImage(ctx context.Context, r *msg.ImageInspectRequest) (*ms
 	nodes, err := containerNodes(t.cfg.Store.Snapshot(), r.RequestNamespace())
 	if err != nil {
 		return nil, err
+	}
+	name := images.Canonical(r.Ref)
+	if img := images.Resolve(t.cfg.Store.Snapshot().Images(), name, nil, ""); img != nil && len(nodes) > 0 {
+		loaded := &msg.Image{Digest: img.Digest, Names: []string{name}, Size: img.Size(), Ports: img.Ports, Volumes: img.Volumes, VolumesKnown: true}
+		return &msg.ImagesResponse{Images: []*msg.Image{loaded}}, nil
 	}
 	ask := &msg.ImageInspectRequest{Ref: r.Ref}
 	ask.Namespace = r.RequestNamespace()

@@ -101,12 +101,25 @@ func (t *Routes) registerImages(srv *rpc.Server) {
 		func(r *msg.ImagePruneRequest) (string, string) { return "", r.NodeID }))
 	rpc.HandleStream(srv, msg.ClientImagePull, relay(t, msg.ClientImagePull,
 		func(r *msg.ImagePullRequest) (string, string) { return "", r.NodeID }))
-	rpc.HandleStream(srv, msg.ClientImageLoad, relay(t, msg.ClientImageLoad, func(r *msg.ImageLoadPart) (string, string) {
-		if r.Start == nil {
+	rpc.HandleStream(srv, msg.ClientImageLoad, relay(t, msg.ClientImageLoad, loadNode))
+	rpc.HandleStream(srv, msg.ClientImageImport, relay(t, msg.ClientImageImport, loadNode))
+	rpc.Handle(srv, msg.ClientImagesHeld, call(t, msg.ClientImagesHeld,
+		func(r *msg.ImagesHeldRequest) (string, string) { return "", r.NodeID }))
+	rpc.HandleStream(srv, msg.ClientImageBlob, relay(t, msg.ClientImageBlob,
+		func(r *msg.ImageBlobRequest) (string, string) { return "", r.NodeID }))
+	rpc.HandleStream(srv, msg.ClientImageReceive, relay(t, msg.ClientImageReceive, func(r *msg.ImagePart) (string, string) {
+		if r.Offer == nil {
 			return "", ""
 		}
-		return "", r.Start.NodeID
+		return "", r.Offer.NodeID
 	}))
+}
+
+func loadNode(r *msg.ImageLoadPart) (allocID, nodeID string) {
+	if r.Start == nil {
+		return "", ""
+	}
+	return "", r.Start.NodeID
 }
 
 func namedNode(r *msg.NodeStatsRequest) (allocID, nodeID string) { return "", r.NodeID }

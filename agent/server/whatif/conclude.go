@@ -41,6 +41,7 @@ func (s *simulation) conclude(ctx context.Context) error {
 		s.job(id, after)
 	}
 	s.stranded(after)
+	s.warnOfImages(after.Snapshot)
 	a.Fates = len(a.Allocs)
 	a.Allocs = a.Allocs[:min(len(a.Allocs), insight.MaxFates)]
 	s.course(s)

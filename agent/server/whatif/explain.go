@@ -38,6 +38,7 @@ func (h *Handlers) explain(ctx context.Context, r *msg.ExplainRequest) (*msg.Exp
 	if err != nil {
 		return nil, err
 	}
+	h.explainImages(basis.Snapshot, resp.Explanation)
 	for _, g := range resp.Explanation.Groups {
 		g.Remedies = readable(ctx, g.Remedies)
 	}

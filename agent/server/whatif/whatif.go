@@ -61,7 +61,7 @@ type IndexReader interface {
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// Config is what Handlers need. Contact, LeaseTTL and Autoscaling are optional.
+// Config is what Handlers need. Contact, LeaseTTL, Autoscaling and Images are optional.
 type Config struct {
 	Source   *Source
 	Proposer IndexReader
@@ -76,6 +76,7 @@ type Config struct {
 	Contact func() (known bool, ago time.Duration)
 	// Autoscaling says why the autoscaled groups of a job have their counts.
 	Autoscaling func(*model.Job) []string
+	Images      Images
 }
 
 // Handlers answers the package's RPC methods.

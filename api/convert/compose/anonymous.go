@@ -114,7 +114,10 @@ func (s *service) findAnonymous() {
 	}
 }
 
-func (s *service) anonymousLabel(dir string) string { return s.Name + anonymousLabel + pathName(dir) }
+// AnonymousLabel returns the label of the volume block that keeps a path of a task. AnonymousPaths recognizes it.
+func AnonymousLabel(task, dir string) string { return task + anonymousLabel + pathName(dir) }
+
+func (s *service) anonymousLabel(dir string) string { return AnonymousLabel(s.Name, dir) }
 
 func (s *service) anonymousVolume(dir string) string { return s.p.Name + "_" + s.anonymousLabel(dir) }
 

@@ -39,6 +39,9 @@ func (s *Store) Load(ctx context.Context, in io.Reader) (images []*Image, err er
 			if err == nil {
 				img, err = s.grant(img.Digest, "")
 			}
+			if err == nil {
+				err = joinErrors(removeFile(cachedMark(s.o.Dir, img.Digest)), s.touch(img.Digest))
+			}
 			if err != nil {
 				return err
 			}
@@ -81,13 +84,13 @@ func (s *Store) hasDigest(ctx context.Context, e entry, digest string) bool {
 	if digest == "" {
 		return false
 	}
-	c, err := e.read(ctx, s, func(string) bool { return false })
+	c, err := e.read(ctx, s.machine, func(string) bool { return false })
 	return err == nil && (c.digest == digest || c.manifest == digest)
 }
 
 func (s *Store) installEntry(ctx context.Context, e entry, names []string, t *Tenant) (img *Image, err error) {
 	p := &pull{loads: true, tenant: t}
-	c, err := e.read(ctx, s, s.known(p))
+	c, err := e.read(ctx, s.machine, s.known(p))
 	if err == nil {
 		img, err = s.install(ctx, c, names, p)
 	}
@@ -104,7 +107,7 @@ func (s *Store) withEntries(ctx context.Context, in io.Reader, use func([]entry)
 		return err
 	}
 	defer func() { err = joinErrors(err, unpack.Remove(dir)) }()
-	a, err := s.openArchive(ctx, dir, in)
+	a, err := openArchive(ctx, dir, in, s.budget)
 	if err != nil {
 		return err
 	}
@@ -124,7 +127,7 @@ type archive struct {
 type entry struct {
 	names  []string
 	digest string
-	read   func(ctx context.Context, s *Store, known func(digest string) bool) (*content, error)
+	read   func(ctx context.Context, machine []platform, known func(digest string) bool) (*content, error)
 }
 
 func (e entry) String() string {
@@ -135,7 +138,7 @@ func (e entry) String() string {
 }
 
 // openArchive extracts an archive to dir. It cannot be streamed, because its files may come in any order.
-func (s *Store) openArchive(ctx context.Context, dir string, in io.Reader) (*archive, error) {
+func openArchive(ctx context.Context, dir string, in io.Reader, budget *diskBudget) (*archive, error) {
 	plain, err := decompress(in)
 	if err != nil {
 		return nil, err
@@ -162,7 +165,7 @@ func (s *Store) openArchive(ctx context.Context, dir string, in io.Reader) (*arc
 		switch h.Typeflag {
 		case tar.TypeReg:
 			file := filepath.Join(dir, strconv.Itoa(n))
-			if err := s.spool(file, r, h.Size); err != nil {
+			if err := spool(file, r, h.Size, budget); err != nil {
 				return nil, err
 			}
 			a.files[name] = file
@@ -180,8 +183,8 @@ func (s *Store) openArchive(ctx context.Context, dir string, in io.Reader) (*arc
 	return a, nil
 }
 
-func (s *Store) spool(file string, in io.Reader, size int64) error {
-	if err := s.budget.take(size); err != nil {
+func spool(file string, in io.Reader, size int64, budget *diskBudget) error {
+	if err := budget.take(size); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -243,8 +246,8 @@ func (a *archive) entries() ([]entry, error) {
 			out[i].names = append(out[i].names, names...)
 			continue
 		}
-		out = append(out, entry{names, digest, func(ctx context.Context, s *Store, known func(string) bool) (*content, error) {
-			return read(ctx, a, digest, digest, s.machine, known)
+		out = append(out, entry{names, digest, func(ctx context.Context, machine []platform, known func(string) bool) (*content, error) {
+			return read(ctx, a, digest, digest, machine, known)
 		}})
 	}
 	if len(out) == 0 {
@@ -303,8 +306,8 @@ func (a *archive) dockerEntries() ([]entry, error) {
 			}
 			names = append(names, n.String())
 		}
-		out = append(out, entry{names, m.Config, func(_ context.Context, s *Store, _ func(string) bool) (*content, error) {
-			return a.dockerContent(m.Config, m.Layers, s)
+		out = append(out, entry{names, m.Config, func(_ context.Context, machine []platform, _ func(string) bool) (*content, error) {
+			return a.dockerContent(m.Config, m.Layers, machine)
 		}})
 	}
 	return out, nil
@@ -312,7 +315,7 @@ func (a *archive) dockerEntries() ([]entry, error) {
 
 // dockerContent synthesizes the manifest that the legacy format lacks. It is deterministic, so the same image
 // always gets the same digest.
-func (a *archive) dockerContent(config string, layers []string, s *Store) (*content, error) {
+func (a *archive) dockerContent(config string, layers []string, machine []platform) (*content, error) {
 	data, err := a.small(config)
 	if err != nil {
 		return nil, err
@@ -321,7 +324,7 @@ func (a *archive) dockerContent(config string, layers []string, s *Store) (*cont
 	if err := json.Unmarshal(data, &file); err != nil {
 		return nil, fmt.Errorf("%s of the archive is damaged: %w", config, err)
 	}
-	if err := checkPlatform(&file, s.machine); err != nil {
+	if err := checkPlatform(&file, machine); err != nil {
 		return nil, err
 	}
 	if len(layers) != len(file.RootFS.DiffIDs) || len(layers) == 0 {
@@ -339,5 +342,6 @@ func (a *archive) dockerContent(config string, layers []string, s *Store) (*cont
 	made, err := json.Marshal(manifest)
 	c.digest = digestOf(made)
 	c.manifest = c.digest
+	c.legacy = [][]byte{made, data}
 	return c, err
 }

@@ -34,6 +34,8 @@ type content struct {
 	created  time.Time
 	config   Config
 	layers   []layerSource // the lowest first
+	// legacy has the synthesized manifest and the configuration of an image in Docker's older archive format.
+	legacy [][]byte
 }
 
 // layerSource is one layer to fetch.

@@ -58,4 +58,7 @@ func (r *diskBudget) take(n int64) error {
 	return nil
 }
 
+// Write reserves the space for data whose size is not known beforehand.
+func (r *diskBudget) Write(data []byte) (int, error) { return len(data), r.take(int64(len(data))) }
+
 func megabytes(n int64) string { return fmt.Sprintf("%d MB", (n+1<<20-1)>>20) }

@@ -8,12 +8,17 @@
 //	images/<hash>.json   an image: names, configuration, layers
 //	users/<boot>/<hash>  a task that uses an image; entries of earlier boots do not count
 //	tmp/<process>/       what is being unpacked
+//	held/<hash>/<hash>   the blobs of an image that this node holds for the cluster (Holder)
+//	staging/             blobs on their way there
+//	cached/<hash>        marks a loaded image that other nodes hold
+//	standby              the digests that this node's standbys need
 //
 // Invariants:
 //   - A layer appears under its name only when it is complete and both of its hashes are verified. Images share
 //     one copy of each layer.
 //   - After a power loss, images whose files had not been synced are discarded and pulled again. A crash of the
 //     process loses no image.
+//   - An image that an operator loaded is only removed by its name, unless it is marked as cached.
 //   - Concurrent requests for the same image share one pull.
 //   - If an image was pulled with a job's credentials or loaded from a task's archive, other namespaces can use it
 //     only after their own registry or archive has delivered it (access.go).

@@ -30,7 +30,7 @@ const (
 	justPulled = 10 * time.Minute
 )
 
-// Prune removes unused images: those with the given names or digests, or all if names is empty. Images used within
+// Prune removes unused images: those with the given names or digests, or the whole cache if names is empty. Images used within
 // unusedFor are kept. An image with several names loses only the given name. freed is the size of the removed
 // layers.
 func (s *Store) Prune(names []string, unusedFor time.Duration) (removed []*Image, freed int64, err error) {
@@ -48,10 +48,9 @@ func (s *Store) prune(names []string, unusedFor time.Duration) (removed []*Image
 	defer s.change.Unlock()
 	var chosen []*Image
 	if len(names) == 0 {
-		if chosen, err = s.List(); err != nil {
+		if chosen, err = s.disposable(); err != nil {
 			return nil, err
 		}
-		chosen = slices.DeleteFunc(chosen, func(i *Image) bool { return len(i.Users) > 0 })
 	}
 	for _, n := range names {
 		img, err := s.toRemove(n)
@@ -113,7 +112,7 @@ func (s *Store) drop(digest string) (bool, error) {
 		}
 	}
 	s.mu.Unlock()
-	if err := os.Remove(s.recordPath(digest)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := joinErrors(removeFile(s.recordPath(digest)), removeFile(cachedMark(s.o.Dir, digest))); err != nil {
 		return true, fmt.Errorf("image store: %w", err)
 	}
 	return true, nil
@@ -202,18 +201,11 @@ func (s *Store) collect(p Policy) error {
 	return err
 }
 
-// oldest returns the least recently used image that no task uses.
+// oldest returns the least recently used image of the cache, or nil.
 func (s *Store) oldest() *Image {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	var found *record
-	for _, r := range s.images {
-		if len(r.use.users) == 0 && (found == nil || r.use.last.Before(found.use.last)) {
-			found = r
-		}
-	}
-	if found == nil {
+	list, err := s.disposable()
+	if err != nil || len(list) == 0 {
 		return nil
 	}
-	return s.image(found)
+	return slices.MinFunc(list, func(a, b *Image) int { return a.LastUsed.Compare(b.LastUsed) })
 }

@@ -109,6 +109,9 @@ func explain(ctx context.Context, n Name, src *registry.Client, err, mirror erro
 	if mirror != nil {
 		err = fmt.Errorf("%w; its last mirror: %w", err, mirror)
 	}
+	if n.Host == "localhost" && !errors.Is(err, errFull) || n.Host == registry.DockerHub && !temporary { // as local builds are named
+		err = fmt.Errorf("%w. If no registry has this image, load it with steppe image load", err)
+	}
 	if temporary {
 		return plugins.Recoverable(err)
 	}

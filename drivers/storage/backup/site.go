@@ -63,7 +63,8 @@ type Run struct {
 	State   string
 	Volumes []RunVolume
 	// Unfinished is set until the run has dealt with every volume.
-	Unfinished bool `json:",omitempty"`
+	Unfinished bool       `json:",omitempty"`
+	Images     []RunImage `json:",omitempty"`
 }
 
 // RunVolume is a volume's part in a run.

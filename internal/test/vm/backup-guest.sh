@@ -66,7 +66,6 @@ step "the machine is wiped, and comes back from the backup"
 steppe uninstall -yes -force -volumes
 if grep btrfs /proc/mounts; then false; fi
 steppe init -restore /srv/backups >restore.out
-steppe image load image.tar # the same one, which the jobs ask for by its digest
 steppe backup release -yes
 for volume in plain sized; do goes_on $volume; done
 [ "$(inside sized cat /data/note)" = kept ]

@@ -1,4 +1,4 @@
-// The container images on a node.
+// The container images on a node, and those that the cluster holds.
 
 export interface Image {
   Digest: string;
@@ -20,3 +20,24 @@ export interface PullProgress {
   Image?: Image;
   Error?: string;
 }
+
+export interface LoadedImage {
+  Digest: string;
+  Names: string[] | null;
+  FormerNames: string[] | null;
+  Size: number;
+  Holders: { Name: string; Status: string }[] | null;
+  BackedUp: boolean;
+  Jobs: string[] | null;
+  HiddenJobs: number;
+  Problem: string;
+}
+
+export interface Removal {
+  Deleted: string[] | null;
+}
+
+export const shortDigest = (digest: string) => digest.replace(/^\w+:/, '').slice(0, 12);
+
+export const shortNames = (names: string[] | null) =>
+  (names ?? []).map((name) => name.replace(/^docker\.io\/(library\/)?/, '')).join(', ');

@@ -1,7 +1,7 @@
 <script lang="ts">
   import { Container, HardDrive, Trash2 } from 'lucide';
   import { put, url } from '../../api/client';
-  import type { Image, Pruned } from '../../api/images';
+  import { type Image, type Pruned, shortDigest, shortNames } from '../../api/images';
   import { narrowed } from '../../lib/filters';
   import { bytes, count } from '../../lib/format';
   import { links } from '../../lib/links';
@@ -20,6 +20,7 @@
   import Status from '../../ui/Status.svelte';
   import Table from '../../ui/Table.svelte';
   import Time from '../../ui/Time.svelte';
+  import LoadedImages from './LoadedImages.svelte';
   import PullImage from './PullImage.svelte';
 
   const nodes = nodeRows();
@@ -35,10 +36,9 @@
   const unused = $derived(all.filter((image) => !image.Tasks?.length));
   const mayWrite = $derived(session.mayOn('Node', 'write'));
 
-  const digestOf = (image: Image) => image.Digest.replace(/^\w+:/, '').slice(0, 12);
-  const nameOf = (image: Image) =>
-    image.Names?.map((name) => name.replace(/^docker\.io\/(library\/)?/, '')).join(', ') || digestOf(image);
+  const nameOf = (image: Image) => shortNames(image.Names) || shortDigest(image.Digest);
 
+  /** prune removes the chosen images from the node, or its whole cache if there are none. */
   async function prune(chosen: Image[]): Promise<string> {
     const pruned = await put<Pruned>(url('/v1/client/images/prune', { node_id: node?.ID }), {
       Names: chosen.map((image) => image.Digest),
@@ -48,7 +48,7 @@
 </script>
 
 {#snippet name(image: Image)}<strong title={nameOf(image)}>{nameOf(image)}</strong>
-  <span class="mono muted wide">{digestOf(image)}</span>{/snippet}
+  <span class="mono muted wide">{shortDigest(image.Digest)}</span>{/snippet}
 {#snippet use(image: Image)}
   <Status
     word={image.Tasks?.length ? count(image.Tasks.length, 'task') : 'unused'}
@@ -59,12 +59,12 @@
 {#snippet buttons(image: Image)}
   {#if !image.Tasks?.length}
     <Action label="Remove {nameOf(image)}" icon={Trash2} kind="danger" small iconOnly confirm="Remove" run={() => prune([image])}>
-      <p>It is pulled again when a task needs it. An image that was loaded from a file has to be loaded again.</p>
+      <p>The node gets it again when a task needs it, provided that a registry has it or the cluster holds it.</p>
     </Action>
   {/if}
 {/snippet}
 
-<Page title="Images" lead="The container images that a node has on its disk.">
+<Page title="Images" lead="The container images that the cluster holds, and those on each node.">
   {#snippet actions()}
     {#if node && mayWrite}
       <Action
@@ -74,11 +74,12 @@
         title="Remove the unused images of {node.Name}?"
         disabled={unused.length === 0}
         ready={unused.length > 0}
-        run={() => prune(unused)}
+        run={() => prune([])}
       >
         <p>No task uses {unused.map(nameOf).join(', ')}.</p>
         <p class="muted">
-          They are pulled again when a task needs them. Images that were loaded from a file have to be loaded again.
+          The node gets them again when a task needs them. It keeps the loaded images that it holds, and those that its standbys
+          need.
         </p>
       </Action>
       <PullImage {node} />
@@ -86,6 +87,7 @@
   {/snippet}
 
   {#if session.mayOn('Node', 'read')}
+    <LoadedImages />
     <Loaded query={nodes} what="the nodes">
       {#if node}
         <FilterBar search="Search by name or digest" {all} filters={[]} summary={count(rows.length, 'image')}>

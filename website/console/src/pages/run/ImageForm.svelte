@@ -36,7 +36,10 @@
     <div class="stack options">
       <Field label="Command"><input placeholder="That of the image" {...plain} bind:value={draft.command} /></Field>
       <Field label="Memory limit"><input placeholder="512m" {...plain} bind:value={draft.memory} /></Field>
-      <Field label="Volumes" hint="One on each line. A volume is made on first use, and outlives the application.">
+      <Field
+        label="Volumes"
+        hint="One on each line. A volume is made on first use, and outlives the application. Each VOLUME of the image gets one too."
+      >
         <textarea rows="2" placeholder="data:/var/lib/data" {...plain} bind:value={draft.volumes}></textarea>
       </Field>
       <Field label="Run it once, and do not restart it" inline><input type="checkbox" bind:checked={draft.once} /></Field>

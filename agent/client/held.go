@@ -1,0 +1,241 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+// lookupTimeout bounds asking the servers whether an image is the cluster's.
+const lookupTimeout = 3 * time.Second
+
+// heldImages has the blobs of the images that this node holds for the cluster.
+type heldImages struct {
+	*image.Holder
+	// receiving lets the instances of a job share one transfer. Its keys are digests.
+	receiving keylock.Set[string]
+}
+
+func (c *Client) openHeldImages(dir string) {
+	holder, err := image.OpenHolder(dir)
+	if err != nil {
+		c.log.Warn("cannot remove the rest of an interrupted transfer of an image", "error", err)
+	}
+	c.held.Holder = holder
+}
+
+func (c *Client) importImages(ctx context.Context, st *rpc.Stream[msg.ImagesImported, msg.ImageLoadPart]) error {
+	out := &msg.ImagesImported{}
+	err := c.held.Split(ctx, archiveFrom(st.Recv), func(s *image.Staged) error {
+		unpacked, err := c.unpack(ctx, s)
+		if err != nil {
+			return err
+		}
+		one := msg.ImportedImage{Image: *imageOf(unpacked), Names: s.Names}
+		for _, digest := range slices.Sorted(maps.Keys(s.Blobs)) {
+			one.Blobs = append(one.Blobs, images.Blob{Digest: digest, Size: s.Blobs[digest]})
+		}
+		out.Images = append(out.Images, one)
+		return s.Hold()
+	})
+	if err != nil {
+		return model.Errorf(model.CodeInvalid, "%w", err)
+	}
+	return st.Send(out)
+}
+
+// unpack hands a staged image to the driver.
+func (c *Client) unpack(ctx context.Context, s *image.Staged) (*plugins.Image, error) {
+	k, release, err := c.imageDriver(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	r, w := io.Pipe()
+	var writer sync.WaitGroup
+	writer.Go(func() { w.CloseWithError(s.WriteArchive(w)) })
+	defer writer.Wait()
+	defer r.Close()
+	list, err := k.LoadImage(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	if len(list) != 1 || list[0].Digest != s.Digest {
+		return nil, model.Errorf(model.CodeInternal, "the container driver has not loaded image %s under its digest", s.Digest)
+	}
+	return list[0], nil
+}
+
+func (c *Client) sendBlob(_ context.Context, st *rpc.Stream[msg.ImagePart, msg.ImageBlobRequest]) error {
+	r, err := st.Recv()
+	if err != nil {
+		return err
+	}
+	out := bufio.NewWriterSize(msg.ImagePartWriter(st.Send), msg.ImagePartBytes)
+	if err := c.held.Copy(out, r.Digest, r.Blob); err != nil {
+		return err
+	}
+	return out.Flush()
+}
+
+func (c *Client) receiveImage(ctx context.Context, st *rpc.Stream[msg.ImageWants, msg.ImagePart]) error {
+	first, err := st.Recv()
+	if err != nil {
+		return err
+	}
+	offer := first.Offer
+	if offer == nil {
+		return model.Errorf(model.CodeInvalid, "protocol error: a transfer without an image")
+	}
+	unlock, err := c.held.receiving.Lock(ctx, offer.Digest)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	unpacked := c.servesEverybody(ctx, offer.Digest)
+	if unpacked && !offer.Hold {
+		return st.Send(&msg.ImageWants{})
+	}
+	s, err := c.held.Stage(offer.Digest, offer.Names)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	if err := receiveBlobs(st, s, offer.Blobs); err != nil {
+		return err
+	}
+	if !unpacked {
+		_, err = c.unpack(ctx, s)
+	}
+	if !offer.Hold {
+		return errors.Join(err, c.held.MarkCached(offer.Digest))
+	}
+	if err != nil { // it may be for another processor
+		c.log.Info("holding an image that this node cannot run now", "digest", offer.Digest, "reason", err)
+	}
+	return s.Hold()
+}
+
+// servesEverybody reports whether the driver has an image, and not only as the private one of some namespaces.
+func (c *Client) servesEverybody(ctx context.Context, digest string) bool {
+	k, release, err := c.imageDriver(ctx)
+	if err != nil {
+		return false
+	}
+	defer release()
+	got, err := k.PullImage(ctx, &plugins.ImagePull{Ref: digest, Digest: digest, AskLogin: true}, func(plugins.ImageProgress) {})
+	return err == nil && got.Digest != ""
+}
+
+var errSentAgain = errors.New("the blob is sent again")
+
+// receiveBlobs asks for the blobs that this node lacks, and stages them.
+func receiveBlobs(st *rpc.Stream[msg.ImageWants, msg.ImagePart], s *image.Staged, all []images.Blob) error {
+	wanted := slices.DeleteFunc(slices.Clone(all), func(b images.Blob) bool { return s.Reuse(b.Digest) })
+	if err := st.Send(&msg.ImageWants{Blobs: wanted}); err != nil {
+		return err
+	}
+	next := func() ([]byte, error) {
+		part, err := st.Recv()
+		switch {
+		case err != nil:
+			return nil, err
+		case part.Again:
+			return nil, errSentAgain
+		case part.End:
+			return nil, io.EOF
+		}
+		return part.Data, nil
+	}
+	for len(wanted) > 0 {
+		err := s.Add(wanted[0].Digest, &msg.PartReader{Next: next})
+		if err == nil {
+			wanted = wanted[1:]
+		} else if !errors.Is(err, errSentAgain) {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Client) listHeldImages(_ context.Context, r *msg.ImagesHeldRequest) (*msg.ImagesHeldResponse, error) {
+	if r.Drop != "" {
+		if err := c.held.Drop(r.Drop); err != nil {
+			return nil, err
+		}
+	}
+	if r.SetStandby {
+		if err := c.held.SetStandby(r.Standby); err != nil {
+			return nil, err
+		}
+	}
+	blobs, err := c.held.List()
+	return &msg.ImagesHeldResponse{Blobs: blobs}, err
+}
+
+// dropOrphans deletes the blobs of images that a user has pruned by name, unless they are this cluster's. Nothing else
+// deletes such blobs, which may be all that is left of a former cluster's image.
+func (c *Client) dropOrphans(ctx context.Context, pruned []*plugins.Image) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	for _, i := range pruned {
+		if !c.held.Holds(i.Digest) {
+			continue
+		}
+		recorded, err := atServer(c, msg.ImageRecorded)(ctx, &msg.ImageRecordedRequest{NodeProof: c.imageProof(), Digest: i.Digest})
+		if err == nil && !recorded.Value {
+			err = c.held.Drop(i.Digest)
+		}
+		if err != nil {
+			c.log.Warn("the blobs of a pruned image stay", "digest", i.Digest, "error", err)
+		}
+	}
+}
+
+func (c *Client) imageProof() msg.NodeProof {
+	n := c.Node()
+	return msg.NodeProof{NodeID: n.ID, SecretID: n.SecretID}
+}
+
+// fetchImage implements alloc.Deps.FetchImage.
+func (c *Client) fetchImage(ctx context.Context, r *msg.ImageFetchRequest, report func(plugins.ImageProgress)) (digest string, err error) {
+	server := c.server()
+	if server == nil {
+		return "", model.Errorf(model.CodeUnavailable, "no server is known")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	impatience := time.AfterFunc(lookupTimeout, cancel)
+	defer impatience.Stop()
+	st, err := msg.ImageFetch.Open(ctx, server)
+	if err != nil {
+		return "", err
+	}
+	r.NodeProof = c.imageProof()
+	_ = st.Send(r) // if this fails, Recv returns the reason
+	for {
+		progress, err := st.Recv()
+		impatience.Stop()
+		if errors.Is(err, io.EOF) {
+			return digest, nil
+		}
+		if err != nil {
+			return digest, err
+		}
+		digest = progress.Digest
+		report(plugins.ImageProgress{Ref: progress.Name, Done: progress.Done, Total: progress.Total})
+	}
+}

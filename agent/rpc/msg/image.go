@@ -1,0 +1,155 @@
+package msg
+
+import (
+	"bytes"
+	"errors"
+	"io"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// Loaded images, which belong to the cluster.
+var (
+	// ImageLoad brings an archive to a node and records its images. The leader answers the first part with an empty
+	// message, or with CodeUnavailable if the cluster or the node cannot hold images yet.
+	ImageLoad   = rpc.StreamMethod[ImageLoadPart, ImagesResponse]{Name: "Image.Load", Forward: rpc.Leader, Needs: nodeWrite.Audited()}
+	ImageList   = rpc.Method[StatusRequest, ImageListResponse]{Name: "Image.List", Forward: rpc.LeaderOrStale, Needs: nodeRead}
+	ImageRemove = rpc.Method[ImageRemoveRequest, ImageRemoveResponse]{Name: "Image.Remove", Forward: rpc.Leader, Needs: nodeWrite}
+
+	// ImageFetch has a server send a task's image to its node. The first report comes at once and has the digest. The
+	// stream fails with CodeNotFound if the image is not the cluster's.
+	ImageFetch = rpc.StreamMethod[ImageFetchRequest, ImageFetchReport]{Name: "Image.Fetch", Inside: true, Needs: rpc.NodeOnly}
+	// ImageRecorded tells a node whether the cluster has a record of a digest.
+	ImageRecorded = rpc.Method[ImageRecordedRequest, BoolResponse]{
+		Name: "Image.Recorded", Forward: rpc.Leader, Idempotent: true, Inside: true, Needs: rpc.NodeOnly.Unaudited(),
+	}
+)
+
+// Calls from servers to the nodes that hold images.
+var (
+	// ClientImageImport is like ClientImageLoad, but the node also holds the blobs.
+	ClientImageImport  = rpc.StreamMethod[ImageLoadPart, ImagesImported]{Name: "Client.ImageImport", Inside: true, Needs: rpc.ServerOnly}
+	ClientImageBlob    = rpc.StreamMethod[ImageBlobRequest, ImagePart]{Name: "Client.ImageBlob", Inside: true, Needs: rpc.ServerOnly}
+	ClientImageReceive = rpc.StreamMethod[ImagePart, ImageWants]{Name: "Client.ImageReceive", Inside: true, Needs: rpc.ServerOnly}
+	ClientImagesHeld   = rpc.Method[ImagesHeldRequest, ImagesHeldResponse]{Name: "Client.ImagesHeld", Idempotent: true, Inside: true, Needs: rpc.ServerOnly}
+)
+
+// ImageListResponse lists the loaded images.
+type ImageListResponse struct {
+	QueryMeta
+	Images []*images.Status
+}
+
+// ImageRemoveRequest removes a name, or all names of a digest. Force deletes the image although jobs name it.
+type ImageRemoveRequest struct {
+	WriteOptions
+	Name  string
+	Force bool
+}
+
+// ImageRemoveResponse says what a removal did.
+type ImageRemoveResponse struct {
+	WriteMeta
+	Removal images.Removal
+}
+
+// ImageFetchRequest asks for the image of a task. Name is its digest if that is settled, and otherwise its reference.
+type ImageFetchRequest struct {
+	NodeProof
+	AllocID, Task, Name string
+}
+
+// ImageFetchReport is the progress of a fetch, in bytes.
+type ImageFetchReport struct {
+	Digest, Name string
+	Done, Total  int64
+}
+
+// ImageRecordedRequest names an image of which a node has blobs.
+type ImageRecordedRequest struct {
+	NodeProof
+	Digest string
+}
+
+// ImagesImported lists the images of an archive.
+type ImagesImported struct{ Images []ImportedImage }
+
+// ImportedImage is an image that a node has unpacked and holds. Names are only those that the archive gave it.
+type ImportedImage struct {
+	Image Image
+	Names []string
+	Blobs []images.Blob
+}
+
+// ImageBlobRequest asks a holder for one blob of an image.
+type ImageBlobRequest struct{ NodeID, Digest, Blob string }
+
+// ImageOffer begins a transfer to a node, which unpacks the image. With Hold it also keeps the blobs.
+type ImageOffer struct {
+	NodeID, Digest string
+	Names          []string
+	Blobs          []images.Blob
+	Hold           bool
+}
+
+// ImageWants answers an ImageOffer with the blobs to send, in this order.
+type ImageWants struct{ Blobs []images.Blob }
+
+// ImagePart is a piece of a transfer. End follows a blob's data. Again voids the data so far, which is then sent from
+// another source.
+type ImagePart struct {
+	Offer      *ImageOffer
+	Data       []byte
+	End, Again bool
+}
+
+// ImagesHeldRequest asks which images a node holds, after it has deleted the blobs of Drop. With SetStandby, Standby
+// replaces the digests that the node keeps for its standbys.
+type ImagesHeldRequest struct {
+	NodeID     string
+	Drop       string
+	Standby    []string
+	SetStandby bool
+}
+
+// ImagesHeldResponse has the number of blobs of each held image, by digest.
+type ImagesHeldResponse struct{ Blobs map[string]int }
+
+// ImagePartBytes is the size of the pieces in which blobs travel.
+const ImagePartBytes = 256 << 10
+
+// PartReader is an io.Reader over a stream of messages.
+type PartReader struct {
+	// Next returns the data of the next message, or io.EOF.
+	Next func() ([]byte, error)
+	rest []byte
+}
+
+// Read implements io.Reader.
+func (p *PartReader) Read(into []byte) (int, error) {
+	for len(p.rest) == 0 {
+		data, err := p.Next()
+		if errors.Is(err, io.EOF) {
+			return 0, io.EOF
+		}
+		if err != nil {
+			return 0, err
+		}
+		p.rest = data
+	}
+	n := copy(into, p.rest)
+	p.rest = p.rest[n:]
+	return n, nil
+}
+
+// ImagePartWriter is an io.Writer that sends each write as a message.
+type ImagePartWriter func(*ImagePart) error
+
+// Write implements io.Writer.
+func (send ImagePartWriter) Write(data []byte) (int, error) {
+	if err := send(&ImagePart{Data: bytes.Clone(data)}); err != nil { // messages within a process are not copied
+		return 0, err
+	}
+	return len(data), nil
+}

@@ -1,0 +1,261 @@
+package imagestore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// shortDigest is the least length of a digest's beginning that selects an image.
+const shortDigest = len("sha256:") + 12
+
+type loadStream = rpc.Stream[msg.ImagesResponse, msg.ImageLoadPart]
+
+func (s *Store) load(ctx context.Context, st *loadStream) error {
+	first, err := st.Recv()
+	if err != nil {
+		return err
+	}
+	if first.Start == nil {
+		return model.Errorf(model.CodeInvalid, "the request names no node")
+	}
+	n := s.cfg.State.Snapshot().Node(first.Start.NodeID)
+	if !isReady(n) || !understands(n) || s.writer.Gate(&fsm.PutImage{}) != nil {
+		return model.Errorf(model.CodeUnavailable, "this node cannot hold images for the cluster now")
+	}
+	s.loading.RLock()
+	defer wake.Signal(s.wake)
+	defer s.loading.RUnlock()
+	imported, err := s.importOn(ctx, n, st)
+	if err != nil {
+		return err
+	}
+	out := &msg.ImagesResponse{}
+	for _, i := range imported.Images {
+		if err := s.Record(ctx, n, i); err != nil {
+			return err
+		}
+		out.Images = append(out.Images, &i.Image)
+	}
+	return st.Send(out)
+}
+
+// importOn passes an archive on to a node.
+func (s *Store) importOn(ctx context.Context, n *model.Node, from *loadStream) (*msg.ImagesImported, error) {
+	to, err := msg.ClientImageImport.Open(ctx, s.cfg.ReadyNode(n.ID))
+	if err != nil {
+		return nil, err
+	}
+	defer to.Close()
+	if err := from.Send(&msg.ImagesResponse{}); err != nil {
+		return nil, err
+	}
+	part := &msg.ImageLoadPart{Start: &msg.ImageLoadStart{NodeID: n.ID}}
+	for to.Send(part) == nil { // otherwise Recv returns the reason
+		part, err = from.Recv()
+		if errors.Is(err, io.EOF) {
+			_ = to.CloseSend() // a broken stream shows in Recv
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return to.Recv()
+}
+
+// Record makes an image that a node holds the cluster's, and has a second node copy it. If that copy fails, the record
+// says why, and the leader goes on trying.
+func (s *Store) Record(ctx context.Context, n *model.Node, i msg.ImportedImage) error {
+	put := &fsm.PutImage{
+		Digest: i.Image.Digest, Names: seq.Map(i.Names, images.Canonical), Blobs: i.Blobs, Ports: i.Image.Ports, Volumes: i.Image.Volumes,
+		NodeID: n.ID, Arch: archOf(n),
+	}
+	if len(put.Names) == 0 {
+		put.Names = []string{put.Digest}
+	}
+	if err := s.propose(ctx, put); err != nil {
+		return err
+	}
+	if err := s.tend(ctx, put.Digest, seq.Select(containerNodes(s.cfg.State.Snapshot()), understands), false); err != nil {
+		s.cfg.Logger.Warn("a loaded image has no second copy yet", "image", put.Names[0], "error", err)
+	}
+	return nil
+}
+
+func (s *Store) current(ctx context.Context) (*state.Snapshot, error) {
+	_, err := s.cfg.Host.ReadIndex(ctx)
+	return s.cfg.State.Snapshot(), err
+}
+
+func (s *Store) recorded(ctx context.Context, r *msg.ImageRecordedRequest) (*msg.BoolResponse, error) {
+	if !s.loading.TryLock() {
+		return &msg.BoolResponse{Value: true}, nil // its record may be on its way
+	}
+	defer s.loading.Unlock()
+	snap, err := s.current(ctx)
+	return &msg.BoolResponse{Value: snap.Image(r.Digest) != nil}, err
+}
+
+func (s *Store) list(ctx context.Context, r *msg.StatusRequest) (*msg.ImageListResponse, error) {
+	if !r.AllowsStale() {
+		if _, err := s.current(ctx); err != nil {
+			return nil, err
+		}
+	}
+	snap := s.cfg.State.Snapshot()
+	out := &msg.ImageListResponse{QueryMeta: msg.QueryMeta{Index: max(snap.Index(), 1), KnownLeader: !r.AllowsStale()}}
+	all := slices.Collect(seq.Filter(snap.Images(), func(i *images.Image) bool { return !i.Removed }))
+	if len(all) == 0 {
+		return out, nil
+	}
+	slices.SortFunc(all, func(a, b *images.Image) int { return strings.Compare(a.String(), b.String()) })
+	used := users(snap)
+	for _, img := range all {
+		out.Images = append(out.Images, status(rpc.PrincipalOf(ctx), snap, img, used[img.Digest]))
+	}
+	return out, nil
+}
+
+func status(who *acl.Principal, snap *state.Snapshot, img *images.Image, jobs map[model.NamespacedID]bool) *images.Status {
+	out := &images.Status{
+		Digest: img.Digest, Names: img.PresentNames(), Size: img.Size(), LoadedAt: img.LoadedAt, BackedUp: IsSaved(snap, img),
+		Problem: unavailable(snap, img, nil),
+	}
+	if out.Problem == "" && img.Problem != "" {
+		out.Problem = fmt.Sprintf("image %s has too few copies: %s", img, img.Problem)
+	}
+	for _, n := range img.Names {
+		if !slices.Contains(out.Names, n.Ref) && !slices.Contains(out.FormerNames, n.Ref) {
+			out.FormerNames = append(out.FormerNames, n.Ref)
+		}
+	}
+	for _, id := range img.Holders {
+		if n := snap.Node(id); n != nil {
+			out.Holders = append(out.Holders, images.Holder{ID: id, Name: n.Name, Status: n.Status})
+		}
+	}
+	slices.SortFunc(out.Holders, func(a, b images.Holder) int { return strings.Compare(a.Name, b.Name) })
+	for job := range jobs {
+		if who.May(acl.Namespace, job.Namespace, acl.ReadJob) {
+			out.Jobs = append(out.Jobs, job.Namespace+"/"+job.ID)
+		} else {
+			out.HiddenJobs++
+		}
+	}
+	slices.Sort(out.Jobs)
+	return out
+}
+
+// removals returns what removing a name or a digest takes from which image. A name also selects the nameless
+// images that had it.
+func removals(snap *state.Snapshot, r *msg.ImageRemoveRequest) (out []*fsm.RemoveImage) {
+	name := images.Canonical(r.Name)
+	for img := range snap.Images() {
+		present := img.PresentNames()
+		had := slices.ContainsFunc(img.Names, func(n images.Name) bool { return n.Ref == name })
+		switch {
+		case img.Removed:
+		case img.Digest == name || len(r.Name) >= shortDigest && strings.HasPrefix(img.Digest, r.Name):
+			out = append(out, &fsm.RemoveImage{Digest: img.Digest, Names: present})
+		case slices.Contains(present, name):
+			out = append(out, &fsm.RemoveImage{Digest: img.Digest, Names: []string{name}})
+		case had && len(present) == 0:
+			out = append(out, &fsm.RemoveImage{Digest: img.Digest})
+		}
+	}
+	return out
+}
+
+// checkUnused refuses to remove a name that a job has now, because its next version would not find the image.
+func checkUnused(who *acl.Principal, snap *state.Snapshot, names []string) error {
+	for job := range snap.Jobs(state.Range{}) {
+		if job.Status == model.JobStatusDead && !job.Stop && !job.IsTemplate() { // it has run to its end
+			continue
+		}
+		for _, name := range names {
+			if !seq.Any(images.Refs(job), func(ref string) bool { return images.Matches(ref, name) }) {
+				continue
+			}
+			user := "a job of another namespace"
+			if who.May(acl.Namespace, job.Namespace, acl.ReadJob) {
+				user = fmt.Sprintf("job %q in namespace %q", job.ID, job.Namespace)
+			}
+			return model.Errorf(model.CodeConflict, "image %s is used by %s: change or purge that job first, or remove the image with -force", name, user)
+		}
+	}
+	return nil
+}
+
+func (s *Store) remove(ctx context.Context, r *msg.ImageRemoveRequest) (*msg.ImageRemoveResponse, error) {
+	snap, err := s.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	who, list := rpc.PrincipalOf(ctx), removals(snap, r)
+	if len(list) == 0 {
+		return nil, model.Errorf(model.CodeNotFound, "the cluster holds no image %.300q: see steppe image list. steppe image prune removes those that only nodes have", r.Name)
+	}
+	for _, c := range list {
+		if err := checkUnused(who, snap, c.Names); err != nil && !r.Force {
+			return nil, err
+		}
+	}
+	used := users(snap)
+	out := &msg.ImageRemoveResponse{}
+	for _, c := range list {
+		nameless := len(c.Names) == len(snap.Image(c.Digest).PresentNames())
+		c.Erase = nameless && (r.Force || used[c.Digest] == nil)
+		if err := s.propose(ctx, c); err != nil {
+			return nil, err
+		}
+		now := s.cfg.State.Snapshot()
+		out.Index = now.Index()
+		if c.Erase {
+			out.Removal.Deleted = append(out.Removal.Deleted, c.Digest)
+			s.evict(ctx, now, c.Digest)
+			continue
+		}
+		out.Removal.Kept = append(out.Removal.Kept, status(who, now, cmp.Or(now.Image(c.Digest), snap.Image(c.Digest)), used[c.Digest]))
+		for _, name := range c.Names {
+			s.evict(ctx, now, name)
+		}
+	}
+	return out, nil
+}
+
+// evict takes a name or digest out of the nodes' caches, where new jobs would still find it.
+func (s *Store) evict(ctx context.Context, snap *state.Snapshot, name string) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	var g errgroup.Group
+	g.SetLimit(nodesAtOnce)
+	for _, n := range containerNodes(snap) {
+		g.Go(func() error {
+			_, err := msg.ClientImagePrune.Call(ctx, s.cfg.Node(n.ID), &msg.ImagePruneRequest{NodeID: n.ID, Names: []string{name}})
+			if err == nil || model.CodeOf(err) == model.CodeNotFound {
+				return nil
+			}
+			return nodeError(n, err)
+		})
+	}
+	if err := g.Wait(); err != nil {
+		s.cfg.Logger.Info("a removed image stays in a node's cache for now", "image", name, "reason", err)
+	}
+}

@@ -1,0 +1,138 @@
+// Package imagestore keeps the images that belong to the cluster: it records what users load, has two nodes hold each
+// image, and brings images to the nodes that need them.
+//
+//	holder, or else the backups ──blobs──► any server ──► node
+//
+// Contract and invariants:
+//
+//   - Only an operator's load makes a record or moves a name. Images that a job pulled with its credentials, or loaded
+//     from its own archive, never leave their node.
+//   - A node gets an image for a task only if it runs that task, and the task names the image.
+//   - Server and node each check every blob against its digest.
+//   - A node deletes blobs only when it is told to: after the other copies have been read and checked, or after the
+//     image has lost its last name and its last job version.
+//
+// Example:
+//
+//	store := imagestore.New(cfg)
+//	store.Register(srv)
+//	go store.Lead(ctx) // while this server leads
+package imagestore
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+const (
+	// callTimeout bounds a call to a node that moves no blobs.
+	callTimeout = 10 * time.Second
+	// nodesAtOnce bounds the nodes that get such a call at a time.
+	nodesAtOnce = 16
+	// leastPause separates the leader's passes, however often the state changes.
+	leastPause = time.Second
+)
+
+// Host is the Raft host.
+type Host interface {
+	loop.Proposer
+	ReadIndex(ctx context.Context) (uint64, error)
+}
+
+// Config is what a Store needs. All fields are required.
+type Config struct {
+	State *state.Store
+	Host  Host
+	// Node returns a caller that fails at once if the node is not connected. That of ReadyNode waits a moment.
+	Node, ReadyNode func(id string) rpc.Caller
+	// Saved reads a blob from the backups, until ctx ends.
+	Saved func(ctx context.Context, blob images.Blob) (io.Reader, error)
+	// Pull has a node get the image of a task, with the given digest unless that is empty. It returns the digest.
+	Pull   func(ctx context.Context, nodeID string, a *model.Allocation, t *model.Task, digest string) (string, error)
+	Logger *slog.Logger
+}
+
+// Store answers the calls about loaded images, and does the leader's work.
+type Store struct {
+	cfg    Config
+	writer proposal.Writer
+	wake   chan struct{}
+
+	// loading is shared by loads, and held alone while a node deletes blobs. Otherwise a node could be recorded as the
+	// holder of what it has just deleted.
+	loading sync.RWMutex
+	// copying is held, by digest, while an image's holders are changed.
+	copying keylock.Set[string]
+	// surveys has, by node ID, the survey at which the node last said what it holds.
+	surveys sync.Map
+	// unprepared says, by images.JobKey, why a standby's node lacks an image.
+	unprepared atomic.Pointer[map[string]string]
+	declared   declaredVolumes
+}
+
+// New makes a Store.
+func New(cfg Config) *Store {
+	return &Store{cfg: cfg, writer: proposal.Writer{Store: cfg.State, Proposer: cfg.Host}, wake: make(chan struct{}, 1)}
+}
+
+// Register adds the handlers to srv.
+func (s *Store) Register(srv *rpc.Server) {
+	rpc.HandleStream(srv, msg.ImageLoad, s.load)
+	rpc.HandleStream(srv, msg.ImageFetch, s.fetch)
+	rpc.Handle(srv, msg.ImageList, s.list)
+	rpc.Handle(srv, msg.ImageRemove, s.remove)
+	rpc.Handle(srv, msg.ImageRecorded, s.recorded)
+}
+
+// Lead repairs and collects images, and prepares the nodes of standbys, until ctx ends with the leader's term.
+func (s *Store) Lead(ctx context.Context) {
+	defer s.surveys.Clear()
+	defer s.unprepared.Store(nil)
+	standbys := &standbys{Store: s, nodes: map[string]*standbyNode{}}
+	loop.RunTasks(ctx, s.cfg.State, s.cfg.Logger,
+		loop.Task{
+			Run: paced(s.keep), Tables: []state.Table{state.TableImages, state.TableNodes, state.TableBackupConfig},
+			Interval: time.Minute, Wake: s.wake, Failure: "cannot keep the copies of loaded images: see steppe image list",
+		},
+		loop.Task{
+			Run: paced(standbys.prepare), Tables: []state.Table{state.TableVolumeCopies, state.TableDeployments},
+			Interval: time.Minute, Failure: "the node of a standby lacks an image",
+		})
+}
+
+func paced(run func(context.Context) error) func(context.Context) error {
+	var last time.Time
+	return func(ctx context.Context) error {
+		if !wake.Sleep(ctx, time.Until(last.Add(leastPause))) {
+			return nil
+		}
+		defer func() { last = time.Now() }()
+		return run(ctx)
+	}
+}
+
+func (s *Store) propose(ctx context.Context, body fsm.Body) error {
+	_, err := s.writer.Propose(ctx, "", body)
+	return err
+}
+
+func (s *Store) askHeld(ctx context.Context, r *msg.ImagesHeldRequest) (*msg.ImagesHeldResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return msg.ClientImagesHeld.Call(ctx, s.cfg.Node(r.NodeID), r)
+}

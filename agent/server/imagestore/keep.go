@@ -1,0 +1,274 @@
+package imagestore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/crc32"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+const (
+	// surveyEvery is how often holders are asked whether they still have their images.
+	surveyEvery = 10 * time.Minute
+	// maxRefusals is how many nodes may fail to take an image in one pass.
+	maxRefusals = 3
+	// A copy is given up after copyTimeout plus the time that it takes at slowestRate, in bytes per second.
+	copyTimeout = 10 * time.Minute
+	slowestRate = 256 << 10
+)
+
+// survey is a node's last answer about what it holds. readySince is its StatusUpdatedAt at that time.
+type survey struct {
+	at         time.Time
+	readySince int64
+}
+
+// keep is one pass over all images.
+func (s *Store) keep(ctx context.Context) error {
+	if !seq.Any(s.cfg.State.Snapshot().Images(), func(*images.Image) bool { return true }) {
+		return nil
+	}
+	failure := s.collect(ctx)
+	nodes, silence := s.reachable(ctx)
+	for img := range s.cfg.State.Snapshot().Images() {
+		failure = cmp.Or(failure, s.tend(ctx, img.Digest, nodes, true))
+	}
+	return cmp.Or(failure, silence)
+}
+
+// collect gives up the images that have no name, and that no job can run any more.
+func (s *Store) collect(ctx context.Context) error {
+	snap := s.cfg.State.Snapshot()
+	used := sync.OnceValue(func() map[string]map[model.NamespacedID]bool { return users(snap) })
+	for img := range snap.Images() {
+		if img.Removed || len(img.PresentNames()) > 0 || used()[img.Digest] != nil || snap.SchedulerConfig().RestoreHold {
+			continue
+		}
+		if err := s.propose(ctx, &fsm.RemoveImage{Digest: img.Digest, Erase: true, IfIndex: img.ModifyIndex}); err != nil {
+			return err
+		}
+		s.cfg.Logger.Info("removing a loaded image that has lost its name, and that no version of a job needs", "image", img.String())
+	}
+	return nil
+}
+
+// reachable returns the nodes that can hold images and have said what they hold. The error is that of one that has not.
+func (s *Store) reachable(ctx context.Context) ([]*model.Node, error) {
+	snap := s.cfg.State.Snapshot()
+	holders := map[string]bool{}
+	for img := range snap.Images() {
+		for _, id := range img.Holders {
+			holders[id] = true
+		}
+	}
+	nodes := seq.Select(containerNodes(snap), understands)
+	var g errgroup.Group
+	g.SetLimit(nodesAtOnce)
+	for i, n := range nodes {
+		value, _ := s.surveys.Load(n.ID)
+		last, known := value.(survey)
+		if known && last.readySince == n.StatusUpdatedAt && (!holders[n.ID] || time.Since(last.at) < surveyEvery) {
+			continue
+		}
+		g.Go(func() error {
+			if err := s.survey(ctx, n); err != nil {
+				nodes[i] = nil
+				return nodeError(n, err)
+			}
+			return nil
+		})
+	}
+	err := g.Wait()
+	return seq.Select(nodes, isReady), err
+}
+
+// survey corrects the records by what a node has on its disk. It may have lost images, or have come back with them
+// under a new ID.
+func (s *Store) survey(ctx context.Context, n *model.Node) error {
+	before := s.cfg.State.Snapshot() // a later state may have loads that the answer lacks
+	held, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: n.ID})
+	if err != nil {
+		return err
+	}
+	for img := range before.Images() {
+		whole, listed := held.Blobs[img.Digest] >= len(img.Blobs), slices.Contains(img.Holders, n.ID)
+		switch {
+		case whole && !listed:
+			err = s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, AddHolder: n.ID})
+		case !whole && listed && !img.Removed:
+			err = s.mend(ctx, img, n)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	s.surveys.Store(n.ID, survey{at: time.Now(), readySince: n.StatusUpdatedAt})
+	return nil
+}
+
+// mend completes a holder's copy, or else takes the node off the record.
+func (s *Store) mend(ctx context.Context, img *images.Image, n *model.Node) error {
+	s.cfg.Logger.Warn("a node lacks a part of a loaded image that it should hold", "node", n.Name, "image", img.String())
+	if s.hold(ctx, img, n) == nil {
+		return nil
+	}
+	return s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, DropHolder: n.ID})
+}
+
+// ranked orders nodes by how well they suit as holders: those that are not about to leave, then those that have the
+// image, then those of a pool that has it. A hash spreads the images over the rest.
+func ranked(snap *state.Snapshot, img *images.Image, nodes []*model.Node) []*model.Node {
+	pools := map[string]bool{}
+	for _, id := range img.Holders {
+		if n := snap.Node(id); n != nil {
+			pools[n.NodePool] = true
+		}
+	}
+	ranks := make(map[*model.Node]uint64, len(nodes))
+	for _, n := range nodes {
+		var rank uint64
+		for _, flaw := range []bool{!n.Ready(), !slices.Contains(img.Holders, n.ID), n.DiskProblem() != "", !pools[n.NodePool]} {
+			rank <<= 1
+			if flaw {
+				rank++
+			}
+		}
+		ranks[n] = rank<<32 | uint64(crc32.ChecksumIEEE([]byte(n.ID+img.Digest)))
+	}
+	return slices.SortedFunc(slices.Values(nodes), func(a, b *model.Node) int { return cmp.Compare(ranks[a], ranks[b]) })
+}
+
+// tend has the best nodes hold an image. With trim, the other holders then delete it.
+func (s *Store) tend(ctx context.Context, digest string, nodes []*model.Node, trim bool) error {
+	unlock, err := s.copying.Lock(ctx, digest)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	snap := s.cfg.State.Snapshot()
+	img := snap.Image(digest)
+	if img == nil {
+		return nil
+	}
+	var chosen []*model.Node
+	var failure error
+	if !img.Removed {
+		chosen, failure = s.replicate(ctx, snap, img, nodes)
+	}
+	problem := ""
+	if failure != nil {
+		problem = alert.Line(failure.Error(), alert.MaxText)
+	}
+	// Only the first failure is recorded, since each write starts another pass.
+	if (problem == "") != (img.Problem == "") && ctx.Err() == nil {
+		failure = cmp.Or(failure, s.propose(ctx, &fsm.TrackImage{Digest: digest, Problem: &problem}))
+	}
+	if trim {
+		failure = cmp.Or(failure, s.trim(ctx, img, chosen))
+	}
+	return failure
+}
+
+// replicate returns the nodes that hold the image and should go on doing so.
+func (s *Store) replicate(ctx context.Context, snap *state.Snapshot, img *images.Image, nodes []*model.Node) (chosen []*model.Node, failure error) {
+	settled := seq.Select(nodes, func(n *model.Node) bool { return n.Ready() && slices.Contains(img.Holders, n.ID) })
+	if len(settled) >= images.Copies {
+		nodes = settled
+	}
+	refusals := 0
+	for _, n := range ranked(snap, img, nodes) {
+		var err error
+		if !slices.Contains(img.Holders, n.ID) {
+			err = s.hold(ctx, img, n)
+		}
+		switch {
+		case errors.As(err, new(noSource)):
+			return chosen, err
+		case err != nil:
+			failure = cmp.Or(failure, nodeError(n, err))
+			refusals++
+		default:
+			chosen = append(chosen, n)
+		}
+		if len(chosen) == images.Copies {
+			return chosen, nil
+		}
+		if refusals == maxRefusals {
+			break
+		}
+	}
+	return chosen, failure
+}
+
+// hold has a node check the blobs that it has of an image and receive the others, and records it as a holder.
+func (s *Store) hold(ctx context.Context, img *images.Image, n *model.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, copyTimeout+time.Duration(img.Size()/slowestRate)*time.Second)
+	defer cancel()
+	offer := offerOf(img, n)
+	offer.Hold = true
+	if err := s.send(ctx, s.cfg.Node(n.ID), offer, img, func(int64) {}); err != nil || slices.Contains(img.Holders, n.ID) {
+		return err
+	}
+	return s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, AddHolder: n.ID})
+}
+
+// trim forgets the holders that have left the cluster, and has the surplus ones delete their blobs. One that is down
+// stays on record.
+func (s *Store) trim(ctx context.Context, img *images.Image, chosen []*model.Node) error {
+	var surplus []string
+	for _, id := range img.Holders {
+		switch n := s.cfg.State.Snapshot().Node(id); {
+		case n == nil:
+			if err := s.propose(ctx, &fsm.TrackImage{Digest: img.Digest, DropHolder: id}); err != nil {
+				return err
+			}
+		case isReady(n) && !slices.ContainsFunc(chosen, func(c *model.Node) bool { return c.ID == id }):
+			if _, answers := s.surveys.Load(id); answers {
+				surplus = append(surplus, id)
+			}
+		}
+	}
+	if len(surplus) == 0 || !img.Removed && len(chosen) < images.Copies || !s.loading.TryLock() {
+		return nil // the end of a load starts another pass
+	}
+	defer s.loading.Unlock()
+	now := s.cfg.State.Snapshot().Image(img.Digest)
+	if now == nil || now.Removed != img.Removed {
+		return nil
+	}
+	for _, n := range chosen {
+		if err := s.hold(ctx, now, n); err != nil {
+			return nodeError(n, err)
+		}
+	}
+	for _, id := range surplus {
+		if err := s.drop(ctx, img.Digest, id); err != nil {
+			s.surveys.Delete(id)
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) drop(ctx context.Context, digest, nodeID string) error {
+	if _, err := s.cfg.Host.ReadIndex(ctx); err != nil { // a new leader may have chosen other holders
+		return err
+	}
+	if _, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: nodeID, Drop: digest}); err != nil {
+		return err
+	}
+	return s.propose(ctx, &fsm.TrackImage{Digest: digest, DropHolder: nodeID})
+}

@@ -1,0 +1,155 @@
+package imagestore
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
+)
+
+// maxSiblings bounds how many instances are searched for the image that they run. If none of that many has reported
+// one, they have all just been placed.
+const maxSiblings = 32
+
+func archOf(n *model.Node) string { return n.Attributes["cpu.arch"] }
+
+func isReady(n *model.Node) bool { return n != nil && n.Status == model.NodeStatusReady }
+
+// understands reports whether a node's agent is new enough to hold and receive images.
+func understands(n *model.Node) bool {
+	if n == nil {
+		return false
+	}
+	level, _ := strconv.Atoi(n.Attributes[model.AttrLevel])
+	return feature.Level(level) >= feature.Keeping
+}
+
+// containerNodes returns the ready nodes that run containers.
+func containerNodes(snap *state.Snapshot) []*model.Node {
+	return slices.Collect(seq.Filter(snap.Nodes(state.Range{}), func(n *model.Node) bool {
+		d := n.Drivers[footprint.Container]
+		return isReady(n) && d != nil && d.Healthy
+	}))
+}
+
+// Digest returns the image that a task of an allocation must run on a node, or "" if its name decides there. That is
+// the one that instances of the same job version run, or else the loaded image that the version names.
+func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID string) string {
+	if t.Config["image"] == nil {
+		return ""
+	}
+	asked := 0
+	for other := range snap.AllocsByJob(a.Namespace, a.JobID) {
+		if other.JobVersion != a.JobVersion || other.TaskGroup != a.TaskGroup || other.Job != nil && other.Job.CreateIndex != a.Job.CreateIndex {
+			continue
+		}
+		if ran := other.TaskStates[t.Name]; ran != nil && ran.Image != "" {
+			return ran.Image
+		}
+		asked++
+		if asked > maxSiblings {
+			break
+		}
+	}
+	if n := snap.Node(nodeID); understands(n) {
+		if img := images.Resolve(snap.Images(), images.Ref(a.Job, a.Job.Group(a.TaskGroup), t), a.Job, archOf(n)); img != nil {
+			return img.Digest
+		}
+	}
+	return ""
+}
+
+// users returns, by digest, the jobs with a kept version that names a loaded image, or an instance that ran it.
+func users(snap *state.Snapshot) map[string]map[model.NamespacedID]bool {
+	out := map[string]map[model.NamespacedID]bool{}
+	add := func(digest, namespace, id string) {
+		if out[digest] == nil {
+			out[digest] = map[model.NamespacedID]bool{}
+		}
+		out[digest][model.NamespacedID{Namespace: namespace, ID: id}] = true
+	}
+	all := slices.Values(slices.Collect(snap.Images()))
+	addVersion := func(job *model.Job) {
+		for img := range images.NamedBy(all, job) {
+			add(img.Digest, job.Namespace, job.ID)
+		}
+	}
+	for job := range snap.Jobs(state.Range{}) {
+		for version := range snap.JobVersions(job.Namespace, job.ID) {
+			addVersion(version)
+		}
+	}
+	for version := range snap.TrashedJobs() {
+		addVersion(version)
+	}
+	for a := range snap.Allocs(state.Range{}) {
+		for _, t := range a.TaskStates {
+			if t.Image != "" && snap.Image(t.Image) != nil {
+				add(t.Image, a.Namespace, a.JobID)
+			}
+		}
+	}
+	return out
+}
+
+// IsSaved reports whether the present address of backups has an image.
+func IsSaved(snap *state.Snapshot, img *images.Image) bool {
+	c := snap.BackupConfig()
+	return c != nil && img.SavedTo == c.Destination.String()
+}
+
+const loadAgain = "load the same archive again with steppe image load, or load a new build and run a new version of the job"
+
+// unavailable says that no node could get an image if the nodes in lost were down, and names the remedy. It returns ""
+// if a holder or the backups have the image.
+func unavailable(snap *state.Snapshot, img *images.Image, lost []string) string {
+	var down []string
+	for _, id := range img.Holders {
+		switch n := snap.Node(id); {
+		case isReady(n) && !slices.Contains(lost, id):
+			return ""
+		case n != nil:
+			down = append(down, n.Name)
+		}
+	}
+	slices.Sort(down)
+	switch {
+	case IsSaved(snap, img):
+		return ""
+	case len(down) == 0:
+		return fmt.Sprintf("the loaded image %s is gone, because no node holds it and no backup has it: %s", img, loadAgain)
+	}
+	return fmt.Sprintf("the loaded image %s is in no backup, and the nodes that hold it are down (%s): bring one back, or %s",
+		img, strings.Join(down, ", "), loadAgain)
+}
+
+// Unrecorded returns the images of a job that no registry has, going by their names, and that the cluster does not hold.
+func Unrecorded(snap *state.Snapshot, job *model.Job) (refs []string) {
+	for ref := range images.Refs(job) {
+		local := strings.HasPrefix(ref, "localhost/") && !strings.Contains(ref, "${")
+		if local && images.Resolve(snap.Images(), ref, job, "") == nil && !slices.Contains(refs, ref) {
+			refs = append(refs, ref)
+		}
+	}
+	return refs
+}
+
+// Missing says which images of a job a node could not get if the nodes in lost were down, with the remedies.
+func Missing(snap *state.Snapshot, job *model.Job, lost []string) (out []string) {
+	for img := range images.NamedBy(snap.Images(), job) {
+		if why := unavailable(snap, img, lost); why != "" && !slices.Contains(out, why) {
+			out = append(out, why)
+		}
+	}
+	for _, ref := range Unrecorded(snap, job) {
+		out = append(out, fmt.Sprintf("the cluster does not hold the image %s, so only a node that has it already can start it: load it with steppe image load", ref))
+	}
+	return out
+}

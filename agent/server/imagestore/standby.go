@@ -1,0 +1,187 @@
+package imagestore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+const (
+	// recheckEvery is how often a standby's node is asked whether it still has an image.
+	recheckEvery = time.Hour
+	// pullRetry is the pause after a failed pull. It doubles up to maxPullRetry, because registries count attempts.
+	pullRetry    = 5 * time.Second
+	maxPullRetry = 5 * time.Minute
+	// pullTimeout lets other standbys have their turn. The next attempt keeps the layers that were complete.
+	pullTimeout = 30 * time.Minute
+)
+
+// standbys has the nodes of standbys get and keep the images of the jobs that would start there. It lasts one term.
+type standbys struct {
+	*Store
+	nodes map[string]*standbyNode
+}
+
+// standbyNode is what a node has been asked to keep.
+type standbyNode struct {
+	pulls map[need]*pull
+	// told is false while the node's list of digests is out of date.
+	told bool
+}
+
+// need is an image that a task of a job version would run.
+type need struct {
+	job, group, task, digest string
+	jobIndex                 uint64
+}
+
+type pull struct {
+	alloc *model.Allocation
+	task  *model.Task
+
+	digest string
+	err    error
+	due    time.Time
+	pause  time.Duration
+}
+
+// needs returns, by node, the images of the jobs whose standbys it has.
+func needs(snap *state.Snapshot) map[string]map[need]*pull {
+	out := map[string]map[need]*pull{}
+	for row := range snap.AllVolumeCopies() {
+		v := snap.Volume(row.VolumeID)
+		if v == nil || row.Standby == nil || row.Standby.NodeID == "" {
+			continue
+		}
+		nodeID := row.Standby.NodeID
+		if out[nodeID] == nil {
+			out[nodeID] = map[need]*pull{}
+		}
+		for _, u := range copies.Together(snap, v).Users {
+			a := successor(u, nodeID)
+			for _, t := range u.Group.Tasks {
+				if archive, _ := t.Config["load"].(string); t.Config["image"] == nil || archive != "" {
+					continue
+				}
+				key := need{job: images.JobKey(u.Job), jobIndex: u.Job.JobModifyIndex, group: u.Group.Name, task: t.Name, digest: Digest(snap, a, t, nodeID)}
+				out[nodeID][key] = &pull{alloc: a, task: t}
+				if snap.Image(key.digest) == nil { // the next version of the job will ask the node for the tag
+					key.digest = ""
+					out[nodeID][key] = &pull{alloc: a, task: t}
+				}
+			}
+		}
+	}
+	return out
+}
+
+// successor describes the instance that would start on a node. An idle or stopped job has none to copy.
+func successor(u copies.User, nodeID string) *model.Allocation {
+	return &model.Allocation{
+		ID: proposal.ID("standby", images.JobKey(u.Job), u.Group.Name), Name: model.AllocName(u.Job.ID, u.Group.Name, 0), NodeID: nodeID,
+		Namespace: u.Job.Namespace, JobID: u.Job.ID, Job: u.Job, JobVersion: u.Job.Version, TaskGroup: u.Group.Name,
+	}
+}
+
+func (s *standbys) prepare(ctx context.Context) error {
+	snap := s.cfg.State.Snapshot()
+	wanted := needs(snap)
+	for id := range wanted {
+		s.nodes[id] = cmp.Or(s.nodes[id], &standbyNode{})
+	}
+	var g errgroup.Group
+	g.SetLimit(nodesAtOnce)
+	for id, node := range s.nodes {
+		node.want(wanted[id])
+		switch n := snap.Node(id); {
+		case n == nil || len(node.pulls) == 0 && node.told:
+			delete(s.nodes, id)
+		case isReady(n):
+			g.Go(func() error { return s.prepareNode(ctx, n, node) })
+		}
+	}
+	failure := g.Wait()
+	problems := map[string]string{}
+	for _, node := range s.nodes {
+		for key, p := range node.pulls {
+			if p.err != nil {
+				problems[key.job] = fmt.Sprintf("the node of its standby lacks the image of task %q, which a promotion would wait for: %v", key.task, p.err)
+			}
+		}
+	}
+	s.unprepared.Store(&problems)
+	if len(problems) > 0 {
+		job := slices.Min(slices.Collect(maps.Keys(problems)))
+		return errors.Join(failure, fmt.Errorf("job %s: %s", job, problems[job]))
+	}
+	return failure
+}
+
+// want replaces the node's pulls, and keeps the outcome of those that it had.
+func (n *standbyNode) want(pulls map[need]*pull) {
+	for key, p := range n.pulls {
+		if pulls[key] == nil {
+			n.told = false
+		} else {
+			pulls[key] = p
+		}
+	}
+	n.pulls = pulls
+}
+
+func (s *standbys) prepareNode(ctx context.Context, n *model.Node, node *standbyNode) error {
+	var digests []string
+	for key, p := range node.pulls {
+		if !time.Now().Before(p.due) {
+			s.attempt(ctx, n.ID, key, p)
+			node.told = false
+		}
+		if digest := cmp.Or(p.digest, key.digest); digest != "" {
+			digests = append(digests, digest)
+		}
+	}
+	if !node.told && understands(n) { // an older node keeps the images because each check counts as a use
+		if _, err := s.askHeld(ctx, &msg.ImagesHeldRequest{NodeID: n.ID, Standby: digests, SetStandby: true}); err != nil {
+			return nodeError(n, err)
+		}
+	}
+	node.told = true
+	return nil
+}
+
+func (s *standbys) attempt(ctx context.Context, nodeID string, key need, p *pull) {
+	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
+	defer cancel()
+	digest, err := s.cfg.Pull(ctx, nodeID, p.alloc, p.task, cmp.Or(key.digest, p.digest))
+	p.err = err
+	if err != nil {
+		p.pause = min(max(2*p.pause, pullRetry), maxPullRetry)
+		p.due = time.Now().Add(p.pause)
+		return
+	}
+	p.digest = digest
+	p.pause = 0
+	p.due = time.Now().Add(recheckEvery)
+}
+
+// Explain says which images would keep a job from starting, now or after a promotion.
+func (s *Store) Explain(snap *state.Snapshot, job *model.Job) []string {
+	notes := Missing(snap, job, nil)
+	if problems := s.unprepared.Load(); problems != nil && (*problems)[images.JobKey(job)] != "" {
+		notes = append(notes, (*problems)[images.JobKey(job)])
+	}
+	return notes
+}

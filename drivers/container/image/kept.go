@@ -1,0 +1,73 @@
+package image
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/internal/durable"
+)
+
+// The agent and the driver are two processes, and the driver runs only now and then. So the agent says in files which
+// images are more than a cache.
+
+const (
+	cachedDir   = "cached"
+	standbyFile = "standby"
+	// standbyLasts ends a list that nobody renews, as after its standby was dropped while this node was away.
+	standbyLasts = 30 * 24 * time.Hour
+)
+
+func cachedMark(dir, digest string) string { return filepath.Join(dir, cachedDir, fileOf(digest)) }
+
+// MarkCached lets the Store treat a loaded image like a pulled one, because other nodes answer for it. It does nothing
+// for an image that this node holds, or has not unpacked.
+func (h *Holder) MarkCached(digest string) error {
+	if _, err := os.Stat(filepath.Join(h.dir, "images", fileOf(digest)+recordSuffix)); err != nil || h.Holds(digest) {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Join(h.dir, cachedDir), 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(cachedMark(h.dir, digest), nil, 0o600)
+}
+
+// SetStandby replaces the list of images that the Store keeps because jobs would need them after a promotion.
+func (h *Holder) SetStandby(digests []string) error {
+	path := filepath.Join(h.dir, standbyFile)
+	if len(digests) == 0 {
+		return removeFile(path)
+	}
+	return durable.WriteFile(path, []byte(strings.Join(digests, "\n")), 0o600)
+}
+
+func (s *Store) standby() []string {
+	info, err := os.Stat(s.path(standbyFile))
+	if err != nil || time.Since(info.ModTime()) > standbyLasts {
+		return nil
+	}
+	text, err := os.ReadFile(s.path(standbyFile))
+	if err != nil {
+		s.o.Log.Warn("cannot read which images standbys need", "error", err)
+	}
+	return strings.Fields(string(text))
+}
+
+// disposable returns the images that may go without being named. Those that an operator loaded may be the only copy,
+// so they stay unless the agent has said otherwise.
+func (s *Store) disposable() ([]*Image, error) {
+	all, err := s.List()
+	standby := s.standby()
+	return slices.DeleteFunc(all, func(i *Image) bool {
+		if len(i.Users) > 0 || slices.Contains(standby, i.Digest) {
+			return true
+		}
+		if !i.Loaded || i.audience.Access == restricted { // a task loads its own archive at each start
+			return false
+		}
+		_, err := os.Stat(cachedMark(s.o.Dir, i.Digest))
+		return err != nil
+	}), err
+}

@@ -1,0 +1,106 @@
+package faults
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// awaitHolders waits until so many ready nodes hold the only loaded image, and returns the machines that do not.
+func (m *machines) awaitHolders(want int) (others []*Agent) {
+	m.t.Helper()
+	m.Await("the image has its holders", Patience, func() error {
+		list, err := m.server.API.Images().Loaded(short())
+		if err != nil || len(list) != 1 {
+			return fmt.Errorf("%d images, want 1: %v", len(list), err)
+		}
+		if len(list[0].Holders) != want {
+			return fmt.Errorf("image = %+v, want %d holders", list[0], want)
+		}
+		others = slices.DeleteFunc(slices.Clone(m.all), func(a *Agent) bool {
+			return slices.ContainsFunc(list[0].Holders, func(h images.Holder) bool { return h.Name == a.Name })
+		})
+		return nil
+	})
+	return others
+}
+
+func servesPage(port string) error {
+	client := http.Client{Timeout: Patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	resp, err := client.Get("http://127.0.0.1:" + port + "/shop")
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if body, err := io.ReadAll(resp.Body); string(body) != "page /shop\n" {
+		return fmt.Errorf("body = %q (%v), want the page", body, err)
+	}
+	return nil
+}
+
+func TestLoadedImageOutlivesAllMachines(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("containers need root")
+	}
+	t.Parallel()
+	program := filepath.Join(t.TempDir(), "guest")
+	build := exec.Command("go", "build", "-ldflags=-s", "-o", program, "../e2e/testdata/guest")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	must(0, WriteImage(program+".tar", "localhost/shop:1", program))
+	old, next := newMachines(t), newMachines(t)
+	old.environment = []string{"AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret", "AWS_REGION=here", "AWS_ENDPOINT_URL=" + fakeS3(t)}
+	next.environment = old.environment
+	old.init(old.all[0])
+	awaitOutput(old.Site, old.server, "localhost/shop:1", "image", "load", program+".tar")
+	must(0, os.Remove(program+".tar"))
+
+	t.Log("of two new machines one becomes a holder, and the other fetches the image for a task")
+	old.joinOthers()
+	other := old.awaitHolders(images.Copies)[0]
+	var holders []string
+	for _, a := range slices.DeleteFunc(slices.Clone(old.all), func(a *Agent) bool { return a == other }) {
+		holders = append(holders, "-lose", a.Name)
+	}
+	free := must(net.Listen("tcp", ":0"))
+	port := fmt.Sprint(free.Addr().(*net.TCPAddr).Port)
+	must(0, free.Close())
+	job := old.Script("shop", model.JobTypeService, "docker", 1, "")
+	job.Constraints = []*model.Constraint{{LTarget: "${node.unique.name}", Operand: "=", RTarget: other.Name}}
+	task := job.TaskGroups[0].Tasks[0]
+	task.Config = map[string]any{"image": "localhost/shop:1", "network_mode": "host", "command": "guest", "args": []string{"page", port}}
+	task.Resources.MemoryMB = 64
+	old.server.Register(job)
+	old.Await("the app serves", Patience, func() error { return servesPage(port) })
+	old.says(old.server, true, "steppe image load", append([]string{"whatif"}, holders...)...)
+
+	keyFile := filepath.Join(next.dir, "backup.key")
+	must(0, os.WriteFile(keyFile, []byte(printedKey(must(old.server.CLI("backup", "init", bucket)))), 0o600))
+	must(old.server.CLI("backup", "run"))
+	old.says(old.server, true, "are whole", "backup", "verify")
+
+	t.Log("all machines are lost, and one new one has only the bucket")
+	for _, a := range old.all {
+		old.kill(a)
+	}
+	must(0, old.killAll())
+	if servesPage(port) == nil {
+		t.Fatal("the app has survived its machine")
+	}
+	next.init(next.all[slices.Index(old.all, other)], "-restore", bucket, "-key-file", keyFile)
+	must(next.server.CLI("backup", "release", "-yes"))
+	next.Await("the app serves again", Patience, func() error { return servesPage(port) })
+	next.awaitHolders(1)
+	must(next.server.CLI("job", "stop", "shop"))
+}
