@@ -55,8 +55,8 @@ func (w *gcWorld) collect(now time.Time, cfg GCConfig) {
 		if err != nil || outcomes[0].Err != nil {
 			w.t.Fatal(err, outcomes)
 		}
-		if kept := outcomes[0].Value.(*fsm.Collected).Kept; len(kept) > 0 {
-			w.t.Errorf("the state machine kept %v: chosen although needed", kept)
+		if out, ok := outcomes[0].Value.(*fsm.Collected); ok && len(out.Kept) > 0 {
+			w.t.Errorf("the state machine kept %v: chosen although needed", out.Kept)
 		}
 	}
 }

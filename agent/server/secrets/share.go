@@ -159,7 +159,8 @@ func (h *Handlers) importKey(ctx context.Context, r *msg.VariableKeyRequest) (*m
 		return nil, err
 	}
 	snap := h.cfg.Store.Snapshot()
-	if id := snap.VariableKeyID(); id != k.id && !seals(snap, k.id, acl.Tokens) && !sealsTrash(snap, k.id) && !sealsSettings(snap, k.id) {
+	forTrash := h.keys.get(k.id) == nil && sealsTrash(snap, k.id)
+	if id := snap.VariableKeyID(); id != k.id && !seals(snap, k.id, acl.Tokens) && !forTrash && !sealsSettings(snap, k.id) {
 		return nil, model.Errorf(model.CodeInvalid, "this is key %q, and the cluster's is %q; a snapshot's key goes to steppe operator snapshot restore -key", k.id, id)
 	}
 	err = h.spread(ctx, k)
