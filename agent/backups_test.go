@@ -54,6 +54,8 @@ func TestBackupsAreGuarded(t *testing.T) {
 		}
 	}
 	g.want(403, team, "PUT /v1/backup/restore?namespace=default", `{"Volume":"of-default","As":"mine"}`)
+	g.want(403, team, "PUT /v1/backup/restore/job?namespace=default", `{"Job":"db"}`)
+	g.want(403, team, "PUT /v1/backup/cancel", "")
 	g.want(404, team, "PUT /v1/backup/restore?namespace=team", `{"Volume":"id-of-default","As":"mine"}`)
 	g.want(404, team, "PUT /v1/backup/restore?namespace=team", `{"Volume":"of-earlier-team"}`)
 	says(t, g.want(403, team, "PUT /v1/backup/restore?namespace=team", `{"Volume":"of-team","As":"mine"}`), "mount-readonly")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -90,7 +91,10 @@ func (j *jobRestore) find() error {
 	if job == nil {
 		return model.Errorf(model.CodeNotFound, "no job %.128q. If it was deleted, bring it back first, or use steppe volume restore", j.Job)
 	}
-	own, wanted := j.written(job)
+	own, wanted, err := j.written(job)
+	if err != nil {
+		return err
+	}
 	for _, v := range own {
 		if !v.BackedUp() && v.Namespace == j.namespace {
 			j.warn("Volume %s is not included in backups, and stays as it is.", v.Name)
@@ -127,18 +131,29 @@ func (j *jobRestore) find() error {
 }
 
 // written returns the volumes that a job writes to, and the names of deleted ones that have backups.
-func (j *jobRestore) written(job *model.Job) (live []*model.HostVolume, deleted []string) {
+func (j *jobRestore) written(job *model.Job) (live []*model.HostVolume, deleted []string, err error) {
 	all := slices.Collect(j.snap.Volumes(state.Range{}))
 	allocs := slices.Collect(j.snap.AllocsByJob(job.Namespace, job.ID))
 	if active := seq.Select(allocs, func(a *model.Allocation) bool { return !a.Terminal() }); len(active) > 0 {
 		allocs = active
+	}
+	// Nodes may have unrelated data under one name or path.
+	take := func(candidates []*model.HostVolume) {
+		near := seq.Select(candidates, func(v *model.HostVolume) bool { return runsAt(allocs, v) })
+		if len(near) == 0 {
+			near = candidates
+			if !job.OnEveryNode() && slices.ContainsFunc(near, func(v *model.HostVolume) bool { return v.NodeID != near[0].NodeID }) {
+				err = conflict("several nodes have volumes that job %q could use, and it runs on none of them: start it, or restore each volume by its ID", job.ID)
+			}
+		}
+		live = append(live, near...)
 	}
 	for names := range writtenNames(job) {
 		for _, name := range names {
 			named := j.snap.VolumesNamed(j.namespace, name)
 			switch {
 			case len(named) > 0:
-				live = append(live, nearest(named, allocs)...)
+				take(named)
 			case len(matching(j.who, j.snap, j.namespace, name)) == 0:
 				j.warn("Volume %s has no backup, and stays as it is.", name)
 			case !slices.Contains(deleted, name):
@@ -152,8 +167,10 @@ func (j *jobRestore) written(job *model.Job) (live []*model.HostVolume, deleted 
 			at = seq.Select(at, func(v *model.HostVolume) bool { return len(allocs) == 0 || runsAt(allocs, v) })
 			if len(at) == 0 {
 				j.warn("The path %s is not included in backups, and stays as it is.", path)
+			} else if v := at[0]; v.Namespace == j.namespace && len(v.HostPath) < len(filepath.Clean(path)) {
+				j.warn("The job mounts %s, and all of %s is restored.", path, v.HostPath)
 			}
-			live = append(live, at...)
+			take(at)
 		}
 		for _, r := range g.VolumeRequests() {
 			if r.IsCSI() && !r.ReadOnly {
@@ -161,19 +178,11 @@ func (j *jobRestore) written(job *model.Job) (live []*model.HostVolume, deleted 
 			}
 		}
 	}
-	return live, deleted
+	return live, deleted, err
 }
 
 func runsAt(allocs []*model.Allocation, v *model.HostVolume) bool {
 	return slices.ContainsFunc(allocs, func(a *model.Allocation) bool { return a.NodeID == v.NodeID })
-}
-
-// nearest narrows the volumes of one name to the nodes of some allocations, if these have any.
-func nearest(named []*model.HostVolume, allocs []*model.Allocation) []*model.HostVolume {
-	if near := seq.Select(named, func(v *model.HostVolume) bool { return runsAt(allocs, v) }); len(near) > 0 {
-		return near
-	}
-	return named
 }
 
 // chooseRun makes an ID or a time from the list of one volume stand for that backup's run, for all volumes.

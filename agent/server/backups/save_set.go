@@ -104,13 +104,15 @@ func (r *run) saveInTurn(ctx context.Context, set []*model.HostVolume) ([]*part,
 		return nil, err
 	}
 	defer end()
-	op := &operation{Handlers: r.Handlers, doing: "saving", admit: admit}
+	op := &operation{Handlers: r.Handlers, site: r.site, doing: "saving", admit: admit}
 	if op.parts, err = backupParts(r.cfg.Store.Snapshot(), set); err != nil {
 		return nil, err
 	}
 	// The set has its own connection to a directory, which a failure in the middle of a pack closes.
-	if op.site, err = r.open(ctx, r.config); err != nil {
-		return nil, err
+	if r.site.at.IsDirectory() {
+		if op.site, err = r.open(ctx, r.config); err != nil {
+			return nil, err
+		}
 	}
 	if err := r.mayWrite(ctx, op.site, r.config); err != nil {
 		return nil, err

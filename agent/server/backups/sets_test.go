@@ -198,3 +198,10 @@ func TestJobRestoreWarnsOfBackupsThatWereMadeApart(t *testing.T) {
 		t.Errorf("warnings = %q, want the other job's volume and the instants", got)
 	}
 }
+
+func TestJobRestoreDoesNotGuessTheNode(t *testing.T) {
+	w, _, _ := newDatabase(t)
+	w.volume("db", "b", func(v *model.HostVolume) { v.ID = "unrelated" })
+	_, err := w.restoreJob(backup.JobRestoreRequest{Job: "pg"})
+	failsWith(t, err, "several nodes")
+}

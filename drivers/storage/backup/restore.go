@@ -263,11 +263,7 @@ func (x *extractor) write(w wanted, data []byte) error {
 	if err := x.advance(length, length); err != nil {
 		return err
 	}
-	f, err := x.writer.Open(w.path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(tree.WriteSparse(f, data, offset), f.Close())
+	return x.writer.WriteAt(w.path, data, offset)
 }
 
 // advance counts bytes as done, and asks for room.

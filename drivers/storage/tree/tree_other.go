@@ -33,8 +33,8 @@ func NewWriter(string) (*Writer, error) { return nil, errNeedsLinux }
 // ResumeWriter fails on this system.
 func ResumeWriter(string) (*Writer, error) { return nil, errNeedsLinux }
 
-// Open fails on this system.
-func (*Writer) Open(string) (*os.File, error) { return nil, errNeedsLinux }
+// WriteAt fails on this system.
+func (*Writer) WriteAt(string, []byte, int64) error { return errNeedsLinux }
 
 // Add fails on this system.
 func (*Writer) Add(*Entry) (*os.File, error) { return nil, errNeedsLinux }

@@ -130,11 +130,19 @@ func (w *Writer) createAgain(e *Entry) (*os.File, error) {
 	return f, nil
 }
 
-// Open opens a file that has been added. It may be called concurrently.
-func (w *Writer) Open(path string) (*os.File, error) {
+// WriteAt is WriteSparse for a file that has been added. It may be called concurrently.
+func (w *Writer) WriteAt(path string, data []byte, offset int64) error {
 	root := NewRoot(w.root.path)
 	defer root.Close()
-	return root.OpenFile(path)
+	f, err := root.OpenFile(path)
+	if err != nil {
+		return err
+	}
+	err = WriteSparse(f, data, offset)
+	if len(data) >= chunkBytes { // the disk can begin while more arrives, and Close reports its errors
+		_ = unix.SyncFileRange(int(f.Fd()), offset, int64(len(data)), unix.SYNC_FILE_RANGE_WRITE)
+	}
+	return errors.Join(err, f.Close())
 }
 
 // Warnings names what could not be made as the entries describe it. It is complete after Close.
