@@ -20,11 +20,12 @@ import (
 // runEngine does what the leader and a node do for one volume, in one process, and prints its peak memory in kB.
 func runEngine(verb, address, dir string) error {
 	ctx, key, name := context.Background(), backup.Key{}, backup.VolumeRepository("bench")
+	store := must(backup.Open(address, backup.S3FromEnv()))
 	if verb == "init" {
-		_, err := backup.Create(ctx, backup.Dir(address), key)
+		_, err := backup.Create(ctx, store, key)
 		return err
 	}
-	site, err := backup.OpenSite(ctx, backup.Dir(address), key)
+	site, err := backup.OpenSite(ctx, store, key)
 	if err != nil {
 		return err
 	}
@@ -35,7 +36,7 @@ func runEngine(verb, address, dir string) error {
 	defer node.Close()
 	repository := backup.NewRepository(backup.Remote(node), site.KeyOf(name))
 	if verb == "backup" {
-		err = save(ctx, repository, dir)
+		_, err = save(ctx, repository, dir)
 	} else {
 		backups := must(repository.List(ctx))
 		err = repository.Restore(ctx, backups[len(backups)-1].ID, dir, nil)
@@ -44,18 +45,27 @@ func runEngine(verb, address, dir string) error {
 	return err
 }
 
-func save(ctx context.Context, repository *backup.Repository, dir string) error {
+// save returns for how long the volume's writers would have been paused. This process stands for them.
+func save(ctx context.Context, repository *backup.Repository, dir string) (paused time.Duration, err error) {
+	writers := tree.Writers{
+		Processes: func() ([]int, error) { return []int{os.Getpid()}, nil },
+		Pause: func(ctx context.Context, read func(context.Context) error) error {
+			begun := time.Now()
+			err := read(ctx)
+			paused = time.Since(begun)
+			return err
+		},
+	}
 	var staged *tree.Staged
-	_, err := repository.Save(ctx, backup.Input{
+	_, err = repository.Save(ctx, backup.Input{
 		Live: tree.Dir(dir), Scratch: filepath.Dir(dir),
 		Quiet: func(known tree.Listing) (_ tree.Source, _ time.Time, err error) {
-			noWriters := func(ctx context.Context, work func(context.Context) error) error { return work(ctx) }
-			staged, err = tree.Stage(ctx, tree.Dir(dir), must(os.MkdirTemp(filepath.Dir(dir), "stage")), known, tree.Writers{Pause: noWriters})
+			staged, err = tree.Stage(ctx, tree.Dir(dir), must(os.MkdirTemp(filepath.Dir(dir), "stage")), known, writers)
 			return staged, time.Now(), err
 		},
 	})
 	if staged == nil {
-		return err
+		return 0, err
 	}
-	return errors.Join(err, staged.Close())
+	return paused, errors.Join(err, staged.Close())
 }

@@ -25,6 +25,12 @@ var (
 	smallMB = flag.Int("small", 300, "MB of the usual volume")
 	largeMB = flag.Int("large", 3000, "MB of the large volume")
 	files   = flag.Int("files", 100_000, "files of the volume with many")
+
+	only      = flag.String("only", "", "run one part: directory, bucket or pause")
+	delay     = flag.Duration("delay", 100*time.Millisecond, "how long the bucket takes for each request of a restore")
+	uploads   = flag.Int("bucket-files", 20_000, "small files that are restored from the bucket")
+	bucketMB  = flag.Int("bucket-large", 1000, "MB of the file that is restored from the bucket")
+	unchanged = flag.Int("unchanged", 300_000, "files of the volume whose pause is measured")
 )
 
 func main() {
@@ -37,6 +43,23 @@ func main() {
 	work = must(os.MkdirTemp("", "backupbench-"))
 	defer os.RemoveAll(work)
 	fmt.Println("| figure | measured |\n|---|---|")
+	switch *only {
+	case "":
+		compareInDirectory()
+		compareInBucket()
+		measurePause()
+	case "directory":
+		compareInDirectory()
+	case "bucket":
+		compareInBucket()
+	case "pause":
+		measurePause()
+	default:
+		check(fmt.Errorf("there is no part %q: see -help", *only))
+	}
+}
+
+func compareInDirectory() {
 	compare("usual", *rounds, func(dir string) { writePrograms(dir, *smallMB, 10); writeOddities(dir) })
 	compare("large", 1, func(dir string) { writePrograms(dir, *largeMB, *largeMB/2) })
 	compare("many", 1, func(dir string) { writeMany(dir, *files) })
@@ -70,7 +93,8 @@ var tools = []tool{
 	}},
 	{"restic", func(verb, repository, dir string) []string {
 		args := map[string][]string{"backup": {dir}, "restore": {"latest", "--target", dir}}[verb]
-		return append([]string{"restic", "--quiet", "--repo", repository, "--cache-dir", repository + ".cache", verb}, args...)
+		repository = strings.Replace(repository, "s3://", "s3:"+os.Getenv("AWS_ENDPOINT_URL_S3")+"/", 1)
+		return append([]string{"restic", "--quiet", "--repo", repository, "--cache-dir", filepath.Join(work, "scratch", "cache"), verb}, args...)
 	}},
 }
 

@@ -119,7 +119,8 @@ var parts = []part{
 	{name: "backup", root: true, commands: []string{
 		"internal/setup/setup.sh restic",
 		"go build -o bin/backupbench ./bench/backupbench",
-		"bin/backupbench -rounds {3,1} -large {3000,400} -files {100000,10000}",
+		"bin/backupbench -rounds {3,1} -large {3000,400} -files {100000,10000} " +
+			"-bucket-files {20000,2000} -bucket-large {1000,100} -unchanged {300000,10000}",
 	}, rows: []row{
 		{name: "300 MB backed up", unit: " s", find: cell("usual, first backup, Steppe", "ms"), scale: 1e-3},
 		{name: "the same against restic", unit: "×", most: 1, find: cell("usual, first backup, Steppe", "ms"), per: cell("usual, first backup, restic", "ms")},
@@ -137,6 +138,11 @@ var parts = []part{
 			find: cell("(?:large|many), backup memory, Steppe", "MB"), per: cell("usual, backup memory, Steppe", "MB")},
 		{name: "peak memory of a restore, the worst of the three", unit: " MB", find: cell(`\w+, restore memory, Steppe`, "MB")},
 		{name: "restic's peak memory of a backup, the worst of the three", unit: " MB", find: cell(`\w+, backup memory, restic`, "MB")},
+		{name: "20,000 small files restored from a bucket 100 ms away, against restic", unit: "×", most: 1,
+			find: cell("small files from a bucket, Steppe", "ms"), per: cell("small files from a bucket, restic", "ms")},
+		{name: "the same for one file of 1 GB", unit: "×", most: 1,
+			find: cell("large file from a bucket, Steppe", "ms"), per: cell("large file from a bucket, restic", "ms")},
+		{name: "pause for 300,000 unchanged files, on a busy machine", unit: " ms", most: 2000, find: cell("pause for unchanged files", "ms")},
 	}},
 	{name: "copies", root: true, commands: []string{
 		"./internal/setup/setup.sh postgresql",

@@ -16,7 +16,8 @@ import (
 
 // underLoad makes the writer's database one of 500 MB, and has pgbench write to it for as long as it is open.
 const underLoad = `
-bench() { [ -e data/filled ] || { pgbench -qi -s 32 postgres && touch data/filled; } && { pgbench -n -c 2 -T 86400 postgres >/dev/null 2>&1 & }; }
+scale=32
+bench() { [ -e data/filled ] || { pgbench -qi -s $scale postgres && touch data/filled; } && { pgbench -n -c 2 -T 86400 postgres >/dev/null 2>&1 & }; }
 count() { bench >&2 9>&-; sql 'select count(*) from rows'; }
 `
 
@@ -51,8 +52,7 @@ func BenchmarkBackups(b *testing.B) {
 	}
 	var backups []saved
 	for b.Loop() {
-		rows := len(s.acknowledged())
-		s.server.succeeds("backup", "run")
+		_, rows := s.backUp()
 		backups = append(backups, saved{rows, time.Now()})
 	}
 	s.awaitRows()

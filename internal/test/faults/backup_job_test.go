@@ -1,0 +1,122 @@
+package faults
+
+import (
+	"errors"
+	"flag"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+var postgresBackups = flag.Int("postgres-backups", 0, "run TestBackupsOfPostgresOnTwoVolumes with this many backups; it needs Debian's postgresql")
+
+// loggedStore writes each row to a log on a second volume first, and does not open unless the two match.
+var loggedStore = store{functions: `
+open() {
+  touch data/rows log/rows
+  case $(($(wc -l <log/rows) - $(count))) in 0 | 1) cp data/rows log/rows ;; *) return 1 ;; esac
+}
+close() { :; }
+count() { wc -l <data/rows; }
+insert() { echo "$1" >>log/rows && echo "$1" >>data/rows; }
+`}
+
+// onTwoVolumes starts a writer that has its second volume at ./log, and sets up backups.
+func onTwoVolumes(t *testing.T, rows store, settings model.VolumeRequest) *moveSite {
+	s := newMoveSite(t, rows)
+	job := s.job(settings)
+	task := job.TaskGroups[0].Tasks[0]
+	task.VolumeMounts = append(task.VolumeMounts, &model.VolumeMount{Volume: "extra", Destination: "/log"})
+	task.Resources.MemoryMB = 1024
+	s.server.Register(job)
+	t.Cleanup(func() { s.server.AwaitGone("writer") })
+	s.awaitRows()
+	s.write("backup.key", printedKey(must(s.server.CLI("backup", "init", s.path("backups")))))
+	return s
+}
+
+// backUp returns the ID of a new backup, and how many rows were acknowledged before it.
+func (s *moveSite) backUp() (id string, rows int) {
+	rows = len(s.acknowledged())
+	// A large database on a busy machine takes longer than a command may.
+	backups := s.server.API.Backups()
+	saving := must(backups.Run(s.t.Context())).Saving
+	s.Await("the backup has ended", 10*Patience, func() error {
+		saving = must(backups.Status(s.t.Context())).Config.Saving
+		if saving.Served < saving.Requested {
+			return errors.New("it is under way")
+		}
+		return nil
+	})
+	if !saving.OK() {
+		s.t.Fatalf("the backup has failed: %s", must(s.server.CLI("backup", "status")))
+	}
+	return must(backups.Runs(s.t.Context()))[0].ID, rows
+}
+
+// restoreWriter restores the running writer, and returns how many rows it then finds.
+func (s *moveSite) restoreWriter(id string) (found int) {
+	s.server.succeeds("job", "restore", "writer", "-yes", "-at", id)
+	s.awaitRows()
+	for _, line := range s.lines("journal") {
+		if e := parseEntry(line); e.what == "found" {
+			found = e.n
+		}
+	}
+	return found
+}
+
+func TestJobIsRestored(t *testing.T) {
+	t.Parallel()
+	s := onTwoVolumes(t, loggedStore, model.VolumeRequest{MaxPause: time.Minute})
+	id, least := s.backUp()
+	most := len(s.acknowledged()) + 1
+	for range 3 {
+		s.awaitRows()
+	}
+	s.backUp()
+	s.says("steppe job restore writer", "volume", "restore", "data")
+	s.says("Nothing was changed", "job", "restore", "writer")
+	if got := s.restoreWriter(id); got < least || got > most {
+		t.Errorf("the writer found %d rows, want %d to %d", got, least, most)
+	}
+}
+
+// logApart gives PostgreSQL 120 MB of data, and its log on the second volume. Constant checkpoints recycle that, so that data from another
+// instant does not recover.
+const logApart = `
+scale=8
+initdb() { command initdb "$@" && rm -rf log/wal && mv data/new/pg_wal log/wal && ln -s "$(realpath log)/wal" data/new/pg_wal; }
+insert() { sql "insert into rows values ($1)" && { [ $(($1 % 10)) != 0 ] || sql checkpoint; }; }
+`
+
+func TestBackupsOfPostgresOnTwoVolumes(t *testing.T) {
+	if *postgresBackups == 0 {
+		t.Skip("it needs -postgres-backups")
+	}
+	database := postgres(t)
+	database.functions += underLoad + logApart
+	s := onTwoVolumes(t, database, model.VolumeRequest{})
+	ids, rows := make([]string, *postgresBackups), make([]int, *postgresBackups)
+	for i := range ids {
+		s.awaitRows()
+		ids[i], rows[i] = s.backUp()
+	}
+	t.Log(must(s.server.CLI("backup", "list", "data")))
+	if got := s.restoreWriter(ids[0]); got < rows[0] {
+		t.Errorf("the restored job found %d rows, want at least %d", got, rows[0])
+	}
+	s.server.AwaitGone("writer")
+	for i, id := range ids {
+		for _, name := range []string{"data", "extra"} {
+			s.remove(name)
+			s.server.succeeds("backup", "extract", "-key-file", s.path("backup.key"), "-at", id, s.path("backups"), name, s.path(name))
+		}
+		s.remove("data/pg/pg_wal")
+		must(0, os.Symlink(s.path("extra/wal"), s.path("data/pg/pg_wal")))
+		checkDatabase(t, s.path("data/pg"), rows[i])
+	}
+	t.Logf("%d of %[1]d backups have recovered", len(ids))
+}
