@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
-import { api, confirm, follow, open, press, see, until } from './harness.js';
+import { api, confirm, follow, image, open, press, runJob, see, until } from './harness.js';
 import { visit } from './views.js';
 
 async function backUpAndRestore() {
@@ -42,6 +42,43 @@ async function backUpAndRestore() {
   assert.equal(readFileSync(orders, 'utf8'), 'three orders');
 }
 
+async function restoreTogether() {
+  await runJob(`job "ledger" {
+    group "g" {
+      task "t" {
+        driver = "docker"
+        config {
+          image   = "${image}"
+          args    = ["sh", "-c", "trap exit TERM; sleep 9999 & wait"]
+          volumes = ["ledger-data:/data", "ledger-log:/log"]
+        }
+      }
+    }
+  }`);
+  await until('it runs', async () => (await api('/v1/job/ledger/allocations')).some((each) => each.ClientStatus === 'running'));
+  const volumes = (await api('/v1/volumes?type=host')).filter((volume) => volume.Name.startsWith('ledger-'));
+  const files = volumes.map((volume) => `${volume.HostPath}/state`);
+  assert.equal(files.length, 2);
+  files.forEach((file) => writeFileSync(file, 'saved'));
+  const { Saving } = await api('/v1/backup/run', {});
+  await until('the backup has ended', async () => (await api('/v1/backup')).Config.Saving.Served >= Saving.Requested);
+  files.forEach((file) => writeFileSync(file, 'a mistake'));
+
+  const page = await open('/storage');
+  await follow(page, 'ledger-data');
+  await press(page, 'Restore');
+  const together = page.getByLabel('Together with the other volumes of ledger');
+  await together.uncheck();
+  await see(page.getByRole('dialog'), 'This does not restore ledger-log');
+  await together.check();
+  await see(page.getByRole('dialog'), 'These volumes are restored together');
+  await confirm(page, 'Restore them all');
+  await see(page, 'The data that it replaced is in');
+  files.forEach((file) => assert.equal(readFileSync(file, 'utf8'), 'saved'));
+  await api('/v1/job/ledger?purge=true', undefined, 'DELETE');
+}
+
 export function backups() {
   it('makes a backup, shows its age, and restores a volume', backUpAndRestore);
+  it('restores the volumes of a job together', restoreTogether);
 }

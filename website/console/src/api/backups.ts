@@ -11,6 +11,7 @@ export interface Activity {
   Succeeded: number;
   Problem?: string;
   Failed?: number;
+  Canceled?: boolean;
 }
 
 export interface BackupConfig {
@@ -56,6 +57,7 @@ export interface Run {
   Ended: number;
   Volumes: number;
   Failed: number;
+  Unfinished?: boolean;
   Size: number;
   Stored: number;
 }
@@ -64,6 +66,7 @@ export interface Run {
 export interface Point {
   ID: string;
   At: number;
+  Paused?: number;
   Files: number;
   Size: number;
   Stored: number;
@@ -71,6 +74,7 @@ export interface Point {
 
 export interface Restore {
   Phase: 'waiting' | 'running' | 'missing' | 'restored' | 'skipped' | 'failed';
+  Job?: string;
   Point: Point;
   Problem?: string;
   SetAside?: string;
@@ -97,6 +101,14 @@ export interface RestorePlan {
   Restore: Restore;
   Replaces: boolean;
   LostNodeName?: string;
+  /** Others share a writer with the volume, and are not restored with it. Job is such a writer. */
+  Others?: string[];
+  Job?: string;
+}
+
+export interface JobRestorePlan {
+  Volumes: RestorePlan[];
+  Warnings?: string[];
 }
 
 export interface Release {

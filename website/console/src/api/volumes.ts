@@ -23,7 +23,7 @@ export interface HostVolume extends StoredVolume {
   /** SetBy is the job whose volume block has these settings. */
   Policy?: { Backup?: boolean; Standby?: boolean; StandbyInterval?: number; AutoPromote?: boolean; SetBy?: string };
   Move?: Move;
-  Standby?: { NodeID: string; NodeName: string; At?: number; Problem?: string };
+  Standby?: { NodeID: string; NodeName: string; At?: number; Paused?: number; Problem?: string };
   LastBackup?: number;
   BackupProblem?: string;
 }

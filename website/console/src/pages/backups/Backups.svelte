@@ -41,6 +41,11 @@
     await put(`/v1/backup/${work}`);
     return work === 'run' ? 'A backup has begun.' : 'A verification has begun.';
   }
+
+  async function cancel(): Promise<string> {
+    await put('/v1/backup/cancel');
+    return 'The backup is canceled.';
+  }
 </script>
 
 <Page title="Backups" lead="Encrypted copies of the cluster's state and volumes, from which anything can be brought back.">
@@ -49,6 +54,11 @@
       {const { status, runs } = $derived(backups.data)}
       {#if runs.length > 0}
         <Action label="Verify" icon={ShieldCheck} disabled={isVerifying(status)} run={() => begin('verify')} />
+      {/if}
+      {#if isSaving(status)}
+        <Action label="Stop the backup" title="Stop the backup?" run={cancel}>
+          <p>The volumes that it has saved stay saved. The next backup goes on from the data that is stored already.</p>
+        </Action>
       {/if}
       {#if !savesNothing(status)}
         <Action label="Back up now" icon={Archive} kind="primary" disabled={isSaving(status)} run={() => begin('run')} />

@@ -15,7 +15,9 @@
     Those that exist can still be restored. <code>steppe backup enable</code> turns them on again.
   </Notice>
 {/if}
-{#if Saving.Problem}
+{#if Saving.Canceled}
+  <Notice tone="warn" title="The last backup was canceled">The volumes that it had not saved keep their earlier backups.</Notice>
+{:else if Saving.Problem}
   <Notice tone="bad" title={config.Displaced ? 'Another cluster has taken the address over' : 'The last backup failed'}>
     {sentence(Saving.Problem)}
   </Notice>

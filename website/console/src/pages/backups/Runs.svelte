@@ -17,7 +17,7 @@
 
   let { runs, saved }: { runs: Run[]; saved: SavedVolume[] } = $props();
   const chosen = $derived(runs.find((run) => run.ID === router.param('run')));
-  const took = (run: Run) => duration(Math.max(run.Ended - run.Started, 1e9));
+  const took = (run: Run) => (run.Unfinished ? 'unfinished' : duration(Math.max(run.Ended - run.Started, 1e9)));
 
   /** isOf takes the nearest run for that of a point, because the point's time is from the clock of another machine. */
   function isOf(run: Run, { At }: Point): boolean {

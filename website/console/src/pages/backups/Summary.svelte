@@ -35,7 +35,9 @@
   <div class="row">
     {#if activity.Started}
       <Time at={activity.Started} />
-      {#if activity.Problem}
+      {#if activity.Canceled}
+        <Status word="canceled" tone="warn" />
+      {:else if activity.Problem}
         <Status word="failed" />
       {:else}
         <Status word={activity.Failed ? partial : good} tone={activity.Failed ? 'warn' : 'good'} />

@@ -14,6 +14,9 @@ export function stamp(at: number): string {
   return dateOf(at)?.toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' }) ?? none;
 }
 
+/** pause is for how long a copy has paused the writers of its volume. */
+export const pause = (nanoseconds: number | undefined) => (nanoseconds ? `${Math.ceil(nanoseconds / 1e6)} ms` : none);
+
 export const isPending = (restore: Restore | undefined) => ['waiting', 'running', 'missing'].includes(restore?.Phase ?? '');
 export const isWorking = ({ Progress, Restore }: SavedVolume) =>
   Boolean(Progress) || (isPending(Restore) && Restore?.Phase !== 'missing');
@@ -54,7 +57,8 @@ export function standingOf(volume: SavedVolume): Standing {
     return { word, tone: 'busy', detail: Done > 0 ? `${bytes(Done)} so far.` : 'It has just begun.' };
   }
   if (Restore?.Phase === 'missing') {
-    return { word: 'closed', tone: 'warn', detail: 'It is in no backup, so its applications wait.' };
+    const cause = Restore.Job ? `The restore of ${Restore.Job} has failed` : 'It is in no backup';
+    return { word: 'closed', tone: 'warn', detail: `${cause}, so its applications wait.` };
   }
   if (isPending(Restore)) {
     return {

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import type { Point, RestorePlan, SavedVolume } from '../../api/backups';
+  import type { JobRestorePlan, Point, RestorePlan, SavedVolume } from '../../api/backups';
   import { put, url } from '../../api/client';
   import { isLive } from '../../api/instances';
   import type { HostVolume } from '../../api/volumes';
@@ -13,6 +13,7 @@
   import Notice from '../../ui/Notice.svelte';
   import Time from '../../ui/Time.svelte';
   import { stamp } from '../backups/state';
+  import PlanOfJob from './JobRestorePlan.svelte';
   import NodeChoice from './NodeChoice.svelte';
   import { pageOf } from './volume';
 
@@ -29,6 +30,7 @@
   const group = $props.id();
   let asking = $state(false);
   let inPlace = $state(true);
+  let together = $state(true);
   let name = $state('');
   let node = $state('');
 
@@ -37,16 +39,28 @@
   // An empty name would ask for a restore in place.
   const isComplete = $derived(inPlace || name.trim() !== '');
   const plan = dryRun<RestorePlan>(() => asking && isComplete && [address, request]);
+  // A job that also writes to other volumes needs all of them from one instant.
+  const job = $derived(inPlace ? plan.data?.Job : undefined);
+  const jobAddress = $derived(url('/v1/backup/restore/job', { namespace: saved.Namespace }));
+  const jobRequest = $derived(together && job !== undefined && { Job: job, PointID: point.ID, NodeID: node });
+  const jobPlan = dryRun<JobRestorePlan>(() => asking && jobRequest && [jobAddress, jobRequest]);
+  const shown = $derived(jobRequest ? jobPlan : plan);
   const users = $derived(host?.Allocations?.filter(isLive).map((user) => user.Name) ?? []);
 
   function begin(): void {
     inPlace = may.replace;
     name = `${saved.Name.replace(/\[(\d+)\]$/, '-$1')}-restored`;
     node = '';
+    together = true;
     asking = true;
   }
 
   async function restore(): Promise<string> {
+    if (jobRequest) {
+      const { Job } = jobRequest;
+      await put(jobAddress, { ...jobRequest, Expect: jobPlan.data?.Volumes.map((each) => each.Restore.Point.ID) });
+      return `The restore of ${Job} has begun.`;
+    }
     const { Volume } = await put<RestorePlan>(address, request);
     if (Volume.ID !== saved.ID) {
       router.go(pageOf(Volume));
@@ -59,8 +73,8 @@
   label="Restore"
   small
   title="Restore {saved.Name}?"
-  confirm={plan.data?.Replaces ? 'Replace its data' : 'Restore'}
-  ready={plan.data !== undefined && !plan.stale}
+  confirm={jobRequest ? 'Restore them all' : plan.data?.Replaces ? 'Replace its data' : 'Restore'}
+  ready={shown.data !== undefined && !shown.stale}
   onopen={begin}
   onclose={() => (asking = false)}
   run={restore}
@@ -79,9 +93,21 @@
   {:else if host?.State === 'unavailable' && session.may(saved.Namespace, 'host-volume-register')}
     <NodeChoice bind:value={node} except={host.NodeID} unchosen="{host.NodeName}, which does not answer" />
   {/if}
-  {#if isComplete}
+  {#if job}
+    <Field label="Together with the other volumes of {job}" inline><input type="checkbox" bind:checked={together} /></Field>
+  {/if}
+  {#if jobRequest}
+    <DryRun query={jobPlan}>
+      {#snippet children(planned)}<PlanOfJob plan={planned} />{/snippet}
+    </DryRun>
+  {:else if isComplete}
     <DryRun query={plan}>
-      {#snippet children({ Volume, Replaces, LostNodeName })}
+      {#snippet children({ Volume, Replaces, LostNodeName, Others })}
+        {#if Others}
+          <Notice tone="warn" title="This does not restore {Others.join(', ')}">
+            These volumes share a writer, and a database that spans them needs all from one instant.
+          </Notice>
+        {/if}
         {#if LostNodeName}
           <Notice tone="warn" title="What was written on {LostNodeName} since then is given up">
             The volume and its applications go to {Volume.NodeName}. If {LostNodeName} returns, its data is set aside.

@@ -9,6 +9,7 @@
   import Card from '../../ui/Card.svelte';
   import Facts from '../../ui/Facts.svelte';
   import Notice from '../../ui/Notice.svelte';
+  import { pause } from '../backups/state';
   import CopyAge from './CopyAge.svelte';
   import PromoteAction from './PromoteAction.svelte';
   import { hostRoute, isUnderWay, mayChangePolicy, nodePage } from './volume';
@@ -45,6 +46,7 @@
     <Facts
       facts={[
         ['Last renewed', age],
+        ['Pause', standby?.Paused !== undefined && pause(standby.Paused)],
         ['Node', standby?.NodeName, standby && nodePage(standby.NodeID)],
         [
           'Renewal',

@@ -15,7 +15,7 @@
   import Table from '../../ui/Table.svelte';
   import Time from '../../ui/Time.svelte';
   import { sizeColumns } from '../backups/columns';
-  import { stamp } from '../backups/state';
+  import { pause, stamp } from '../backups/state';
   import RestoreAction from './RestoreAction.svelte';
   import { isBackedUp, mayChangePolicy, mayOwnPath, mayReplaceData } from './volume';
 
@@ -60,6 +60,14 @@
       { title: 'Time', value: (point) => point.At, text: (point) => stamp(point.At) },
       { title: 'Age', value: (point) => -point.At, cell: age, width: 130, wide: true },
       { title: 'Files', value: (point) => point.Files, text: (point) => whole(point.Files), width: 100, right: true, wide: true },
+      {
+        title: 'Pause',
+        value: (point) => point.Paused ?? 0,
+        text: (point) => pause(point.Paused),
+        width: 90,
+        right: true,
+        wide: true,
+      },
       ...sizeColumns,
       { title: 'Actions', cell: restore, hidden: !may.replace && !may.copy, untitled: true, width: 110, right: true },
     ]}
