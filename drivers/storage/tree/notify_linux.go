@@ -16,8 +16,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/steppe-project/steppe/internal/wake"
 )
 
 const (
@@ -66,10 +64,15 @@ func newNotifier(path string) (*notifier, error) {
 		return nil, fmt.Errorf("the kernel does not report the changes of this file system: %w", err)
 	}
 	n.reader.Go(func() {
-		for wake.Sleep(ctx, drainEvery) {
-			n.mu.Lock()
-			n.drain(ctx)
-			n.mu.Unlock()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(drainEvery):
+				n.mu.Lock()
+				n.drain(ctx)
+				n.mu.Unlock()
+			}
 		}
 	})
 	return n, nil
