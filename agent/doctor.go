@@ -235,7 +235,7 @@ func (a *Agent) probe(ctx context.Context, st *rpc.Stream[msg.ProbeReport, msg.P
 
 // tellTime answers msg.AgentClock.
 func tellTime(context.Context, *msg.ProbeRequest) (*msg.ProbeReport, error) {
-	return &msg.ProbeReport{Time: time.Now().UnixNano()}, nil
+	return &msg.ProbeReport{Time: wallClock()().UnixNano()}, nil
 }
 
 // peerPort is a port of another agent.

@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/auth"
 	"github.com/steppe-project/steppe/agent/server/autoscaler"
 	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/timekeeper"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -88,9 +89,15 @@ func (a *Agent) newServer() error {
 	if err != nil {
 		return err
 	}
+	clockFile := ""
+	if dir != "" {
+		clockFile = filepath.Join(filepath.Dir(dir), "clock.json")
+	}
+	wall := timekeeper.OpenWall(timekeeper.ThisMachine(wallClock()), clockFile)
 	s.host, err = consensus.Open(consensus.Config{
 		ID: a.id, Addr: a.ends.rpc.advertise, Dir: dir, Streams: s.listener.Raft(), AddrOf: a.rpcAddrOf,
-		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, newestLevel()), CheckState: a.checkState, Now: wallClock(), Logger: a.log,
+		Reserve: int64(a.cfg.Server.DiskReserveMB) << 20, Machine: fsm.NewAt(s.store, newestLevel()), CheckState: a.checkState, Logger: a.log,
+		Now: wall.Now, BeforeLeading: func(ctx context.Context) { s.server.BeforeLeading(ctx) },
 		Adopt: a.adoptState, Deleted: func() int64 { return s.store.Churn().Deleted }, Probe: true, Backend: a.cfg.Server.RaftLogStore.Backend,
 	})
 	if err != nil {
@@ -105,7 +112,7 @@ func (a *Agent) newServer() error {
 	s.server, err = server.New(a.serverConfig(), server.Deps{
 		Store: s.store, Host: s.host, RPC: s.rpc, Tunnels: s.tunnels, Pool: a.pool, Members: a.members, Federated: a.federated, Forget: a.forget,
 		Logger: a.log, Metrics: a.registry, LeaderTasks: func() []loop.Task { return []loop.Task{front.CollectorTask(auth.AsRoot)} },
-		PlanRestore: a.planRestore,
+		PlanRestore: a.planRestore, Wall: wall,
 		Revive: func(ctx context.Context, now, withValues *state.Snapshot, item *trash.Item, write *msg.ObjectsWriteRequest) ([]string, error) {
 			return front.Revive(ctx, now, withValues, item, write)
 		},

@@ -18,6 +18,7 @@ var levels = map[Kind]feature.Level{
 	KindSetIdle:      feature.Autoscaling,
 	KindUpsertQuota:  feature.Tenancy,
 	KindDeleteQuota:  feature.Tenancy,
+	KindRewindClock:  feature.Keeping,
 
 	KindEraseTrash: feature.Keeping,
 	KindUndelete:   feature.Keeping,

@@ -110,6 +110,8 @@ var kinds = map[Kind]kind{
 	KindReleaseLock:    {func() command { return new(ReleaseLock) }, variableResult},
 	KindExpireLock:     {func() command { return new(ExpireLock) }, nil},
 
+	KindRewindClock: {func() command { return new(RewindClock) }, nil},
+
 	KindPutCertificates:     {func() command { return new(PutCertificates) }, nil},
 	KindPutIngressAuthority: {func() command { return new(PutIngressAuthority) }, nil},
 	KindPutACMEAccount:      {func() command { return new(PutACMEAccount) }, nil},

@@ -35,6 +35,7 @@ type result struct {
 //	                         ▲                                    │
 //	                         └───────────── slots ◄───────────────┘
 type batcher struct {
+	wall  func() time.Time // the time that a rewind goes back to
 	apply func(data []byte) raft.ApplyFuture
 	now   func() time.Time
 	last  func() int64    // time of the last entry applied
@@ -328,8 +329,8 @@ func (b *batcher) send(batch []*proposal) bool {
 			cmds = append(cmds, p.cmds...)
 		}
 	}
-	// Timestamps must increase along the log, even if the clock goes back.
-	b.stamped = max(b.now().UnixNano(), b.stamped+1, b.last()+1)
+	rewinds := rewindsClock(cmds)
+	b.stamp(rewinds)
 	data, err := fsm.EncodeEntry(b.stamped, cmds)
 	if err != nil {
 		for _, p := range batch {
@@ -338,8 +339,26 @@ func (b *batcher) send(batch []*proposal) bool {
 		return false
 	}
 	disk := b.disk()
-	b.flight <- flight{b.apply(data), batch, disk}
+	future := b.apply(data)
+	if rewinds {
+		// Until the entry is applied, the next one would get the wrong time again. settle reports an error.
+		_ = awaitOr(future, b.ended)
+	}
+	b.flight <- flight{future, batch, disk}
 	return true
+}
+
+// stamp chooses the time of the next entry. Times increase along the log, except where an operator rewinds them.
+func (b *batcher) stamp(rewinds bool) {
+	now := b.now().UnixNano()
+	switch {
+	case rewinds:
+		b.stamped = b.wall().UnixNano()
+	case b.stamped-now > int64(MaxClockStep/2): // another leader has rewound the time since
+		b.stamped = max(now, b.last()+1)
+	default:
+		b.stamped = max(now, b.stamped+1, b.last()+1)
+	}
 }
 
 // settle waits for each submitted entry and delivers the outcomes to the callers. It returns after gather has.

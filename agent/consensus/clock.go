@@ -13,11 +13,11 @@ import (
 // clocks:
 //
 //   - It never goes back, even under a new leader whose clock is behind: it is never earlier than the newest log
-//     entry.
+//     entry. Only Rewind takes it back.
 //   - It never stands still. While it is ahead of the machine's clock, it runs 10% slow until both agree. (An
 //     hour's lead, as after a clock was set wrong for a while, takes ten hours to correct, and delays are a tenth
 //     longer meanwhile.)
-//   - It follows forward jumps of the machine's clock at once. Code that must not fire early because of such a
+//   - It follows forward jumps of Wall at once. Code that must not fire early because of such a
 //     jump uses Steady, which records them.
 type Clock struct {
 	// Wall is the machine's wall clock. Elapsed is a monotonic clock with an arbitrary origin. Newest returns the
@@ -49,13 +49,28 @@ const (
 	maxJumps      = 64
 )
 
+// MaxClockStep is the largest difference between two clocks that counts as drift rather than as a wrong clock.
+const MaxClockStep = 5 * time.Minute
+
+// Rewind forgets a large lead that neither Wall nor the log has any more.
+func (c *Clock) Rewind() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	at, elapsed := max(c.Wall().UnixNano(), c.Newest()), c.Elapsed()
+	if c.at-at > int64(MaxClockStep/2) { // half, because the lead shrinks while a rewind is committed
+		c.at, c.then = at, elapsed
+		c.steady = model.SteadyClock{}
+		c.detectJump(at, elapsed)
+	}
+}
+
 // Now returns the cluster's time.
 func (c *Clock) Now() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	wall := c.Wall().UnixNano()
 	elapsed := c.Elapsed()
 	newest := c.Newest()
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	passed := int64(max(elapsed-c.then, 0))
 	at := c.at + passed
 	lost := int64(0)

@@ -128,6 +128,8 @@ type Config struct {
 	Timing Timing
 	// Now stamps entries; nil means time.Now.
 	Now func() time.Time
+	// BeforeLeading, if set, runs after this server was elected and before it stamps an entry.
+	BeforeLeading func(context.Context)
 	// Logger receives the log messages of both Raft and the Host.
 	Logger *slog.Logger
 }

@@ -81,6 +81,7 @@ func Open(cfg Config) (*Host, error) {
 		Leads: func() bool { return h.Leadership().Self },
 	}
 	h.adapter.noted, h.adapter.now = h.clock.Applied, func() int64 { return h.Now().UnixNano() }
+	h.adapter.rewound = h.clock.Rewind
 	h.publish(Leadership{})
 	var err error
 	if h.store, err = openStore(&cfg, h.logger, h.fail); err != nil {
@@ -104,6 +105,7 @@ func Open(cfg Config) (*Host, error) {
 	}
 	h.batch = newBatcher(func(data []byte) raft.ApplyFuture { return h.raft.Apply(data, 0) }, h.clock.Now,
 		h.adapter.time.Load, h.store.failStop.Why, h.ended)
+	h.batch.wall = cfg.Now
 	h.close = sync.OnceValue(h.shutdown)
 	return h, nil
 }
@@ -240,6 +242,14 @@ func (h *Host) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome,
 // Now returns the cluster's time; see Clock.
 func (h *Host) Now() time.Time { return h.clock.Now() }
 
+// RewindClock is called after Config.Now was corrected backwards. The time stays no earlier than the newest log entry.
+// A leader's time does not move, because the cluster has acted on it.
+func (h *Host) RewindClock() {
+	if !h.Leadership().Self {
+		h.clock.Rewind()
+	}
+}
+
 // Steady returns the jumps of the cluster's time that this server knows of.
 func (h *Host) Steady() model.SteadyClock { return h.clock.Steady() }
 
@@ -326,6 +336,9 @@ func (h *Host) deny(term uint64) {
 // catchUp waits until everything earlier terms committed is applied.
 func (h *Host) catchUp(ctx context.Context, term uint64) {
 	defer h.bgWork.Done()
+	if h.cfg.BeforeLeading != nil {
+		h.cfg.BeforeLeading(ctx)
+	}
 	err := h.await(h.raft.Barrier(barrierTimeout))
 	if err == nil && h.raft.CurrentTerm() != term {
 		err = raft.ErrLeadershipLost

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +32,7 @@ type adapter struct {
 	noted   func(time int64, term uint64)
 	saved   atomic.Int64 // bytes of the newest snapshot, 0 before the first
 	now     func() int64
+	rewound func()       // called when the log's time may have gone back
 	resets  atomic.Int64 // when a snapshot last replaced a non-empty state, unix ns
 }
 
@@ -67,9 +69,16 @@ func (a *adapter) applyOne(l *raft.Log) any {
 		}
 	}
 	a.time.Store(e.Time)
+	if rewindsClock(e.Commands) {
+		a.rewound()
+	}
 	a.noted(e.Time, e.Term)
 	a.applied.Store(e.Index)
 	return outcomes
+}
+
+func rewindsClock(cmds []fsm.Command) bool {
+	return slices.ContainsFunc(cmds, func(c fsm.Command) bool { return c.Kind == fsm.KindRewindClock })
 }
 
 func (a *adapter) stop(err error) error {
@@ -108,6 +117,7 @@ func (a *adapter) Restore(rc io.ReadCloser) error {
 	}
 	a.applied.Store(binary.BigEndian.Uint64(header[len(snapshotMagic):]))
 	a.time.Store(int64(binary.BigEndian.Uint64(header[len(snapshotMagic)+8:])))
+	a.rewound() // the snapshot may stand for entries that had a rewind
 	return nil
 }
 

@@ -23,6 +23,8 @@ func (s *Server) operatorRoutes() []Route {
 		put("/v1/operator/brake/release", "Mark all nodes that the mass-loss brake is holding as down.", s.releaseBrake),
 		get("/v1/operator/autopilot/configuration", "Read or set the autopilot configuration.", s.autopilotConfig).
 			with(http.MethodPut, s.setAutopilotConfig),
+		get("/v1/operator/clock", "Compare the cluster's time with the servers' clocks.", s.clockStatus),
+		put("/v1/operator/clock/reset", "Set the cluster's time to that of most servers' machines.", s.resetClock),
 		get("/v1/operator/feature", "Read the cluster's feature level, and what each server understands.", s.features),
 		put("/v1/operator/feature/activate", "Activate a feature level that all servers understand.", s.activateFeature),
 		get("/v1/operator/autopilot/health", "Read autopilot's view of the servers.", s.autopilotHealth),

@@ -30,7 +30,7 @@ func (s *Server) serversForAlerts() []alerts.Server {
 	for _, h := range s.autopilot.Health().Servers {
 		_, removed := s.removed.at.Load(h.ID)
 		down := h.Status != string(gossip.StatusAlive) && (h.Status != string(gossip.StatusLeft) || removed)
-		out = append(out, alerts.Server{ID: h.ID, Name: name(h.Name, h.Addr), Down: down, Disk: h.Disk})
+		out = append(out, alerts.Server{ID: h.ID, Name: name(h.Name, h.Addr), Down: down, Disk: h.Disk, ClockAhead: s.clocks.WrongBy(h.ID)})
 		members[h.ID] = true
 	}
 	for key, at := range s.removed.at.Range {

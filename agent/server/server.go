@@ -66,6 +66,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/route"
 	"github.com/steppe-project/steppe/agent/server/secrets"
 	"github.com/steppe-project/steppe/agent/server/session"
+	"github.com/steppe-project/steppe/agent/server/timekeeper"
 	"github.com/steppe-project/steppe/agent/server/turns"
 	"github.com/steppe-project/steppe/agent/server/usage"
 	"github.com/steppe-project/steppe/agent/server/watch"
@@ -154,6 +155,8 @@ type Deps struct {
 	// Now returns the cluster's time, for comparisons with timestamps in the state; nil means Host.Now. Node
 	// leases use the machine's monotonic clock instead.
 	Now func() time.Time
+	// Wall is the clock that Host reads; nil means that of the machine.
+	Wall *timekeeper.Wall
 	// LeaderTasks, if set, returns further work for each of this server's terms.
 	LeaderTasks func() []loop.Task
 	// Revive, if set, converts a Kubernetes object that comes back from the trash.
@@ -171,6 +174,7 @@ type Server struct {
 	lease     *liveness.Inbox
 	autopilot *autopilot.Autopilot
 	features  *features.Handlers
+	clocks    *timekeeper.Keeper
 	access    *access.Handlers
 	secrets   *secrets.Handlers
 	objects   *objects.Handlers
@@ -212,6 +216,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	}
 	s := &Server{cfg: cfg, deps: deps, worlds: whatif.NewSource(deps.Store), metrics: newMetrics()}
 	s.schedulers = schedulers{log: deps.Logger, count: cfg.Schedulers}
+	s.clocks = s.newTimekeeper()
 	s.features = features.New(features.Config{
 		Understands: cfg.Understands, Store: deps.Store, Host: deps.Host, Servers: s.featureServers, Healthy: s.healthy, Logger: deps.Logger,
 	})
@@ -235,7 +240,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.scaler = autoscaler.New(autoscaler.Config{Store: deps.Store, Usage: s.usage, Queries: s.queries})
 	s.access = access.New(cfg.ACL, access.Deps{
 		Store: deps.Store, Proposer: deps.Host, Secrets: s.secrets, Servers: s.featureServers, Now: deps.Now, Logger: deps.Logger,
-		Federated: func() bool { return len(deps.Federated()) > 0 },
+		Federated: func() bool { return len(deps.Federated()) > 0 }, TimeInDoubt: s.clocks.InDoubt,
 	})
 	s.autopilot = autopilot.New(deps.Host, s.autopilotConfig())
 	s.catalog = catalog.NewFeed(deps.Store)
@@ -354,7 +359,10 @@ func (s *Server) Run(ctx context.Context) error {
 	g.Go(func() error { return s.hub.Run(ctx) })
 	g.Go(func() error { return s.catalog.Run(ctx) })
 	g.Go(func() error { return s.usage.Run(ctx) })
-	g.Go(func() error { loop.RunTasks(ctx, s.deps.Store, s.deps.Logger, s.secrets.FetchTask()); return nil })
+	g.Go(func() error {
+		loop.RunTasks(ctx, s.deps.Store, s.deps.Logger, s.secrets.FetchTask(), s.clocks.Task())
+		return nil
+	})
 	g.Go(func() error { s.returnMemory(ctx); return nil })
 	g.Go(func() error { return s.terms(ctx) })
 	err := g.Wait()

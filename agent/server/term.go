@@ -48,6 +48,8 @@ func (s *Server) term(ctx context.Context, lead consensus.Leadership) error {
 		select {
 		case <-lead.Changed:
 			cancel()
+		case <-s.clocks.Rewound():
+			cancel()
 		case <-ctx.Done():
 		}
 		return nil

@@ -34,6 +34,7 @@ const (
 	ServerDown       = "server_down"
 	DiskFull         = "disk_full"
 	TunnelDown       = "tunnel_down"
+	ClockWrong       = "clock_wrong"
 	CertificateEnds  = "certificate_expiring"
 	BackupFailed     = "backup_failed"
 	BackupOverdue    = "backup_overdue"
@@ -44,7 +45,7 @@ const (
 
 // Kinds lists the kinds of alert.
 var Kinds = []string{
-	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, CertificateEnds,
+	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, ClockWrong, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
 }
 

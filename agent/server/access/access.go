@@ -51,6 +51,9 @@ type Config struct {
 
 // Deps are the dependencies of Handlers. All fields are required.
 type Deps struct {
+	// TimeInDoubt, if set, postpones the deletion of expired tokens, which work again once the time is corrected.
+	TimeInDoubt func() bool
+
 	Store    *state.Store
 	Proposer admit.Proposer
 	Secrets  *secrets.Handlers

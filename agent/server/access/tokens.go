@@ -159,6 +159,9 @@ func (h *Handlers) exchange(ctx context.Context, snap *state.Snapshot, r *msg.AC
 
 // collect deletes the tokens that expired more than KeepExpired ago.
 func (h *Handlers) collect(ctx context.Context) error {
+	if h.deps.TimeInDoubt != nil && h.deps.TimeInDoubt() {
+		return nil
+	}
 	at := h.deps.Now().Add(-h.cfg.KeepExpired)
 	for _, noun := range []acl.Noun{acl.Tokens, acl.OneTimeTokens} {
 		var keys []string

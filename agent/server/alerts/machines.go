@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/standing"
 )
 
 const (
@@ -19,6 +20,8 @@ const (
 	plannedAfter = 15 * time.Minute
 	// diskAfter is short, because a disk that fills up may soon keep the leader from writing the alert.
 	diskAfter = 10 * time.Second
+	// clockAfter outlasts the time between two comparisons of the servers' clocks.
+	clockAfter = 15 * time.Second
 	// removedHold is how long an alert lasts whose server is no member any more.
 	removedHold = 15 * time.Minute
 	// A certificate is about to expire in the last quarter of its life, but not before expiryNotice is left.
@@ -33,6 +36,8 @@ type Server struct {
 	Down     bool
 	// Disk describes a problem with its disk.
 	Disk string
+	// ClockAhead is how far its machine's clock is ahead of the cluster's time, or 0 if they agree.
+	ClockAhead time.Duration
 }
 
 // machine applies the rules for a node, a server, or a machine that is both.
@@ -83,7 +88,21 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 		rep.findings = append(rep.findings, finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter, cause: node.DiskProblem(), next: nodeStatus(node)})
 	}
 	rep.findings = append(rep.findings, p.tunnels(node)...)
+	if server.ClockAhead != 0 && !server.Down {
+		rep.findings = append(rep.findings, wrongClock(server.ClockAhead))
+	}
 	return rep
+}
+
+func wrongClock(ahead time.Duration) finding {
+	side := "ahead of"
+	if ahead < 0 {
+		side = "behind"
+	}
+	return finding{
+		kind: alert.ClockWrong, severity: alert.Critical, after: clockAfter, next: "steppe operator clock status",
+		cause: fmt.Sprintf("its clock is %s %s the cluster's time", standing.Age(ahead.Abs().Round(time.Minute)), side),
+	}
 }
 
 // tunnels finds the ready nodes that a node, which may be nil, does not reach. If both ends of a tunnel report it, the

@@ -197,7 +197,7 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 	p := &pass{now: now, snap: snap, passed: r.passed, servers: map[string]Server{}, room: maxRows - snap.Count(state.TableAlerts)}
 	for _, s := range r.servers() {
 		p.servers[s.ID] = s
-		if s.Down || s.Disk != "" {
+		if s.Down || s.Disk != "" || s.ClockAhead != 0 {
 			r.touch(machineKey + s.ID)
 		}
 	}

@@ -1,0 +1,121 @@
+package timekeeper
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/agent/consensus"
+	"github.com/steppe-project/steppe/internal/durable"
+)
+
+const (
+	// maxDowntime is the longest gap that a server believes without the word of other servers or of an operator.
+	maxDowntime = 30 * 24 * time.Hour
+	saveEvery   = time.Hour
+)
+
+// Machine is the clocks of a server's machine.
+type Machine struct {
+	// Now is the clock that can be set. Uptime cannot be set, and also runs during a suspend.
+	Now    func() time.Time
+	Uptime func() time.Duration
+	// Synchronized reports whether a time daemon vouches for Now.
+	Synchronized func() bool
+	BootID       string
+}
+
+// ThisMachine returns the kernel's clocks, with now as the one that can be set.
+func ThisMachine(now func() time.Time) Machine {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without it, each start counts as a boot
+	return Machine{
+		Now:    now,
+		BootID: strings.TrimSpace(string(id)),
+		Uptime: func() time.Duration {
+			var t unix.Timespec
+			_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &t) // every supported kernel has this clock
+			return time.Duration(t.Nano())
+		},
+		Synchronized: func() bool {
+			var t unix.Timex
+			status, err := unix.Adjtimex(&t) // without modes, it only reads
+			return err == nil && status != unix.TIME_ERROR && agree(now(), time.Unix(t.Time.Sec, 0))
+		},
+	}
+}
+
+// Wall is a machine's clock without its large steps. After such a step it goes on by the uptime, until the machine's
+// clock returns or the Keeper accepts the step.
+type Wall struct {
+	machine Machine
+	path    string
+
+	mu     sync.Mutex
+	booted time.Time // Now is booted plus the uptime
+	saved  reading
+}
+
+// reading is what a server stores of its time, so that it also notices a step while it was not running.
+type reading struct {
+	BootID string
+	Uptime time.Duration
+	Time   time.Time
+}
+
+func (r reading) booted() time.Time { return r.Time.Add(-r.Uptime) }
+
+// OpenWall continues from the reading in the file at path. Without a usable one, it believes the machine.
+func OpenWall(m Machine, path string) *Wall {
+	now := m.Now().Round(0)
+	w := &Wall{machine: m, path: path, booted: now.Add(-m.Uptime())}
+	var last reading
+	data, err := os.ReadFile(path)
+	switch {
+	case err != nil || json.Unmarshal(data, &last) != nil || last.Time.IsZero():
+	case last.BootID != "" && last.BootID == m.BootID:
+		w.booted = last.booted()
+	case now.Sub(last.Time) > maxDowntime:
+		w.booted = last.Time.Add(-m.Uptime())
+	}
+	return w
+}
+
+func agree(a, b time.Time) bool { return a.Sub(b).Abs() <= consensus.MaxClockStep }
+
+// Now returns the time that the server believes.
+func (w *Wall) Now() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now, uptime := w.machine.Now().Round(0), w.machine.Uptime()
+	if agree(now, w.booted.Add(uptime)) {
+		w.booted = now.Add(-uptime)
+	}
+	return w.booted.Add(uptime)
+}
+
+func (w *Wall) set(now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.booted = now.Round(0).Add(-w.machine.Uptime())
+}
+
+// save stores a reading if the last one is old or no longer holds. Calls must not overlap.
+func (w *Wall) save() error {
+	r := reading{BootID: w.machine.BootID, Uptime: w.machine.Uptime(), Time: w.Now()}
+	if w.path == "" || r.Uptime-w.saved.Uptime < saveEvery && r.booted().Sub(w.saved.booted()).Abs() < time.Minute {
+		return nil
+	}
+	data, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	if err := durable.WriteFile(w.path, data, 0o600); err != nil {
+		return err
+	}
+	w.saved = r
+	return nil
+}

@@ -1,0 +1,162 @@
+package fsm
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/join"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+// KindRewindClock is the only kind of command whose entry may be dated before the previous one.
+const KindRewindClock Kind = 230
+
+// RewindClock takes the cluster's time back to that of its entry, after a wrong clock has moved it ahead to From. It
+// corrects the times that something waits for, and leaves those that only record history. No value.
+type RewindClock struct{ From int64 }
+
+// Kind is KindRewindClock.
+func (*RewindClock) Kind() Kind { return KindRewindClock }
+
+func (c *RewindClock) apply(x *tx) (result, error) {
+	if c.From > x.time {
+		r := &redating{tx: x, by: c.From - x.time}
+		r.tokens()
+		r.scheduling()
+		r.upkeep()
+	}
+	return nil, nil
+}
+
+//msgp:ignore redating
+
+// redating corrects the times of rows.
+type redating struct {
+	*tx
+	by      int64
+	changed bool // a time of the current row was corrected
+}
+
+// redate stores each row in whose shallow copy edit has corrected a time.
+func redate[T any](r *redating, rows iter.Seq[*T], edit func(*T)) {
+	for _, row := range slices.Collect(rows) {
+		next := *row
+		r.changed = false
+		edit(&next)
+		if r.changed {
+			r.Put(&next)
+		}
+	}
+}
+
+// past dates an event no later than now, so that a wait which began with it starts again.
+func (r *redating) past(at int64) int64 {
+	r.changed = r.changed || at > r.time
+	return min(at, r.time)
+}
+
+// due keeps the time that was left until a deadline.
+func (r *redating) due(at int64) int64 {
+	return max(r.past(at), at-r.by)
+}
+
+func (r *redating) dueTime(at time.Time) time.Time {
+	if !at.After(r.now()) {
+		return at
+	}
+	return time.Unix(0, r.due(at.UnixNano())).UTC()
+}
+
+func (r *redating) pastSecond(at int64) int64 {
+	return r.past(at*int64(time.Second)) / int64(time.Second)
+}
+
+// tokens shortens the tokens that were made under the wrong time. Older ones have the right expiry.
+func (r *redating) tokens() {
+	for _, row := range slices.Collect(r.ACLRows(acl.Tokens, state.Range{})) {
+		if t := *row.Token; t.CreateTime.After(r.now()) {
+			t.CreateTime, t.ModifyIndex = r.now(), r.index
+			if t.ExpirationTime != nil {
+				t.ExpirationTime = new(r.dueTime(*t.ExpirationTime))
+			}
+			r.Put(&t)
+		}
+	}
+	for _, row := range slices.Collect(r.ACLRows(acl.OneTimeTokens, state.Range{})) {
+		r.Delete(row.OneTime)
+	}
+	redate(r, r.JoinTokens(), func(t *join.Token) {
+		if t.CreateTime > r.time {
+			t.CreateTime, t.ExpireTime = r.past(t.CreateTime), r.due(t.ExpireTime)
+		}
+	})
+	redate(r, r.SigningKeys(), func(k *model.SigningKey) { k.CreateTime = r.past(k.CreateTime) })
+}
+
+func (r *redating) scheduling() {
+	for _, job := range slices.Collect(r.Jobs(state.Range{})) {
+		if l := r.Launches(job.Namespace, job.ID); l != nil && l.Slot > r.seconds() {
+			next := *l
+			next.Slot, next.ModifyIndex = r.seconds(), r.index
+			r.Put(&next)
+		}
+	}
+	redate(r, r.Nodes(state.Range{}), func(n *model.Node) {
+		n.StatusUpdatedAt, n.ModifyIndex = r.pastSecond(n.StatusUpdatedAt), r.index
+		if n.DrainStrategy != nil {
+			n.DrainStrategy = new(*n.DrainStrategy)
+			n.DrainStrategy.ForceDeadline = r.dueTime(n.DrainStrategy.ForceDeadline)
+		}
+	})
+	redate(r, r.Evals(state.Range{}), func(e *model.Evaluation) {
+		e.CreateTime, e.ModifyTime = r.past(e.CreateTime), r.past(e.ModifyTime)
+		e.WaitUntil, e.ModifyIndex = r.dueTime(e.WaitUntil), r.index
+	})
+	redate(r, r.Deployments(state.Range{}), func(d *model.Deployment) {
+		*d = *d.Copy()
+		d.ModifyTime, d.ModifyIndex = r.past(d.ModifyTime), r.index
+		for _, g := range d.TaskGroups {
+			g.RequireProgressBy = r.dueTime(g.RequireProgressBy)
+		}
+	})
+	redate(r, r.Allocs(state.Range{}), func(a *model.Allocation) {
+		a.CreateTime, a.ModifyTime = r.past(a.CreateTime), r.past(a.ModifyTime)
+		a.ModifyIndex = r.index
+	})
+}
+
+func (r *redating) upkeep() {
+	redate(r, r.Silences(), func(s *alert.Silence) { s.Until = r.due(s.Until) })
+	redate(r, r.Alerts(), func(a *alert.Alert) { a.StartedAt, a.EndedAt = r.past(a.StartedAt), r.past(a.EndedAt) })
+	redate(r, r.Certificates(), func(c *routing.Certificate) {
+		c.RetryAt, c.CheckAt, c.ModifyIndex = r.due(c.RetryAt), r.due(c.CheckAt), r.index
+		if c.NotBefore > r.time || c.RenewAt > c.NotAfter {
+			c.RenewAt = r.past(c.RenewAt)
+		}
+	})
+	redate(r, r.AllVolumeCopies(), func(c *model.VolumeCopies) {
+		if c.Standby != nil {
+			c.Standby = new(*c.Standby)
+			c.Standby.Since = r.past(c.Standby.Since)
+			if c.Standby.At > r.time { // its data must not pass for newer than it is
+				c.Standby.At, r.changed = c.Standby.At-r.by, true
+			}
+		}
+	})
+	if now := r.BackupConfig(); now != nil {
+		next := *now
+		next.OverdueAt, next.ModifyIndex = r.due(next.OverdueAt), r.index
+		for _, a := range []*backup.Activity{&next.Saving, &next.Verifying} {
+			for _, at := range []*int64{&a.Next, &a.Started, &a.Ended, &a.Succeeded} {
+				*at = r.past(*at) // a run follows at once, and finds its schedule again
+			}
+		}
+		r.Put(&next)
+	}
+}
