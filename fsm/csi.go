@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -81,7 +82,7 @@ func (x *tx) putClaimedVolume(v model.CSIVolume, jobID string) {
 		return id == jobID || seq.Any(x.AllocsByJob(v.Namespace, id), func(*model.Allocation) bool { return true })
 	})
 	now := x.CSIVolume(v.Namespace, v.ID)
-	if now == nil || now.RequestedCapacityMin != v.RequestedCapacityMin {
+	if now == nil || now.RequestedCapacityMin != v.RequestedCapacityMin || now.SecretsFrom != v.SecretsFrom || !maps.Equal(now.Parameters, v.Parameters) {
 		x.putCSIVolume(v)
 		return
 	}

@@ -6304,12 +6304,16 @@ func (z *CSITopologyRequest) Msgsize() (s int) {
 func (z *CSIVolume) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(27)
-	var zb0001Mask uint32 /* 27 bits */
+	zb0001Len := uint32(28)
+	var zb0001Mask uint32 /* 28 bits */
 	_ = zb0001Mask
 	if z.Secrets == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000
+	}
+	if z.SecretsFrom == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -6432,6 +6436,11 @@ func (z *CSIVolume) MarshalMsg(b []byte) (o []byte, err error) {
 		// string "SealedSecrets"
 		o = append(o, 0xad, 0x53, 0x65, 0x61, 0x6c, 0x65, 0x64, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73)
 		o = msgp.AppendString(o, z.SealedSecrets)
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+			// string "SecretsFrom"
+			o = append(o, 0xab, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73, 0x46, 0x72, 0x6f, 0x6d)
+			o = msgp.AppendString(o, z.SecretsFrom)
+		}
 		// string "State"
 		o = append(o, 0xa5, 0x53, 0x74, 0x61, 0x74, 0x65)
 		o = msgp.AppendString(o, z.State)
@@ -6844,6 +6853,12 @@ func (z *CSIVolume) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "SealedSecrets")
 				return
 			}
+		case "SecretsFrom":
+			z.SecretsFrom, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SecretsFrom")
+				return
+			}
 		case "State":
 			z.State, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -6983,7 +6998,7 @@ func (z *CSIVolume) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0010) + msgp.StringPrefixSize + len(za0011)
 		}
 	}
-	s += 14 + msgp.StringPrefixSize + len(z.SealedSecrets) + 6 + msgp.StringPrefixSize + len(z.State) + 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.BoolSize + 12 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
+	s += 14 + msgp.StringPrefixSize + len(z.SealedSecrets) + 12 + msgp.StringPrefixSize + len(z.SecretsFrom) + 6 + msgp.StringPrefixSize + len(z.State) + 8 + msgp.StringPrefixSize + len(z.Problem) + 12 + msgp.BoolSize + 12 + msgp.BoolSize + 5 + msgp.ArrayHeaderSize
 	for za0012 := range z.Jobs {
 		s += msgp.StringPrefixSize + len(z.Jobs[za0012])
 	}
@@ -33784,8 +33799,8 @@ func (z *VolumePolicy) Msgsize() (s int) {
 func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(19)
-	var zb0001Mask uint32 /* 19 bits */
+	zb0001Len := uint32(21)
+	var zb0001Mask uint32 /* 21 bits */
 	_ = zb0001Mask
 	if z.Create == false {
 		zb0001Len--
@@ -33803,29 +33818,37 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Backup == nil {
+	if z.Parameters == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.BeforeBackup == nil {
+	if z.SecretsFrom == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.MaxPause == 0 {
+	if z.Backup == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8000
 	}
-	if z.Standby == false {
+	if z.BeforeBackup == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000
 	}
-	if z.StandbyInterval == 0 {
+	if z.MaxPause == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.AutoPromote == false {
+	if z.Standby == false {
 		zb0001Len--
 		zb0001Mask |= 0x40000
+	}
+	if z.StandbyInterval == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x80000
+	}
+	if z.AutoPromote == false {
+		zb0001Len--
+		zb0001Mask |= 0x100000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -33893,6 +33916,20 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendString(o, z.NFS)
 		}
 		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "Parameters"
+			o = append(o, 0xaa, 0x50, 0x61, 0x72, 0x61, 0x6d, 0x65, 0x74, 0x65, 0x72, 0x73)
+			o = msgp.AppendMapHeader(o, uint32(len(z.Parameters)))
+			for za0002, za0003 := range z.Parameters {
+				o = msgp.AppendString(o, za0002)
+				o = msgp.AppendString(o, za0003)
+			}
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "SecretsFrom"
+			o = append(o, 0xab, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74, 0x73, 0x46, 0x72, 0x6f, 0x6d)
+			o = msgp.AppendString(o, z.SecretsFrom)
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "Backup"
 			o = append(o, 0xa6, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			if z.Backup == nil {
@@ -33901,30 +33938,30 @@ func (z *VolumeRequest) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendBool(o, *z.Backup)
 			}
 		}
-		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "BeforeBackup"
 			o = append(o, 0xac, 0x42, 0x65, 0x66, 0x6f, 0x72, 0x65, 0x42, 0x61, 0x63, 0x6b, 0x75, 0x70)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.BeforeBackup)))
-			for za0002 := range z.BeforeBackup {
-				o = msgp.AppendString(o, z.BeforeBackup[za0002])
+			for za0004 := range z.BeforeBackup {
+				o = msgp.AppendString(o, z.BeforeBackup[za0004])
 			}
 		}
-		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "MaxPause"
 			o = append(o, 0xa8, 0x4d, 0x61, 0x78, 0x50, 0x61, 0x75, 0x73, 0x65)
 			o = msgp.AppendDuration(o, z.MaxPause)
 		}
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "Standby"
 			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79)
 			o = msgp.AppendBool(o, z.Standby)
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
 			// string "StandbyInterval"
 			o = append(o, 0xaf, 0x53, 0x74, 0x61, 0x6e, 0x64, 0x62, 0x79, 0x49, 0x6e, 0x74, 0x65, 0x72, 0x76, 0x61, 0x6c)
 			o = msgp.AppendDuration(o, z.StandbyInterval)
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "AutoPromote"
 			o = append(o, 0xab, 0x41, 0x75, 0x74, 0x6f, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x65)
 			o = msgp.AppendBool(o, z.AutoPromote)
@@ -34082,6 +34119,40 @@ func (z *VolumeRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NFS")
 				return
 			}
+		case "Parameters":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadMapHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Parameters")
+				return
+			}
+			if z.Parameters == nil {
+				z.Parameters = make(map[string]string, zb0004)
+			} else if len(z.Parameters) > 0 {
+				clear(z.Parameters)
+			}
+			for zb0004 > 0 {
+				var za0003 string
+				zb0004--
+				var za0002 string
+				za0002, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Parameters")
+					return
+				}
+				za0003, bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Parameters", za0002)
+					return
+				}
+				z.Parameters[za0002] = za0003
+			}
+		case "SecretsFrom":
+			z.SecretsFrom, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "SecretsFrom")
+				return
+			}
 		case "Backup":
 			if msgp.IsNil(bts) {
 				bts, err = msgp.ReadNilBytes(bts)
@@ -34100,21 +34171,21 @@ func (z *VolumeRequest) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				}
 			}
 		case "BeforeBackup":
-			var zb0004 uint32
-			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "BeforeBackup")
 				return
 			}
-			if cap(z.BeforeBackup) >= int(zb0004) {
-				z.BeforeBackup = (z.BeforeBackup)[:zb0004]
+			if cap(z.BeforeBackup) >= int(zb0005) {
+				z.BeforeBackup = (z.BeforeBackup)[:zb0005]
 			} else {
-				z.BeforeBackup = make([]string, zb0004)
+				z.BeforeBackup = make([]string, zb0005)
 			}
-			for za0002 := range z.BeforeBackup {
-				z.BeforeBackup[za0002], bts, err = msgp.ReadStringBytes(bts)
+			for za0004 := range z.BeforeBackup {
+				z.BeforeBackup[za0004], bts, err = msgp.ReadStringBytes(bts)
 				if err != nil {
-					err = msgp.WrapError(err, "BeforeBackup", za0002)
+					err = msgp.WrapError(err, "BeforeBackup", za0004)
 					return
 				}
 			}
@@ -34165,15 +34236,22 @@ func (z *VolumeRequest) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(z.MountOptions.MountFlags[za0001])
 		}
 	}
-	s += 9 + msgp.BoolSize + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 7 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.NFS) + 7
+	s += 9 + msgp.BoolSize + 7 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 7 + msgp.IntSize + 4 + msgp.StringPrefixSize + len(z.NFS) + 11 + msgp.MapHeaderSize
+	if z.Parameters != nil {
+		for za0002, za0003 := range z.Parameters {
+			_ = za0003
+			s += msgp.StringPrefixSize + len(za0002) + msgp.StringPrefixSize + len(za0003)
+		}
+	}
+	s += 12 + msgp.StringPrefixSize + len(z.SecretsFrom) + 7
 	if z.Backup == nil {
 		s += msgp.NilSize
 	} else {
 		s += msgp.BoolSize
 	}
 	s += 13 + msgp.ArrayHeaderSize
-	for za0002 := range z.BeforeBackup {
-		s += msgp.StringPrefixSize + len(z.BeforeBackup[za0002])
+	for za0004 := range z.BeforeBackup {
+		s += msgp.StringPrefixSize + len(z.BeforeBackup[za0004])
 	}
 	s += 9 + msgp.DurationSize + 8 + msgp.BoolSize + 16 + msgp.DurationSize + 12 + msgp.BoolSize
 	return

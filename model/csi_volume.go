@@ -72,7 +72,9 @@ type CSIVolume struct {
 	// Secrets are only set in requests and on the way to a plugin. The state holds SealedSecrets.
 	Secrets       map[string]string `msg:",omitempty"`
 	SealedSecrets string            `json:"-"`
-	State         string
+	// SecretsFrom is the path of a variable whose items take the place of the secrets.
+	SecretsFrom string `msg:",omitempty" json:",omitempty"`
+	State       string
 	// Problem says why a volume that a job creates on first use is not made or expanded yet.
 	Problem string `json:",omitempty"`
 	// GrowsOnNode is set once the plugin has asked for the nodes' part in an expansion. A node then expands the
@@ -257,4 +259,19 @@ type CSISnapshot struct {
 	Name       string
 	Secrets    map[string]string
 	Parameters map[string]string
+}
+
+// HasPluginSettings reports whether a volume block has parameters or secrets for a CSI plugin.
+func (r *VolumeRequest) HasPluginSettings() bool { return len(r.Parameters) > 0 || r.SecretsFrom != "" }
+
+func asksPluginSettings(g *TaskGroup) bool {
+	if g == nil {
+		return false
+	}
+	for _, v := range g.Volumes {
+		if v != nil && v.HasPluginSettings() {
+			return true
+		}
+	}
+	return false
 }

@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksPluginSettings):
+		return feature.Keeping
 	case slices.ContainsFunc(j.TaskGroups, asksServiceAccount):
 		return feature.Objects
 	case slices.ContainsFunc(j.TaskGroups, asksNetworkPolicy):

@@ -263,6 +263,9 @@ type VolumeRequest struct {
 	PluginID string `msg:",omitempty" json:",omitempty"`
 	SizeMB   int    `msg:",omitempty" json:",omitempty"`
 	NFS      string `msg:",omitempty" json:",omitempty"`
+	// Parameters go to the plugin that makes the volume. SecretsFrom is the path of a variable with its secrets.
+	Parameters  map[string]string `msg:",omitempty" json:",omitempty"`
+	SecretsFrom string            `msg:",omitempty" json:",omitempty"`
 	// The rest is the VolumePolicy of a host volume.
 	Backup          *bool         `msg:",omitempty" json:",omitempty"`
 	BeforeBackup    []string      `msg:",omitempty" json:",omitempty"`

@@ -48,7 +48,7 @@ var supported = map[string]string{
 	"RestartPolicy":       "Interval Attempts Delay Mode RenderTemplates",
 	"ReschedulePolicy":    "Attempts Interval Delay DelayFunction MaxDelay Unlimited",
 	"EphemeralDisk":       "SizeMB Sticky Migrate",
-	"VolumeRequest":       "Name Type Source ReadOnly Sticky AccessMode AttachmentMode MountOptions PerAlloc Create PluginID SizeMB NFS Backup BeforeBackup MaxPause Standby StandbyInterval AutoPromote",
+	"VolumeRequest":       "Name Type Source ReadOnly Sticky AccessMode AttachmentMode MountOptions PerAlloc Create PluginID SizeMB NFS Parameters SecretsFrom Backup BeforeBackup MaxPause Standby StandbyInterval AutoPromote",
 	"TaskCSIPluginConfig": "ID Type MountDir StagePublishBaseDir HealthTimeout",
 	"CSIMountOptions":     "FSType MountFlags",
 	"VolumeMount":         "Volume Destination ReadOnly PropagationMode SELinuxLabel",

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -222,8 +223,14 @@ func (l *Ledger) bookCSI(b *Booking, in *Instance, r *model.VolumeRequest, holde
 		return
 	}
 	size := int64(r.SizeMB) << 20
-	if size > v.RequestedCapacityMin || !slices.Contains(v.Jobs, in.Job.ID) {
+	// Until the plugin has made the volume, a new version of the job can correct what the plugin refused.
+	corrects := v.State == model.VolumePending && r.HasPluginSettings() && !maps.Equal(v.Parameters, r.Parameters)
+	if corrects || cmp.Or(r.SecretsFrom, v.SecretsFrom) != v.SecretsFrom || size > v.RequestedCapacityMin || !slices.Contains(v.Jobs, in.Job.ID) {
 		v = new(*v)
+		v.SecretsFrom = cmp.Or(r.SecretsFrom, v.SecretsFrom)
+		if corrects {
+			v.Parameters = r.Parameters
+		}
 		// Other namespaces and clusters may use the same storage system, which knows a volume by this name.
 		v.Name = cmp.Or(v.Name, "steppe-"+DerivedID(seed, v.ID))
 		v.RequestedCapacityMin = max(v.RequestedCapacityMin, size)

@@ -24,7 +24,12 @@ func (c *checker) csiVolume(p model.Path, v *model.VolumeRequest) {
 	if block && v.MountOptions != nil {
 		c.add(p.Attr("mount_options"), "a block device is not mounted", "delete the block")
 	}
+	if err := model.ValidateVariablePath(v.SecretsFrom); err != nil && v.SecretsFrom != "" {
+		c.add(p.Attr("secrets_from"), err.Error(), "")
+	}
 	switch {
+	case v.HasPluginSettings() && v.PluginID == "":
+		c.add(p, "parameters and secrets_from are for the plugin that makes the volume", "write create = true and plugin_id, or delete them")
 	case !v.Create && makesCSI(v):
 		c.add(p, "nfs, plugin_id and size say how a volume is made on first use", "write create = true, or delete them")
 	case !v.Create:

@@ -82,8 +82,8 @@ func (c *checker) hostVolume(p model.Path, g *model.TaskGroup, v *model.VolumeRe
 	if v.MountOptions != nil {
 		c.add(p.Attr("mount_options"), "a host volume has no mount options", "delete the block")
 	}
-	if v.NFS != "" || v.PluginID != "" {
-		c.add(p, "a host volume has no nfs or plugin_id", `write type = "csi"`)
+	if v.NFS != "" || v.PluginID != "" || v.HasPluginSettings() {
+		c.add(p, "a host volume has no nfs or plugin_id, and no parameters or secrets_from", `write type = "csi"`)
 	}
 	if v.SizeMB != 0 && !v.Create {
 		c.add(p.Attr("size"), "says how a volume is made on first use", "write create = true, or delete it")

@@ -83,7 +83,7 @@ func (h *Handlers) callNode(ctx context.Context, nodeID string, m nodeMethod, r 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if r.Volume != nil {
-		if r.Volume, err = h.cfg.Secrets.OpenVolume(ctx, *r.Volume); err != nil {
+		if r.Volume, err = h.open(ctx, *r.Volume); err != nil {
 			return nil, err
 		}
 	}
@@ -91,11 +91,13 @@ func (h *Handlers) callNode(ctx context.Context, nodeID string, m nodeMethod, r 
 }
 
 // provision has a controller make a volume, and fills in what it answers.
-func (h *Handlers) provision(ctx context.Context, c *controller, v *model.CSIVolume) error {
+func (h *Handlers) provision(ctx context.Context, c *controller, v *model.CSIVolume, diskName string) error {
 	if err := c.require(c.can.SupportsCreateDelete, "create volumes: make the volume in the storage system, and use steppe volume register"); err != nil {
 		return err
 	}
-	out, err := h.callController(ctx, c, msg.ClientCSICreate, msg.ClientCSIRequest{Volume: v})
+	disk := *v
+	disk.Name = diskName
+	out, err := h.callController(ctx, c, msg.ClientCSICreate, msg.ClientCSIRequest{Volume: &disk})
 	if err != nil {
 		return err
 	}

@@ -41,6 +41,7 @@ type Host interface {
 // Secrets encrypts and decrypts the secrets of volumes.
 type Secrets interface {
 	SealVolume(ctx context.Context, v model.CSIVolume) (model.CSIVolume, error)
+	Open(ctx context.Context, v *model.SealedVariable) (*model.Variable, error)
 	OpenVolume(ctx context.Context, v model.CSIVolume) (*model.CSIVolume, error)
 }
 

@@ -33,7 +33,7 @@ func (h *Handlers) grant(ctx context.Context, r *msg.CSIGrantRequest) (*msg.CSIG
 		return out.Waiting == ""
 	})
 	if err == nil && out.Volume != nil {
-		out.Volume, err = h.cfg.Secrets.OpenVolume(ctx, *out.Volume)
+		out.Volume, err = h.open(ctx, *out.Volume)
 	}
 	return &out, err
 }

@@ -75,7 +75,7 @@ func (h *Handlers) createSnapshot(ctx context.Context, r *msg.CSISnapshotRequest
 	if err != nil {
 		return nil, err
 	}
-	opened, err := h.cfg.Secrets.OpenVolume(ctx, *v)
+	opened, err := h.open(ctx, *v)
 	if err != nil {
 		return nil, err
 	}

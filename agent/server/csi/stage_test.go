@@ -65,6 +65,10 @@ func (plainSecrets) OpenVolume(_ context.Context, v model.CSIVolume) (*model.CSI
 	return &v, nil
 }
 
+func (plainSecrets) Open(_ context.Context, v *model.SealedVariable) (*model.Variable, error) {
+	return &model.Variable{Items: map[string]string{"key": string(v.Data)}}, nil
+}
+
 func play(t *testing.T, scene func(s *stage)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &stage{
@@ -80,6 +84,7 @@ func play(t *testing.T, scene func(s *stage)) {
 			s.register(name, nil)
 			servers[name] = s.nodeServer(name)
 		}
+		s.Must(&fsm.ClusterMetadata{Metadata: &model.ClusterMetadata{ClusterID: "production"}})
 		s.h = New(Config{
 			Store: s.Store, Host: s.Log, Secrets: plainSecrets{}, Node: func(id string) rpc.Caller { return servers[id] },
 			Now: time.Now, Logger: slog.New(slog.DiscardHandler),
@@ -140,7 +145,7 @@ func (s *stage) nodeServer(name string) rpc.Caller {
 	serve(msg.ClientCSIDelete, nothing)
 	serve(msg.ClientCSICreate, func(r *msg.ClientCSIRequest, out *msg.ClientCSIResponse) error {
 		s.created = new(*r.Volume)
-		out.Volume = &model.CSIVolume{ExternalID: "ext-" + r.Volume.Name, Capacity: r.Volume.RequestedCapacityMin, Topologies: requiredTopologies(r.Volume)}
+		out.Volume = &model.CSIVolume{ExternalID: "ext-" + r.Volume.ID, Capacity: r.Volume.RequestedCapacityMin, Topologies: requiredTopologies(r.Volume)}
 		return nil
 	})
 	serve(msg.ClientCSIExpand, func(r *msg.ClientCSIRequest, out *msg.ClientCSIResponse) error {

@@ -92,7 +92,7 @@ func (h *Handlers) control(ctx context.Context, s step, m nodeMethod) (publishCo
 // release asks the attachment's node to confirm that it has let go. That needs no secrets.
 func (h *Handlers) release(ctx context.Context, s step) error {
 	v := *s.volume
-	v.SealedSecrets = ""
+	v.SealedSecrets, v.SecretsFrom = "", ""
 	r := msg.ClientCSIRequest{PluginID: v.PluginID, Volume: &v, Attachment: s.attachment, WritersOnly: s.action == doReleaseWriters}
 	_, err := h.callNode(ctx, s.attachment.NodeID, msg.ClientCSIRelease, r)
 	return err
@@ -145,5 +145,8 @@ func (h *Handlers) createNear(ctx context.Context, v *model.CSIVolume, nodeID st
 	if err != nil {
 		return err
 	}
-	return h.provision(ctx, c, v)
+	if err := h.copySecrets(ctx, v); err != nil {
+		return err
+	}
+	return h.provision(ctx, c, v, v.Name)
 }

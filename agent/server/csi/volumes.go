@@ -3,9 +3,11 @@ package csi
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -115,7 +117,19 @@ func (h *Handlers) createNew(ctx context.Context, v *model.CSIVolume) error {
 	if err := c.require(v.CloneID == "" || c.can.SupportsClone, "clone volumes"); err != nil {
 		return err
 	}
-	return h.provision(ctx, c, v)
+	cluster := snap.ClusterMetadata()
+	if cluster == nil {
+		return model.Errorf(model.CodeUnavailable, "the cluster has no ID yet")
+	}
+	return h.provision(ctx, c, v, diskName(cluster.ClusterID, v))
+}
+
+// diskName returns the name under which a plugin makes a volume. No other cluster or namespace gets the same one, but
+// a repeated request does. It keeps to the 63 letters, digits and dashes that storage systems commonly accept.
+func diskName(clusterID string, v *model.CSIVolume) string {
+	words := strings.FieldsFunc(strings.ToLower(v.Name), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
+	sum := sha256.Sum256([]byte(clusterID + "/" + v.Namespace + "/" + v.Name))
+	return fmt.Sprintf("%.50s-%x", cmp.Or(strings.Join(words, "-"), "volume"), sum[:6])
 }
 
 func requiredTopologies(v *model.CSIVolume) []*model.CSITopology {
@@ -164,6 +178,8 @@ func (h *Handlers) update(ctx context.Context, now, asked *model.CSIVolume) (*mo
 			return nil, err
 		}
 		v.Secrets = opened.Secrets
+	} else {
+		v.SecretsFrom = ""
 	}
 	v.RequestedCapabilities = asked.RequestedCapabilities
 	v.RequestedCapacityMin = asked.RequestedCapacityMin
@@ -292,7 +308,7 @@ func (h *Handlers) destroy(ctx context.Context, v *model.CSIVolume, secrets map[
 	if err := c.require(c.can.SupportsCreateDelete, "delete volumes: "+forget); err != nil {
 		return err
 	}
-	opened, err := h.cfg.Secrets.OpenVolume(ctx, *v)
+	opened, err := h.open(ctx, *v)
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,9 @@ type backing struct {
 	Options  []string `json:",omitempty"`
 	FSType   string   `json:",omitempty"`
 	ReadOnly bool     `json:",omitempty"`
+	// Parameters and SecretsFrom are what the storage class gives the plugin.
+	Parameters  map[string]string `json:",omitempty"`
+	SecretsFrom string            `json:",omitempty"`
 	// Volume is the name of the PersistentVolume that the claim is bound to.
 	Volume string `json:",omitempty"`
 }
@@ -124,9 +127,10 @@ func (d *document) keepData(c *claim) {
 	if c.backing == nil || c.backing.PluginID == "" {
 		return
 	}
-	if class := c.chosenBy; have == nil && class != nil && len(class.parameters) > 0 {
-		class.note(class.line("parameters"), refused, "parameters: a volume that is made on first use cannot have them (%s): first make %q with steppe volume create FILE",
-			strings.Join(class.parameters, ", "), c.source)
+	if before := d.backings[c.source]; have != nil && before != nil { // a class only says how a volume is made
+		c.backing.Parameters, c.backing.SecretsFrom = before.Parameters, before.SecretsFrom
+	} else if c.chosenBy != nil && c.backing == want {
+		c.backing.Parameters, c.backing.SecretsFrom = c.chosenBy.parameters, d.classSecret(c, have != nil)
 	}
 	c.sizeMB = units(d.quantity(c.Resources.lineOf("requests", "storage"), "storage", c.Resources.Requests["storage"]), mebibyte)
 }
@@ -220,6 +224,7 @@ func (w *workload) declareClaim(g *convert.Block, label string, c *claim) {
 		b.SetNFS(c.backing.NFS, c.backing.Options)
 	} else if c.backing.PluginID != "" {
 		b.Set("create", true).Set("plugin_id", c.backing.PluginID)
+		b.Set("parameters", c.backing.Parameters).Set("secrets_from", c.backing.SecretsFrom)
 		if c.sizeMB > 0 {
 			b.Set("size", c.sizeMB)
 		}

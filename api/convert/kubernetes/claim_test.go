@@ -49,7 +49,9 @@ func TestClaimsChooseTheirVolumes(t *testing.T) {
 		{none, claimWith("storageClassName: ceph, accessModes: [ReadWriteMany]") + usesClaim, []string{`"multi-node-multi-writer"`}},
 		{none, claimWith("storageClassName: ceph, accessModes: [ReadOnlyMany]") + usesClaim, []string{`"multi-node-reader-only" read_only = true`}},
 		{none, fastClass + claimWith("storageClassName: fast") + usesClaim, []string{`plugin_id = "ceph"`, `fs_type = "xfs"`}},
-		{none, strings.Replace(fastClass, "xfs", "xfs, pool: a", 1) + claimWith("storageClassName: fast"), []string{"refused f:1: StorageClass fast: parameters"}},
+		{none, fastWith("pool: a, csi.storage.k8s.io/node-stage-secret-name: ceph"), []string{`pool = "a"`, `"secrets/ceph"`}},
+		{none, fastWith("csi.storage.k8s.io/secret-name: a, csi.storage.k8s.io/secret-namespace: ceph"), []string{"not from ceph"}},
+		{none, fastWith("csi.storage.k8s.io/secret-name: a, csi.storage.k8s.io/node-stage-secret-name: b"), []string{"refused f:1: StorageClass fast: parameters"}},
 		{none, claimWith("storageClassName: slow") + usesClaim, []string{`type = "host"`, `no CSI plugin with the id "slow"`}},
 		{none, templates, []string{`source = "d-web" create = true plugin_id = "ceph" per_alloc = true`}},
 		{none, persistent("a", nfsExport) + many, []string{`source = "pg" create = true nfs = "nas:/pg"`, `mount_flags = ["hard", "nfsvers=4.1"]`}},
@@ -116,4 +118,9 @@ func TestClaimKeepsItsPluginWhileThatIsGone(t *testing.T) {
 	if !strings.Contains(string(r.Jobs[0].HCL), `"ceph"`) || !saysSo {
 		t.Errorf("%v\n%s", r.Notes, r.Jobs[0].HCL)
 	}
+}
+
+// fastWith returns a class with further parameters, and a claim of it.
+func fastWith(parameters string) string {
+	return strings.Replace(fastClass, "xfs", "xfs, "+parameters, 1) + claimWith("storageClassName: fast") + usesClaim
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
 )
 
 // nfsDriver is the CSI driver whose static volumes are plain exports, which the built-in client mounts.
@@ -157,7 +158,9 @@ type storageClass struct {
 	*document
 	provisioner, fsType string
 	options             []string
-	parameters          []string // the names of those that cannot be passed on
+	parameters          map[string]string
+	// secrets and secretNamespaces have the distinct values for the plugin's several calls.
+	secrets, secretNamespaces map[string]bool
 }
 
 // readClass notes a StorageClass for the claims in the same files. It is not recorded, because they are.
@@ -166,11 +169,17 @@ func (d *document) readClass() {
 	for _, option := range child(d.node, "mountOptions").Content {
 		class.options = append(class.options, resolve(option).Value)
 	}
+	class.parameters, class.secrets, class.secretNamespaces = map[string]string{}, map[string]bool{}, map[string]bool{}
 	for _, p := range pairs(child(d.node, "parameters")) {
-		if hasWord("csi.storage.k8s.io/fstype fstype", strings.ToLower(p.key.Value)) {
+		switch key, reserved := strings.CutPrefix(p.key.Value, "csi.storage.k8s.io/"); {
+		case strings.EqualFold(key, "fstype"):
 			class.fsType = p.value.Value
-		} else {
-			class.parameters = append(class.parameters, p.key.Value)
+		case reserved && strings.HasSuffix(key, "secret-name"):
+			class.secrets[p.value.Value] = true
+		case reserved && strings.HasSuffix(key, "secret-namespace"):
+			class.secretNamespaces[p.value.Value] = true
+		default:
+			class.parameters[p.key.Value] = p.value.Value
 		}
 	}
 	d.all.classes[d.name] = class
@@ -179,6 +188,28 @@ func (d *document) readClass() {
 	} else {
 		d.note(0, dropped, "no CSI plugin is known that has its name or is its provisioner, so its claims are host volumes")
 	}
+}
+
+// classSecret returns the variable of the Secret that a claim's class names, or "". A volume that exists keeps the
+// secrets that it has.
+func (d *document) classSecret(c *claim, exists bool) string {
+	class := c.chosenBy
+	names := keys(class.secrets)
+	if len(names) == 0 || exists {
+		return ""
+	}
+	name := strings.NewReplacer("${pvc.name}", c.source, "${pvc.namespace}", d.namespace).Replace(names[0])
+	if len(names) > 1 || strings.Contains(name, "${") {
+		class.note(class.line("parameters"), refused, "parameters: a volume has one Secret for all calls of its plugin, so name one in place of %s",
+			strings.Join(names, ", "))
+		return ""
+	}
+	for _, namespace := range keys(class.secretNamespaces) {
+		if namespace != d.namespace && namespace != "${pvc.namespace}" {
+			d.note(c.line("storageClassName"), differs, "storageClassName: the Secret %q is read from the claim's namespace, not from %s", name, namespace)
+		}
+	}
+	return kube.Key{Kind: "Secret", Name: name}.VariablePath()
 }
 
 // defaultClass returns the class of claims that name none, or nil.
