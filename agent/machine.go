@@ -137,6 +137,30 @@ func (m Machine) ForgetMembership() error {
 	return m.remove(trust.AgentFile, trust.CAFile, trust.StageFile, "server", keyring.File, peersFile, admin.File, retiredFile)
 }
 
+// variableKeys matches the files of the keys that encrypt variables.
+const variableKeys = "variables-*"
+
+// KeepVariableKeys copies the keys of the variables to where ForgetMembership leaves them.
+func (m Machine) KeepVariableKeys() error {
+	files, err := filepath.Glob(filepath.Join(m.path(trust.KeysDir), variableKeys))
+	for _, file := range files {
+		key, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		if err := durable.WriteFile(m.path(filepath.Base(file)+".key"), key, 0o600); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// KeptVariableKeys lists the files that KeepVariableKeys has written.
+func (m Machine) KeptVariableKeys() []string {
+	files, _ := filepath.Glob(m.path(variableKeys + ".key")) // the pattern is valid
+	return files
+}
+
 // ForgetNode stops the tasks and removes all of the node's data from the machine, except volumes and images.
 func (m Machine) ForgetNode(ctx context.Context) error {
 	past, _ := m.Past()

@@ -42,6 +42,8 @@ type reset struct {
 	machine
 	uninstall, yes, force bool
 	volumes, keepConfig   bool
+	// endsCluster is set if the cluster cannot go on without this server, which may then have the last copy of a key.
+	endsCluster bool
 }
 
 func (r *reset) Flags(fs *flag.FlagSet) {
@@ -50,7 +52,7 @@ func (r *reset) Flags(fs *flag.FlagSet) {
 	fs.BoolVar(&r.yes, "yes", false, "Do not ask for confirmation.")
 	fs.BoolVar(&r.force, "force", false, "Proceed even on the last server, if the other servers would have no majority, or with CSI or NFS volumes mounted.")
 	if r.uninstall {
-		fs.BoolVar(&r.volumes, "volumes", false, "Also delete the data of the volumes that Steppe has made.")
+		fs.BoolVar(&r.volumes, "volumes", false, "Also delete the data of the volumes that Steppe has made, and the last server's key of the variables.")
 		fs.BoolVar(&r.keepConfig, "keep-config", false, "Keep the settings, as steppe reset does.")
 	}
 }
@@ -72,6 +74,11 @@ func (r *reset) Run(ctx context.Context, o *base.IO, _ []string) error {
 			return err
 		}
 	}
+	if r.endsCluster && !r.volumes {
+		if err := m.KeepVariableKeys(); err != nil {
+			return refuse("the key of the variables cannot be kept: %w\nNothing was changed", err)
+		}
+	}
 	_, wasNode := m.Past()
 	if err := r.leave(ctx, o, m); err != nil {
 		return unfinished(ctx, err)
@@ -81,6 +88,9 @@ func (r *reset) Run(ctx context.Context, o *base.IO, _ []string) error {
 	}
 	if kept := len(m.Volumes()); kept > 0 {
 		o.Say("Volumes kept in %s: %d", m.VolumesDir(), kept)
+	}
+	for _, file := range m.KeptVariableKeys() {
+		o.Say("Kept %s, which steppe operator snapshot restore -key needs for the cluster's secrets.", file)
 	}
 	switch {
 	case r.uninstall:
@@ -150,6 +160,7 @@ func (m *machine) checkOwner() error {
 // guard refuses the reset if the cluster still depends on this server, or waits for this node to let go of volumes.
 func (r *reset) guard(ctx context.Context, o *base.IO, m agent.Machine) error {
 	why := r.needed(ctx, m)
+	r.endsCluster = why != ""
 	advice := "steppe operator snapshot save and steppe var key export keep the cluster's state"
 	if count := m.CSIVolumes(); why == "" && count > 0 {
 		why = fmt.Sprintf("CSI or NFS volumes are mounted here (%d), and would stay attached to this node until steppe volume detach", count)
@@ -207,6 +218,9 @@ func (r *reset) announce(o *base.IO, m agent.Machine) {
 	case count > 0:
 		o.Say("It keeps the volumes in %s (%d).", m.VolumesDir(), count)
 	}
+	if r.endsCluster && !r.volumes {
+		o.Say("It keeps the key of the variables, without which snapshots have no secrets.")
+	}
 	if r.volumes {
 		o.Say("It keeps static volumes and other paths outside %s, also those that were restored from a backup.", m.VolumesDir())
 	}
@@ -250,6 +264,11 @@ func (r *reset) forget(ctx context.Context, m agent.Machine) error {
 	if r.volumes {
 		if err := m.DeleteVolumes(ctx); err != nil {
 			return err
+		}
+		for _, file := range m.KeptVariableKeys() {
+			if err := os.Remove(file); err != nil {
+				return err
+			}
 		}
 	}
 	if err := cmp.Or(m.RemoveFiles(), r.removeService()); err != nil {

@@ -72,19 +72,30 @@ func (r *repairs) kill(a *Agent) {
 	must(0, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
 }
 
-// newRepairs returns once the database runs.
-func newRepairs(t *testing.T) *repairs {
+// newEmptyRepairs returns two machines of which none is set up.
+func newEmptyRepairs(t *testing.T) *repairs {
 	s := NewSite(t, Loopback)
 	r := &repairs{secured: secured{Site: s}, machine: s.Agent("machine", "")}
 	must(0, os.WriteFile(filepath.Join(s.dir, "with.hcl"), []byte(`client { options = { "driver.raw_exec.enable" = "1" } }`), 0o600))
-	r.init(s.Agent("server", ""), "-client=false")
+	r.server = s.Agent("server", "")
+	return r
+}
+
+// newRepairs returns once the database runs.
+func newRepairs(t *testing.T) *repairs {
+	r := newEmptyRepairs(t)
+	r.init(r.server, "-client=false")
 	r.join(join.Client)
-	job := s.Script("db", model.JobTypeService, "raw_exec", 1, database+Forever)
+	r.runDatabase()
+	return r
+}
+
+func (r *repairs) runDatabase() {
+	job := r.Script("db", model.JobTypeService, "raw_exec", 1, database+Forever)
 	job.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"data": {Name: "data", Type: "host", Source: "rows", Create: true}}
 	job.TaskGroups[0].Tasks[0].VolumeMounts = []*model.VolumeMount{{Volume: "data", Destination: "/data"}}
 	r.server.Register(job)
 	r.holds(1)
-	return r
 }
 
 func TestRepairs(t *testing.T) {
