@@ -13,16 +13,18 @@ logged() { "$@" 2>&1 | tee -a "$tmp/log" || touch "$tmp/failed"; }
 run() { logged go test -vet=off -timeout "$timeout" -skip '^Test(Generated|Upgrade)$' "$@"; }
 say() { echo "test: ${SECONDS}s: $*"; }
 
-# packages lists those that have tests and start no real agents.
+# packages lists those that have tests and start no real agents. make check runs the rules of imports and style.
 packages() {
   go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... |
-    grep -vE '/internal/test/(chaos|crash|e2e|faults)$' || touch "$tmp/failed"
+    grep -vE '/internal/(deptest|tidy|test/(chaos|crash|e2e|faults))$' || touch "$tmp/failed"
 }
 
 quick() {
   # The cache of results does not know the agent's binary, hence -count=1.
   STEPPE_BIN=$PWD/bin/steppe run -short -count=1 -run '^TestScripts$/^readme$' ./internal/test/e2e &
-  GOGC=400 run -short -p 6 $(packages)
+  local slow
+  slow=$(grep '^Test' internal/check/slow.txt | paste -sd'|')
+  GOGC=400 run -short -p 4 -skip "^(TestGenerated|$slow)\$" $(packages)
 }
 
 full() {
