@@ -2,7 +2,7 @@
 # Ubuntu machine with git, make and Go; `make setup` installs the rest.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo cluster package console docs check test test-full test-cluster test-race test-upgrade accept accept-hosts test-cgroup2 race bench fuzz generate clean soak sim matrix mutants crash
+.PHONY: help setup build demo cluster package console docs check test test-full test-cluster test-race test-upgrade accept accept-hosts test-cgroup2 race bench fuzz generate clean soak year sim matrix mutants crash
 
 GO        ?= go
 TAGS      := seccomp,netgo,osusergo,runc_nocriu
@@ -17,6 +17,7 @@ TEST_TIMEOUT ?= 20m
 FUZZTIME  ?= 20s
 SEEDS     ?= 1000
 FROM      ?= 1
+LAST_RELEASE := 62c0bb53
 
 help: ## print this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -61,7 +62,7 @@ test-race: setup ## run the tests of the concurrent packages with the race detec
 test-upgrade: setup ## build the first release, and upgrade a cluster from it under load
 	$(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout $(TEST_TIMEOUT)
 
-accept: accept-hosts test-upgrade ## what takes long: virtual machines, a thousand simulated clusters, many purges, containers and upgrades, the API client's suite
+accept: accept-hosts test-upgrade year ## what takes long: virtual machines, a thousand simulated clusters, many purges, containers and upgrades, the API client's suite
 	RAPID_SEED=0 RAPID_CHECKS=3000 ./internal/check/test.sh 2h properties
 	$(GO) test ./internal/test/chaos -run '^Test(Linearizable|Soak)$$' -count=1 -v -timeout 30m -seed 0
 	GOGC=400 $(GO) test ./sim -run '^TestSeeds$$' -count=1 -timeout 30m -sim.seeds=1000
@@ -74,6 +75,7 @@ accept: accept-hosts test-upgrade ## what takes long: virtual machines, a thousa
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestNetworkAfterUpgrade$$' -count=1 -v -timeout 30m -network-upgrade
 	$(GO) test ./internal/test/faults -run '^TestKubernetesPolicies$$' -count=1 -v -timeout 30m -kubernetes-policies
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestManifestsAfterUpgrade$$' -count=1 -timeout 30m -objects-upgrade
+	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/faults -run '^TestWayBackFromAnUpgrade$$' -count=1 -timeout 30m
 	./internal/test/csiplugin/sanity.sh
 	./internal/setup/setup.sh postgresql
 	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50 -volume-seed 0
@@ -111,6 +113,10 @@ mutants: setup ## plant every known mutation and see that a test or the simulato
 
 crash: setup ## crash a server, a client and a task's shim at every change of their files; writes internal/test/crash/matrix
 	$(GO) test ./internal/test/crash -run '^TestMatrix$$' -count=1 -timeout 2h -crash.full
+
+year: SEEDS = 10
+year: setup ## keep three applications alive through SEEDS years of events (default 10), beginning under the last release; needs root
+	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/faults -run '^TestYear$$' -count=1 -v -parallel 3 -timeout 24h -year-seeds $(SEEDS) -year-from $(FROM)
 
 soak: setup ## have a cluster suffer faults at random for MINUTES (default 5); needs root
 	$(GO) test ./internal/test/chaos -run '^TestSoak$$' -count=1 -v -timeout 24h -soak $(or $(MINUTES),5)m -seed $(or $(SEED),0)

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -48,10 +49,14 @@ func (m *machines) has(machine, rows string) {
 	})
 }
 
-func fakeS3(t *testing.T) (endpoint string) {
+func emptyBucket() http.Handler {
 	store := s3mem.New()
 	must(0, store.CreateBucket("backups"))
-	server := httptest.NewServer(gofakes3.New(store).Server())
+	return gofakes3.New(store).Server()
+}
+
+func fakeS3(t *testing.T) (endpoint string) {
+	server := httptest.NewServer(emptyBucket())
 	t.Cleanup(server.Close)
 	return server.URL
 }

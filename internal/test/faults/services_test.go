@@ -113,16 +113,22 @@ func newEmptyShop(t testing.TB) *shop {
 	return s
 }
 
-// newClosedShop configures the machines, and starts none.
-func newClosedShop(t testing.TB) *shop {
-	s := &shop{Site: NewSite(t, Namespaces)}
-	s.http = &http.Client{Transport: &http.Transport{DialContext: s.dial, DisableKeepAlives: true}}
-	s.program = filepath.Join(t.TempDir(), "web")
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", s.program, "./testdata/web")
+// buildGuest builds a static program of testdata, and returns its path.
+func buildGuest(t testing.TB, name string) string {
+	program := filepath.Join(t.TempDir(), name)
+	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "./testdata/"+name)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	return program
+}
+
+// newClosedShop configures the machines, and starts none.
+func newClosedShop(t testing.TB) *shop {
+	s := &shop{Site: NewSite(t, Namespaces)}
+	s.http = &http.Client{Transport: &http.Transport{DialContext: s.dial, DisableKeepAlives: true}}
+	s.program = buildGuest(t, "web")
 	for i := range 3 {
 		conf := fmt.Sprintf("server {\n enabled = true\n bootstrap_expect = 3\n retry_join = [%q]\n}\nclient {\n enabled = true\n%s}\n", subnet+"11", options)
 		s.nodes = append(s.nodes, s.Agent(fmt.Sprintf("n%d", i+1), conf))
