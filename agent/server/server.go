@@ -234,7 +234,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.alerts = alerts.New(alerts.Config{Region: cfg.Region, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Send: notify.Send, Now: deps.Now, Logger: deps.Logger})
 	s.backups = backups.New(backups.Config{
 		Region: cfg.Region, KeyDir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode,
-		Members: deps.Members, Reach: s.reach, Images: s.images, Now: deps.Now, Logger: deps.Logger,
+		Members: deps.Members, Reach: s.reach, Images: s.images, Now: deps.Now, TimeInDoubt: s.clocks.InDoubt, Logger: deps.Logger,
 	})
 	s.queries = autoscaler.NewPrometheus(cfg.Prometheus)
 	s.scaler = autoscaler.New(autoscaler.Config{Store: deps.Store, Usage: s.usage, Queries: s.queries})

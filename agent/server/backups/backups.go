@@ -73,7 +73,9 @@ type Config struct {
 	Members func() []gossip.Member
 	Reach   func(gossip.Member) rpc.Caller
 	Now     func() time.Time
-	Logger  *slog.Logger
+	// TimeInDoubt, if set, postpones the deletion of old backups.
+	TimeInDoubt func() bool
+	Logger      *slog.Logger
 }
 
 // Handlers answers the calls about backups, and does the leader's work.

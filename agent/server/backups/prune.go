@@ -16,7 +16,7 @@ import (
 // prune deletes the runs that the retention does not keep, and then the backups that no remaining run names. It returns
 // the runs that remain, also with an error. Whatever it leaves undone, the next run does.
 func (r *run) prune(ctx context.Context, known []*engine.Run, own *engine.Run) ([]*engine.Run, error) {
-	if !r.reading.TryLock() {
+	if r.agesInDoubt(known) || !r.reading.TryLock() {
 		return known, nil
 	}
 	defer r.reading.Unlock()

@@ -231,7 +231,7 @@ func (r *run) beginRecord(ctx context.Context, now *backup.Config, started time.
 	if err := r.mayWrite(ctx, r.site, r.config); err != nil {
 		return err
 	}
-	runs, err := readableRuns(ctx, r.site)
+	runs, err := r.earlierRuns(ctx, started)
 	if err != nil {
 		return err
 	}
