@@ -22,9 +22,9 @@ func (s *Site) largeJob(i int) *model.Job {
 	return job
 }
 
-// purge purges a job through a.
-func (a *Agent) purge(id string, q *api.Query) error {
-	_, err := a.API.Jobs().Deregister(a.site.t.Context(), id, true, true, q)
+// purge purges a job through a, and leaves no copy in the trash.
+func (a *Agent) purge(id string) error {
+	_, err := a.API.Jobs().Deregister(a.site.t.Context(), id, true, true, api.Forever(nil))
 	return err
 }
 
@@ -63,7 +63,7 @@ func TestLargeJobs(t *testing.T) {
 	for i := range *largeJobs {
 		job := s.largeJob(i)
 		server.Register(job)
-		if err := server.purge(job.ID, nil); err != nil {
+		if err := server.purge(job.ID); err != nil {
 			t.Fatal(err)
 		}
 		m, d := server.footprint(t)
@@ -96,7 +96,7 @@ func TestOwnLogFillsNoDisk(t *testing.T) {
 	for ; register(jobs) == nil; jobs++ {
 	}
 	for i := range jobs {
-		s.Await("a job is purged", 2*Patience, func() error { return server.purge(s.largeJob(i).ID, api.Forever(nil)) })
+		s.Await("a job is purged", 2*Patience, func() error { return server.purge(s.largeJob(i).ID) })
 	}
 	s.Await("there is room again", 2*Patience, func() error {
 		if _, disk := server.footprint(t); disk > 20 {

@@ -29,6 +29,10 @@ func cluster(t testing.TB) (s *Site, servers, clients []*Agent) {
 		a.Start()
 	}
 	s.Await("the cluster is complete", 2*Patience, func() error { return servers[0].Nodes(3) })
+	s.Await("the newest feature level is active", Patience, func() error {
+		_, err := servers[0].API.Cluster().ActivateFeature(short(), 0)
+		return err
+	})
 	return s, servers, clients
 }
 

@@ -27,10 +27,6 @@ type moveSite struct {
 func newMoveSite(t testing.TB, rows store) *moveSite {
 	site, servers, clients := cluster(t)
 	s := &moveSite{&writerSite{Site: site, t: t, server: servers[0], clients: clients, store: rows}, servers}
-	s.Await("the feature level", Patience, func() error {
-		_, err := s.server.CLI("operator", "feature", "activate")
-		return err
-	})
 	s.openJournal()
 	t.Cleanup(func() {
 		if t.Failed() {
