@@ -79,6 +79,7 @@ accept: accept-hosts test-upgrade year ## what takes long: virtual machines, a t
 	./internal/test/csiplugin/sanity.sh
 	./internal/setup/setup.sh postgresql
 	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50 -volume-seed 0
+	$(GO) test ./internal/test/faults -run '^TestBackupsOfPostgresOnTwoVolumes$$' -count=1 -v -timeout 30m -postgres-backups 20
 	./internal/setup/setup.sh rsyslog
 	$(GO) test ./internal/test/faults -run '^TestRsyslog$$' -count=1 -v -timeout 30m -rsyslog-lines 1000000
 	./website/console/build.sh browser
