@@ -200,7 +200,8 @@ func showUncovered(o *base.IO, s *backup.Status) {
 
 var listCommand = &base.Command{
 	Name: "backup list", Synopsis: "List the backups of the cluster, or of one volume", Args: "[VOLUME]", MaxArgs: 1,
-	Long:    "A time or an ID from the list is what -at takes in steppe job restore, steppe volume restore and steppe init -restore. The volume may have been deleted, and an included path may be given as NODE:/PATH.",
+	Long: "A time or an ID from the list is what -at takes in steppe job restore, steppe volume restore and steppe init -restore. The " +
+		"volume may have been deleted, and an included path may be given as NODE:/PATH.",
 	Example: "steppe backup list\nsteppe backup list pgdata\nsteppe backup list -volumes",
 	New:     func() base.Runner { return &list{} },
 }

@@ -19,7 +19,8 @@ import (
 // List is "image list".
 var List = &base.Command{
 	Name: "image list", Synopsis: "List the images of the nodes and of the cluster",
-	Long: "Lists each image once for all nodes that have the same digest. Size is the total size of the image's files. Layers that several images share are stored only once on a node.\n" +
+	Long: "Lists each image once for all nodes that have the same digest. Size is the total size of the image's files. Layers that " +
+		"several images share are stored only once on a node.\n" +
 		"A second table has the loaded images, with the nodes that hold them for the cluster.",
 	Example: "steppe image list\nsteppe image list -node worker-3",
 	New:     func() base.Runner { return &list{} },

@@ -17,7 +17,8 @@ import (
 // Load is "image load".
 var Load = &base.Command{
 	Name: "image load", Synopsis: "Add the images of an archive to the cluster", Args: "FILE|-", MinArgs: 1, MaxArgs: 1,
-	Long: "Copies an image archive from docker save, podman save or buildah push to the nodes. Give a tar file, which may be compressed, or - for standard input. The command prints the names that tasks can use in their image setting.\n" +
+	Long: "Copies an image archive from docker save, podman save or buildah push to the nodes. Give a tar file, which may be compressed, " +
+		"or - for standard input. The command prints the names that tasks can use in their image setting.\n" +
 		"The cluster keeps the images until you remove them: two nodes hold each, other nodes fetch it when they need it, and backups include it.",
 	Example: "docker save web:dev | steppe image load -\nsteppe image load -node worker-3 web.tar.gz",
 	New:     func() base.Runner { return &load{} },

@@ -14,7 +14,9 @@ import (
 // Stop is "job stop".
 var Stop = &base.Command{
 	Name: "job stop", Synopsis: "Stop jobs", Args: "JOB...", MinArgs: 1, MaxArgs: -1,
-	Long:    "Stops all tasks of the jobs, and waits until they have ended. A stopped job stays until you start it again with job start, or delete it with -purge, which steppe undo takes back for seven days. If any of the named jobs does not exist, none is stopped. Stopping a periodic or parameterized job prevents further launches, but its children keep running.",
+	Long: "Stops all tasks of the jobs, and waits until they have ended. A stopped job stays until you start it again with job start, " +
+		"or delete it with -purge, which steppe undo takes back for seven days. If any of the named jobs does not exist, none is stopped. " +
+		"Stopping a periodic or parameterized job prevents further launches, but its children keep running.",
 	Example: "steppe job stop web\nsteppe job stop -purge web db",
 	New:     func() base.Runner { return &stop{} },
 }
@@ -29,7 +31,8 @@ type stop struct {
 func (s *stop) Flags(fs *flag.FlagSet) {
 	s.following.Flags(fs)
 	s.TrashFlags(fs)
-	fs.BoolVar(&s.purge, "purge", false, "Move the job and its history to the trash. A new job of that name continues the version numbers until the old allocations have been collected.")
+	fs.BoolVar(&s.purge, "purge", false, "Move the job and its history to the trash. A new job of that name continues the version numbers "+
+		"until the old allocations have been collected.")
 	fs.BoolVar(&s.yes, "yes", false, "Stop the job even if JOB is only a prefix of its id.")
 	fs.BoolVar(&s.noShutdownDelay, "no-shutdown-delay", false, "Skip the shutdown_delay of groups and tasks.")
 	fs.IntVar(&s.evalPriority, "eval-priority", 0, "The evaluation's `priority`, 1 to 100. Default: the job's.")

@@ -10,7 +10,8 @@ import (
 // GC is "system gc".
 var GC = &base.Command{
 	Name: "system gc", Synopsis: "Run garbage collection now",
-	Long:    "Deletes finished batch jobs, evaluations and allocations, and nodes that are down, regardless of their age. The servers also do this automatically, for those that are old enough. Stopped jobs and the trash stay.",
+	Long: "Deletes finished batch jobs, evaluations and allocations, and nodes that are down, regardless of their age. The servers " +
+		"also do this automatically, for those that are old enough. Stopped jobs and the trash stay.",
 	Example: "steppe system gc",
 	New:     base.Plain(collectGarbage),
 }

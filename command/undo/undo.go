@@ -24,8 +24,9 @@ var Command = &base.Command{
 KIND is job, var, namespace, or a Kubernetes kind such as deployment or secret. The item comes back with its versions, unless its name is taken.
 A job that was running starts again, and is followed like job run. The data of deleted volumes is not in the trash.
 With -from, the item is taken out of a snapshot or a backup, and nothing else changes. That needs a management token.`,
-	Example: "steppe undo\nsteppe undo job web\nsteppe undo var db/main\nsteppe undo job web -from s3://backups/prod -at 2026-12-26\nsteppe undo -erase var db/main",
-	New:     func() base.Runner { return &undo{} },
+	Example: "steppe undo\nsteppe undo job web\nsteppe undo var db/main\nsteppe undo job web -from s3://backups/prod -at " +
+		"2026-12-26\nsteppe undo -erase var db/main",
+	New: func() base.Runner { return &undo{} },
 }
 
 type undo struct {

@@ -168,7 +168,8 @@ func (h *Handlers) adopt(ctx context.Context, at backup.Destination, secret cred
 	}
 	owner, err := s.Owner(ctx)
 	if err == nil && owner.ClusterID != "" && owner.ClusterID != h.clusterID() && !in.TakeOver {
-		return nil, nil, conflict("%s belongs to another cluster (%s). With -take-over that one stops making backups, and its backups expire as this cluster makes new ones", at, owner.Name)
+		return nil, nil, conflict("%s belongs to another cluster (%s). With -take-over that one stops making backups, and its backups expire "+
+			"as this cluster makes new ones", at, owner.Name)
 	}
 	if err != nil && !in.TakeOver {
 		return nil, nil, invalid("%s: %v", at, err)

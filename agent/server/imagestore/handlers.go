@@ -210,7 +210,8 @@ func (s *Store) remove(ctx context.Context, r *msg.ImageRemoveRequest) (*msg.Ima
 	}
 	who, list := rpc.PrincipalOf(ctx), removals(snap, r)
 	if len(list) == 0 {
-		return nil, model.Errorf(model.CodeNotFound, "the cluster holds no image %.300q: see steppe image list. steppe image prune removes those that only nodes have", r.Name)
+		return nil, model.Errorf(model.CodeNotFound, "the cluster holds no image %.300q: see steppe image list. steppe image prune removes "+
+			"those that only nodes have", r.Name)
 	}
 	for _, c := range list {
 		if err := checkUnused(who, snap, c.Names); err != nil && !r.Force {

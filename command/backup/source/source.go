@@ -48,7 +48,8 @@ func (s *Options) KeyFlag(fs *flag.FlagSet) {
 // S3Flags registers the options for a bucket. In most commands -region and -ca-cert are the agent's, so the bucket's
 // have a prefix. It may be left out where these names are free.
 func (s *Options) S3Flags(fs *flag.FlagSet) {
-	fs.StringVar(&s.Endpoint, "endpoint", "", "The `URL` of an S3 service other than Amazon's; https://{bucket}.HOST for the virtual-hosted style. Default: AWS_ENDPOINT_URL.")
+	fs.StringVar(&s.Endpoint, "endpoint", "", "The `URL` of an S3 service other than Amazon's; https://{bucket}.HOST for the "+
+		"virtual-hosted style. Default: AWS_ENDPOINT_URL.")
 	fs.StringVar(&s.Region, "s3-region", "", "The bucket's `region`. Default: AWS_REGION, or else the service is asked.")
 	fs.StringVar(&s.CACertFile, "s3-ca-cert", "", "The `file` with the certificate of the S3 service's private CA. Default: AWS_CA_BUNDLE.")
 	for name, value := range map[string]*string{"s3-endpoint": &s.Endpoint, "region": &s.Region, "ca-cert": &s.CACertFile} {
