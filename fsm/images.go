@@ -70,6 +70,9 @@ func withHolder(holders []string, id string) []string {
 func withName(names []images.Name, name images.Name) []images.Name {
 	names = append(slices.Clip(names), name)
 	oldest := slices.IndexFunc(names, func(n images.Name) bool { return n.Until != 0 })
+	if own := slices.IndexFunc(names, func(n images.Name) bool { return n.Job == name.Job }); name.Job != "" && own < len(names)-1 {
+		oldest = own // a job that is often scaled must not cost others their names
+	}
 	if len(names) > maxFormerNames && oldest >= 0 {
 		return slices.Delete(names, oldest, oldest+1)
 	}
@@ -100,9 +103,9 @@ func (x *tx) endNames(img *images.Image, match func(images.Name) bool) {
 	}
 }
 
-// revertImages lets the version that a revert has just written run the images of the version that it copies, although
+// carryImages lets the version that was just written run the images of the version that it copies, although
 // their names may have moved on.
-func (x *tx) revertImages(to *model.Job) {
+func (x *tx) carryImages(to *model.Job) {
 	all := slices.Values(slices.Collect(x.Images()))
 	for img, n := range images.NamedBy(all, to) {
 		if images.Resolve(all, n.Ref, nil, n.Arch) == img {

@@ -217,6 +217,7 @@ func (c *DeregisterJob) apply(x *tx) (result, error) {
 	next.Stop = true
 	next.SubmitTime = x.time
 	x.putJob(&next, now)
+	x.carryImages(now)
 	return x.jobResult(&next, c.Eval)
 }
 

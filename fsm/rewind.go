@@ -312,7 +312,7 @@ func (r *rewinder) update(now, next, saved *model.Job) {
 	}
 	next.SubmitTime = r.time
 	r.putJob(next, now)
-	r.revertImages(saved)
+	r.carryImages(saved)
 	if text := r.saved.Submission(saved.Namespace, saved.ID, saved.Version); text != nil {
 		r.Put(&state.Submission{Namespace: next.Namespace, JobID: next.ID, Version: next.Version, Index: r.index, Text: text.Text})
 	}

@@ -95,6 +95,7 @@ func (x *tx) scale(now *model.Job, at, count int) (*model.Job, error) {
 	}
 	next.SubmitTime = x.time
 	x.putJob(next, now)
+	x.carryImages(now)
 	x.copySubmission(next, now)
 	return next, nil
 }

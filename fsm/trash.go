@@ -226,7 +226,7 @@ func (c *Undelete) restoreJob(x *tx) error {
 		return err
 	}
 	if len(c.Item.Jobs) > 0 {
-		x.revertImages(c.Item.Jobs[0].Job)
+		x.carryImages(c.Item.Jobs[0].Job)
 	}
 	if len(c.Item.Origins) > 0 {
 		x.Put(&state.ScalingEvents{

@@ -74,7 +74,7 @@ func (x *tx) rollBack(now, to *model.Job, deployment string) *model.Job {
 	x.copySubmission(&next, to)
 	x.revertOrigins(to)
 	x.revertObject(to)
-	x.revertImages(to)
+	x.carryImages(to)
 	d := model.NewDeployment(deployment, &next, x.now(), func(*model.TaskGroup) bool { return false })
 	if d = d.WithoutPartitioned(&next, x.AllocsByJob(next.Namespace, next.ID)); d != nil && x.FeatureLevel() >= (&next).DeploymentLevel() {
 		d.CreateIndex = x.index

@@ -193,3 +193,14 @@ func TestStandbyKeepsTheImagesOfItsJob(t *testing.T) {
 	w.log.Must(&fsm.RecordStandby{Volume: fsm.EpochOf(&v)})
 	keeps()
 }
+
+func TestScalingAndStoppingKeepTheImage(t *testing.T) {
+	w := newWorld(t, "a")
+	w.loadOn("a", "one")
+	job := w.run(web)
+	w.loadOn("a", "two")
+	w.log.Must(&fsm.ScaleJob{Namespace: "default", ID: "shop", Group: job.TaskGroups[0].Name, Count: 3})
+	w.runs(w.job(), "a", "one")
+	w.log.Must(&fsm.DeregisterJob{Namespace: "default", ID: "shop"})
+	w.runs(w.job(), "a", "one")
+}
