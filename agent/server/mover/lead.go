@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/copies"
 )
 
@@ -148,7 +149,17 @@ func (l *leader) startStandby(ctx context.Context, v *model.HostVolume, standby 
 		age := l.cfg.Now().Sub(time.Unix(0, standby.At))
 		l.tasks.rest(kindStandby, []*model.HostVolume{v}, time.Now().Add(v.Policy.StandbyEvery()-max(age, 0)))
 	}
+	if every := v.Policy.StandbyEvery(); every > 0 { // it may have become shorter
+		l.tasks.hasten(kindStandby, v.ID, max(every, recheckPause))
+	}
+	if standby != nil && restoredAfter(l.snap.BackupVolume(v.ID), standby.At) { // a promotion would undo the restore
+		l.tasks.hasten(kindStandby, v.ID, recheckPause)
+	}
 	l.startOnSet(ctx, kindStandby, v, l.tendStandby)
+}
+
+func restoredAfter(saved *backup.Volume, instant int64) bool {
+	return saved != nil && saved.Restore != nil && saved.Restore.Phase == backup.Restored && saved.Restore.Ended > instant
 }
 
 // startRetire cleans up on the nodes that no longer need their data of a volume, once they are back.

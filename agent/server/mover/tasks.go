@@ -120,6 +120,16 @@ func (t tasks) rest(k kind, volumes []*model.HostVolume, until time.Time) {
 	}
 }
 
+// hasten ends a rest within the given time. A pause after a failure stays.
+func (t tasks) hasten(k kind, volumeID string, within time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	key, until := pauseKey{k, volumeID}, time.Now().Add(within)
+	if p := t.pauses[key]; p.failures == 0 && p.until.After(until) {
+		t.pauses[key] = pause{until: until}
+	}
+}
+
 // backOff is like rest after a failure. The pause begins with first, and doubles up to maxBackoff.
 func (t tasks) backOff(k kind, volumes []*model.HostVolume, first time.Duration) {
 	t.mu.Lock()

@@ -208,8 +208,17 @@ func (y *year) restoreJob(a *app) {
 	y.cli("backup", "run")
 	url := "http://" + a.name + ".test/?" + mistake
 	y.must(visit(a.client.Load(), url))
+	// A standby follows a restore and a shorter interval at once, although it was not due for an hour.
+	volume := y.volumes(a)[0].Name
+	y.cli("volume", "set", "-standby-interval", "1h", volume)
+	time.Sleep(2 * retention)
+	began := time.Now()
 	y.cli("job", "restore", "-yes", a.name)
 	a.mayLoseSince(safe)
+	y.awaitStandbys(a, began)
+	safe = time.Now()
+	y.cli("volume", "set", "-standby-interval", "5s", volume)
+	y.awaitStandbys(a, safe)
 }
 
 // restoreSnapshot takes the state back to before a move, which must not take the data back.
