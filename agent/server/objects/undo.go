@@ -152,6 +152,7 @@ func (h *Handlers) rehearseUndo(ctx context.Context, snap *state.Snapshot, comma
 	stage, admission := h.stage(snap)
 	if item := &command.Item; len(item.Jobs) > 0 {
 		own := msg.JobRegisterRequest{Job: item.Revived(), Submission: item.Jobs[0].Source}
+		own.Job.Stop = own.Job.Stop || len(missingVolumes(snap, own.Job)) > 0
 		if i := slices.IndexFunc(parts.Jobs, func(r msg.JobRegisterRequest) bool { return r.Job.ID == item.Name }); i >= 0 {
 			if !own.Job.Stop { // a workload follows the Services and other objects that exist now
 				own = parts.Jobs[i]
@@ -204,13 +205,31 @@ func remarks(snap *state.Snapshot, command *fsm.Undelete) (notes []string) {
 		return nil
 	}
 	job := command.Register.Job
+	if missing := missingVolumes(snap, job); len(missing) > 0 {
+		return []string{fmt.Sprintf("it is stopped, because it would start with an empty volume in place of %s. "+
+			"Get the data back with steppe volume restore, and then run: steppe job start %s", strings.Join(missing, ", "), job.ID)}
+	}
 	if job.Stop {
 		notes = append(notes, "it was not running, so it is stopped: steppe job start "+job.ID)
 	}
-	if slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return len(g.VolumeRequests()) > 0 }) {
-		notes = append(notes, "it gets its volumes as they are now; the data of a deleted volume returns only with steppe volume restore")
-	}
 	return notes
+}
+
+// missingVolumes names the volumes that a job would make anew.
+func missingVolumes(snap *state.Snapshot, job *model.Job) (names []string) {
+	for _, g := range job.TaskGroups {
+		for _, r := range g.VolumeRequests() {
+			for index := range g.Count {
+				name := r.SourceFor(index)
+				exists := len(snap.VolumesNamed(job.Namespace, name)) > 0 || snap.CSIVolume(job.Namespace, name) != nil
+				if r.Create && r.NFS == "" && !exists && len(snap.NodesOffering(name)) == 0 {
+					names = append(names, name)
+					break
+				}
+			}
+		}
+	}
+	return names
 }
 
 // missingVariables has a note for each variable of a job that is still in the trash.
