@@ -2,7 +2,7 @@
 # Ubuntu machine with git, make and Go; `make setup` installs the rest.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo cluster package console docs check test test-full test-cluster test-ahead test-race test-upgrade accept accept-hosts test-cgroup2 race bench fuzz generate clean soak year sim matrix mutants crash
+.PHONY: help setup build demo cluster package console docs check test test-full test-cluster test-ahead test-rest test-race test-upgrade accept accept-hosts test-cgroup2 race bench fuzz generate clean soak year sim matrix mutants crash
 
 GO        ?= go
 TAGS      := seccomp,netgo,osusergo,runc_nocriu
@@ -56,8 +56,9 @@ test-full: setup ## the tests of all packages and the simulator, also the slow o
 test-cluster: setup ## the tests of real agents, most of which need root (AREA=volumes: only these)
 	@./internal/check/test.sh "$(TEST_TIMEOUT)" cluster $(AREA)
 
-test-ahead: setup
-	@./internal/check/test.sh "$(TEST_TIMEOUT)" ahead
+# Steps of .ci/run.
+test-ahead test-rest: setup
+	@./internal/check/test.sh "$(TEST_TIMEOUT)" $(@:test-%=%)
 
 test-race: setup ## run the tests of the concurrent packages with the race detector
 	@./internal/check/test.sh "$(TEST_TIMEOUT)" race

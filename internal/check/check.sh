@@ -2,6 +2,7 @@
 # make check: style and consistency, nothing that needs a running agent.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
+export GOGC=400 GOMEMLIMIT=6GiB # for faster tools
 fail=0
 say() { echo "check: $*" >&2; fail=1; }
 
@@ -9,7 +10,7 @@ out=$(gofmt -l $(git ls-files '*.go')) || true
 [ -z "$out" ] || say "not gofmt-ed: $out"
 # No Go code calls C. With -trimpath, that analyzer looks for sources in whichever checkout filled the build cache.
 go vet -cgocall=false ./... || say "go vet"
-GOOS=windows CGO_ENABLED=0 go build -o /dev/null . || say "the command line does not build for Windows"
+GOOS=windows CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -o /dev/null . || say "the command line does not build for Windows"
 go tool staticcheck -checks 'all,-ST1000,-ST1003,-ST1005,-ST1016,-ST1020,-ST1021,-ST1022,-ST1023' ./... || say "staticcheck"
 go mod tidy -diff >/dev/null || say "go.mod is not tidy: run go mod tidy"
 go test -count=1 ./internal/deptest/... ./internal/tidy/... || say "import or style rules"

@@ -19,11 +19,11 @@ packages() {
     grep -vE '/internal/(deptest|tidy|test/(chaos|crash|e2e|faults))$' || touch "$tmp/failed"
 }
 
+slow=$(grep '^Test' internal/check/slow.txt | paste -sd'|')
+
 quick() {
   # The cache of results does not know the agent's binary, hence -count=1.
   STEPPE_BIN=$PWD/bin/steppe run -short -count=1 -run '^TestScripts$/^readme$' ./internal/test/e2e &
-  local slow
-  slow=$(grep '^Test' internal/check/slow.txt | paste -sd'|')
   GOGC=400 run -short -p 4 -skip "^(TestGenerated|$slow)\$" $(packages)
 }
 
@@ -41,7 +41,7 @@ shells() {
 
 compile_for_race() { GOGC=400 go list -race -export -test $(shells) >/dev/null; }
 
-# ahead does the work of the tiers full and race that no clock judges. They then find it in Go's cache.
+# ahead does the work of the tiers rest and race that no clock judges. They then find it in Go's cache.
 ahead() {
   compile_for_race
   GOGC=400 run ./sim
@@ -51,6 +51,13 @@ race() {
   compile_for_race
   run -race ./agent/server & # it waits for elections
   GORACE=atexit_sleep_ms=0 run -p 3 -race $(shells)
+}
+
+# rest runs what neither quick nor race runs in full.
+rest() {
+  local shortened
+  shortened=$(git grep -lE "testing\.Short|pgregory.net/rapid|^func ($slow)\(" -- '*_test.go' | xargs dirname | sed "s|^|$(go list -m)/|")
+  GOGC=400 run -p 4 $(packages | grep -xF "$shortened" | grep -vxF "$(shells)" | grep -v '/agent/server$')
 }
 
 properties() {

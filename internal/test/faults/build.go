@@ -90,6 +90,7 @@ func buildAt(root, out string, flags ...string) error {
 		build = exec.Command("nsenter", append([]string{"--net=" + outside}, build.Args...)...)
 	}
 	build.Dir = root
+	build.Env = append(build.Environ(), "GOGC=400") // compiles faster
 	if text, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("build in %s: %w\n%s", root, err, text)
 	}
