@@ -53,11 +53,11 @@ race() {
   GORACE=atexit_sleep_ms=0 run -p 3 -race $(shells)
 }
 
-# rest runs what neither quick nor race runs in full.
+# rest runs what neither quick nor race runs in full. Some tests of agent/gossip are not built for race.
 rest() {
   local shortened
   shortened=$(git grep -lE "testing\.Short|pgregory.net/rapid|^func ($slow)\(" -- '*_test.go' | xargs dirname | sed "s|^|$(go list -m)/|")
-  GOGC=400 run -p 4 $(packages | grep -xF "$shortened" | grep -vxF "$(shells)" | grep -v '/agent/server$')
+  GOGC=400 run -p 4 ./agent/gossip $(packages | grep -xF "$shortened" | grep -vxF "$(shells)" | grep -v '/agent/server$')
 }
 
 properties() {
