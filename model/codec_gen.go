@@ -22496,8 +22496,8 @@ func (z *RestartPolicy) Msgsize() (s int) {
 func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(24)
-	var zb0001Mask uint32 /* 24 bits */
+	zb0001Len := uint32(26)
+	var zb0001Mask uint32 /* 26 bits */
 	_ = zb0001Mask
 	if z.Hosts == nil {
 		zb0001Len--
@@ -22539,61 +22539,69 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Closed == "" {
+	if z.Compress == false {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Allow == nil {
+	if z.CORS == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.BasicAuth == nil {
+	if z.Closed == "" {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.ForwardAuth == nil {
+	if z.Allow == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2000
 	}
-	if z.RateLimit == nil {
+	if z.BasicAuth == nil {
 		zb0001Len--
 		zb0001Mask |= 0x4000
 	}
-	if z.MaxBodyBytes == 0 {
+	if z.ForwardAuth == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8000
 	}
-	if z.StickyCookie == "" {
+	if z.RateLimit == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000
 	}
-	if z.Canary == nil {
+	if z.MaxBodyBytes == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x20000
 	}
-	if z.Protocol == "" {
+	if z.StickyCookie == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40000
 	}
-	if z.TLSServerName == "" {
+	if z.Canary == nil {
 		zb0001Len--
 		zb0001Mask |= 0x80000
 	}
-	if z.Timeout == 0 {
+	if z.Protocol == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100000
 	}
-	if z.Idle == 0 {
+	if z.TLSServerName == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200000
 	}
-	if z.HTTPS == "" {
+	if z.Timeout == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x400000
 	}
-	if z.Certificate == "" {
+	if z.Idle == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x800000
+	}
+	if z.HTTPS == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1000000
+	}
+	if z.Certificate == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -22700,11 +22708,29 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "Compress"
+			o = append(o, 0xa8, 0x43, 0x6f, 0x6d, 0x70, 0x72, 0x65, 0x73, 0x73)
+			o = msgp.AppendBool(o, z.Compress)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "CORS"
+			o = append(o, 0xa4, 0x43, 0x4f, 0x52, 0x53)
+			if z.CORS == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.CORS.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "CORS")
+					return
+				}
+			}
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "Closed"
 			o = append(o, 0xa6, 0x43, 0x6c, 0x6f, 0x73, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Closed)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "Allow"
 			o = append(o, 0xa5, 0x41, 0x6c, 0x6c, 0x6f, 0x77)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Allow)))
@@ -22712,7 +22738,7 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 				o = msgp.AppendString(o, z.Allow[za0008])
 			}
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "BasicAuth"
 			o = append(o, 0xa9, 0x42, 0x61, 0x73, 0x69, 0x63, 0x41, 0x75, 0x74, 0x68)
 			if z.BasicAuth == nil {
@@ -22725,7 +22751,7 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
 			// string "ForwardAuth"
 			o = append(o, 0xab, 0x46, 0x6f, 0x72, 0x77, 0x61, 0x72, 0x64, 0x41, 0x75, 0x74, 0x68)
 			if z.ForwardAuth == nil {
@@ -22758,7 +22784,7 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+		if (zb0001Mask & 0x10000) == 0 { // if not omitted
 			// string "RateLimit"
 			o = append(o, 0xa9, 0x52, 0x61, 0x74, 0x65, 0x4c, 0x69, 0x6d, 0x69, 0x74)
 			if z.RateLimit == nil {
@@ -22797,17 +22823,17 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
 			// string "MaxBodyBytes"
 			o = append(o, 0xac, 0x4d, 0x61, 0x78, 0x42, 0x6f, 0x64, 0x79, 0x42, 0x79, 0x74, 0x65, 0x73)
 			o = msgp.AppendInt64(o, z.MaxBodyBytes)
 		}
-		if (zb0001Mask & 0x10000) == 0 { // if not omitted
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
 			// string "StickyCookie"
 			o = append(o, 0xac, 0x53, 0x74, 0x69, 0x63, 0x6b, 0x79, 0x43, 0x6f, 0x6f, 0x6b, 0x69, 0x65)
 			o = msgp.AppendString(o, z.StickyCookie)
 		}
-		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+		if (zb0001Mask & 0x80000) == 0 { // if not omitted
 			// string "Canary"
 			o = append(o, 0xa6, 0x43, 0x61, 0x6e, 0x61, 0x72, 0x79)
 			if z.Canary == nil {
@@ -22852,32 +22878,32 @@ func (z *Route) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+		if (zb0001Mask & 0x100000) == 0 { // if not omitted
 			// string "Protocol"
 			o = append(o, 0xa8, 0x50, 0x72, 0x6f, 0x74, 0x6f, 0x63, 0x6f, 0x6c)
 			o = msgp.AppendString(o, z.Protocol)
 		}
-		if (zb0001Mask & 0x80000) == 0 { // if not omitted
+		if (zb0001Mask & 0x200000) == 0 { // if not omitted
 			// string "TLSServerName"
 			o = append(o, 0xad, 0x54, 0x4c, 0x53, 0x53, 0x65, 0x72, 0x76, 0x65, 0x72, 0x4e, 0x61, 0x6d, 0x65)
 			o = msgp.AppendString(o, z.TLSServerName)
 		}
-		if (zb0001Mask & 0x100000) == 0 { // if not omitted
+		if (zb0001Mask & 0x400000) == 0 { // if not omitted
 			// string "Timeout"
 			o = append(o, 0xa7, 0x54, 0x69, 0x6d, 0x65, 0x6f, 0x75, 0x74)
 			o = msgp.AppendDuration(o, z.Timeout)
 		}
-		if (zb0001Mask & 0x200000) == 0 { // if not omitted
+		if (zb0001Mask & 0x800000) == 0 { // if not omitted
 			// string "Idle"
 			o = append(o, 0xa4, 0x49, 0x64, 0x6c, 0x65)
 			o = msgp.AppendDuration(o, z.Idle)
 		}
-		if (zb0001Mask & 0x400000) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
 			// string "HTTPS"
 			o = append(o, 0xa5, 0x48, 0x54, 0x54, 0x50, 0x53)
 			o = msgp.AppendString(o, z.HTTPS)
 		}
-		if (zb0001Mask & 0x800000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000000) == 0 { // if not omitted
 			// string "Certificate"
 			o = append(o, 0xab, 0x43, 0x65, 0x72, 0x74, 0x69, 0x66, 0x69, 0x63, 0x61, 0x74, 0x65)
 			o = msgp.AppendString(o, z.Certificate)
@@ -23088,6 +23114,29 @@ func (z *Route) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 				z.ResponseHeaders[za0006] = za0007
+			}
+		case "Compress":
+			z.Compress, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Compress")
+				return
+			}
+		case "CORS":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.CORS = nil
+			} else {
+				if z.CORS == nil {
+					z.CORS = new(RouteCORS)
+				}
+				bts, err = z.CORS.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "CORS")
+					return
+				}
 			}
 		case "Closed":
 			z.Closed, bts, err = msgp.ReadStringBytes(bts)
@@ -23387,6 +23436,12 @@ func (z *Route) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0006) + msgp.StringPrefixSize + len(za0007)
 		}
 	}
+	s += 9 + msgp.BoolSize + 5
+	if z.CORS == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.CORS.Msgsize()
+	}
 	s += 7 + msgp.StringPrefixSize + len(z.Closed) + 6 + msgp.ArrayHeaderSize
 	for za0008 := range z.Allow {
 		s += msgp.StringPrefixSize + len(z.Allow[za0008])
@@ -23536,6 +23591,228 @@ func (z *RouteBasicAuth) Msgsize() (s int) {
 		s += msgp.StringPrefixSize + len(z.Users[za0001])
 	}
 	s += 9 + msgp.StringPrefixSize + len(z.Variable)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *RouteCORS) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
+	_ = zb0001Mask
+	if z.Origins == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	if z.Methods == nil {
+		zb0001Len--
+		zb0001Mask |= 0x2
+	}
+	if z.Headers == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.ExposeHeaders == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.Credentials == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.MaxAge == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x20
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		if (zb0001Mask & 0x1) == 0 { // if not omitted
+			// string "Origins"
+			o = append(o, 0xa7, 0x4f, 0x72, 0x69, 0x67, 0x69, 0x6e, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Origins)))
+			for za0001 := range z.Origins {
+				o = msgp.AppendString(o, z.Origins[za0001])
+			}
+		}
+		if (zb0001Mask & 0x2) == 0 { // if not omitted
+			// string "Methods"
+			o = append(o, 0xa7, 0x4d, 0x65, 0x74, 0x68, 0x6f, 0x64, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Methods)))
+			for za0002 := range z.Methods {
+				o = msgp.AppendString(o, z.Methods[za0002])
+			}
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "Headers"
+			o = append(o, 0xa7, 0x48, 0x65, 0x61, 0x64, 0x65, 0x72, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Headers)))
+			for za0003 := range z.Headers {
+				o = msgp.AppendString(o, z.Headers[za0003])
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "ExposeHeaders"
+			o = append(o, 0xad, 0x45, 0x78, 0x70, 0x6f, 0x73, 0x65, 0x48, 0x65, 0x61, 0x64, 0x65, 0x72, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.ExposeHeaders)))
+			for za0004 := range z.ExposeHeaders {
+				o = msgp.AppendString(o, z.ExposeHeaders[za0004])
+			}
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "Credentials"
+			o = append(o, 0xab, 0x43, 0x72, 0x65, 0x64, 0x65, 0x6e, 0x74, 0x69, 0x61, 0x6c, 0x73)
+			o = msgp.AppendBool(o, z.Credentials)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "MaxAge"
+			o = append(o, 0xa6, 0x4d, 0x61, 0x78, 0x41, 0x67, 0x65)
+			o = msgp.AppendDuration(o, z.MaxAge)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *RouteCORS) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "Origins":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Origins")
+				return
+			}
+			if cap(z.Origins) >= int(zb0002) {
+				z.Origins = (z.Origins)[:zb0002]
+			} else {
+				z.Origins = make([]string, zb0002)
+			}
+			for za0001 := range z.Origins {
+				z.Origins[za0001], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Origins", za0001)
+					return
+				}
+			}
+		case "Methods":
+			var zb0003 uint32
+			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Methods")
+				return
+			}
+			if cap(z.Methods) >= int(zb0003) {
+				z.Methods = (z.Methods)[:zb0003]
+			} else {
+				z.Methods = make([]string, zb0003)
+			}
+			for za0002 := range z.Methods {
+				z.Methods[za0002], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Methods", za0002)
+					return
+				}
+			}
+		case "Headers":
+			var zb0004 uint32
+			zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Headers")
+				return
+			}
+			if cap(z.Headers) >= int(zb0004) {
+				z.Headers = (z.Headers)[:zb0004]
+			} else {
+				z.Headers = make([]string, zb0004)
+			}
+			for za0003 := range z.Headers {
+				z.Headers[za0003], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Headers", za0003)
+					return
+				}
+			}
+		case "ExposeHeaders":
+			var zb0005 uint32
+			zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ExposeHeaders")
+				return
+			}
+			if cap(z.ExposeHeaders) >= int(zb0005) {
+				z.ExposeHeaders = (z.ExposeHeaders)[:zb0005]
+			} else {
+				z.ExposeHeaders = make([]string, zb0005)
+			}
+			for za0004 := range z.ExposeHeaders {
+				z.ExposeHeaders[za0004], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "ExposeHeaders", za0004)
+					return
+				}
+			}
+		case "Credentials":
+			z.Credentials, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Credentials")
+				return
+			}
+		case "MaxAge":
+			z.MaxAge, bts, err = msgp.ReadDurationBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MaxAge")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *RouteCORS) Msgsize() (s int) {
+	s = 1 + 8 + msgp.ArrayHeaderSize
+	for za0001 := range z.Origins {
+		s += msgp.StringPrefixSize + len(z.Origins[za0001])
+	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0002 := range z.Methods {
+		s += msgp.StringPrefixSize + len(z.Methods[za0002])
+	}
+	s += 8 + msgp.ArrayHeaderSize
+	for za0003 := range z.Headers {
+		s += msgp.StringPrefixSize + len(z.Headers[za0003])
+	}
+	s += 14 + msgp.ArrayHeaderSize
+	for za0004 := range z.ExposeHeaders {
+		s += msgp.StringPrefixSize + len(z.ExposeHeaders[za0004])
+	}
+	s += 12 + msgp.BoolSize + 7 + msgp.DurationSize
 	return
 }
 

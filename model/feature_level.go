@@ -13,6 +13,8 @@ func (j *Job) FeatureLevel() feature.Level {
 	switch {
 	case j == nil:
 		return feature.Base
+	case slices.ContainsFunc(j.TaskGroups, asksCompressionOrCORS):
+		return feature.Sharing
 	case slices.ContainsFunc(j.TaskGroups, asksPluginSettings):
 		return feature.Keeping
 	case slices.ContainsFunc(j.TaskGroups, asksServiceAccount):
@@ -89,6 +91,24 @@ func (g *TaskGroup) NodeLevel() feature.Level {
 		return feature.Access
 	}
 	return 0
+}
+
+// FeatureLevel returns the lowest feature level that supports the route.
+func (r *Route) FeatureLevel() feature.Level {
+	if r != nil && (r.Compress || r.CORS != nil) {
+		return feature.Sharing
+	}
+	return feature.Ingress
+}
+
+// asksCompressionOrCORS reports whether a route of the group has one of them.
+func asksCompressionOrCORS(g *TaskGroup) bool {
+	for _, s := range g.EachService {
+		if slices.ContainsFunc(s.Routes, func(r *Route) bool { return r.FeatureLevel() == feature.Sharing }) {
+			return true
+		}
+	}
+	return false
 }
 
 // asksTaskExtensions reports whether a task of the group has a scaling or an action block.

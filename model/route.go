@@ -48,6 +48,9 @@ type Route struct {
 	// RequestHeaders and ResponseHeaders are set. An empty value removes the header.
 	RequestHeaders  map[string]string `msg:",omitempty" json:",omitempty"`
 	ResponseHeaders map[string]string `msg:",omitempty" json:",omitempty"`
+	// Compress compresses text for the clients that accept it, unless the instance has done so.
+	Compress bool       `msg:",omitempty" json:",omitempty"`
+	CORS     *RouteCORS `msg:",omitempty" json:",omitempty"`
 
 	// Closed, if set, says why the route is not served. Its requests are then refused, instead of going to a broader
 	// route of the host that may lack its authentication.
@@ -84,6 +87,21 @@ type RouteRedirect struct {
 	DropPath bool `msg:",omitempty" json:",omitempty"`
 	// Status is 302 if it is zero.
 	Status int `msg:",omitempty" json:",omitempty"`
+}
+
+// RouteCORS lets pages from other origins call the route. The ingress answers their preflight requests.
+type RouteCORS struct {
+	// Origins are such as https://app.example.com, https://*.example.com for one label, or * for all.
+	Origins []string `msg:",omitempty" json:",omitempty"`
+	// Methods and Headers are what such a page may send. If a list is empty or has *, it may send any.
+	Methods []string `msg:",omitempty" json:",omitempty"`
+	Headers []string `msg:",omitempty" json:",omitempty"`
+	// ExposeHeaders are the headers of a response that the page may read, besides the usual ones.
+	ExposeHeaders []string `msg:",omitempty" json:",omitempty"`
+	// Credentials allows requests with cookies and passwords.
+	Credentials bool `msg:",omitempty" json:",omitempty"`
+	// MaxAge is how long a browser may keep the answer to a preflight request. If it is zero, the browser decides.
+	MaxAge time.Duration `msg:",omitempty" json:",omitempty"`
 }
 
 // RouteBasicAuth asks for a user name and password.

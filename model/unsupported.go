@@ -73,7 +73,8 @@ var supported = map[string]string{
 	"Service": `Name Tags CanaryTags EnableTagOverride PortLabel AddressMode Address Checks CheckRestart Meta CanaryMeta
 		TaggedAddresses TaskName OnUpdate Weights Provider Connect VirtualPort Headless PreferLocal NodePort Routes`,
 	"Route": `Hosts Path Exact MatchHeaders Weight StripPrefix Rewrite Redirect RequestHeaders ResponseHeaders Closed Allow BasicAuth ForwardAuth RateLimit
-		MaxBodyBytes StickyCookie Canary Protocol TLSServerName Timeout Idle HTTPS Certificate`,
+		MaxBodyBytes StickyCookie Canary Protocol TLSServerName Timeout Idle HTTPS Certificate Compress CORS`,
+	"RouteCORS":        "Origins Methods Headers ExposeHeaders Credentials MaxAge",
 	"RouteRedirect":    "To DropPath Status",
 	"RouteBasicAuth":   "Realm Users Variable",
 	"RouteForwardAuth": "URL CopyHeaders",

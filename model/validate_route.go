@@ -112,6 +112,7 @@ func (v *validator) route(p Path, r *Route) {
 	}
 	v.basicAuth(p.Attr("basic_auth"), r.BasicAuth)
 	v.forwardAuth(p.Attr("forward_auth"), r.ForwardAuth)
+	v.cors(p.Attr("cors"), r.CORS)
 	v.routeLimits(p, r)
 	v.routeBalancing(p, r)
 	v.oneOf(p.Attr("protocol"), r.Protocol, "", RouteHTTP, RouteHTTPS, RouteH2C)
@@ -325,6 +326,38 @@ func (v *validator) forwardAuth(p Path, a *RouteForwardAuth) {
 	}
 	for _, name := range a.CopyHeaders {
 		v.headerName(p.Attr("copy_headers"), name)
+	}
+}
+
+func (v *validator) cors(p Path, c *RouteCORS) {
+	if c == nil {
+		return
+	}
+	if len(c.Origins) == 0 {
+		v.add(p, `origins = ["https://app.example.com"], or ["*"] for all`, "no origin is allowed")
+	}
+	for _, origin := range c.Origins {
+		scheme, authority, rest := splitURL(origin)
+		plain := PlainName(scheme, MaxNameLength, "+-.") && PlainName(strings.TrimPrefix(authority, "*."), maxHostName, "._-:[]")
+		if origin != "*" && (!plain || rest != "") {
+			v.add(p.Attr("origins"), "a scheme and a host without a path or a final slash, as in https://app.example.com", "%q is not an origin", shorten(origin))
+		}
+	}
+	if c.Credentials && slices.Contains(c.Origins, "*") {
+		v.add(p.Attr("credentials"), "list the origins", "with the origin *, every site could act in the name of your users")
+	}
+	v.tokens(p.Attr("methods"), c.Methods)
+	v.tokens(p.Attr("headers"), c.Headers)
+	v.tokens(p.Attr("expose_headers"), c.ExposeHeaders)
+	v.notNegative(p.Attr("max_age"), c.MaxAge)
+}
+
+// tokens checks the names of methods or headers.
+func (v *validator) tokens(p Path, names []string) {
+	for _, name := range names {
+		if !PlainName(name, MaxNameLength, headerSymbols) {
+			v.add(p, "one name in each item of the list", "%q is not a name", shorten(name))
+		}
 	}
 }
 

@@ -27,7 +27,7 @@ func (b *Block) AddRoute(r *model.Route) {
 	route.Set("request_headers", r.RequestHeaders).Set("response_headers", r.ResponseHeaders)
 	route.Set("allow", r.Allow).setGiven("max_body_bytes", r.MaxBodyBytes).Set("sticky_cookie", r.StickyCookie)
 	route.Set("protocol", r.Protocol).Set("tls_server_name", r.TLSServerName).setGiven("timeout", r.Timeout).setGiven("idle", r.Idle)
-	route.Set("https", r.HTTPS).Set("certificate", r.Certificate)
+	route.Set("https", r.HTTPS).Set("certificate", r.Certificate).setGiven("compress", r.Compress)
 	if to := r.Redirect; to != nil {
 		route.Add("redirect").Set("to", to.To).setGiven("drop_path", to.DropPath).setGiven("status", to.Status)
 	}
@@ -36,6 +36,10 @@ func (b *Block) AddRoute(r *model.Route) {
 	}
 	if a := r.ForwardAuth; a != nil {
 		route.Add("forward_auth").Set("url", a.URL).Set("copy_headers", a.CopyHeaders)
+	}
+	if c := r.CORS; c != nil {
+		cors := route.Add("cors").Set("origins", c.Origins).Set("methods", c.Methods).Set("headers", c.Headers)
+		cors.Set("expose_headers", c.ExposeHeaders).setGiven("credentials", c.Credentials).setGiven("max_age", c.MaxAge)
 	}
 	if l := r.RateLimit; l != nil {
 		route.Add("rate_limit").Set("requests", l.Requests).setGiven("per", l.Per).setGiven("burst", l.Burst)

@@ -20,6 +20,10 @@ func TestRouteParsesBack(t *testing.T) {
 		RateLimit:   &model.RouteRateLimit{Requests: 1, Per: time.Minute, Burst: 2}, MaxBodyBytes: 1 << 33,
 		StickyCookie: "c", Canary: &model.RouteCanary{Percent: 5, Header: "X-C", Value: "v"},
 		Protocol: model.RouteHTTPS, TLSServerName: "d.test", Timeout: time.Hour, Idle: time.Minute, HTTPS: model.HTTPSRequired, Certificate: "tls",
+		Compress: true,
+		CORS: &model.RouteCORS{
+			Origins: []string{"https://e.test"}, Methods: []string{"PUT"}, Headers: []string{"X-D"}, ExposeHeaders: []string{"X-E"}, Credentials: true, MaxAge: time.Hour,
+		},
 	}
 	for field, value := range reflect.ValueOf(*full).Fields() {
 		if value.IsZero() {

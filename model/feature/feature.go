@@ -148,10 +148,13 @@ const (
 	// Keeping keeps deleted objects in a trash, records loaded images, and saves a job's volumes together: older
 	// servers have none of the tables, and would erase what is deleted.
 	Keeping Level = 44
+	// Sharing allows compression and CORS in routes, more rules of namespaces, quotas that count, and more alerts and
+	// settings of receivers: older servers would drop them, and admit what they forbid.
+	Sharing Level = 45
 )
 
 // Newest is the highest level that this binary supports.
-const Newest = Keeping
+const Newest = Sharing
 
 // Description says what a level brings.
 type Description struct {
@@ -207,6 +210,7 @@ func All() []Description {
 		{Policies, "network policies", "Groups and namespaces say who may connect to their instances, and where those may connect to."},
 		{Objects, "kubernetes objects", "kubectl and Helm can change the cluster, and share their objects with steppe apply."},
 		{Keeping, "keeping", "Deleted objects go to a trash, loaded images belong to the cluster, and a job's volumes are restored together."},
+		{Sharing, "sharing", "Routes have compression and CORS, namespaces more rules, quotas counts, and alerts more kinds and receivers."},
 	}
 }
 

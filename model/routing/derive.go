@@ -130,6 +130,10 @@ func stored(r *model.Route) *model.Route {
 		out.ForwardAuth = new(*r.ForwardAuth)
 		lists = append(lists, &out.ForwardAuth.CopyHeaders)
 	}
+	if r.CORS != nil {
+		out.CORS = new(*r.CORS)
+		lists = append(lists, &out.CORS.Origins, &out.CORS.Methods, &out.CORS.Headers, &out.CORS.ExposeHeaders)
+	}
 	for _, list := range lists {
 		if len(*list) == 0 {
 			*list = nil
