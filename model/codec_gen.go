@@ -33177,8 +33177,8 @@ func (z VersionRef) Msgsize() (s int) {
 func (z *VolumeClaim) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(13)
-	var zb0001Mask uint16 /* 13 bits */
+	zb0001Len := uint32(14)
+	var zb0001Mask uint16 /* 14 bits */
 	_ = zb0001Mask
 	if z.SizeMB == 0 {
 		zb0001Len--
@@ -33188,17 +33188,21 @@ func (z *VolumeClaim) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.PluginID == "" {
+	if z.ManualPromotion == false {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.AccessMode == "" {
+	if z.PluginID == "" {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.AttachmentMode == "" {
+	if z.AccessMode == "" {
 		zb0001Len--
 		zb0001Mask |= 0x1000
+	}
+	if z.AttachmentMode == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -33240,16 +33244,21 @@ func (z *VolumeClaim) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendBool(o, z.Standby)
 		}
 		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "ManualPromotion"
+			o = append(o, 0xaf, 0x4d, 0x61, 0x6e, 0x75, 0x61, 0x6c, 0x50, 0x72, 0x6f, 0x6d, 0x6f, 0x74, 0x69, 0x6f, 0x6e)
+			o = msgp.AppendBool(o, z.ManualPromotion)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "PluginID"
 			o = append(o, 0xa8, 0x50, 0x6c, 0x75, 0x67, 0x69, 0x6e, 0x49, 0x44)
 			o = msgp.AppendString(o, z.PluginID)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "AccessMode"
 			o = append(o, 0xaa, 0x41, 0x63, 0x63, 0x65, 0x73, 0x73, 0x4d, 0x6f, 0x64, 0x65)
 			o = msgp.AppendString(o, z.AccessMode)
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "AttachmentMode"
 			o = append(o, 0xae, 0x41, 0x74, 0x74, 0x61, 0x63, 0x68, 0x6d, 0x65, 0x6e, 0x74, 0x4d, 0x6f, 0x64, 0x65)
 			o = msgp.AppendString(o, z.AttachmentMode)
@@ -33336,6 +33345,12 @@ func (z *VolumeClaim) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Standby")
 				return
 			}
+		case "ManualPromotion":
+			z.ManualPromotion, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ManualPromotion")
+				return
+			}
 		case "PluginID":
 			z.PluginID, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -33368,7 +33383,7 @@ func (z *VolumeClaim) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *VolumeClaim) Msgsize() (s int) {
-	s = 1 + 8 + msgp.StringPrefixSize + len(z.Request) + 5 + msgp.StringPrefixSize + len(z.Name) + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.BoolSize + 5 + msgp.BoolSize + 7 + msgp.IntSize + 8 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode)
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Request) + 5 + msgp.StringPrefixSize + len(z.Name) + 3 + msgp.StringPrefixSize + len(z.ID) + 9 + msgp.StringPrefixSize + len(z.HostPath) + 9 + msgp.BoolSize + 10 + msgp.BoolSize + 5 + msgp.BoolSize + 5 + msgp.BoolSize + 7 + msgp.IntSize + 8 + msgp.BoolSize + 16 + msgp.BoolSize + 9 + msgp.StringPrefixSize + len(z.PluginID) + 11 + msgp.StringPrefixSize + len(z.AccessMode) + 15 + msgp.StringPrefixSize + len(z.AttachmentMode)
 	return
 }
 

@@ -111,6 +111,8 @@ type VolumeClaim struct {
 	SizeMB int `msg:",omitempty" json:",omitempty"`
 	// Standby is set if another node may take the volume over while this one is off.
 	Standby bool `msg:",omitempty" json:",omitempty"`
+	// ManualPromotion is set if only an operator promotes that standby.
+	ManualPromotion bool `msg:",omitempty" json:",omitempty"`
 	// PluginID is set for a CSI volume. Then Name is its id, ID is "namespace/id", and HostPath is empty.
 	PluginID       string `msg:",omitempty" json:",omitempty"`
 	AccessMode     string `msg:",omitempty" json:",omitempty"`
