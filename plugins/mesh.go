@@ -80,7 +80,8 @@ type MeshLink struct {
 	Via      string
 	// Handshake is zero if there has been none.
 	Handshake time.Time
-	// RoundTrip is 0 if the peer has not answered, and Problem then says why.
+	// RoundTrip is 0 if the peer has not answered, and Problem then says why. A Problem beside a RoundTrip means that
+	// the tunnel works, but the networks at its ends do not reach each other.
 	RoundTrip time.Duration
 	MTU       int
 	Problem   string

@@ -41,13 +41,27 @@ const (
 	BackupUnverified = "backup_verification_failed"
 	StandbyBehind    = "standby_behind"
 	StandbyPromoted  = "standby_promoted"
+	InstanceDown     = "instance_down"
+	RouteErrors      = "route_errors"
+	NoCertificate    = "certificate_missing"
+	RenewalFailed    = "certificate_renewal_failed"
+	LogsStuck        = "logs_stuck"
+	LogsLost         = "logs_lost"
 )
 
 // Kinds lists the kinds of alert.
 var Kinds = []string{
 	OutOfMemory, CrashLoop, Unplaced, DeploymentFailed, RunFailed, NoInstances, NodeDown, ServerDown, DiskFull, TunnelDown, ClockWrong, CertificateEnds,
 	BackupFailed, BackupOverdue, BackupUnverified, StandbyBehind, StandbyPromoted,
+	InstanceDown, RouteErrors, NoCertificate, RenewalFailed, LogsStuck, LogsLost,
 }
+
+// A node has the attribute AttrLogsStuck while its receiver of logs does not take some of them, and AttrLogsLost for
+// some minutes after lines were lost. model.AttrLogsProblem has the details.
+const (
+	AttrLogsStuck = "unique.steppe.logs.stuck"
+	AttrLogsLost  = "unique.steppe.logs.lost"
+)
 
 // A job whose meta has MetaAlerts with the value Off raises no alert.
 const (
@@ -69,16 +83,20 @@ const (
 
 // The kinds of receiver.
 const (
-	Webhook   = "webhook"
-	Slack     = "slack"
-	Discord   = "discord"
-	Ntfy      = "ntfy"
-	Email     = "email"
-	Heartbeat = "heartbeat"
+	Webhook    = "webhook"
+	Slack      = "slack"
+	Discord    = "discord"
+	Ntfy       = "ntfy"
+	Email      = "email"
+	Heartbeat  = "heartbeat"
+	Telegram   = "telegram"
+	Teams      = "teams"
+	PagerDuty  = "pagerduty"
+	Mattermost = "mattermost"
 )
 
 // ReceiverKinds lists the kinds of receiver.
-var ReceiverKinds = []string{Webhook, Slack, Discord, Ntfy, Email, Heartbeat}
+var ReceiverKinds = []string{Webhook, Slack, Discord, Ntfy, Email, Heartbeat, Telegram, Teams, PagerDuty, Mattermost}
 
 // Limits.
 const (

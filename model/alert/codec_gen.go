@@ -357,8 +357,8 @@ func (z *Alert) Msgsize() (s int) {
 func (z *Receiver) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(15)
-	var zb0001Mask uint16 /* 15 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Namespaces == nil {
 		zb0001Len--
@@ -380,28 +380,32 @@ func (z *Receiver) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.URL == "" {
+	if z.CA == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Secret == "" {
+	if z.URL == "" {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Sealed == "" {
+	if z.Secret == "" {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.Problem == "" {
+	if z.Sealed == "" {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.FailingSince == 0 {
+	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
+	if z.FailingSince == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -443,26 +447,31 @@ func (z *Receiver) MarshalMsg(b []byte) (o []byte, err error) {
 			o = msgp.AppendDuration(o, z.Interval)
 		}
 		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "CA"
+			o = append(o, 0xa2, 0x43, 0x41)
+			o = msgp.AppendString(o, z.CA)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "URL"
 			o = append(o, 0xa3, 0x55, 0x52, 0x4c)
 			o = msgp.AppendString(o, z.URL)
 		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
 			// string "Secret"
 			o = append(o, 0xa6, 0x53, 0x65, 0x63, 0x72, 0x65, 0x74)
 			o = msgp.AppendString(o, z.Secret)
 		}
-		if (zb0001Mask & 0x200) == 0 { // if not omitted
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "Sealed"
 			o = append(o, 0xa6, 0x53, 0x65, 0x61, 0x6c, 0x65, 0x64)
 			o = msgp.AppendString(o, z.Sealed)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "FailingSince"
 			o = append(o, 0xac, 0x46, 0x61, 0x69, 0x6c, 0x69, 0x6e, 0x67, 0x53, 0x69, 0x6e, 0x63, 0x65)
 			o = msgp.AppendInt64(o, z.FailingSince)
@@ -566,6 +575,12 @@ func (z *Receiver) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Interval")
 				return
 			}
+		case "CA":
+			z.CA, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "CA")
+				return
+			}
 		case "URL":
 			z.URL, bts, err = msgp.ReadStringBytes(bts)
 			if err != nil {
@@ -628,7 +643,7 @@ func (z *Receiver) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Receiver) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Kind) + 11 + msgp.ArrayHeaderSize
+	s = 3 + 5 + msgp.StringPrefixSize + len(z.Name) + 5 + msgp.StringPrefixSize + len(z.Kind) + 11 + msgp.ArrayHeaderSize
 	for za0001 := range z.Namespaces {
 		s += msgp.StringPrefixSize + len(z.Namespaces[za0001])
 	}
@@ -636,7 +651,7 @@ func (z *Receiver) Msgsize() (s int) {
 	for za0002 := range z.To {
 		s += msgp.StringPrefixSize + len(z.To[za0002])
 	}
-	s += 9 + msgp.DurationSize + 4 + msgp.StringPrefixSize + len(z.URL) + 7 + msgp.StringPrefixSize + len(z.Secret) + 7 + msgp.StringPrefixSize + len(z.Sealed) + 8 + msgp.StringPrefixSize + len(z.Problem) + 13 + msgp.Int64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
+	s += 9 + msgp.DurationSize + 3 + msgp.StringPrefixSize + len(z.CA) + 4 + msgp.StringPrefixSize + len(z.URL) + 7 + msgp.StringPrefixSize + len(z.Secret) + 7 + msgp.StringPrefixSize + len(z.Sealed) + 8 + msgp.StringPrefixSize + len(z.Problem) + 13 + msgp.Int64Size + 11 + msgp.Int64Size + 12 + msgp.Uint64Size + 12 + msgp.Uint64Size
 	return
 }
 

@@ -51,14 +51,16 @@ type Receiver struct {
 	Namespaces []string `msg:",omitempty" json:",omitempty"`
 	// Severity, if set, is the lowest severity that is sent.
 	Severity string `msg:",omitempty" json:",omitempty"`
-	// From and To are the addresses of e-mail.
+	// From and To are the addresses of e-mail, each with or without a name.
 	From string   `msg:",omitempty" json:",omitempty"`
 	To   []string `msg:",omitempty" json:",omitempty"`
 	// Interval is the time between two heartbeats.
 	Interval time.Duration `msg:",omitempty" json:",omitempty"`
+	// CA has the authorities that sign the receiver's certificate, as PEM. Without it, the machine's are trusted.
+	CA string `msg:",omitempty" json:",omitempty"`
 
-	// URL and Secret are only ever written. Secret signs a webhook, or is the token for ntfy or the password for
-	// SMTP. The state has both in Sealed.
+	// URL and Secret are only ever written. Secret signs a webhook, or is the token for ntfy, the integration key for
+	// PagerDuty or the password for SMTP. The state has both in Sealed.
 	URL    string `msg:",omitempty" json:",omitempty"`
 	Secret string `msg:",omitempty" json:",omitempty"`
 	Sealed string `msg:",omitempty" json:"-"`

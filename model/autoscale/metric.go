@@ -148,6 +148,9 @@ func assessTotal(in Input, r Reading, out *MetricStatus) {
 	}
 	if r.Partial {
 		out.Problem = "not all nodes have reported their requests"
+		if SourceOf(r.Metric) == FromQuery {
+			out.Problem = "the answer to the query warns of missing data"
+		}
 	}
 	switch ratio := *out.Value / out.Target; {
 	case in.Count == 0:

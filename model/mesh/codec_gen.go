@@ -113,8 +113,8 @@ func (z *Config) Msgsize() (s int) {
 func (z *Link) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(7)
-	var zb0001Mask uint8 /* 7 bits */
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
 	_ = zb0001Mask
 	if z.Endpoint == "" {
 		zb0001Len--
@@ -127,6 +127,10 @@ func (z *Link) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Problem == "" {
 		zb0001Len--
 		zb0001Mask |= 0x40
+	}
+	if z.Blocked == false {
+		zb0001Len--
+		zb0001Mask |= 0x80
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -159,6 +163,11 @@ func (z *Link) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Problem"
 			o = append(o, 0xa7, 0x50, 0x72, 0x6f, 0x62, 0x6c, 0x65, 0x6d)
 			o = msgp.AppendString(o, z.Problem)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Blocked"
+			o = append(o, 0xa7, 0x42, 0x6c, 0x6f, 0x63, 0x6b, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Blocked)
 		}
 	}
 	return
@@ -224,6 +233,12 @@ func (z *Link) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Problem")
 				return
 			}
+		case "Blocked":
+			z.Blocked, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Blocked")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -238,7 +253,7 @@ func (z *Link) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Link) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.Endpoint) + 4 + msgp.StringPrefixSize + len(z.Via) + 10 + msgp.Int64Size + 10 + msgp.Int64Size + 4 + msgp.IntSize + 8 + msgp.StringPrefixSize + len(z.Problem)
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.NodeID) + 9 + msgp.StringPrefixSize + len(z.Endpoint) + 4 + msgp.StringPrefixSize + len(z.Via) + 10 + msgp.Int64Size + 10 + msgp.Int64Size + 4 + msgp.IntSize + 8 + msgp.StringPrefixSize + len(z.Problem) + 8 + msgp.BoolSize
 	return
 }
 

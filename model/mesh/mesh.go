@@ -20,8 +20,8 @@ const (
 // BlockBits is the prefix length of a block.
 const BlockBits = 24
 
-// BlockSize is the number of allocations that fit in a block. Its second address is the node's own, and the first and
-// the last are unused.
+// BlockSize is the number of allocations that fit in a block. Its second address is the node's own, the first is
+// for probes, and the last for the ingress.
 const BlockSize = 1<<(32-BlockBits) - 3
 
 // Node attributes. AttrSupported is set if the agent can join the network, and AttrProblem says why its part of the
@@ -90,8 +90,10 @@ type Link struct {
 	Via      string `msg:",omitempty" json:",omitempty"`
 	// Handshake is the time of the last one in unix nanoseconds, or 0.
 	Handshake int64
-	// RoundTrip is in nanoseconds. It is 0 if the peer has not answered, and Problem then says why.
+	// RoundTrip is in nanoseconds. It is 0 if the peer or its containers' network has not answered, and Problem then says why.
 	RoundTrip int64
 	MTU       int
 	Problem   string `msg:",omitempty" json:",omitempty"`
+	// Blocked is set if the tunnel itself works, so that the cause of Problem is not a closed port.
+	Blocked bool `msg:",omitempty" json:",omitempty"`
 }
