@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -42,6 +43,7 @@ func (c *Client) assembleIngress(node msg.NodeProof) {
 		Want: c.waker.Want,
 	})
 	address, _ := netip.ParseAddr(c.Node().Attributes[model.AttrAddress])
+	bridge, _ := netip.ParsePrefix(cmp.Or(c.cfg.Bridge.Subnet, c.place.Subnet))
 	c.routes = routes.New(routes.Config{
 		Proxy: c.proxy,
 		Ports: seq.Select([]int{at.HTTPPort, at.HTTPSPort}, func(port int) bool { return port != 0 }),
@@ -53,6 +55,7 @@ func (c *Client) assembleIngress(node msg.NodeProof) {
 		TaskPorts: c.taskPorts,
 		Firewall:  at.Firewall,
 		Loopback:  address.IsLoopback(),
+		Bridge:    bridge,
 		StatusChanged: func() {
 			c.catalog.SetDraining(c.routes.Status().Draining)
 			c.describe()

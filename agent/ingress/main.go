@@ -88,6 +88,7 @@ func run() error {
 	s := &server{startup: *first.Start, began: time.Now(), table: &numbered{}, ports: map[listener]openPort{}, ending: make(chan struct{}, 2)}
 	s.log = slog.New(slog.NewTextHandler(own, nil)).With("pid", os.Getpid())
 	s.proxy = proxy.New(s.log, access)
+	fitMachine(s.proxy)
 	if err := send(parent, s.describe(), nil); err != nil {
 		return err
 	}

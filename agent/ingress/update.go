@@ -3,6 +3,7 @@ package ingress
 import (
 	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 
 	"github.com/steppe-project/steppe/model/routing"
@@ -21,6 +22,9 @@ type update struct {
 	Redirecting    map[string]bool `json:",omitempty"`
 	TrustedProxies []netip.Prefix
 	AccessLog      bool
+	// Owners replaces the proxy's unless KeepOwners is set.
+	Owners     *routing.Owners `json:",omitempty"`
+	KeepOwners bool            `json:",omitempty"`
 }
 
 // changes is the difference between two maps. A nil value keeps what the proxy has.
@@ -85,6 +89,10 @@ func (n *numbered) updateTo(t *routing.Table) (*update, *numbered) {
 	u.KeyPairs = compare(n.KeyPairs, t.KeyPairs)
 	u.Challenges = compare(n.Challenges, t.Challenges)
 	u.Users = compare(n.Users, t.Users)
+	u.KeepOwners = t.Owners != nil && reflect.DeepEqual(n.Owners, t.Owners)
+	if !u.KeepOwners {
+		u.Owners = t.Owners
+	}
 	return u, next
 }
 
@@ -117,6 +125,10 @@ func (n *numbered) apply(u *update) *numbered {
 	next.Redirecting = u.Redirecting
 	next.TrustedProxies = u.TrustedProxies
 	next.AccessLog = u.AccessLog
+	next.Owners = u.Owners
+	if u.KeepOwners {
+		next.Owners = n.Owners
+	}
 	return next
 }
 

@@ -61,7 +61,7 @@ func Explain(ctx context.Context, o *base.IO, text string, data base.DataOptions
 		return err
 	}
 	e := explain(all, u)
-	e.DNS = lookUp(ctx, model.CanonicalHost(u.Hostname()), all.Nodes.Addresses)
+	e.DNS = lookUp(ctx, model.CanonicalHost(u.Hostname()), all.Nodes.Addresses, slices.ContainsFunc(e.Routes, redirectsToHTTPS))
 	done, err := o.Data(data, e)
 	if !done {
 		e.print(o, all)
@@ -168,14 +168,34 @@ func schemeProblems(nodes *routing.Nodes, u *url.URL, routes []*routing.Status) 
 }
 
 // lookUp says where a host points. nodes is routing.Nodes.Addresses.
-func lookUp(ctx context.Context, host string, nodes map[string]string) string {
+func lookUp(ctx context.Context, host string, nodes map[string]string, redirects bool) string {
 	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" || strings.HasSuffix(host, ".localhost") {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	found, err := net.DefaultResolver.LookupHost(ctx, host)
-	return describeLookup(host, found, err, nodes)
+	text := describeLookup(host, found, err, nodes)
+	if redirects {
+		text += loopHint(found, nodes)
+	}
+	return text
+}
+
+func redirectsToHTTPS(s *routing.Status) bool {
+	mode := cmp.Or(s.Route.HTTPS, model.HTTPSAuto)
+	return mode == model.HTTPSRequired || mode == model.HTTPSAuto && s.Certificate.Trusted()
+}
+
+// loopHint is for a route that redirects to HTTPS. It is empty unless the name points to something other than a node.
+func loopHint(found []string, nodes map[string]string) string {
+	for _, address := range found {
+		if _, isNode := nodes[address]; !isNode && len(nodes) > 0 {
+			return " If that is a CDN such as Cloudflare, and browsers report too many redirects, it passes HTTPS on as HTTP: " +
+				"let it use HTTPS, or name its addresses with steppe ingress set -trusted-proxies."
+		}
+	}
+	return ""
 }
 
 func describeLookup(host string, found []string, err error, nodes map[string]string) string {

@@ -58,3 +58,11 @@ func TestDescribeLookup(t *testing.T) {
 		}
 	}
 }
+
+func TestLoopHint(t *testing.T) {
+	for address, want := range map[string]bool{"192.0.2.1": false, "198.51.100.1": true} {
+		if got := loopHint([]string{address}, map[string]string{"192.0.2.1": ""}); (got != "") != want {
+			t.Errorf("%s: got %q, want a hint: %t", address, got, want)
+		}
+	}
+}

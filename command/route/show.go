@@ -143,7 +143,9 @@ func problems(all *routing.List) []string {
 			add("%s of job %q is not served: %s", cmp.Or(s.Origin, "The route "+s.Host+s.Route.Path), s.JobID, s.Problem)
 			continue
 		}
-		if s.Ready == 0 && s.IdleGroup != "" {
+		if s.Foreign > 0 {
+			add("Service %q has an address that belongs to another namespace, where a route cannot lead: change the service's address or port", s.Service)
+		} else if s.Ready == 0 && s.IdleGroup != "" {
 			if !s.Idle {
 				add("Service %q has no ready instance on port %s, so its requests wait. See: steppe service info %s", s.Service, s.Port, s.Service)
 			}
@@ -288,6 +290,14 @@ func handling(r *model.Route) []string {
 	}
 	f.add("Request Headers", strings.Join(base.Keys(r.RequestHeaders), ", "))
 	f.add("Response Headers", strings.Join(base.Keys(r.ResponseHeaders), ", "))
+	if r.Compress {
+		f.add("Compression", "gzip")
+	}
+	if c := r.CORS; c != nil && c.Credentials {
+		f.add("CORS", strings.Join(c.Origins, ", ")+", with credentials")
+	} else if c != nil {
+		f.add("CORS", strings.Join(c.Origins, ", "))
+	}
 	f.add("Sticky Cookie", r.StickyCookie)
 	if c := r.Canary; c != nil && c.Header != "" {
 		f.add("Canary", fmt.Sprintf("%d %%, and requests with the header %s", c.Percent, c.Header))

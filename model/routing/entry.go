@@ -102,6 +102,15 @@ func (e *Entry) UsersVariable() string {
 	return e.Route.BasicAuth.Variable
 }
 
+// AsksOutside reports whether the entry has a forward authentication that names no service.
+func (e *Entry) AsksOutside() bool {
+	if e.Route.ForwardAuth == nil {
+		return false
+	}
+	name, _ := e.Route.ForwardAuth.Service()
+	return name == ""
+}
+
 // Wildcard returns the wildcard that covers a host name, or "" if the name has only one label.
 func Wildcard(host string) string {
 	if _, parent, found := strings.Cut(host, "."); found {

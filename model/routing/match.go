@@ -14,7 +14,7 @@ import (
 // Errors of Match. They are shown to the client.
 var (
 	errNotAPath  = errors.New("the path does not begin with a slash")
-	errAmbiguous = errors.New(`servers could read the path as that of another route, because it has one of %2F \ ; // or a hidden ".."`)
+	errAmbiguous = errors.New(`servers could read the path as one that is protected or not published, because it has one of %2F \ ; // or a hidden ".."`)
 	errSpelling  = errors.New("the path differs from that of a protected route only in letter case or a final slash")
 )
 
@@ -32,6 +32,8 @@ type site struct {
 	// folded has the same routes, for servers that ignore letter case and a final slash.
 	folded  node
 	guarded bool
+	// restricted has the first folded segment of each route that restricts, or "" for one without.
+	restricted map[string]bool
 }
 
 // node is a segment in a tree of paths.
@@ -62,6 +64,7 @@ func NewMatcher(entries []*Entry) *Matcher {
 		}
 		s := sites[key]
 		s.guarded = s.guarded || guarded(e)
+		s.noteRestriction(e)
 		s.paths.add(routeSegments(e.Route), e)
 		s.folded.add(fold(routeSegments(e.Route)), e)
 	}
@@ -70,6 +73,21 @@ func NewMatcher(entries []*Entry) *Matcher {
 }
 
 func guarded(e *Entry) bool { return e.Route.Guarded() }
+
+// restricts reports whether a client could gain by getting around the route.
+func restricts(e *Entry) bool {
+	return guarded(e) || e.Route.RateLimit != nil || e.Route.MaxBodyBytes > 0
+}
+
+func (s *site) noteRestriction(e *Entry) {
+	if !restricts(e) {
+		return
+	}
+	if s.restricted == nil {
+		s.restricted = map[string]bool{}
+	}
+	s.restricted[cmp.Or(fold(routeSegments(e.Route))...)] = true
+}
 
 func routeSegments(r *model.Route) []string {
 	path := cmp.Or(r.Path, "/")
@@ -166,7 +184,7 @@ type Match struct {
 }
 
 // Match looks up a request by its canonical host without a port, its percent-encoded path, and its headers. It
-// returns an error if servers could read the path in a way that leads to another route. header gets names in lower
+// returns an error if servers could read the path in a way that gets around a guard. header gets names in lower
 // case, and may be nil.
 func (m *Matcher) Match(host, path string, header func(name string) string) (Match, error) {
 	path = cmp.Or(path, "/")
@@ -217,21 +235,24 @@ func (l levels) find(segments []string, header func(string) string) ([]*Entry, i
 	return nil, 0
 }
 
-// checkReadings returns an error unless every way of reading the path leads to the chosen route.
+// checkReadings returns an error if a way of reading the path leads to another route that restricts its clients, or
+// out of the part of the instance that the chosen route publishes.
 func (l levels) checkReadings(path string, chosen *Entry, header func(string) string) error {
 	onePath := !slices.ContainsFunc(l[:], func(s *site) bool { return s != nil && len(s.paths.children) > 0 })
-	if onePath && chosen.Route.Rewrite == "" {
+	open := len(chosen.Route.Path) <= 1 && !slices.ContainsFunc(l[:], func(s *site) bool { return s != nil && s.restricted != nil })
+	if (onePath || open) && chosen.Route.Rewrite == "" {
 		return nil
 	}
 	possible := possibleReadings(path)
-	if possible&cutsParameters != 0 && separatorInParameter(path) {
+	if possible&cutsParameters != 0 && separatorInParameter(path) && l.mentionsRestricted(path) {
 		return errAmbiguous
 	}
 	var buffer [16]string
 	for r := possible; ; r = (r - 1) & possible { // every subset
 		segments := r.segments(buffer[:0], path)
 		// Where a hidden ".." leads depends on the order of a server's steps, and on a rewritten prefix.
-		if entries, _ := l.find(segments, header); entries == nil || entries[0] != chosen || slices.Contains(segments, "..") {
+		entries, _ := l.find(segments, header)
+		if entries == nil || entries[0] != chosen && slices.ContainsFunc(entries, restricts) || slices.Contains(segments, "..") {
 			return errAmbiguous
 		}
 		if l.nearGuarded(segments, chosen, header) {
@@ -241,6 +262,14 @@ func (l levels) checkReadings(path string, chosen *Entry, header func(string) st
 			return nil
 		}
 	}
+}
+
+// mentionsRestricted reports whether some piece of a path is "." or "..", or begins the path of a route that restricts.
+func (l levels) mentionsRestricted(path string) bool {
+	pieces := strings.Split(strings.NewReplacer(`\`, "/", ";", "/").Replace(unescape(unescape(path[1:]))), "/")
+	return slices.ContainsFunc(fold(pieces), func(piece string) bool {
+		return piece == "." || piece == ".." || slices.ContainsFunc(l[:], func(s *site) bool { return s != nil && s.restricted[piece] })
+	})
 }
 
 // nearGuarded reports whether a server that ignores case would take the segments for another route that is guarded.

@@ -77,16 +77,23 @@ func TestMatchOddPaths(t *testing.T) {
 		entryFor("open", "h", model.Route{Path: "/"}),
 		entryFor("admin", "h", model.Route{Path: "/admin", Allow: guard}),
 		entryFor("metrics", "h", model.Route{Path: "/metrics", Exact: true, Allow: guard}),
+		entryFor("api", "h", model.Route{Path: "/api"}),
+		entryFor("login", "h", model.Route{Path: "/login", RateLimit: &model.RouteRateLimit{Requests: 1}}),
+		entryFor("front", "two", model.Route{Path: "/"}),
+		entryFor("api", "two", model.Route{Path: "/api"}),
 		entryFor("whole", "whole", model.Route{Path: "/"}),
 		entryFor("files", "rewritten", model.Route{Path: "/", Rewrite: "/public"}),
 	})
 	for want, targets := range map[string][]string{
 		"admin": {"h/x/../admin", "h/x/%2e%2E/admin", "h/./admin", "h/../../admin/a%2Fb", "h/%61dmin"},
-		"open":  {"h/projects/a%2Fb", "h/a//b", "h/a;v=1/b", "h/admin/..", "h/a%zz%", "h/a%252Fb"},
+		"open":  {"h/projects/a%2Fb", "h/a//b", "h/a;v=1/b", "h/admin/..", "h/a%zz%", "h/a%252Fb", "h//api", "h/signin;back=%2Fcart"},
+		"front": {"two//api/users", "two/api;jsessionid=1", "two/signin;back=%2Fapi", "two/a%2F..%2Fb"},
+		"api":   {"two/api/signin;back=%2Fcart", "two/api//x"},
 		"whole": {"whole/a%2F..%2Fb"},
 		"refused": {
 			"h//admin", "h/admin%2Fx", "h/%2fadmin", `h/admin\x`, "h/admin%5Cx", "h/admin;a/x", "h/;/admin", "h/x/..;/admin", "h/x%2F..%2Fadmin",
 			"h/ADMIN", "h/adm%C4%B1n", "h/metrics/", "h/%2561dmin", "h/.%2Fadmin", "h/admin/..%2Fx", "rewritten/..%2Fprivate",
+			"h//login", "two/api/..%2Fprivate", "h/;a%2Fb/admin",
 		},
 	} {
 		for _, target := range targets {

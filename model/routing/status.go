@@ -33,6 +33,8 @@ type Status struct {
 	Instances int
 	Ready     int
 	Local     int `json:",omitempty"`
+	// Foreign counts the Instances whose address belongs to another namespace. They get no requests.
+	Foreign int `json:",omitempty"`
 	// Idle is set while the service's group is stopped until its next request.
 	Idle bool `json:",omitempty"`
 	// UsersProblem says what is wrong in the variable of basic authentication.

@@ -27,6 +27,9 @@ type Table struct {
 	// Redirecting has the hosts whose Certificate redirects, also while their KeyPair is missing or has lapsed.
 	Redirecting map[string]bool
 
+	// Owners is nil unless an entry AsksOutside.
+	Owners *Owners
+
 	TrustedProxies []netip.Prefix
 	AccessLog      bool
 }
@@ -53,6 +56,8 @@ type Instance struct {
 	// Standby marks an instance that gets requests only when no other accepts a connection: its node is in doubt,
 	// or the service prefers local instances.
 	Standby bool
+	// Claimed is the result of the function of that name.
+	Claimed bool `json:",omitempty"`
 }
 
 // KeyPair is a certificate chain with its private key, both in PEM format.
@@ -74,16 +79,24 @@ type Users struct {
 	Index uint64
 }
 
+// MaxUserHashes limits the passwords of one name in a variable. A wrong login is compared with each.
+const MaxUserHashes = 4
+
 // ParseUsers returns only the htpasswd lines of a variable, so that its other secrets stay on the servers. err
 // describes the first line that looks like a user but cannot be used, and does not quote it.
 func ParseUsers(v *model.Variable) (lines []string, err error) {
+	hashes := map[string]int{}
 	for _, item := range slices.Sorted(maps.Keys(v.Items)) {
 		for i, line := range strings.Split(strings.TrimPrefix(v.Items[item], "\ufeff"), "\n") {
 			if strings.HasPrefix(strings.TrimSpace(line), "#") || !strings.Contains(line, ":") {
 				continue
 			}
 			name, hash, problem := model.ParseUser(line)
+			if problem == nil && hashes[name] == MaxUserHashes {
+				problem = fmt.Errorf("its name already has %d passwords, which is the limit: give each user a name", MaxUserHashes)
+			}
 			if problem == nil {
+				hashes[name]++
 				lines = append(lines, name+":"+hash)
 			} else if err == nil {
 				err = fmt.Errorf("line %d is skipped: %w", i+1, problem)

@@ -3,6 +3,7 @@ package catalog
 import (
 	"maps"
 	"net/netip"
+	"reflect"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/client/routes"
@@ -79,7 +80,12 @@ func (v *view) routes(update *plugins.ServiceUpdate) *routes.Catalog {
 	if len(next.Entries) > 0 {
 		next.NodePorts = v.nodePorts()
 	}
-	if last != nil && !v.ingress.changed && maps.Equal(last.Services, next.Services) && maps.Equal(last.NodePorts, next.NodePorts) {
+	next.Owners = nil
+	if namesAddresses(next) {
+		next.Owners, next.Machine = v.owners()
+	}
+	same := last != nil && !v.ingress.changed && maps.Equal(last.Services, next.Services) && maps.Equal(last.NodePorts, next.NodePorts)
+	if same && reflect.DeepEqual(last.Owners, next.Owners) {
 		return nil
 	}
 	v.ingress.changed = false
@@ -144,7 +150,7 @@ func (v *view) instances(name plugins.ServiceName) *routing.Service {
 		if e.Ready && address.Port() != 0 {
 			out.Instances = append(out.Instances, routing.Instance{
 				ID: id, JobID: e.JobID, Address: address, VirtualPort: e.Route.VirtualPort, Weight: max(e.Route.Weight, 1), Canary: e.Canary,
-				Standby: v.rank(e) != rankSure || e.Route.PreferLocal && e.NodeID != v.self,
+				Standby: v.rank(e) != rankSure || e.Route.PreferLocal && e.NodeID != v.self, Claimed: s.claimed(e),
 			})
 		}
 	}

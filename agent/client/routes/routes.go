@@ -18,6 +18,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -62,6 +63,8 @@ type Config struct {
 	Firewall func() string
 	// Loopback is set if the node's own address is a loopback address, as a dev agent's is.
 	Loopback bool
+	// Bridge is the range of the node's containers outside the cluster's network.
+	Bridge netip.Prefix
 	// StatusChanged is called when the result of Status changes.
 	StatusChanged func()
 	Logger        *slog.Logger
@@ -78,6 +81,9 @@ type Catalog struct {
 	Settings     msg.CatalogIngress
 	// NodePorts maps the node ports of all services to their names.
 	NodePorts map[int]string
+	// Owners is nil unless a route leads to an address that a job names. Machine is this node's number in it.
+	Owners  *routing.Owners
+	Machine int
 }
 
 // Manager feeds the proxy.
@@ -89,9 +95,10 @@ type Manager struct {
 	syncing    sync.Mutex // held while the proxy is asked; guards the fields below it
 	catalog    *Catalog   // nil before the first Publish
 	yielded    map[int]string
-	stale      bool           // the proxy may lack the newest table
-	proxy      ingress.Status // its last answer
-	firewall   string         // the last result of Config.Firewall
+	tasks      map[int]TaskPort // as in the last table
+	stale      bool             // the proxy may lack the newest table
+	proxy      ingress.Status   // its last answer
+	firewall   string           // the last result of Config.Firewall
 	firewallAt time.Time
 
 	mu     sync.Mutex
@@ -179,12 +186,13 @@ func (m *Manager) sync(ctx context.Context) {
 	yield := m.takenPorts(tasks)
 	status, err := m.proxy, error(nil)
 	switch {
-	case m.stale || !maps.Equal(yield, m.yielded):
+	case m.stale || !maps.Equal(yield, m.yielded) || m.catalog.Owners != nil && !maps.Equal(tasks, m.tasks):
 		status, err = m.cfg.Proxy.Sync(limited, m.table(tasks), yield)
 	case len(status.Draining) > 0 || status.Problem != "":
 		status, err = m.cfg.Proxy.Status(limited)
 	}
 	m.yielded = yield
+	m.tasks = tasks
 	m.stale = err != nil
 	if err != nil {
 		status = ingress.Status{Problem: err.Error()}

@@ -151,7 +151,21 @@ func TestPrivateAddressesAreNotPublished(t *testing.T) {
 		"10.0.0.1:4646": 1, "127.0.0.1:20000": 1, "127.0.0.1:20001": 0, "127.0.0.1:4646": 0, "[::ffff:127.0.0.1]:4646": 0, "0.0.0.0:4646": 0, "169.254.1.1:20000": 0,
 	} {
 		s := &routing.Service{Instances: []routing.Instance{{Address: netip.MustParseAddrPort(address)}}}
-		if got := len(m.withoutPrivate(s, "ours", tasks).Instances); got != want {
+		if got := len(m.withoutPrivate(s, "ours", tasks, nil).Instances); got != want {
+			t.Errorf("%s: %d instances, want %d", address, got, want)
+		}
+	}
+}
+
+func TestClaimedAddressesOfOthersAreNotPublished(t *testing.T) {
+	c := &Catalog{Owners: routing.NewOwners()}
+	c.Machine = c.Owners.AddMachine([]string{"192.0.2.1"})
+	m := &Manager{catalog: c, secrets: &secrets{}, cfg: Config{Bridge: netip.MustParsePrefix("198.51.100.0/24")}}
+	tasks := map[int]TaskPort{20000: {Namespace: "ours"}, 20001: {Namespace: "theirs"}}
+	for address, want := range map[string]int{"192.0.2.1:20000": 2, "192.0.2.1:9090": 2, "192.0.2.1:20001": 1, "198.51.100.7:80": 1} {
+		at := netip.MustParseAddrPort(address)
+		c.Services = map[string]*routing.Service{"ours/s": {Instances: []routing.Instance{{Address: at}, {Address: at, Claimed: true}}}}
+		if got := len(m.table(tasks).Services["ours/s"].Instances); got != want {
 			t.Errorf("%s: %d instances, want %d", address, got, want)
 		}
 	}

@@ -1,7 +1,11 @@
 package routes
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
+	"net"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -31,9 +35,13 @@ func (m *Manager) table(tasks map[int]TaskPort) *routing.Table {
 		Redirecting: map[string]bool{},
 		AccessLog:   c.Settings.AccessLog,
 	}
+	owners := m.owners(tasks)
+	if slices.ContainsFunc(c.Entries, (*routing.Entry).AsksOutside) {
+		t.Owners = owners
+	}
 	for key, s := range c.Services {
 		namespace, _, _ := strings.Cut(key, "/")
-		t.Services[key] = m.withoutPrivate(s, namespace, tasks)
+		t.Services[key] = m.withoutPrivate(s, namespace, tasks, owners)
 	}
 	for host, certificate := range c.Certificates {
 		if certificate.Redirects {
@@ -52,13 +60,36 @@ func (m *Manager) table(tasks map[int]TaskPort) *routing.Table {
 	return t
 }
 
+// owners adds to the catalogue's what only this node knows: its bridge, all its addresses, and ports without a service.
+func (m *Manager) owners(tasks map[int]TaskPort) *routing.Owners {
+	if m.catalog.Owners == nil {
+		return nil
+	}
+	o, self := *m.catalog.Owners, m.catalog.Machine
+	o.Ranges = append(slices.Clip(o.Ranges), m.cfg.Bridge)
+	o.Machines = maps.Clone(o.Machines)
+	own, _ := net.InterfaceAddrs() // the catalogue has the important ones
+	for _, a := range own {
+		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+			o.Machines[prefix.Addr()] = cmp.Or(o.Machines[prefix.Addr()], self)
+		}
+	}
+	o.Ports = maps.Clone(o.Ports)
+	o.Ports[self] = maps.Clone(o.Ports[self])
+	for port, task := range tasks {
+		o.Ports[self][uint16(port)] = task.Namespace
+	}
+	return &o
+}
+
 // withoutPrivate drops the instances at addresses that are private to the node, unless the namespace's own task has
-// that port. A job can register any address, and must not publish the node's local services or its cloud's metadata.
-func (m *Manager) withoutPrivate(s *routing.Service, namespace string, tasks map[int]TaskPort) *routing.Service {
+// that port. A job can register any address, and must not publish the node's local services, its cloud's metadata,
+// or the instances of other namespaces.
+func (m *Manager) withoutPrivate(s *routing.Service, namespace string, tasks map[int]TaskPort, owners *routing.Owners) *routing.Service {
 	private := func(i routing.Instance) bool {
-		address := i.Address.Addr()
+		address := i.Address.Addr().WithZone("")
 		own := address.IsLoopback() && (m.cfg.Loopback || tasks[int(i.Address.Port())].Namespace == namespace)
-		return model.NodeLocal(address) && !own
+		return model.NodeLocal(address) && !own || i.Claimed && owners.Foreign(namespace, i.Address)
 	}
 	if !slices.ContainsFunc(s.Instances, private) {
 		return s

@@ -56,13 +56,32 @@ func (c *directConn) Read(data []byte) (int, error) {
 		return 0, errors.New("the response's headers are too large")
 	}
 	n, err := c.Conn.Read(data)
-	if c.unwatch == nil && errors.Is(err, os.ErrDeadlineExceeded) {
-		c.unwatch = context.AfterFunc(c.ctx, func() { c.Close() })
-		_ = c.SetReadDeadline(c.deadline) // if the connection is closed, the read says so
+	for err != nil && errors.Is(err, os.ErrDeadlineExceeded) {
+		if err := c.keepWaiting(); err != nil {
+			return 0, err
+		}
 		n, err = c.Conn.Read(data)
 	}
 	c.headerRoom -= int64(n)
 	return n, err
+}
+
+// keepWaiting extends the deadline of a read that takes long, or says why not.
+func (c *directConn) keepWaiting() error {
+	if c.unwatch == nil {
+		c.unwatch = context.AfterFunc(c.ctx, func() { c.Close() })
+	}
+	if c.deadline.IsZero() {
+		return c.SetReadDeadline(c.deadline)
+	}
+	left := time.Until(c.deadline)
+	if left <= 0 {
+		return os.ErrDeadlineExceeded
+	}
+	if silence, _ := silenceOf(c.Conn); silence >= retrySilence { // if the connection is closed, the next line says so
+		return errSilent
+	}
+	return c.SetReadDeadline(time.Now().Add(min(left, time.Second)))
 }
 
 // endRequest reports whether the connection is still open.
@@ -113,11 +132,11 @@ func (e *endpoint) sendDirectly(out *http.Request, timeout time.Duration) (*http
 	now := time.Now()
 	if c := e.takeIdle(now); c != nil {
 		response, err := e.sendOn(c, out, now, timeout)
-		if !errors.Is(err, errNoAnswer) || out.Context().Err() != nil {
+		if !errors.Is(err, errNoAnswer) || errors.Is(err, errSilent) || out.Context().Err() != nil {
 			return response, err
 		} // else the instance closed it just now
 	}
-	conn, err := e.dial(out.Context(), directSilence)
+	conn, err := e.dial(out.Context(), retrySilence)
 	if err != nil {
 		return nil, err
 	}

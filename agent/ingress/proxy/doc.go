@@ -1,9 +1,9 @@
 // Package proxy is the ingress's reverse proxy. It serves a routing.Table on the listeners that it is given, and knows
 // nothing of agents or processes.
 //
-// A request passes these steps: ACME challenge, route, allow list, redirect to HTTPS, rate limit, authentication,
-// the route's redirect, and then httputil.ReverseProxy to an instance. If the route's group may be idle and has no
-// instance, the request waits for one in a bounded queue, with its body unread.
+// A request passes these steps: ACME challenge, route, allow list, redirect to HTTPS, rate limit, preflight,
+// authentication, the route's redirect, and then httputil.ReverseProxy to an instance. If the route's group may
+// be idle and has no instance, the request waits for one in a bounded queue, with its body unread.
 //
 // Invariants:
 //
@@ -11,6 +11,8 @@
 //     to instances carry over.
 //   - After Update has returned, no request begins at an instance that has left.
 //   - A route whose protection cannot be checked refuses its requests.
+//   - Connections, unfinished headers and requests in flight are bounded, and no client or namespace can take them
+//     all. A connection with a request is never closed to make room.
 //
 // Example:
 //

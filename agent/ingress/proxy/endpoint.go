@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -24,12 +23,9 @@ const (
 	// avoidTime is how long other instances are preferred to one that accepted no connection.
 	avoidTime = 5 * time.Second
 
-	// A machine that acknowledges nothing for this long counts as gone. The kernel also counts the time in which an
-	// instance reads nothing of a body, so connections that carry bodies get longer.
-	directSilence = 5 * time.Second
-	bodySilence   = 30 * time.Second
-	// probePause is the time between the probes of a connection on which nothing is sent.
-	probePause = 2 * time.Second
+	// unsafeIdleTime is how long a connection is kept for requests that cannot be repeated. Servers close idle
+	// connections after a second or more, often without notice, and a request that crosses the close is lost.
+	unsafeIdleTime = 500 * time.Millisecond
 
 	maxIdleConns           = 1024
 	instanceIdleTime       = time.Minute
@@ -42,6 +38,9 @@ var (
 	// errNoAnswer means that the instance closed the connection on a request that can be repeated.
 	errNoAnswer = errors.New("the connection ended before an answer")
 	errTimeout  = errors.New("no answer within the route's timeout")
+	errForeign  = errors.New("the address is in the cluster, and does not belong to the route's namespace")
+	// errSilent means that the instance's machine has stopped acknowledging a request that can be repeated.
+	errSilent = errors.New("the machine does not respond")
 )
 
 // target says where and how to connect.
@@ -49,13 +48,14 @@ type target struct {
 	address, protocol string
 	// serverName is what the certificate is verified for. If it is empty, any is accepted.
 	serverName string
-	// external is set for an address that a job's author wrote.
-	external bool
+	// author is the namespace of the job whose author wrote the address, or "" if it is from the catalogue.
+	author string
 }
 
 // endpoint holds the connections to a target, for all routes.
 type endpoint struct {
 	target
+	table    *atomic.Pointer[table]
 	failedAt atomic.Pointer[time.Time]
 
 	mu     sync.Mutex
@@ -63,9 +63,12 @@ type endpoint struct {
 	// idle are the connections of sendDirectly, the most recently used last.
 	idle    []*directConn
 	sweeper *time.Timer
-	// transports are made on first use, by whether they are for upgrades, which need HTTP/1.
-	transports map[bool]*http.Transport
+	// transports are made on first use.
+	transports map[purpose]*http.Transport
 }
+
+// purpose is the kind of request that a transport is for. Upgrades need HTTP/1.
+type purpose struct{ upgrade, repeatable bool }
 
 func (e *endpoint) avoid(now time.Time) { e.failedAt.Store(&now) }
 
@@ -85,42 +88,38 @@ func (e *endpoint) close() {
 	}
 }
 
+// dial makes a connection whose probes notice a silence of the given length.
 func (e *endpoint) dial(ctx context.Context, silence time.Duration) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: connectTimeout}
-	if e.external {
-		dialer = net.Dialer{Timeout: handshakeTimeout, Control: refuseNodeLocal}
+	if e.author != "" {
+		dialer = net.Dialer{Timeout: handshakeTimeout, Control: e.checkResolved}
 	}
-	dialer.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: silence / 2, Interval: probePause}
+	dialer.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: silence / 2, Interval: probePause, Count: maxProbes}
 	conn, err := dialer.DialContext(ctx, "tcp", e.address)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errConnect, err)
 	}
 	e.failedAt.Store(nil)
-	limitSilence(conn, silence)
+	watchSilence(conn.(*net.TCPConn))
 	return conn, nil
 }
 
-// limitSilence makes the kernel end a connection whose other end has vanished. Without it, which is no error, the
-// route's timeout does.
-func limitSilence(conn net.Conn, silence time.Duration) {
-	if raw, err := conn.(syscall.Conn).SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) {
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(silence.Milliseconds()))
-		})
-	}
-}
-
-// refuseNodeLocal sees the address after the name has been resolved.
-func refuseNodeLocal(_, address string, _ syscall.RawConn) error {
+// checkResolved sees the address after the name has been resolved.
+func (e *endpoint) checkResolved(_, address string, _ syscall.RawConn) error {
 	parsed, err := netip.ParseAddrPort(address)
-	if err == nil && model.NodeLocal(plain(parsed.Addr())) {
+	switch {
+	case err != nil:
+		return err
+	case model.NodeLocal(plain(parsed.Addr())):
 		return errors.New("the address is private to the node")
+	case e.table.Load().Owners.Foreign(e.author, parsed):
+		return errForeign
 	}
-	return err
+	return nil
 }
 
 func (e *endpoint) dialTLS(ctx context.Context, protocols []string) (net.Conn, error) {
-	conn, err := e.dial(ctx, bodySilence)
+	conn, err := e.dial(ctx, maxSilence)
 	if err != nil {
 		return nil, err
 	}
@@ -134,16 +133,16 @@ func (e *endpoint) dialTLS(ctx context.Context, protocols []string) (net.Conn, e
 	return secure, nil
 }
 
-func (e *endpoint) transport(upgrade bool) *http.Transport {
+func (e *endpoint) transport(use purpose) *http.Transport {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if t := e.transports[upgrade]; t != nil {
+	if t := e.transports[use]; t != nil {
 		return t
 	}
 	protocols := new(http.Protocols)
 	offered := []string{"http/1.1"}
 	switch {
-	case upgrade || e.protocol == model.RouteHTTP:
+	case use.upgrade || e.protocol == model.RouteHTTP:
 		protocols.SetHTTP1(true)
 	case e.protocol == model.RouteH2C:
 		protocols.SetUnencryptedHTTP2(true)
@@ -153,15 +152,25 @@ func (e *endpoint) transport(upgrade bool) *http.Transport {
 		offered = []string{"h2", "http/1.1"}
 	}
 	if e.transports == nil {
-		e.transports = map[bool]*http.Transport{}
+		e.transports = map[purpose]*http.Transport{}
 	}
-	e.transports[upgrade] = &http.Transport{
-		DialContext:    func(ctx context.Context, _, _ string) (net.Conn, error) { return e.dial(ctx, bodySilence) },
+	idleTime := unsafeIdleTime
+	if use.repeatable || !protocols.HTTP1() { // HTTP/2 announces a close
+		idleTime = instanceIdleTime
+	}
+	e.transports[use] = &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			conn, err := e.dial(ctx, maxSilence)
+			if err == nil && !use.upgrade && e.protocol == model.RouteHTTP {
+				conn = &uploadConn{Conn: conn, closed: make(chan struct{})}
+			}
+			return conn, err
+		},
 		DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return e.dialTLS(ctx, offered) },
 		Protocols:      protocols, DisableCompression: true, ExpectContinueTimeout: time.Second,
-		MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: instanceIdleTime, MaxResponseHeaderBytes: maxResponseHeaderBytes,
+		MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: idleTime, MaxResponseHeaderBytes: maxResponseHeaderBytes,
 	}
-	return e.transports[upgrade]
+	return e.transports[use]
 }
 
 // roundTrip sends a request, and waits for the response's headers at most for timeout after the last progress.
@@ -188,7 +197,7 @@ func (e *endpoint) roundTrip(out *http.Request, body *requestBody, timeout time.
 		body.setClock(clock, timeout)
 		defer body.setClock(nil, 0)
 	}
-	response, err := e.transport(upgrade).RoundTrip(out)
+	response, err := e.transport(purpose{upgrade, safe && body == nil}).RoundTrip(out)
 	if err != nil && context.Cause(ctx) == errTimeout {
 		return nil, errTimeout
 	}

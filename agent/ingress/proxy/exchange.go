@@ -26,6 +26,13 @@ type exchange struct {
 	table   *table
 	began   time.Time
 	body    *requestBody // nil if there is none
+	conn    *clientConn
+
+	// headerBytes is about the memory that the headers take. upload is set if the request counts in conn.uploads.
+	headerBytes          int
+	upload               bool
+	ofClient             claim[netip.Addr]
+	ofNamespace, inQueue claim[string]
 
 	// host is canonical, and hostPort is "" if the request names none.
 	host, hostPort string
@@ -57,17 +64,19 @@ func (port *Port) handle(w http.ResponseWriter, r *http.Request) {
 		defer port.upgrades.Done()
 	}
 	x := &exchange{ResponseWriter: w, request: r, proxy: port.proxy, port: port, table: port.proxy.table.Load(), began: time.Now()}
+	x.conn = r.Context().Value(connKey{}).(*clientConn)
+	x.conn.beginRequest()
 	defer x.finish() // also when ReverseProxy aborts the response by a panic
 	if r.ContentLength != 0 {
 		x.body = newRequestBody(w, r, x.proxy.bodyPatience)
 	}
 	x.identifyClient()
-	if !x.checkRequest() || x.answerChallenge() {
-		return
+	if x.takeClientShare() && x.checkRequest() && !x.answerChallenge() {
+		for !x.dispatch() {
+			x.table = x.proxy.table.Load()
+		}
 	}
-	for !x.dispatch() {
-		x.table = x.proxy.table.Load()
-	}
+	x.awaitDelivery()
 }
 
 // Unwrap is for http.ResponseController.
@@ -105,6 +114,9 @@ func (x *exchange) setResponseHeaders(h http.Header) {
 	}
 	if cookies := x.authHeaders["Set-Cookie"]; cookies != nil { // an authentication server renews sessions that way
 		h["Set-Cookie"] = append(h["Set-Cookie"], cookies...)
+	}
+	if x.route.CORS != nil {
+		x.setCORS(h)
 	}
 	for name, value := range x.route.ResponseHeaders {
 		if value == "" {
@@ -149,6 +161,7 @@ func (x *exchange) count(m *meter) {
 }
 
 func (x *exchange) finish() {
+	x.releaseShares()
 	x.leaveQueue()
 	if x.admitted {
 		x.meter.addBusy(-1)

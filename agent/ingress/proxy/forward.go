@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -35,6 +36,7 @@ func (b *copyBuffers) Put(buffer []byte) { b.pool.Put((*[copyBufferBytes]byte)(b
 func (x *exchange) forward() {
 	if x.body != nil {
 		x.body.limit = x.route.MaxBodyBytes
+		x.body.patience = max(x.body.patience, x.route.Timeout)
 		// An instance may answer while it still reads. HTTP/2 always allows that.
 		_ = http.NewResponseController(x.ResponseWriter).EnableFullDuplex()
 	}
@@ -43,6 +45,9 @@ func (x *exchange) forward() {
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) { x.fail("application", err) },
 	}
 	reverse.ModifyResponse = func(response *http.Response) error {
+		if x.route.Compress {
+			x.compress(response)
+		}
 		if !hasArrived(response) {
 			reverse.FlushInterval = flushDelay
 		}
@@ -121,6 +126,7 @@ func (x *exchange) RoundTrip(out *http.Request) (*http.Response, error) {
 func (x *exchange) ask(b *balancer, out *http.Request, body *requestBody) (*http.Response, error) {
 	timeout := cmp.Or(x.route.Timeout, model.DefaultRouteTimeout)
 	repeated := false
+	var firstFailure time.Time
 	for {
 		to := x.choice.to
 		x.instance = to.address
@@ -129,8 +135,9 @@ func (x *exchange) ask(b *balancer, out *http.Request, body *requestBody) (*http
 			return response, err
 		}
 		now := time.Now()
+		firstFailure = cmp.Or(firstFailure, now)
 		switch {
-		case errors.Is(err, errConnect):
+		case errors.Is(err, errConnect), errors.Is(err, errSilent):
 			to.avoid(now)
 		case errors.Is(err, errNoAnswer) && !repeated: // only once, in case the request is what kills instances
 			repeated = true
@@ -145,11 +152,20 @@ func (x *exchange) ask(b *balancer, out *http.Request, body *requestBody) (*http
 		x.choice = b.choose(&x.wish, now)
 		if x.choice.member == nil && b == &x.route.instances && x.route.entry.IdleGroup != "" {
 			err = x.redial(err)
+		} else if x.choice.member == nil && mayRecover(err) && now.Sub(firstFailure) < maxSilence {
+			x.wish.tried = nil
+			x.choice = b.choose(&x.wish, now)
 		}
 		if x.choice.member == nil {
 			return nil, err
 		}
 	}
+}
+
+// mayRecover reports whether an instance has not responded in time, as with lost packets or a full backlog.
+func mayRecover(err error) bool {
+	cause, ok := errors.AsType[net.Error](err)
+	return errors.Is(err, errSilent) || errors.Is(err, errConnect) && ok && cause.Timeout()
 }
 
 // fail answers a request that got no response. who is the server that was asked.
@@ -179,6 +195,10 @@ func (x *exchange) blame(who string, err error) {
 	x.proxy.lines.Log(x.proxy.log, slog.LevelWarn, x.instance, "the "+who+" did not answer",
 		"namespace", e.Namespace, "job", e.JobID, "host", e.Host, "instance", x.instance, "error", err)
 	switch {
+	case errors.Is(err, errForeign):
+		x.refuse(http.StatusBadGateway, "The address of the %s belongs to another namespace, where a route cannot lead.", who)
+	case errors.Is(err, errSilent):
+		x.refuse(http.StatusBadGateway, "The machine of the %s has stopped responding.", who)
 	case errors.Is(err, errConnect):
 		x.refuse(http.StatusBadGateway, "No connection to the %s could be made. It may be listening on another port, or speak another protocol.", who)
 	case errors.Is(err, errTimeout):

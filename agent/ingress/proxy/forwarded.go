@@ -41,7 +41,7 @@ func isForwarding(name string) bool {
 		sameHeader(name, realIP) || sameHeader(name, "X-Original-Url") || sameHeader(name, "X-Rewrite-Url")
 }
 
-// identifyClient finds the client's address and scheme, and removes the headers that the peer may not send.
+// identifyClient finds the client's address and scheme, measures the headers, and removes those that the peer may not send.
 func (x *exchange) identifyClient() {
 	r := x.request
 	peer, _ := netip.ParseAddrPort(r.RemoteAddr) // without one, no range has the client
@@ -52,7 +52,10 @@ func (x *exchange) identifyClient() {
 	if r.TLS != nil {
 		x.scheme = "https"
 	}
-	for name := range r.Header {
+	for name, values := range r.Header {
+		for _, value := range values {
+			x.headerBytes += headerLineBytes + len(name) + len(value)
+		}
 		// A trusted proxy uses hyphens, so another spelling is its client's.
 		if isForwarding(name) && (!x.trusted || name != withHyphens(name) || strings.HasSuffix(name, "-Url")) {
 			delete(r.Header, name)

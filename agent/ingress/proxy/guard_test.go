@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -56,23 +55,6 @@ func TestUsersOfAVariable(t *testing.T) {
 	f.get("http://h/", login("nobody", "password")).want(401, "")
 	set("default/users", "sha:$1$abcdefgh$AxyD0p7oEVpvaMGutBAfs/")
 	f.get("http://h/", login("sha", "password")).want(401, "")
-}
-
-func TestOnlyNewPasswordsWaitForATurn(t *testing.T) {
-	p := newPasswords()
-	users := hashesOf(&model.RouteBasicAuth{Users: []string{shaUser}}, nil)
-	must(p.check(t.Context(), users, "sha", "password"))
-	for range cap(p.turns) {
-		p.turns <- struct{}{}
-	}
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	if right, err := p.check(ended, users, "sha", "password"); !right || err != nil {
-		t.Errorf("a known password: %v, %v", right, err)
-	}
-	if right, err := p.check(ended, users, "sha", "guess"); right || err == nil {
-		t.Errorf("a new password: %v, %v", right, err)
-	}
 }
 
 func TestNoPathGetsAroundAuthentication(t *testing.T) {

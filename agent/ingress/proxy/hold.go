@@ -3,14 +3,11 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
-	"syscall"
 	"time"
 
-	"github.com/pires/go-proxyproto"
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/model"
@@ -135,7 +132,9 @@ func (x *exchange) enterQueue() bool {
 	}
 	x.queue = x.route.routeState
 	byRoute := x.queue.held.Add(1)
-	if x.proxy.held.Add(1) > x.proxy.maxHeld || byRoute > x.proxy.maxHeldByRoute {
+	var taken bool
+	x.inQueue, taken = x.proxy.held.take(x.route.entry.Namespace, 1)
+	if !taken || byRoute > x.proxy.maxHeldByRoute {
 		x.leaveQueue()
 	}
 	return x.queue != nil
@@ -144,7 +143,7 @@ func (x *exchange) enterQueue() bool {
 func (x *exchange) leaveQueue() {
 	if x.queue != nil {
 		x.queue.held.Add(-1)
-		x.proxy.held.Add(-1)
+		x.proxy.held.release(x.inQueue)
 		x.queue = nil
 	}
 }
@@ -162,7 +161,7 @@ func (x *exchange) refuseHeld(err error) {
 type connKey struct{}
 
 func withConn(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, conn)
+	return context.WithValue(ctx, connKey{}, clientOf(conn))
 }
 
 // hungUp asks the kernel whether the client has closed the connection. With HTTP/1, net/http notices that only once
@@ -171,18 +170,7 @@ func (x *exchange) hungUp() bool {
 	if x.body == nil || x.request.ProtoMajor != 1 {
 		return false
 	}
-	conn := x.request.Context().Value(connKey{})
-	if secure, ok := conn.(*tls.Conn); ok {
-		conn = secure.NetConn()
-	}
-	if proxied, ok := conn.(*proxyproto.Conn); ok {
-		conn = proxied.Raw()
-	}
-	socket, ok := conn.(syscall.Conn)
-	if !ok {
-		return false
-	}
-	raw, err := socket.SyscallConn()
+	raw, err := x.conn.SyscallConn()
 	events := 0
 	if err == nil {
 		err = raw.Control(func(fd uintptr) { events, _ = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0) })

@@ -28,7 +28,7 @@ func (f *front) idleRoute(host string, r model.Route, instances ...routing.Insta
 
 func (f *front) awaitHeld(n int64) {
 	f.t.Helper()
-	eventually(f.t, fmt.Sprint(n, " requests wait"), func() bool { return f.held.Load() == n })
+	eventually(f.t, fmt.Sprint(n, " requests wait"), func() bool { return f.held.used.Load() == n })
 }
 
 func (f *front) post(host, body string) (net.Conn, *bufio.Reader) {
@@ -59,7 +59,7 @@ func TestHeldRequestsAreAllServed(t *testing.T) {
 }
 
 func TestQueueIsBounded(t *testing.T) {
-	f := newFront(t, func(p *Proxy) { p.maxHeldByRoute, p.maxHeld = 2, 3 })
+	f := newFront(t, func(p *Proxy) { p.maxHeldByRoute, p.held.limit = 2, 3 })
 	f.idleRoute("a", model.Route{})
 	f.idleRoute("b", model.Route{})
 	f.idleRoute("late", model.Route{Timeout: time.Millisecond})

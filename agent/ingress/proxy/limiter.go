@@ -31,10 +31,7 @@ type bucket struct {
 
 // take counts a request. If it is over the limit, take returns the seconds until the next one is not.
 func (l *limiter) take(route uint64, limit *model.RouteRateLimit, client netip.Addr, now time.Time) (wait float64) {
-	key := limited{route, client.As16()}
-	if client.Is6() { // one customer has a whole /64
-		clear(key.client[8:])
-	}
+	key := limited{route, customer(client).As16()}
 	rate := float64(limit.Requests) / cmp.Or(limit.Per, time.Second).Seconds()
 	burst := float64(cmp.Or(limit.Burst, limit.Requests))
 	l.mu.Lock()

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/rand"
@@ -8,100 +9,161 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/base64"
+	"net/netip"
 	"runtime"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/steppe-project/steppe/model"
-	"github.com/steppe-project/steppe/model/routing"
 )
 
 const (
-	maxRememberedPasswords = 4096
 	// maxPasswordBytes is htpasswd's limit. The time that an MD5 hash takes grows with the length.
 	maxPasswordBytes = 256
-	// passwordQueueTime is how long a request waits for its turn to have a password checked.
+	// passwordQueueTime is how long a request waits for its turns to have a password checked.
 	passwordQueueTime = 5 * time.Second
 )
 
-// hashesOf returns the hashes of a route's users by name.
-func hashesOf(auth *model.RouteBasicAuth, users *routing.Users) map[string][]string {
-	if auth == nil {
-		return nil
-	}
-	lines := auth.Users
-	if users != nil {
-		lines = slices.Concat(lines, users.Lines)
-	}
-	hashes := map[string][]string{}
+// credential is a password's hash. Hashes are slow on purpose, so it remembers a quick one of the right password.
+type credential struct {
+	hash  string
+	right atomic.Pointer[[sha256.Size]byte]
+}
+
+// accounts has credentials by user name.
+type accounts map[string][]*credential
+
+func accountsOf(lines []string) accounts {
+	all := accounts{}
 	for _, line := range lines {
 		if name, hash, err := model.ParseUser(line); err == nil { // the servers report others
-			hashes[name] = append(hashes[name], hash)
+			all[name] = append(all[name], &credential{hash: hash})
 		}
 	}
-	return hashes
+	return all
 }
 
-// passwords checks passwords. Hashes are slow on purpose, so it remembers the right ones, and leaves half of the
-// processors to other requests.
-type passwords struct {
-	salt  string
-	turns chan struct{}
-
-	mu    sync.Mutex
-	right map[[sha256.Size]byte]bool
+// anybody returns the credentials of some user of the route.
+func (r *route) anybody() []*credential {
+	for _, all := range []accounts{r.stored, r.listed} {
+		for _, credentials := range all {
+			return credentials
+		}
+	}
+	return nil
 }
 
-func newPasswords() *passwords {
-	return &passwords{salt: rand.Text(), turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), right: map[[sha256.Size]byte]bool{}}
-}
-
-// check returns an error if there are too many passwords to check. users is not empty.
-func (p *passwords) check(ctx context.Context, users map[string][]string, name, password string) (bool, error) {
+// verify checks a password for the request's route. It returns an error if it has not come to that.
+func (x *exchange) verify(name, password string) (bool, error) {
 	if len(password) > maxPasswordBytes {
 		return false, nil
 	}
-	hashes, known := users[name]
-	key := sha256.Sum256([]byte(p.salt + strings.Join(hashes, "\n") + "\x00" + password))
-	if p.remembers(key) {
+	own := slices.Concat(x.route.listed[name], x.route.stored[name])
+	quick := sha256.Sum256([]byte(x.proxy.passwords.salt + password))
+	remembered := func() bool {
+		return slices.ContainsFunc(own, func(c *credential) bool {
+			right := c.right.Load()
+			return right != nil && *right == quick
+		})
+	}
+	if remembered() {
 		return true, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, passwordQueueTime)
+	tried := own
+	if len(own) == 0 { // take as long as for a user who exists
+		tried = x.route.anybody()
+	}
+	ctx, cancel := context.WithTimeout(x.request.Context(), passwordQueueTime)
 	defer cancel()
-	select {
-	case p.turns <- struct{}{}:
-		defer func() { <-p.turns }()
-	case <-ctx.Done():
-		return false, ctx.Err()
-	}
-	if p.remembers(key) { // a browser sends many requests at once
-		return true, nil
-	}
-	if !known {
-		for _, hashes = range users { // take as long as for a user who exists
-			break
+	who := asker{x.route.entry.Namespace, x.route.id, cmp.Or(customer(x.client), netip.IPv4Unspecified())}
+	for _, c := range tried {
+		err := x.proxy.passwords.inTurn(ctx, who, func() {
+			if !x.hungUp() && !remembered() && matches(c.hash, password) && len(own) > 0 { // a browser sends many requests at once
+				c.right.Store(new(quick))
+			}
+		})
+		switch {
+		case remembered():
+			return true, nil
+		case x.request.Context().Err() != nil || x.hungUp():
+			return false, errClientGone
+		case err != nil:
+			return false, err
 		}
 	}
-	if !slices.ContainsFunc(hashes, func(hash string) bool { return matches(hash, password) }) || !known {
-		return false, nil
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.right) >= maxRememberedPasswords {
-		clear(p.right)
-	}
-	p.right[key] = true
-	return true, nil
+	return false, nil
 }
 
-func (p *passwords) remembers(key [sha256.Size]byte) bool {
+// asker names a queue for password checks: that of a route's client, or with fewer fields that of the route, of the
+// namespace, or of all.
+type asker struct {
+	namespace string
+	route     uint64
+	client    netip.Addr
+}
+
+// passwords gives out the turns to compute a hash. Only the first few of each queue stand in the next wider one, so
+// clients take turns within a route, routes within a namespace, and namespaces among each other.
+type passwords struct {
+	salt string
+	// width leaves half of the processors to other requests. All namespaces together get one more, so that none waits
+	// for a single other's slow hash.
+	width int
+
+	mu     sync.Mutex
+	queues map[asker]*passwordQueue
+}
+
+type passwordQueue struct {
+	turns   chan struct{}
+	members int
+}
+
+func newPasswords() *passwords {
+	return &passwords{salt: rand.Text(), width: max(1, runtime.GOMAXPROCS(0)/2), queues: map[asker]*passwordQueue{}}
+}
+
+// inTurn calls work, unless ctx ends first.
+func (p *passwords) inTurn(ctx context.Context, who asker, work func()) error {
+	for _, key := range []asker{who, {namespace: who.namespace, route: who.route}, {namespace: who.namespace}, {}} {
+		turns := p.count(key, 1)
+		defer p.count(key, -1)
+		select {
+		case turns <- struct{}{}:
+			defer func() { <-turns }()
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+	}
+	work()
+	return nil
+}
+
+// count adds a member to a queue (1) or removes one (-1). An empty queue takes no memory.
+func (p *passwords) count(key asker, by int) chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.right[key]
+	q := p.queues[key]
+	if q == nil {
+		width := p.width
+		if key == (asker{}) {
+			width++
+		}
+		q = &passwordQueue{turns: make(chan struct{}, width)}
+		p.queues[key] = q
+	}
+	q.members += by
+	if q.members == 0 {
+		delete(p.queues, key)
+	}
+	return q.turns
 }
 
 // matches compares a password with a hash that model.ParseUser accepts.

@@ -16,6 +16,8 @@ import (
 
 const (
 	maxHeaderBytes = 64 << 10
+	// maxFrameBytes is the least that HTTP/2 allows. A frame's buffer is allocated as soon as its length is known.
+	maxFrameBytes = 16 << 10
 	// clientIdleTime is longer than that of common load balancers, so that they are the ones to close.
 	clientIdleTime = 3 * time.Minute
 	// lingerTime is how long a closed port waits for another request on its kept connections, to answer it with
@@ -33,20 +35,19 @@ type Port struct {
 	closing  atomic.Bool
 	upgrades sync.WaitGroup
 
-	mu   sync.Mutex
-	open int
-	// fresh are the connections that have not sent a request yet.
-	fresh      map[net.Conn]bool
-	lastActive time.Time // kept only while closing
+	// open counts the connections, and fresh those that have not sent a request yet.
+	open, fresh atomic.Int64
+	lastActive  atomic.Pointer[time.Time] // kept only while closing
 }
 
 // Serve answers on a TCP listener until the port is closed.
 func (p *Proxy) Serve(l net.Listener, secure bool) *Port {
-	port := &Port{proxy: p, listener: l, number: l.Addr().(*net.TCPAddr).Port, secure: secure, fresh: map[net.Conn]bool{}}
+	port := &Port{proxy: p, listener: l, number: l.Addr().(*net.TCPAddr).Port, secure: secure}
 	port.server = http.Server{
 		Handler: http.HandlerFunc(port.handle), ConnState: port.track, ConnContext: withConn, ErrorLog: p.errors, Protocols: new(http.Protocols),
 		ReadHeaderTimeout: p.clientPatience, IdleTimeout: clientIdleTime, MaxHeaderBytes: maxHeaderBytes,
 		DisableGeneralOptionsHandler: true, // it would wait for a body without a limit
+		HTTP2:                        &http.HTTP2Config{MaxReadFrameSize: maxFrameBytes, MaxReceiveBufferPerConnection: uploadBufferBytes},
 	}
 	port.server.Protocols.SetHTTP1(true)
 	port.server.Protocols.SetHTTP2(secure)
@@ -75,7 +76,7 @@ func (port *Port) Withdraw() {
 
 func (port *Port) run() {
 	var err error
-	l := proxiedListener{port.listener, port.proxy}
+	l := boundedListener{port.listener, port.proxy}
 	if port.secure {
 		err = port.server.ServeTLS(l, "", "")
 	} else {
@@ -85,6 +86,7 @@ func (port *Port) run() {
 		port.proxy.log.Error("cannot accept connections", "port", port.number, "error", err)
 	}
 	closed := time.Now()
+	port.lastActive.Store(&closed)
 	for port.expectsRequests(closed) {
 		time.Sleep(lingerTime / 20)
 	}
@@ -93,44 +95,51 @@ func (port *Port) run() {
 }
 
 func (port *Port) expectsRequests(closed time.Time) bool {
-	port.mu.Lock()
-	defer port.mu.Unlock()
-	if port.open == 0 || time.Since(closed) > port.proxy.clientPatience+lingerTime {
+	if port.open.Load() == 0 || time.Since(closed) > port.proxy.clientPatience+lingerTime {
 		return false
 	}
-	return len(port.fresh) > 0 || time.Since(closed) < lingerTime || time.Since(port.lastActive) < lingerTime
+	return port.fresh.Load() > 0 || time.Since(*port.lastActive.Load()) < lingerTime
 }
 
 func (port *Port) track(conn net.Conn, state http.ConnState) {
-	port.mu.Lock()
-	defer port.mu.Unlock()
-	delete(port.fresh, conn)
 	switch state {
 	case http.StateNew:
-		port.open++
-		port.fresh[conn] = true
+		port.open.Add(1)
+		port.fresh.Add(1)
 	case http.StateClosed, http.StateHijacked:
-		port.open--
+		port.open.Add(-1)
 	default:
 		if port.closing.Load() {
-			port.lastActive = time.Now()
+			port.lastActive.Store(new(time.Now()))
 		}
+	}
+	if clientOf(conn).fresh.Swap(state == http.StateNew) {
+		port.fresh.Add(-1)
 	}
 }
 
-// proxiedListener lets trusted proxies begin a connection with the PROXY protocol.
-type proxiedListener struct {
+// boundedListener counts connections, and lets trusted proxies begin them with the PROXY protocol.
+type boundedListener struct {
 	net.Listener
 	proxy *Proxy
 }
 
-func (l proxiedListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
+func (l boundedListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		c := &clientConn{socket: conn.(socket), proxy: l.proxy}
+		peer := plain(conn.RemoteAddr().(*net.TCPAddr).AddrPort().Addr())
+		if l.proxy.table.Load().trusts(peer) {
+			conn = proxyproto.NewConn(c, proxyproto.WithPolicy(proxyproto.USE), proxyproto.SetReadHeaderTimeout(l.proxy.clientPatience))
+		} else {
+			c.peer = customer(peer)
+			conn = c
+		}
+		if c.enter(&l.proxy.conns, 1) {
+			return conn, nil
+		}
 	}
-	if peer, ok := conn.RemoteAddr().(*net.TCPAddr); ok && l.proxy.table.Load().trusts(plain(peer.AddrPort().Addr())) {
-		return proxyproto.NewConn(conn, proxyproto.WithPolicy(proxyproto.USE), proxyproto.SetReadHeaderTimeout(l.proxy.clientPatience)), nil
-	}
-	return conn, nil
 }

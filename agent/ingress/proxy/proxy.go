@@ -4,6 +4,7 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -33,10 +34,16 @@ type Proxy struct {
 	splitting sync.Mutex // guards the credit of routes
 	ports     sync.WaitGroup
 
-	// held counts the requests that wait for an instance.
-	held                    atomic.Int64
-	maxHeld, maxHeldByRoute int64
-	wanted                  chan routing.Group
+	// conns counts the clients' connections, and headers the bytes of their unfinished handshakes and headers.
+	conns, headers connPool
+	// These count the requests in flight.
+	byClient    shares[netip.Addr]
+	byNamespace shares[string]
+
+	// held counts the requests that wait for an instance, by namespace.
+	held           shares[string]
+	maxHeldByRoute int64
+	wanted         chan routing.Group
 
 	mu sync.Mutex // serializes updates, and guards leaving
 	// leaving are the instances that have left a route and may still have requests.
@@ -48,8 +55,11 @@ func New(logger *slog.Logger, access io.Writer) *Proxy {
 	p := &Proxy{
 		log: logger, access: slog.NewJSONHandler(access, &slog.HandlerOptions{ReplaceAttr: withoutLevel}),
 		clientPatience: 10 * time.Second, bodyPatience: time.Minute, passwords: newPasswords(),
-		maxHeld: maxHeld, maxHeldByRoute: maxHeldByRoute, wanted: make(chan routing.Group, wantedBuffer),
+		conns: connPool{name: "connections"}, headers: connPool{name: "bytes of unfinished headers"},
+		byClient: shares[netip.Addr]{greed: clientGreed}, byNamespace: shares[string]{greed: namespaceGreed},
+		held: shares[string]{limit: maxHeld, greed: namespaceGreed}, maxHeldByRoute: maxHeldByRoute, wanted: make(chan routing.Group, wantedBuffer),
 	}
+	p.Fit(1<<30, filesPerGiB)
 	p.errors = log.New(libraryLog{p}, "", 0)
 	p.table.Store(&table{Table: &routing.Table{}, matcher: routing.NewMatcher(nil), replaced: make(chan struct{})})
 	return p

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -55,7 +56,10 @@ func (x *exchange) checkRequest() bool {
 
 // dispatch finds the route and answers by it. It returns false without an answer if the route has just been replaced.
 func (x *exchange) dispatch() bool {
-	if !x.findRoute() || !x.checkAddress() || !x.checkScheme() || !x.checkLimits() || !x.checkPassword() || !x.askAuthServer() {
+	if !x.findRoute() || !x.checkAddress() || !x.checkScheme() || !x.checkLimits() || !x.checkPreflight() {
+		return true
+	}
+	if !x.takeNamespaceShare() || !x.checkPassword() || !x.askAuthServer() {
 		return true
 	}
 	if x.route.Redirect != nil {
@@ -168,11 +172,14 @@ func (x *exchange) checkPassword() bool {
 	if auth == nil {
 		return true
 	}
-	if len(x.route.hashes) == 0 {
+	if len(x.route.listed)+len(x.route.stored) == 0 {
 		return x.refuse(http.StatusServiceUnavailable, "This address needs a password, but the list of its users is missing or empty.")
 	}
 	if name, password, given := x.request.BasicAuth(); given {
-		right, err := x.proxy.passwords.check(x.request.Context(), x.route.hashes, name, password)
+		right, err := x.verify(name, password)
+		if errors.Is(err, errClientGone) {
+			return x.refuse(statusClientGone, "The client closed the connection.")
+		}
 		if err != nil {
 			x.Header().Set("Retry-After", "5")
 			return x.refuse(http.StatusServiceUnavailable, "Too many passwords are waiting to be checked. Try again later.")

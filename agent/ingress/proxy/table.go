@@ -24,6 +24,8 @@ type table struct {
 	meters       map[Labels]*meter
 	endpoints    map[target]*endpoint
 	certificates map[string]*certificate
+	// accounts are shared by the routes that read one variable.
+	accounts map[*routing.Users]accounts
 	// replaced is closed when another table is in force.
 	replaced chan struct{}
 }
@@ -38,9 +40,9 @@ type route struct {
 	meter *meter
 
 	allow []netip.Prefix
-	// hashes are the passwords' hashes by user.
-	hashes  map[string][]string
-	authURL *url.URL
+	// listed are the users in the route itself, and stored those of its variable.
+	listed, stored accounts
+	authURL        *url.URL
 	// used are the endpoints of its instances.
 	used []*endpoint
 }
@@ -81,7 +83,7 @@ func (p *Proxy) compile(old *table, t *routing.Table) *table {
 	next := &table{
 		Table: t, matcher: old.matcher, certificates: p.parseCertificates(old.certificates, t.KeyPairs),
 		routes: make(map[*routing.Entry]*route, len(t.Entries)), byKey: make(map[string]*route, len(t.Entries)),
-		meters: map[Labels]*meter{}, endpoints: map[target]*endpoint{}, replaced: make(chan struct{}),
+		meters: map[Labels]*meter{}, endpoints: map[target]*endpoint{}, accounts: map[*routing.Users]accounts{}, replaced: make(chan struct{}),
 	}
 	if !slices.Equal(old.Entries, t.Entries) {
 		next.matcher = routing.NewMatcher(t.Entries)
@@ -104,6 +106,9 @@ func (c compiler) add(r *route) {
 	c.next.routes[r.entry] = r
 	c.next.byKey[r.key] = r
 	c.next.meters[r.meter.Labels] = r.meter
+	if r.users != nil {
+		c.next.accounts[r.users] = r.stored
+	}
 	for _, e := range r.used {
 		c.next.endpoints[e.target] = e
 	}
@@ -142,9 +147,30 @@ func (c compiler) route(e *routing.Entry) *route {
 			r.allow = append(r.allow, allowed)
 		}
 	}
-	r.hashes = hashesOf(r.BasicAuth, r.users)
+	c.setAccounts(r)
 	c.leaving = slices.Concat(c.leaving, r.instances.set(c.instancesOf(r)), r.authServers.set(c.authServersOf(r)))
 	return r
+}
+
+// setAccounts keeps the accounts that have not changed, with the passwords that they remember.
+func (c compiler) setAccounts(r *route) {
+	if r.BasicAuth == nil {
+		return
+	}
+	if old := c.old.byKey[r.key]; old != nil && old.BasicAuth != nil && slices.Equal(old.BasicAuth.Users, r.BasicAuth.Users) {
+		r.listed = old.listed
+	} else {
+		r.listed = accountsOf(r.BasicAuth.Users)
+	}
+	switch {
+	case r.users == nil:
+	case c.next.accounts[r.users] != nil:
+		r.stored = c.next.accounts[r.users]
+	case c.old.accounts[r.users] != nil:
+		r.stored = c.old.accounts[r.users]
+	default:
+		r.stored = accountsOf(r.users.Lines)
+	}
 }
 
 func (c compiler) instancesOf(r *route) []candidate {
@@ -179,7 +205,7 @@ func (c compiler) authServersOf(r *route) []candidate {
 		port = defaultPort(u.Scheme)
 	}
 	if name, _ := r.ForwardAuth.Service(); name == "" {
-		to := target{address: net.JoinHostPort(u.Hostname(), port), protocol: u.Scheme, serverName: u.Hostname(), external: true}
+		to := target{address: net.JoinHostPort(u.Hostname(), port), protocol: u.Scheme, serverName: u.Hostname(), author: r.entry.Namespace}
 		return []candidate{{endpoint: c.endpoint(r, to)}}
 	}
 	if r.authService == nil {
@@ -199,7 +225,7 @@ func (c compiler) authServersOf(r *route) []candidate {
 func (c compiler) endpoint(r *route, to target) *endpoint {
 	e := cmp.Or(c.next.endpoints[to], c.old.endpoints[to])
 	if e == nil {
-		e = &endpoint{target: to}
+		e = &endpoint{target: to, table: &c.table}
 	}
 	c.next.endpoints[to] = e
 	r.used = append(r.used, e)

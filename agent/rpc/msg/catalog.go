@@ -93,6 +93,7 @@ type CatalogEndpoint struct {
 	Tags                []string `msg:",omitempty"` // only the tags that can be part of a DNS name
 	JobID               string   `msg:",omitempty"`
 	Canary              bool     `msg:",omitempty"`
+	Claimed             bool     `msg:",omitempty"` // see routing.Claimed
 }
 
 // CatalogNode is a member of the cluster; without addresses it is removed.

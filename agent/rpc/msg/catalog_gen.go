@@ -246,8 +246,8 @@ func (z *CatalogCertificate) Msgsize() (s int) {
 func (z *CatalogEndpoint) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(12)
-	var zb0001Mask uint16 /* 12 bits */
+	zb0001Len := uint32(13)
+	var zb0001Mask uint16 /* 13 bits */
 	_ = zb0001Mask
 	if z.Removed == false {
 		zb0001Len--
@@ -264,6 +264,10 @@ func (z *CatalogEndpoint) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Canary == false {
 		zb0001Len--
 		zb0001Mask |= 0x800
+	}
+	if z.Claimed == false {
+		zb0001Len--
+		zb0001Mask |= 0x1000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -320,6 +324,11 @@ func (z *CatalogEndpoint) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "Canary"
 			o = append(o, 0xa6, 0x43, 0x61, 0x6e, 0x61, 0x72, 0x79)
 			o = msgp.AppendBool(o, z.Canary)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "Claimed"
+			o = append(o, 0xa7, 0x43, 0x6c, 0x61, 0x69, 0x6d, 0x65, 0x64)
+			o = msgp.AppendBool(o, z.Claimed)
 		}
 	}
 	return
@@ -428,6 +437,12 @@ func (z *CatalogEndpoint) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Canary")
 				return
 			}
+		case "Claimed":
+			z.Claimed, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Claimed")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -446,7 +461,7 @@ func (z *CatalogEndpoint) Msgsize() (s int) {
 	for za0001 := range z.Tags {
 		s += msgp.StringPrefixSize + len(z.Tags[za0001])
 	}
-	s += 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.BoolSize
+	s += 6 + msgp.StringPrefixSize + len(z.JobID) + 7 + msgp.BoolSize + 8 + msgp.BoolSize
 	return
 }
 

@@ -128,6 +128,7 @@ func (b *builder) endpoint(before, after *model.ServiceRegistration) {
 		row.Ready = r.Ready()
 		row.JobID = r.JobID
 		row.Canary = r.Canary
+		row.Claimed = routing.Claimed(r.Route, b.snap.Alloc(r.AllocID), b.snap.Node(r.NodeID))
 		row.Tags = seq.Select(r.Tags, func(tag string) bool { return model.PlainName(tag, maxLabel, "_-") })
 	}
 	u.Endpoints = append(u.Endpoints, row)

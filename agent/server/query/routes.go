@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/netip"
 	"strconv"
+	"sync"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -32,9 +34,10 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 			if authority := snap.IngressAuthority(); authority != nil {
 				list.Authority = string(authority.Certificate)
 			}
+			owners := sync.OnceValue(func() *routing.Owners { return ownersOf(snap) })
 			for e := range permitted(ctx, readJob, snap.Routes()) {
 				if visible(&r.QueryOptions, e.Namespace) && (r.JobID == "" || r.JobID == e.JobID) {
-					list.Routes = append(list.Routes, routeStatus(snap, e, &list.Nodes))
+					list.Routes = append(list.Routes, routeStatus(snap, e, &list.Nodes, owners))
 				}
 			}
 			list.Routes, res.next, err = pageOf(list.Routes, &r.QueryOptions, func(s *routing.Status) string {
@@ -47,7 +50,7 @@ func (q *Queries) routeList(ctx context.Context, r *msg.RouteQuery) (*msg.RouteL
 		})
 }
 
-func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes) *routing.Status {
+func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes, owners func() *routing.Owners) *routing.Status {
 	s := &routing.Status{Entry: *e, Idle: snap.Idle(e.Namespace, e.JobID, e.IdleGroup)}
 	for _, name := range e.Services() {
 		for r := range snap.Registrations(e.Namespace, name) {
@@ -55,6 +58,10 @@ func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes) *
 				continue
 			}
 			s.Instances++
+			if at, _ := netip.ParseAddrPort(r.Route.Local); claimed(snap, r) && owners().Foreign(e.Namespace, at) {
+				s.Foreign++
+				continue
+			}
 			if r.Ready() && (r.Route.Local != "" || r.Route.Remote != "") {
 				s.Ready++
 			}
@@ -74,6 +81,33 @@ func routeStatus(snap *state.Snapshot, e *routing.Entry, nodes *routing.Nodes) *
 	}
 	s.URL = nodes.URL(e, s.Certificate)
 	return s
+}
+
+func claimed(snap *state.Snapshot, r *model.ServiceRegistration) bool {
+	return routing.Claimed(r.Route, snap.Alloc(r.AllocID), snap.Node(r.NodeID))
+}
+
+// ownersOf is what the servers know of the owners of addresses. It only explains: each node decides for itself.
+func ownersOf(snap *state.Snapshot) *routing.Owners {
+	o := routing.NewOwners()
+	for n := range snap.Nodes(state.Range{}) {
+		o.AddMachine(n.Addresses())
+	}
+	for a := range snap.AllServiceAddresses() {
+		address, _ := netip.ParseAddr(a.Address)
+		o.AddService(a.Namespace, []netip.Addr{address}, nil, false)
+	}
+	for r := range snap.AllRegistrations() {
+		o.AddService(r.Namespace, nil, []int{r.Route.NodePort}, false)
+		if claimed(snap, r) {
+			continue
+		}
+		for _, text := range []string{r.Route.Local, r.Route.Remote} {
+			at, _ := netip.ParseAddrPort(text)
+			o.AddInstance(r.Namespace, at)
+		}
+	}
+	return o
 }
 
 // checkUsers sets UsersProblem. A variable that this server cannot open has other symptoms.

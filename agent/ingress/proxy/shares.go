@@ -1,0 +1,148 @@
+package proxy
+
+import (
+	"log/slog"
+	"net/http"
+	"runtime"
+	"sync"
+	"sync/atomic"
+)
+
+// What the proxy takes on for each GiB of the machine. All of it together needs about half of that memory.
+const (
+	connsPerGiB    = 6000
+	requestsPerGiB = 3000
+	// Headers with short names take up to 16 times their size once they are parsed.
+	headerBytesPerGiB = 4 << 20
+	// filesPerGiB has one for each connection, one for each request, and some to spare.
+	filesPerGiB = 10_000
+)
+
+const (
+	// requestBytes is about the memory of an ordinary request in flight. A larger one counts as several.
+	requestBytes = 64 << 10
+	// headerLineBytes is the memory of a header besides its text, in the request and its copies.
+	headerLineBytes = 256
+	// uploadBufferBytes is how much of its bodies an HTTP/2 connection takes before they are read.
+	uploadBufferBytes = 1 << 20
+	// One client can get half of all places, and one namespace four fifths.
+	clientGreed    = 1
+	namespaceGreed = 4
+	// crowd is the number of goroutines from which the ends of answers count; see awaitDelivery.
+	crowd = 2000
+)
+
+// Fit sets the bounds on connections and requests by the bytes of memory and the open files that the process can have.
+// It must be called before Serve.
+func (p *Proxy) Fit(memory, files uint64) {
+	size := min(float64(memory)/(1<<30), float64(files)/filesPerGiB)
+	p.conns.limit = int(size * connsPerGiB)
+	p.conns.peerLimit = p.conns.limit / 2
+	p.headers.limit = int(size * headerBytesPerGiB)
+	p.headers.peerLimit = p.headers.limit / 2
+	p.byClient.limit = int64(size * requestsPerGiB)
+	p.byNamespace.limit = p.byClient.limit
+}
+
+// shares divides places among parties. A party gets more only while it has less than greed times what is free, so
+// each leaves some for the next, and one that is alone can use most.
+type shares[Party comparable] struct {
+	limit, greed int64
+	used         atomic.Int64
+
+	mu      sync.Mutex
+	byParty map[Party]int64
+}
+
+// claim is what a request has taken of shares. The zero value stands for nothing.
+type claim[Party comparable] struct {
+	places int64
+	party  Party
+	booked bool
+}
+
+func (s *shares[Party]) take(party Party, places int64) (claim[Party], bool) {
+	used := s.used.Add(places)
+	if used <= s.limit/32 { // the usual case needs no lock
+		return claim[Party]{places: places}, true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if used > s.limit || s.byParty[party] >= s.greed*(s.limit-used+1) {
+		s.used.Add(-places)
+		return claim[Party]{}, false
+	}
+	if s.byParty == nil {
+		s.byParty = map[Party]int64{}
+	}
+	s.byParty[party] += places
+	return claim[Party]{places, party, true}, true
+}
+
+func (s *shares[Party]) release(c claim[Party]) {
+	s.used.Add(-c.places)
+	if !c.booked {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.byParty[c.party] -= c.places
+	if s.byParty[c.party] == 0 {
+		delete(s.byParty, c.party)
+	}
+}
+
+// takeClientShare counts the request for its client.
+func (x *exchange) takeClientShare() (taken bool) {
+	r := x.request
+	size := x.headerBytes + len(r.RequestURI) + len(r.Host) + len(r.Trailer)*headerLineBytes
+	x.upload = r.ProtoMajor == 2 && (r.ContentLength < 0 || r.ContentLength > requestBytes)
+	if x.upload && x.conn.uploads.Add(1) == 1 {
+		size += uploadBufferBytes
+	}
+	x.ofClient, taken = x.proxy.byClient.take(customer(x.client), int64(size+requestBytes*3/2)/requestBytes)
+	return taken || x.refuseCrowded("client", x.client.String())
+}
+
+// takeNamespaceShare counts the request for its route's namespace.
+func (x *exchange) takeNamespaceShare() (taken bool) {
+	namespace := x.route.entry.Namespace
+	if x.ofNamespace.places > 0 {
+		return true
+	}
+	x.ofNamespace, taken = x.proxy.byNamespace.take(namespace, x.ofClient.places)
+	return taken || x.refuseCrowded("namespace", namespace)
+}
+
+func (x *exchange) refuseCrowded(kind, name string) bool {
+	x.proxy.lines.Log(x.proxy.log, slog.LevelWarn, "requests of a "+kind, "a "+kind+" has too many requests in flight, so further ones are refused",
+		kind, name, "limit_of_all", x.proxy.byClient.limit)
+	if x.request.ProtoMajor == 1 {
+		x.Header().Set("Connection", "close")
+	} else if x.ofClient.places == 0 { // an answer would take memory for as long as the client does not read it
+		x.status = http.StatusServiceUnavailable
+		panic(http.ErrAbortHandler)
+	}
+	x.Header().Set("Retry-After", "5")
+	return x.refuse(http.StatusServiceUnavailable, "Too many requests are in flight. Try again later.")
+}
+
+// awaitDelivery keeps an HTTP/2 request counted until its client has taken the answer. net/http sends the last part
+// after the handler has returned, which saves a frame, but lets a client that does not read pile up streams.
+func (x *exchange) awaitDelivery() {
+	if x.request.ProtoMajor == 1 || x.ofClient.places <= 1 && runtime.NumGoroutine() < crowd {
+		return
+	}
+	if x.sent > 0 || x.Header()["Grpc-Status"] == nil { // an error of gRPC must be one frame
+		_ = http.NewResponseController(x.ResponseWriter).Flush() // it fails if the client has left
+	}
+}
+
+func (x *exchange) releaseShares() {
+	if x.upload {
+		x.conn.uploads.Add(-1)
+	}
+	x.proxy.byClient.release(x.ofClient)
+	x.proxy.byNamespace.release(x.ofNamespace)
+	x.conn.endRequest()
+}

@@ -1,0 +1,92 @@
+package proxy
+
+import (
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// A machine that acknowledges nothing for maxSilence counts as gone. A request that can be repeated, and whose
+	// answer has not begun, is sent again after retrySilence.
+	maxSilence   = 30 * time.Second
+	retrySilence = 5 * time.Second
+	// probePause is the time between the probes of a connection on which nothing is sent.
+	probePause = 2 * time.Second
+	// maxProbes leaves it to watchSilence to give up.
+	maxProbes = 30
+)
+
+// socket is a TCP connection without the methods that would bypass a wrapper's Read and Write.
+type socket interface {
+	net.Conn
+	syscall.Conn
+	CloseWrite() error
+}
+
+// silenceOf returns how long the other machine has left a connection unanswered, or an error if it is closed.
+// TCP_USER_TIMEOUT will not do, because it also counts the time in which a living program does not read.
+func silenceOf(conn net.Conn) (silence time.Duration, err error) {
+	raw, err := conn.(syscall.Conn).SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	err = raw.Control(func(fd uintptr) {
+		if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			silence = unanswered(info)
+		}
+	})
+	return silence, err
+}
+
+// unanswered ignores a single probe, and data that was just sent: the answer may be on its way, and a closed window
+// is probed only rarely.
+func unanswered(info *unix.TCPInfo) time.Duration {
+	const roundTripMillis = 500
+	heard := min(info.Last_ack_recv, info.Last_data_recv)
+	resent := info.Retransmits > 0 && info.Last_data_sent < heard && info.Last_data_sent > roundTripMillis
+	if info.Probes > 1 || resent {
+		return time.Duration(heard) * time.Millisecond
+	}
+	return 0
+}
+
+// watchSilence closes a connection once its other end has vanished. It ends after the connection.
+func watchSilence(conn *net.TCPConn) {
+	time.AfterFunc(retrySilence, func() {
+		silence, err := silenceOf(conn)
+		if silence >= maxSilence {
+			_ = conn.SetLinger(0) // so that a request which has failed does not arrive after all
+			conn.Close()
+		} else if err == nil {
+			watchSilence(conn)
+		}
+	})
+}
+
+// uploadConn delays the error of a write. An instance may answer and close without reading a body, and http.Transport
+// would report that error in place of the answer.
+type uploadConn struct {
+	net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (c *uploadConn) Write(data []byte) (int, error) {
+	n, err := c.Conn.Write(data)
+	if err != nil {
+		select {
+		case <-c.closed: // the reader has come to the end
+		case <-time.After(retrySilence):
+		}
+	}
+	return n, err
+}
+
+func (c *uploadConn) Close() error {
+	c.once.Do(func() { close(c.closed) })
+	return c.Conn.Close()
+}
