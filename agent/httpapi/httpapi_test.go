@@ -138,6 +138,9 @@ func TestErrorsBecomeStatuses(t *testing.T) {
 	if resp, body := do(t, "PUT", h.URL+"/v1/jobs", `{"Job":{"ID":"x"}}`); resp.StatusCode != 500 || !strings.Contains(body, "Missing job task groups") {
 		t.Errorf("job validation: %d %q", resp.StatusCode, body)
 	}
+	if resp, _ := do(t, "PUT", h.URL+"/v1/jobs", `{"Job":{"ID":"x","TaskGroups":[{"Services":[{"Routes":[{}]}]}]}}`); resp.StatusCode != 400 {
+		t.Errorf("a job with routes: got %d, want 400", resp.StatusCode)
+	}
 	fail = model.Errorf(model.CodeConflict, "Enforcing job modify index 3: job does not exist")
 	if resp, body := do(t, "PUT", h.URL+"/v1/jobs", `{"Job":{"ID":"x"}}`); resp.StatusCode != 500 || body != fail.Error() {
 		t.Errorf("enforced index: %d %q", resp.StatusCode, body)

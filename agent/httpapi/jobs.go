@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/agent/jobcheck"
@@ -147,7 +148,7 @@ func (s *Server) registerJob(q *request) (any, error) {
 	req.Namespace = job.Namespace
 	out, err := msg.JobRegister.Call(q.r.Context(), q.servers(), req)
 	if err != nil {
-		return nil, err
+		return nil, jobFault(job, err)
 	}
 	q.index(out.Index)
 	if out.Warnings != "" {
@@ -157,6 +158,14 @@ func (s *Server) registerJob(q *request) (any, error) {
 		EvalID: out.EvalID, EvalCreateIndex: out.EvalCreateIndex, JobModifyIndex: out.JobModifyIndex,
 		Index: out.Index, Warnings: warningText(warnings), Note: strings.Join(out.Notes, "\n"),
 	}, nil
+}
+
+// jobFault gives an invalid job with routes the status 400. The clients that expect 500 know no routes.
+func jobFault(job *model.Job, err error) error {
+	if model.CodeOf(err) == model.CodeInvalid && slices.ContainsFunc(job.TaskGroups, (*model.TaskGroup).HasRoutes) {
+		return asBadRequest(err)
+	}
+	return err
 }
 
 func (s *Server) planJob(q *request) (any, error) {
@@ -182,7 +191,7 @@ func (s *Server) planJob(q *request) (any, error) {
 	req.Namespace = job.Namespace
 	out, err := msg.JobPlan.Call(q.r.Context(), q.servers(), req)
 	if err != nil {
-		return nil, err
+		return nil, jobFault(job, err)
 	}
 	q.index(out.Index)
 	if out.Warnings != "" {
