@@ -48,6 +48,8 @@ type Options struct {
 	Network func() Network
 	// NoKubernetesAPI says that the cluster is too old to serve that API.
 	NoKubernetesAPI bool
+	// OlderRoutes, if set, tells whether it is too old for compression and CORS.
+	OlderRoutes func() bool
 	// Env (as os.Environ gives it), EnvFiles, Profiles and Project are for Compose.
 	Env, EnvFiles, Profiles []string
 	Project                 string

@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 // UsualWeight is that of a converted route which shares its requests with no other. Jobs are updated one at a time, so
@@ -47,6 +49,15 @@ func (b *Block) AddRoute(r *model.Route) {
 	if c := r.Canary; c != nil {
 		route.Add("canary").Set("percent", c.Percent).Set("header", c.Header).Set("value", c.Value)
 	}
+}
+
+// FitRoute takes from a route what the cluster is too old for, and returns a note on that, or "".
+func (o Options) FitRoute(r *model.Route) string {
+	if r.FeatureLevel() < feature.Sharing || o.OlderRoutes == nil || !o.OlderRoutes() {
+		return ""
+	}
+	routing.ForOlderServers(r)
+	return "nothing is compressed, and no CORS preflight is answered, until the cluster has the feature \"sharing\": apply again then"
 }
 
 // setGiven sets a number, duration or bool unless it is zero.

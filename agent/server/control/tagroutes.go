@@ -11,6 +11,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
@@ -30,7 +31,7 @@ func (*TagRoutes) Name() string { return "tagroutes" }
 
 // Reads implements loop.Component.
 func (*TagRoutes) Reads() []state.Table {
-	return []state.Table{state.TableJobs, state.TableIngressSettings}
+	return []state.Table{state.TableJobs, state.TableIngressSettings, state.TableConfig}
 }
 
 // Reset implements loop.Component.
@@ -39,8 +40,8 @@ func (k *TagRoutes) Reset(*state.Snapshot) { *k = TagRoutes{changed: map[string]
 // Observe implements loop.Component.
 func (k *TagRoutes) Observe(changes []state.Change) {
 	for i := range changes {
-		if changes[i].Table == state.TableIngressSettings {
-			k.enabled = false // tags may have been turned off and on again, which dropped their routes
+		if changes[i].Table != state.TableJobs {
+			k.enabled = false // tags may have been turned off and on again, or a feature level lets them say more
 		}
 		if !k.enabled {
 			continue
@@ -86,6 +87,11 @@ func tagRoutesDue(snap *state.Snapshot, namespace string) []fsm.Command {
 		var entries []*routing.Entry
 		if routing.Publishes(job) && tags.Uses(job) {
 			entries, _ = tags.Entries(job, shared)
+		}
+		if snap.FeatureLevel() < feature.Sharing {
+			for _, e := range entries {
+				routing.ForOlderServers(e.Route)
+			}
 		}
 		if len(entries) > model.MaxJobRoutes {
 			problem := fmt.Sprintf("the tags have %d routes, and the limit is %d: use several jobs", len(entries), model.MaxJobRoutes)

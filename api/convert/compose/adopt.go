@@ -36,6 +36,13 @@ func (s *service) adopt(c *staticConfig) {
 			x.constraints = append(x.constraints, value)
 		case key == "providers.file.filename", key == "providers.file.directory":
 			s.checkFileProvider(path.Join("/", value))
+		case strings.HasSuffix(key, "forwardingtimeouts.responseheadertimeout"):
+			var err error
+			if x.timeout, err = tags.ParseDuration(value); err != nil {
+				s.noteOption(key, value)
+			}
+		default:
+			s.noteOption(key, value)
 		}
 	}
 	if len(x.entryPoints) == 0 && c.unread == "" {
@@ -77,10 +84,43 @@ func (s *service) adoptEntryPoint(name, option, value string) {
 		x.unsafe = "the entry point " + name + " of " + s.Name + " has tls.options, which may ask for client certificates: delete them if the services are safe without"
 	case first == "auth", first == "ca", strings.HasPrefix(first, "whitelist"):
 		x.unsafe = "the entry point " + name + " of " + s.Name + " has Auth, WhiteList or CA, as in Traefik 1: guard each service with labels, and delete that"
-	case strings.HasSuffix(option, ".trustedips"):
-		s.p.note(s.at(""), differs, "trustedIPs: name the proxies in front of the nodes with steppe ingress set -trusted-proxies")
+	default:
+		s.noteOption("entrypoints."+name+"."+option, value)
 	}
 	x.entryPoints[name] = point
+}
+
+// staticOptions say what becomes of the options that are not adopted. The first with a part of the key counts, where
+// ^ and $ stand for its ends. Those without a text do not change how a site is reached.
+var staticOptions = [...]struct{ parts, text string }{
+	{".trustedips", "trustedIPs: name the proxies in front of the nodes with steppe ingress set -trusted-proxies"},
+	{".forwardedheaders.insecure .proxyprotocol.insecure", "forwarded headers count only from the proxies named with steppe ingress set -trusted-proxies"},
+	{"acme.dnschallenge", "dnsChallenge: the ingress has no DNS challenge, so a wildcard, or a host that the internet does not reach, gets no trusted certificate: " +
+		"put your own into a variable, and name it in x-steppe: {route: {certificate: PATH}}"},
+	{"acme.caserver", "caServer: choose the authority with steppe ingress set -directory URL"},
+	{".tls.domains", "tls.domains has no effect: each host gets a certificate of its own"},
+	{".defaultrule", "defaultRule has no effect: give each router a rule with Host"},
+	{"timeouts.", "of its timeouts, only responseHeaderTimeout is taken over: a route has one limit on waiting, which x-steppe: {route: {timeout: 10m}} sets"},
+	{".http3", "http3: the ingress speaks HTTP/1 and HTTP/2"},
+	{"^accesslog", "accessLog: turn it on with steppe ingress set -access-log=true"},
+	{`^$ ^api ^log ^ping ^metrics ^tracing ^global. ^debug ^configfile ^core. ^docker ^providers.docker ^providers.swarm ^providers.file.watch
+		^providers.providersthrottleduration insecureskipverify acme.email acme.storage acme.httpchallenge acme.tlschallenge acme.keytype
+		.tls$ .tls.certresolver .tls.options .name$ .observability.`, ""},
+}
+
+// noteOption reports an option of a Traefik that is left out. Its value may be secret.
+func (s *service) noteOption(key, value string) {
+	text := fmt.Sprintf("its option %.100s has no counterpart, and no effect", key)
+	for _, o := range staticOptions {
+		if slices.ContainsFunc(strings.Fields(o.parts), func(part string) bool { return strings.Contains("^"+key+"$", part) }) {
+			if o.text == "" || value == "false" {
+				return
+			}
+			text = o.text
+			break
+		}
+	}
+	s.p.note(s.at(""), differs, "%s", text)
 }
 
 // publicAddress reports whether everybody may reach a listener at an address, which is empty for all addresses.

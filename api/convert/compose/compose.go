@@ -7,6 +7,7 @@
 //   - Beside other projects, only the job ids and service names that would collide are changed: see Site.
 //   - Traefik's labels become routes, and a Traefik that reads Docker's socket is left out, unless another service
 //     has port 80 or 443.
+//   - A service's x-steppe has routes and autoscaling, with the names of job files.
 //   - Separate and internal networks become network policies beside the jobs, so that they change no job.
 //   - compose-go merges, interpolates and validates. Only local files are read.
 //   - A field that fields.go does not list is refused, so a newer library drops nothing silently.
@@ -100,6 +101,7 @@ type service struct {
 	routes                   []route           // of all tasks of its job
 	routed                   bool              // its labels have become routes
 	asked                    []tags.Route      // what its labels ask for; closed routes if they are refused
+	extension                extension
 	refusal                  *tags.Refusal
 	closed                   []*model.Route // of all tasks of its job
 }
@@ -163,12 +165,16 @@ func (p *project) convert() (*convert.Result, error) {
 		services = append(services, p.services[name])
 	}
 	// Each step needs the one before it done for all services.
-	for _, step := range []func(*service){(*service).readBuild, (*service).join, (*service).gatherMounts, (*service).announce, (*service).findAnonymous, (*service).readLabels, (*service).placeRoutes} {
+	for _, step := range []func(*service){
+		(*service).readBuild, (*service).join, (*service).gatherMounts, (*service).announce, (*service).findAnonymous,
+		(*service).readExtension, (*service).readLabels, (*service).placeRoutes,
+	} {
 		for _, s := range services {
 			step(s)
 		}
 	}
 	p.noteUnasked()
+	p.noteStrayExtension(services)
 	hosts := slices.DeleteFunc(slices.Clone(services), (*service).isGuest)
 	p.nameJobs(hosts)
 	p.pin(services)

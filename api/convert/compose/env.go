@@ -141,6 +141,7 @@ func (s *service) environment() error {
 		}
 		maps.Copy(all, values)
 	}
+	s.noteOtherProxies(keys(all))
 	for name, value := range s.Environment {
 		delete(all, name)
 		if value != nil {

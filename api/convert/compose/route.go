@@ -33,10 +33,13 @@ func (s *service) traefikLabels() (found []string) {
 	return found
 }
 
-// labelField returns the field that has Traefik's labels.
+// labelField returns the field that asks for routes.
 func (s *service) labelField() string {
 	if slices.ContainsFunc(keys(s.Labels), tags.IsTraefik) {
 		return "labels"
+	}
+	if s.Extensions[extensionField] != nil && len(s.traefikLabels()) == 0 {
+		return extensionField
 	}
 	return "deploy.labels"
 }
@@ -50,21 +53,28 @@ func (s *service) otherLabels(labels types.Labels) types.Labels {
 	return labels
 }
 
-// readLabels reads the routes that Traefik's labels ask for.
+// readLabels reads the routes that Traefik's labels and the extension ask for.
 func (s *service) readLabels() {
 	x, field := &s.p.proxy, s.labelField()
 	routes, notes, refusal := tags.Read(tags.Service{
 		Names: []string{s.Name, s.Name + "-" + s.p.Name, s.Name + "_" + s.p.Name, s.p.Name + "-" + s.Name}, Tags: s.traefikLabels(),
 		Middlewares: []*tags.Definitions{&x.middlewares}, EntryPoints: x.entryPoints, ExposedByDefault: len(x.adopted) > 0 && !x.optIn, NeedsRule: true,
+		Timeout: cmp.Or(x.timeout, routing.LongTimeout),
 	})
 	if x.keeper != nil {
 		if len(routes)+len(notes) > 0 || refusal != nil {
 			s.note(field, differs, "Traefik's labels stay labels, and no route leads here, because %s has port 80 or 443: delete those ports to use the ingress", x.keeper.Name)
 		}
+		if len(s.extension.Route)+len(s.extension.Routes) > 0 {
+			s.note(extensionField, refused, "no route leads here, because %s has port 80 or 443: delete those ports to use the ingress", x.keeper.Name)
+		}
 		return
 	}
+	if refusal == nil {
+		routes = s.extendRoutes(routes)
+	}
 	s.asked = routes
-	if s.refusal = cmp.Or(refusal, s.checkRoutes(routes)); s.refusal != nil {
+	if s.refusal = cmp.Or(refusal, s.refusal, s.checkRoutes(routes)); s.refusal != nil {
 		s.asked, notes = tags.Closed(tags.Service{Tags: s.traefikLabels()}), nil
 	}
 	x.asked = append(x.asked, s.asked...)
@@ -98,7 +108,7 @@ func (s *service) placeRoutes() {
 // project's Traefik. Otherwise the service runs unpublished, as it did before labels were read.
 func (s *service) verdictWithoutRoutes() convert.Verdict {
 	job := s.p.ownJobs[s.host.Name]
-	if len(s.p.proxy.leftOut) > 0 || job != nil && slices.ContainsFunc(routing.Blocks(job), (*routing.Entry).Served) {
+	if len(s.p.proxy.leftOut)+len(s.extension.Routes) > 0 || job != nil && slices.ContainsFunc(routing.Blocks(job), (*routing.Entry).Served) {
 		return refused
 	}
 	return differs
@@ -148,10 +158,10 @@ func (s *service) checkRoutes(routes []tags.Route) *tags.Refusal {
 		if name := s.p.secretIn(r.Route); name != "" {
 			problem = fmt.Sprintf("${%s} looks secret, and a route is part of the job, which others can read: write the value out, or rename the variable, if that is acceptable", name)
 		} else if r.Port != "" && len(portRange(r.Port)) != 1 {
-			problem = "server.port is not a number from 1 to 65535: correct it"
+			problem = "its port is not a number from 1 to 65535: correct it"
 		} else if s.host.NetworkMode == "none" {
 			problem = "the service has no network: delete network_mode"
-		} else if r.BasicAuth != nil && model.ValidateVariablePath(s.usersPath(r)) != nil {
+		} else if r.BasicAuth != nil && r.BasicAuth.Variable == "" && model.ValidateVariablePath(s.usersPath(r)) != nil {
 			problem = "the name of its basicauth middleware cannot be part of a variable's path: use a short one of letters, digits and hyphens"
 		}
 		if problem != "" {
@@ -168,7 +178,10 @@ func (s *service) addRoute(r tags.Route) {
 	if other := holder(s.p.proxy.former, r.Route); other != "" {
 		s.note(field, differs, "%s, which is no longer in the project, shares the requests for %s until it is stopped: apply with -prune", other, convert.DescribeRoute(r.Route))
 	}
-	r.Weight = convert.UsualWeight
+	r.Weight = cmp.Or(r.Weight, convert.UsualWeight)
+	if note := s.p.options.FitRoute(r.Route); note != "" {
+		s.note(field, differs, "%s", note)
+	}
 	for _, host := range r.Hosts {
 		s.p.proxy.placed[host] = append(s.p.proxy.placed[host], &routing.Entry{Service: "service " + s.Name, Route: r.Route})
 	}
@@ -178,7 +191,7 @@ func (s *service) addRoute(r tags.Route) {
 		target = "redirects to " + r.Redirect.To
 	}
 	s.note(field, mapped, "%s: %s %s%s", s.p.redact(r.Origin), convert.DescribeRoute(r.Route), target, convert.DescribeGuards(r.Route))
-	if r.BasicAuth != nil {
+	if r.BasicAuth != nil && r.BasicAuth.Variable == "" {
 		s.hideUsers(r.BasicAuth, s.usersPath(r))
 	}
 	if r.ForwardAuth != nil {
@@ -188,7 +201,10 @@ func (s *service) addRoute(r tags.Route) {
 
 // routePort returns the port that a label gives, else the lowest that the container is known to have, as Traefik does.
 func (s *service) routePort(given string) int {
-	const hint = "to choose, add the label traefik.http.services.NAME.loadbalancer.server.port"
+	hint := "to choose, add the label traefik.http.services.NAME.loadbalancer.server.port"
+	if s.labelField() == extensionField {
+		hint = "to choose, give the route a port"
+	}
 	if given != "" {
 		return portRange(given)[0]
 	}
@@ -256,6 +272,9 @@ func (p *project) labelSecrets() []string {
 	reference := regexp.MustCompile(`(?i)\.(users|basic|middlewares|enable|entrypoints|certresolver|tls|service)$`)
 	names := []string{}
 	for _, s := range slices.Concat(slices.Collect(maps.Values(p.services)), slices.Collect(maps.Values(p.proxy.leftOut)), p.proxy.adopted) {
+		for _, text := range publicTexts(s.Extensions[extensionField]) {
+			names = append(names, p.filledWith[text]...)
+		}
 		for _, label := range s.traefikLabels() {
 			if key, value, _ := strings.Cut(label, "="); !reference.MatchString(key) {
 				names = slices.Concat(names, p.filledWith[label], p.filledWith[value])

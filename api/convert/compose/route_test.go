@@ -9,6 +9,7 @@ import (
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 const (
@@ -55,7 +56,7 @@ func TestLabelsBecomeRoutes(t *testing.T) {
 		want, not []string
 	}{
 		"unpublished port": {webService + "      - team=shop\n",
-			[]string{`Traefik router "web": shop.test/ leads to port 3000`, `port = "3000"`, `route { host = "shop.test" weight = 100 }`, `labels = { team = "shop" }`}, []string{"traefik.enable"}},
+			[]string{`Traefik router "web": shop.test/ leads to port 3000`, `port = "3000"`, `route { host = "shop.test" weight = 100 timeout = "24h0m0s" }`, `labels = { team = "shop" }`}, []string{"traefik.enable"}},
 		"Traefik is left out": {webService + usesGuard + "    depends_on: [proxy]\n    networks: [edge]" + traefikService + allows + "    networks: [edge]\n    gpus: all\nnetworks: {edge: {external: true}}",
 			[]string{"service proxy: it is not needed", `allow = ["10.0.0.0/8"]`, "need not exist"}, []string{"refused", `job "proxy"`, "depends_on \""}},
 		"with its socket proxy": {webService + "  proxy: {image: traefik, ports: ['80:80'], command: [--providers.docker.endpoint=tcp://sock:2375]}\n  sock: {image: s, volumes: ['/run/docker.sock:/s']}",
@@ -68,7 +69,7 @@ func TestLabelsBecomeRoutes(t *testing.T) {
 		"not enabled": {strings.Replace(webService, "traefik.enable", "x", 1) + traefikService + "    command: --providers.docker.exposedByDefault=false",
 			[]string{"without traefik.enable=true"}, []string{"route {"}},
 		"middleware of an entry point": {webService + "      - traefik.http.routers.web.entrypoints=front" + mounting("./traefik.yml:/etc/traefik/traefik.yml") + allows,
-			[]string{`allow = ["10.0.0.0/8"] https = "required"`}, nil},
+			[]string{`allow = ["10.0.0.0/8"] timeout = "24h0m0s" https = "required"`}, nil},
 		"private entry point": {webService + "      - traefik.http.routers.web.entrypoints=lan" + mounting(".:/etc/traefik"), []string{"refused", "private"}, served},
 		"Traefik on loopback": {webService + "      - traefik.http.routers.web.entrypoints=web" + strings.Replace(traefikService, "80:80", "127.0.0.1:80:80", 1) + "    command: --entrypoints.web.address=:80",
 			[]string{"refused", "published only at 127.0.0.1"}, served},
@@ -81,6 +82,22 @@ func TestLabelsBecomeRoutes(t *testing.T) {
 		"secret in a message": {webService + usesGuard + guard + "stripprefix.prefixes=/${TOKEN}", []string{`strips "/${TOKEN}"`}, nil},
 		"a host is no secret": {strings.Replace(webService, "shop.test", "${AUTH_HOST}", 1), []string{`host = "sso.test"`}, nil},
 		"the image's port":    {"\n  web: {image: redis, deploy: {labels: {traefik.enable: 'true', traefik.http.routers.r.rule: 'Host(`a`)'}}}", []string{"leads to port 6379", "route {"}, []string{"traefik.enable"}},
+
+		"Traefik's timeout": {webService + traefikService + points + "--serversTransport.forwardingTimeouts.responseHeaderTimeout=1800", []string{`timeout = "30m0s"`}, nil},
+		"Traefik's options": {webService + traefikService + points + "--certificatesresolvers.le.acme.dnschallenge.provider=x --entrypoints.web.http.sanitizePath=false --log.level=INFO",
+			[]string{"no DNS challenge", "entrypoints.web.http.sanitizepath has no counterpart"}, []string{"log.level"}},
+		"attributes for labels": {webService + usesGuard + guard + "headers.framedeny=true\n    x-steppe: {route: {timeout: 10m, compress: true, response_headers: {x-a: 1}, cors: {origins: '*'}}}",
+			[]string{`timeout = "10m0s" compress = true`, `"x-a" = "1"`, "DENY", `cors { origins = ["*"] }`}, []string{"refused"}},
+		"routes without labels": {"\n  web: {image: a, x-steppe: {route: {port: 81}, routes: [{host: A.test, basic_auth: {variable: u}}, {host: b.test, basic_auth: {users: '${USERS}'}}]}}",
+			[]string{"a.test/ leads to port 81, behind a password", `variable = "u"`, `variable = "compose/p/users/web/x-steppe-routes-1"`}, []string{"refused"}},
+		"a mistyped attribute":   {webService + "    x-steppe: {route: {alow: ['::1']}}", []string{"refused", "x-steppe.route.alow: it is not known"}, []string{"weight ="}},
+		"an empty list":          {webService + "    x-steppe: {route: {allow: []}}", []string{"refused", "it is empty"}, served},
+		"a wrong value":          {webService + "    x-steppe: {route: {timeout: 5, https: never}}", []string{"must be a duration", `"never"`}, served},
+		"a secret attribute":     {webService + "    x-steppe: {route: {request_headers: {A: 'b ${TOKEN}'}}}", []string{"${TOKEN} looks secret"}, served},
+		"attributes for nothing": {"\n  web: {image: a, x-steppe: {route: {timeout: 1m}}}", []string{"refused", "write routes:"}, served},
+		"outside a service":      {webService + "x-steppe: {route: {allow: '::1'}}", []string{"refused", "only below a service"}, nil},
+		"other proxies": {"\n  web: {image: a, labels: {caddy: a.test}, environment: [VIRTUAL_HOST=a.test, SERVICE_FQDN_WEB], x-ports: [a.test:80/https]}",
+			[]string{"caddy is for Caddy", "VIRTUAL_HOST is for nginx-proxy", "is for Coolify", "is for Uncloud"}, served},
 
 		"not enabled, without Traefik":          {notEnabled, []string{"without traefik.enable=true"}, served},
 		"exposed by default":                    {notEnabled + traefikService, served, nil},
@@ -176,5 +193,22 @@ func TestMistypedLabelKeepsTheRoutes(t *testing.T) {
 	must(t, err)
 	if r.Count(convert.Refused) != 1 {
 		t.Errorf("the job would lose its route: %v", r.Notes)
+	}
+}
+
+func TestAutoscalingDoesNotEndSilently(t *testing.T) {
+	const field = "x-steppe: {scaling: {min: 2, max: 5, cpu: 70, in_flight: 0.5}}"
+	site := Site{Name: "shop"}
+	site.Own = listOf(applied(t, site, convert.Options{}, "services:"+webService+"    "+field))
+	r, err := Apply([]convert.Source{{Name: "c.yaml", Data: []byte("services:" + webService)}}, convert.Options{}, func(Outline) (Site, error) { return site, nil })
+	must(t, err)
+	contains(t, fmt.Sprint(seq.Map(r.Notes, func(n convert.Note) string { return n.Text })), "autoscaling ends", field)
+}
+
+func TestRoutesForOlderServers(t *testing.T) {
+	text := "services:" + webService + usesGuard + guard + "headers.accesscontrolalloworiginlist=https://a.test"
+	job := listOf(applied(t, Site{Name: "shop"}, convert.Options{OlderRoutes: func() bool { return true }}, text))[0]
+	if r := routing.Blocks(job)[0].Route; r.CORS != nil || r.ResponseHeaders["Access-Control-Allow-Origin"] != "https://a.test" {
+		t.Errorf("got %+v, want a fixed header in place of CORS", r)
 	}
 }

@@ -52,6 +52,7 @@ func (s *service) schedule() {
 		s.group.Set("count", s.GetScale())
 	}
 	s.placement()
+	s.autoscale()
 	if s.restart(s.group) >= 0 && !s.everywhere() {
 		s.group.Add("reschedule").Set("attempts", 0).Set("unlimited", false)
 	}

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
@@ -31,6 +32,8 @@ type proxy struct {
 	optIn bool
 	// constraints limited the services that they served.
 	constraints []string
+	// timeout is how long they waited for an answer, or 0 without a limit.
+	timeout time.Duration
 	// asked has what the labels of all services ask for.
 	asked []tags.Route
 	// placed are the project's routes so far, foreign those of other jobs, and former those of jobs that it had.

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
 	"github.com/steppe-project/steppe/model/routing/tags"
 )
 
@@ -23,18 +24,19 @@ const (
 // nginxRules are for the annotations of ingress-nginx that guard nothing, and have no counterpart.
 var nginxRules = []rule{
 	{`use-regex service-upstream proxy-buffering proxy-request-buffering proxy-buffer-size proxy-buffers-number proxy-busy-buffers-size proxy-max-temp-file-size
-		client-body-buffer-size proxy-http-version proxy-connect-timeout proxy-send-timeout proxy-next-upstream proxy-next-upstream-timeout proxy-next-upstream-tries
+		client-body-buffer-size proxy-http-version proxy-next-upstream proxy-next-upstream-timeout proxy-next-upstream-tries
 		enable-access-log enable-rewrite-log enable-opentracing enable-opentelemetry http2-push-preload connection-proxy-header preserve-trailing-slash
 		ssl-ciphers ssl-prefer-server-ciphers websocket-services auth-cache-key auth-cache-duration auth-keepalive`, dropped, "it tunes nginx, and the ingress needs no such setting"},
 	{`affinity-mode affinity-canary-behavior session-cookie-expires session-cookie-max-age session-cookie-path session-cookie-samesite session-cookie-secure
 		session-cookie-hash session-cookie-domain session-cookie-change-on-failure session-cookie-conditional-samesite-none`, differs, "the ingress chooses the cookie's attributes"},
+	{"proxy-connect-timeout", differs, "the ingress tries to connect for 30 seconds, or for the route's timeout if that is shorter"},
 	{"load-balance upstream-hash-by", differs, "requests are spread over all instances; affinity: cookie keeps a client on one"},
 	{"auth-signin auth-signin-redirect-param", differs, "a client that is not signed in gets the response of auth-url, so let that redirect"},
 	{"custom-http-errors default-backend", differs, "clients get the service's own error pages"},
 	{"from-to-www-redirect server-alias", differs, "only the hosts of the rules are served: add a rule for the other name"},
 	{"limit-connections limit-rate limit-rate-after limit-whitelist limit-allowlist", differs, "only limit-rps or limit-rpm applies, to all clients"},
 	{"enable-cors cors-allow-origin cors-allow-methods cors-allow-headers cors-allow-credentials cors-expose-headers cors-max-age",
-		differs, "no CORS headers are added, so browsers block other origins unless the service sends them"},
+		dropped, "enable-cors is not true"},
 	{"proxy-redirect-from proxy-redirect-to proxy-cookie-domain proxy-cookie-path", differs, "the service's responses are not rewritten"},
 }
 
@@ -84,6 +86,7 @@ func (d *document) readAnnotations() *annotations {
 	o.forwardAuth()
 	o.redirect()
 	o.balancing()
+	o.cors()
 	for _, name := range keys(o.unread) {
 		if r, _ := ruleFor(nginxRules, name); r != nil {
 			o.note(o.lineOf(name), r.verdict, "%s: %s", name, r.text)
@@ -177,6 +180,9 @@ func (o *annotations) transport() {
 		o.refuse("backend-protocol", "the ingress speaks HTTP, HTTPS, GRPC and GRPCS: put a web server in front of the application")
 	}
 	o.route.Timeout = time.Duration(o.number("proxy-read-timeout", "s", 0)) * time.Second
+	if sending := time.Duration(o.number("proxy-send-timeout", "s", 0)) * time.Second; sending > cmp.Or(o.route.Timeout, model.DefaultRouteTimeout) {
+		o.route.Timeout = sending
+	}
 	for name, header := range map[string]string{"upstream-vhost": "Host", "x-forwarded-prefix": "X-Forwarded-Prefix"} {
 		if value := o.unread[name]; value != "" && !strings.Contains(value, "$") {
 			o.route.RequestHeaders = withHeader(o.route.RequestHeaders, header, o.take(name))
@@ -290,5 +296,33 @@ func (o *annotations) balancing() {
 	}
 	if strings.EqualFold(o.take("canary"), "true") {
 		o.canary = k
+	}
+}
+
+// cors has nginx's defaults, except that any method and header is allowed unless some are listed.
+func (o *annotations) cors() {
+	if !strings.EqualFold(o.unread["enable-cors"], "true") {
+		return
+	}
+	const defaultMaxAge = 1728000
+	o.take("enable-cors")
+	names := func(name string) []string { return append([]string(nil), list(o.take(name))...) }
+	c := &model.RouteCORS{
+		Origins: list(cmp.Or(o.take("cors-allow-origin"), "*")), Methods: names("cors-allow-methods"), Headers: names("cors-allow-headers"),
+		ExposeHeaders: names("cors-expose-headers"), Credentials: !strings.EqualFold(o.take("cors-allow-credentials"), "false"),
+		MaxAge: time.Duration(o.number("cors-max-age", "", defaultMaxAge)) * time.Second,
+	}
+	routing.DropUnusedCredentials(c)
+	if problems := model.ValidateRoute("route", &model.Route{Path: "/", CORS: c}); len(problems) > 0 {
+		o.note(o.lineOf("enable-cors"), differs, "enable-cors: no CORS headers are added: %s", problems[0])
+		return
+	}
+	o.setCORS(&o.route, c, o.lineOf("enable-cors"))
+}
+
+func (d *document) setCORS(r *model.Route, c *model.RouteCORS, line int) {
+	r.CORS = c
+	if note := d.all.options.FitRoute(r); note != "" {
+		d.note(line, differs, "%s", note)
 	}
 }

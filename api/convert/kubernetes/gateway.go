@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 const gatewayGroup = "gateway.networking.k8s.io"
@@ -81,6 +82,11 @@ type httpFilter struct {
 		Hostname string
 		Path     *pathModifier
 	} `key:"urlRewrite"`
+	CORS struct {
+		AllowOrigins, AllowMethods, AllowHeaders, ExposeHeaders []string
+		AllowCredentials                                        bool
+		MaxAge                                                  int
+	} `key:"cors"`
 }
 
 type headerModifier struct {
@@ -233,7 +239,8 @@ func (d *document) readRule(base route, rule httpRule) (routes []*route) {
 		if base.Timeout, err = time.ParseDuration(text); err != nil {
 			d.fail(rule.line("timeouts"), "timeouts: %q is not a duration such as 30s", text)
 		}
-		d.note(rule.line("timeouts"), differs, "timeouts: the limit is for the beginning of the response, and 0s means the default of %s", model.DefaultRouteTimeout)
+		base.Timeout = cmp.Or(base.Timeout, routing.LongTimeout)
+		d.note(rule.line("timeouts"), differs, "timeouts: the limit is for the beginning of the response, and 0s means a day")
 	}
 	if len(rule.Matches) == 0 {
 		rule.Matches = []httpMatch{{}}
@@ -320,12 +327,33 @@ func (d *document) applyFilters(r *route, filters []httpFilter) {
 			} else if p != nil {
 				replacePrefix(&r.Route, cmp.Or(p.ReplaceFullPath, p.ReplacePrefixMatch, "/"))
 			}
+		case "CORS":
+			d.corsFilter(r, f)
 		case "RequestMirror":
 			d.note(f.line("type"), differs, "RequestMirror: no copies of requests are sent")
 		default:
 			d.note(f.line("type"), refused, "the filter %q is not understood, and skipping it could drop a protection: delete it if the service is safe without it", f.Type)
 		}
 	}
+}
+
+func (d *document) corsFilter(r *route, f httpFilter) {
+	c := f.CORS
+	cors := &model.RouteCORS{
+		Origins: c.AllowOrigins, Methods: c.AllowMethods, Headers: c.AllowHeaders, ExposeHeaders: c.ExposeHeaders,
+		Credentials: c.AllowCredentials, MaxAge: time.Duration(c.MaxAge) * time.Second,
+	}
+	// In the filter, an empty list allows only what browsers may always send.
+	if len(cors.Methods) == 0 {
+		cors.Methods = []string{"GET", "HEAD", "POST"}
+	}
+	if len(cors.Headers) == 0 {
+		cors.Headers = []string{"Accept"}
+	}
+	if strings.Contains(strings.Join(c.AllowOrigins, " "), "//*.") {
+		d.note(f.line("cors"), differs, "cors: a wildcard stands for one label, not for several")
+	}
+	d.setCORS(&r.Route, cors, f.line("cors"))
 }
 
 func (d *document) modifyHeaders(f httpFilter, headers map[string]string, m headerModifier) map[string]string {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 type ingressSpec struct {
@@ -59,6 +60,10 @@ func (d *document) readIngress() {
 	d.read(d.Spec, "spec", &spec)
 	d.checkClass(spec)
 	o := d.readAnnotations()
+	forTraefik := func(text string) bool { return strings.HasPrefix(text, "traefik") }
+	if slices.ContainsFunc(append(keys(d.Metadata.Annotations), spec.IngressClassName, d.Metadata.Annotations[classAnnotation]), forTraefik) {
+		o.route.Timeout = cmp.Or(o.route.Timeout, routing.LongTimeout)
+	}
 	backend := cmp.Or(spec.DefaultBackend, spec.Backend)
 	if backend == nil && len(spec.Rules) == 0 {
 		d.fail(spec.line("rules"), "it has neither rules nor a defaultBackend")
@@ -155,6 +160,9 @@ func (d *document) readPath(r *route, p ingressPath, target string) {
 	}
 	if r.Guarded() && !r.Exact && p.PathType != "Prefix" && r.Path != "/" {
 		d.note(r.line, differs, "path: a prefix matches whole segments, so it guards %[1]s and %[1]s/x, but not %[1]s.php", r.Path)
+	}
+	if routing.SplitsSegment(&r.Route) {
+		d.note(r.line, differs, "path: "+routing.SplitSegmentNote, r.Path)
 	}
 	if to := r.Redirect; to != nil && !to.DropPath && r.Path != "/" { // $request_uri has the prefix too
 		r.Redirect = &model.RouteRedirect{To: strings.TrimSuffix(to.To, "/") + r.Path, Status: to.Status}

@@ -213,3 +213,16 @@ func TestIngressComesAndGoes(t *testing.T) {
 		t.Errorf("%s\nbecame\n%s", before, after)
 	}
 }
+
+func TestTimeoutsAndCORS(t *testing.T) {
+	root := ruleTo("/", "web")
+	wantRoutes(t, [][]string{
+		{ingress("i", "/proxy-read-timeout: '90', /proxy-send-timeout: '600'", root), `timeout = "10m0s"`},
+		{ingress("i", "", "ingressClassName: traefik, "+root), `timeout = "24h0m0s"`},
+		{ingress("i", "/backend-protocol: GRPC", ruleTo("/shop.v1.", "web")), "but not /shop.v1.x"},
+		{ingress("i", "/enable-cors: 'true'", root), `cors { origins = ["*"] max_age = "480h0m0s" }`},
+		{ingress("i", "/enable-cors: 'true', /cors-allow-origin: 'a.test'", root), "no CORS headers are added", "route {"},
+		{httpRoute("r", "{filters: [{type: CORS, cors: {allowOrigins: ['https://b.test'], allowMethods: [PUT], allowCredentials: true}}], "+toWeb+"}"),
+			`cors { origins = ["https://b.test"] methods = ["PUT"] headers = ["Accept"] credentials = true }`},
+	})
+}

@@ -82,7 +82,7 @@ func withOwnName(j *model.Job, g *model.TaskGroup, t *model.Task, s *model.Servi
 // and close its paths; if none can be read, it has one entry without a host. Services with route blocks are skipped.
 // The notes say what works differently here.
 func Entries(j *model.Job, shared *Definitions) (entries []*routing.Entry, notes []string) {
-	common := Service{Middlewares: []*Definitions{Middlewares([]*model.Job{j}), shared}, steps: new(int)}
+	common := Service{Middlewares: []*Definitions{Middlewares([]*model.Job{j}), shared}, Timeout: routing.LongTimeout, steps: new(int)}
 	var readings []*reading
 	var all []Route
 	room, closingSteps := model.MaxJobRoutes, new(int)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 // maxMiddlewares limits those of one router, with the members of its chains.
@@ -142,8 +143,11 @@ func (b *builder) apply(kind string, s settings) error {
 	case "buffering":
 		return b.buffering(s)
 	case "compress":
+		b.c.Compress = !strings.EqualFold(s.take(""), "false")
+		if len(s) > 0 {
+			b.note("the options of compress have no effect: text from 1 KiB is compressed with gzip")
+		}
 		clear(s)
-		b.note("compress has no effect: responses pass as the instance sends them")
 	case "retry":
 		clear(s)
 		b.note("retry has no effect: the ingress always tries another instance if a connection fails")
@@ -226,17 +230,21 @@ func (b *builder) allowList(s settings) error {
 	return nil
 }
 
+// ParseDuration reads a duration as Traefik does, where a number stands for seconds.
+func ParseDuration(text string) (time.Duration, error) {
+	if _, err := strconv.Atoi(text); err == nil {
+		text += "s"
+	}
+	return time.ParseDuration(text)
+}
+
 func (b *builder) rateLimit(s settings) error {
 	if b.c.RateLimit != nil {
 		return second("ratelimit")
 	}
 	average, averageErr := s.takeInt("average")
 	burst, burstErr := s.takeInt("burst")
-	period := cmp.Or(s.take("period"), "0")
-	if _, err := strconv.Atoi(period); err == nil {
-		period += "s"
-	}
-	per, err := time.ParseDuration(period)
+	per, err := ParseDuration(cmp.Or(s.take("period"), "0"))
 	if err != nil {
 		return errors.New("period is not a duration: write it like 1m")
 	}
@@ -294,10 +302,8 @@ func (b *builder) headers(s settings) error {
 			put(&b.c.ResponseHeaders, h.header, h.value)
 		}
 	}
-	if origins := list(s["accesscontrolalloworiginlist"].value); len(origins) > 1 {
-		return errors.New("a route can allow only one origin: list one, or let the service answer CORS requests")
-	} else if len(origins) == 1 {
-		b.note("the CORS headers are set, but preflight requests go to the service, which has to answer them with 2xx")
+	if err := b.cors(s); err != nil {
+		return err
 	}
 	for _, h := range headerOptions {
 		if value := s.take(h.option); value != "" {
@@ -320,6 +326,34 @@ func (b *builder) headers(s settings) error {
 		delete(s, key)
 	}
 	return b.transportSecurity(s)
+}
+
+// cors takes the options of headers that are about other origins. If they list none, or a single one that a route's
+// cors block cannot express, they are left to become fixed headers.
+func (b *builder) cors(s settings) error {
+	rest := maps.Clone(s)
+	c := &model.RouteCORS{
+		Origins: list(rest.take("accesscontrolalloworiginlist")), Methods: list(rest.take("accesscontrolallowmethods")),
+		Headers: list(rest.take("accesscontrolallowheaders")), ExposeHeaders: list(rest.take("accesscontrolexposeheaders")),
+	}
+	if len(c.Origins) == 0 {
+		return nil
+	}
+	rest.take("addvaryheader") // it is always sent
+	credentials, credentialsErr := rest.takeBool("accesscontrolallowcredentials")
+	seconds, secondsErr := rest.takeInt("accesscontrolmaxage")
+	c.Credentials = credentials
+	c.MaxAge = time.Duration(max(seconds, 0)) * time.Second
+	routing.DropUnusedCredentials(c)
+	err := cmp.Or(credentialsErr, secondsErr)
+	if len(c.Origins) == 1 && (err != nil || len(model.ValidateRoute("route", &model.Route{Path: "/", CORS: c})) > 0) {
+		b.note("the CORS headers are not valid, so they are set as they are, and preflight requests go to the service")
+		return nil
+	}
+	b.c.CORS = c
+	clear(s)
+	maps.Copy(s, rest)
+	return err
 }
 
 // transportSecurity reads the options of headers that keep browsers on HTTPS.

@@ -14,8 +14,10 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 // Service is a service with tags, and what is known about its surroundings.
@@ -32,6 +34,8 @@ type Service struct {
 	ExposedByDefault bool
 	// NeedsRule leaves out the routers without a rule, which otherwise get a name below the cluster's domain.
 	NeedsRule bool
+	// Timeout is that of the routes which lead to an instance.
+	Timeout time.Duration
 
 	// steps counts the work for all services of a job; see maxSteps.
 	steps *int
@@ -153,6 +157,9 @@ func (r *reader) merge() ([]Route, error) {
 			continue
 		}
 		r.origin = c.Origin
+		if c.Redirect == nil {
+			c.Timeout = r.Timeout
+		}
 		if problems := model.ValidateRoute("route", c.Route.Route); len(problems) > 0 {
 			return nil, errors.New(strings.TrimPrefix(problems[0].String(), "route."))
 		}
@@ -223,11 +230,14 @@ func (r *reader) choose(list []*candidate) (*candidate, error) {
 	return secure, nil
 }
 
-// notePrefixes warns where a prefix guarded more paths than it does here.
+// notePrefixes warns where a prefix matched more paths than it does here.
 func (r *reader) notePrefixes(routes []Route) {
 	for _, route := range routes {
+		r.origin = route.Origin
+		if routing.SplitsSegment(route.Route) {
+			r.note(routing.SplitSegmentNote, route.Path)
+		}
 		if route.Guarded() && !route.Exact && route.Path != "/" {
-			r.origin = route.Origin
 			r.note("a prefix matches whole segments here, so it guards %[1]s and %[1]s/x, but not %[1]s.php", route.Path)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
 )
 
 const (
@@ -99,6 +100,10 @@ func TestRoutes(t *testing.T) {
 		{api + "M.stripprefix.prefixes=/api", a + "api/v1,Rewrite:/v1}"},
 		{uses + "M.addprefix.prefix=/admin", a + ",Rewrite:/admin}"},
 		{uses + "M.chain.middlewares=n,m\nN.basicauth.users=ann:" + hash + "\nN.basicauth.removeheader=true", a + ",RequestHeaders:{Authorization:},BasicAuth:{Users:[ann:" + hash + "]}}"},
+		{uses + "M.compress=true", a + ",Compress:true}"},
+		{uses + "M.headers.accessControlAllowOriginList=https://b,https://c\nM.headers.accessControlAllowCredentials=true", a + ",CORS:{Origins:[https://b,https://c],Credentials:true}}"},
+		{uses + "M.headers.accessControlAllowOriginList=*\nM.headers.accessControlAllowCredentials=true", a + ",CORS:{Origins:[*]}}"},
+		{uses + "M.headers.accessControlAllowOriginList=null", a + ",ResponseHeaders:{Access-Control-Allow-Origin:null}}"},
 		{uses + "M.forwardauth.address=http://auth:9091/v\nM.forwardauth.authResponseHeaders=A,B", a + ",ForwardAuth:{URL:http://auth:9091/v,CopyHeaders:[A,B]}}"},
 		{uses + "M.ratelimit.average=5\nM.ratelimit.period=2\nM.ratelimit.burst=9", a + ",RateLimit:{Requests:5,Per:2000000000,Burst:9}}"},
 		{uses + "M.headers.stsSeconds=9\nM.headers.stsPreload=true\nM.headers.frameDeny=true\nM.headers.customRequestHeaders.X-A=",
@@ -184,7 +189,8 @@ func TestRefusals(t *testing.T) {
 
 func TestNotes(t *testing.T) {
 	for text, want := range map[string]string{
-		host + "R.middlewares=m\nM.compress=true":                                 "compress has no effect",
+		host + "R.middlewares=m\nM.compress.minresponsebodybytes=1":               "options of compress have no effect",
+		"R.rule=PathPrefix(`/shop.v1.`)":                                          "but not /shop.v1.x",
 		host + "traefik.consulcatalog.connect=true":                               "consulcatalog.connect has no effect",
 		host + "traefik.tcp.routers.db.rule=HostSNI(`*`)":                         "TCP and UDP routers are not served",
 		host + "R.entrypoints=web,lan":                                            `"lan" is not served`,
@@ -208,7 +214,12 @@ func entriesShown(t *testing.T, j *model.Job, others ...*model.Job) string {
 	entries, _ := Entries(j, Middlewares(append(others, j)))
 	var shown []string
 	for _, e := range entries {
-		shown = append(shown, fmt.Sprintf("%s:%s %s %s%s", e.Service, e.Port, e.Host, show(t, e.Route), e.Problem))
+		route := *e.Route
+		if e.Served() && route.Redirect == nil && route.Timeout != routing.LongTimeout {
+			t.Errorf("the timeout is %v, want %v", route.Timeout, routing.LongTimeout)
+		}
+		route.Timeout = 0
+		shown = append(shown, fmt.Sprintf("%s:%s %s %s%s", e.Service, e.Port, e.Host, show(t, route), e.Problem))
 	}
 	return strings.Join(shown, "\n")
 }

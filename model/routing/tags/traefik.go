@@ -131,7 +131,7 @@ func (r *reader) backends(named map[string]settings) (map[string]backend, error)
 			r.note("healthcheck has no effect: requests go to the instances that pass the service's own checks")
 		}
 		if s.takeBelow("loadbalancer.serverstransport") {
-			r.note("serverstransport has no effect: the ingress neither verifies an instance's certificate nor shows one")
+			r.note("serverstransport has no effect: the ingress neither verifies an instance's certificate nor shows one, and waits for the route's timeout")
 		}
 		for _, key := range []string{"responseforwarding", "strategy", "server.weight"} {
 			if s.takeBelow("loadbalancer." + key) {
