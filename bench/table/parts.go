@@ -34,6 +34,8 @@ func ingressRows(kind string, timesNginx float64) []row {
 		{name: kind + ", processor time for a request", unit: " µs", find: ours},
 		{name: kind + ", against nginx", unit: "×", most: timesNginx, find: ours, per: cell(kind+", nginx", "µs")},
 		{name: kind + ", against Traefik", unit: "×", most: 1, find: ours, per: cell(kind+", Traefik", "µs"), without: "no traefik on the PATH"},
+		// The margin is for the noise between two processes.
+		{name: kind + ", against the last release", unit: "×", most: 1.05, find: ours, per: cell(kind+", last release", "µs"), without: "not built"},
 	}
 }
 
@@ -82,7 +84,8 @@ var parts = []part{
 	{name: "ingress", root: true, commands: []string{
 		"internal/setup/setup.sh nginx-light wrk nghttp2-client",
 		"go build -o bin/ingressbench ./bench/ingressbench",
-		isolated + "bin/ingressbench -rounds {5,1} -seconds {3,1}",
+		"bench/released.sh",
+		isolated + "bin/ingressbench -released bin/steppe-released -rounds {5,1} -seconds {3,1}",
 	}, rows: slices.Concat(ingressRows("plain", 3.3), ingressRows("TLS", 3.3), ingressRows("HTTP/2", 0), []row{
 		{name: "1,000 routes against one", unit: "×", most: 1.2, find: cell("plain, many routes", "µs"), per: cell("plain, Steppe", "µs")},
 		{name: "idle proxy, memory", unit: " MB", most: 25, find: cell("idle memory", "MB")},

@@ -25,7 +25,7 @@ func TestSampleOutput(t *testing.T) {
 		"node":       "35 MB; 18 MB; 60 ms",
 		"containers": "80 ms; 4 s; 0.5 MB; 0.6 s",
 		"services":   "9 µs; 40,000/s; 120 ms; 3,000 ms; 700 ms",
-		"ingress":    "50 µs; 2.5×; 0.5×; 60 µs; 2×; 0.4×; 90 µs; 3×; 0.6×; 1.1×; 12 MB",
+		"ingress":    "50 µs; 2.5×; 0.5×; 1×; 60 µs; 2×; 0.4×; 1×; 90 µs; 3×; 0.6×; 1×; 1.1×; 12 MB",
 		"idle":       "250 ms; 300 ms; 200 ms; 220 ms",
 		"usage":      "0.07 %; 4.7 MB; 82 MB",
 		"templates":  "2 ms; 0.9 s; 3 s; 4 s; 0.2 %",
