@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/claims"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Command kinds for the moves and standbys of volumes.
@@ -285,6 +286,12 @@ func (c *RecordStandby) apply(x *tx) (result, error) {
 	}
 	row.Standby = c.Standby
 	x.putCopies(row)
+	x.announceStandby(v)
+	return nil, nil
+}
+
+// announceStandby tells the allocations that use a volume whether it has a standby, and who promotes it.
+func (x *tx) announceStandby(v *model.HostVolume) {
 	for _, a := range slices.Collect(x.Claimants(v)) {
 		if claims, changed := x.withStandbys(a.Volumes); changed {
 			next := *a
@@ -293,20 +300,35 @@ func (c *RecordStandby) apply(x *tx) (result, error) {
 			x.Put(&next)
 		}
 	}
-	return nil, nil
 }
 
 // withStandbys returns claims that say which of their volumes have a standby, and whether that is news.
 func (x *tx) withStandbys(claims []*model.VolumeClaim) (out []*model.VolumeClaim, changed bool) {
 	out = slices.Clone(claims)
 	for i, c := range claims {
-		if has := x.VolumeCopies(c.ID).Standby != nil; has != c.Standby {
+		has := x.VolumeCopies(c.ID).Standby != nil
+		manual := has && x.promotedManually(c)
+		if has != c.Standby || manual != c.ManualPromotion {
 			out[i] = new(*c)
 			out[i].Standby = has
+			out[i].ManualPromotion = manual
 			changed = true
 		}
 	}
 	return out, changed
+}
+
+// promotedManually reports whether only an operator promotes the standby of a claimed volume. A node that is down cannot
+// learn of a new setting, so its claims keep the one that it acts on.
+func (x *tx) promotedManually(c *model.VolumeClaim) bool {
+	v := x.Volume(c.ID)
+	if v == nil || x.FeatureLevel() < feature.Keeping {
+		return false
+	}
+	if n := x.Node(v.NodeID); n == nil || n.Status != model.NodeStatusReady {
+		return c.ManualPromotion || !c.Standby
+	}
+	return v.Policy == nil || !v.Policy.AutoPromote
 }
 
 // ForgetLeftover records that a node no longer has outdated data of a volume. It does nothing if the record has

@@ -86,6 +86,28 @@ func TestStandbyMarksClaimsAndBecomesALeftover(t *testing.T) {
 	m.fails(model.CodeConflict, &fsm.RecordStandby{Volume: fsm.EpochOf(v), Standby: &model.VolumeStandby{NodeID: other, At: 2}})
 }
 
+func TestClaimsSayWhoPromotes(t *testing.T) {
+	m, v := movingCluster(t)
+	m.found("ours")
+	m.must(&fsm.RecordStandby{Volume: fsm.EpochOf(v), Standby: &model.VolumeStandby{NodeID: testNode(1).ID, At: 1}})
+	for _, c := range []struct {
+		node            string
+		automatic, want bool
+	}{
+		{model.NodeStatusReady, false, true},
+		{model.NodeStatusDown, true, true}, // the node has not learnt that it must stop its tasks
+		{model.NodeStatusReady, true, false},
+	} {
+		m.must(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: v.NodeID, Status: c.node}}})
+		next := *m.snap().Volume(v.ID)
+		next.Policy = &model.VolumePolicy{Standby: true, AutoPromote: c.automatic}
+		m.must(&fsm.PutVolume{Volume: next})
+		if got := m.snap().Alloc("first").Volumes[0].ManualPromotion; got != c.want {
+			t.Errorf("auto_promote = %t on a node that is %s: ManualPromotion = %t, want %t", c.automatic, c.node, got, c.want)
+		}
+	}
+}
+
 func TestJobKeepsThePolicyOfItsVolume(t *testing.T) {
 	m, v := movingCluster(t)
 	place := func(id, job string, r model.VolumeRequest) *model.VolumePolicy {

@@ -33,6 +33,9 @@ func (c *PutVolume) apply(x *tx) (result, error) {
 		}
 	}
 	x.putVolume(v)
+	if x.FeatureLevel() >= feature.Keeping {
+		x.announceStandby(&v)
+	}
 	return nil, nil
 }
 

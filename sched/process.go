@@ -250,9 +250,9 @@ func (p *process) lacksPermission(a *model.Allocation, g *model.TaskGroup) bool 
 	return p.board.Checker(k.WithoutPermissions().WithoutPeerLimits()).CheckNode(a.NodeID, false) == ""
 }
 
-// tied reports whether a volume pins an allocation's replacement to the same node.
-func (p *process) tied(a *model.Allocation, g *model.TaskGroup) bool {
-	return p.env.AwaitsTied && len(a.Volumes) > 0 && p.board.PinnedByVolume(p.ask(g).Ask, a.Index(), a.NodeID)
+// tied reports whether a volume pins an allocation's replacement to the same node, in the given version of its job.
+func (p *process) tied(a *model.Allocation, job *model.Job, g *model.TaskGroup) bool {
+	return p.env.AwaitsTied && len(a.Volumes) > 0 && p.board.PinnedByVolume(p.askOf(job, g).Ask, a.Index(), a.NodeID)
 }
 
 // rate scores the nodes of two allocations of the same instance, as if neither allocation existed.

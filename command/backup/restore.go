@@ -138,7 +138,8 @@ func (r *restore) explain(o *base.IO, plan *backup.RestorePlan) {
 		o.Say("That backup was made by %s.", anotherCluster(other))
 	}
 	if plan.LostNodeName != "" {
-		o.Say("What was written on node %s since then is given up. If that node returns, its data is set aside.", base.Clean(plan.LostNodeName))
+		o.Say("What was written on node %s since then is given up. If that node returns, its data is set aside. "+
+			"Make sure that it is off: if it is only cut off, its tasks may still run.", base.Clean(plan.LostNodeName))
 	}
 	switch {
 	case plan.Occupied:

@@ -90,9 +90,9 @@ func (s *set) Run(ctx context.Context, o *base.IO, args []string) error {
 	o.Say("Volume %s is changed", base.Clean(v.Name))
 	if out.Volume.Policy.StandbyEvery() > 0 && (v.Standby == nil || v.Standby.At == 0) {
 		o.Say("Its standby protects it once the first copy is whole. See: %s", commandFor("status", v))
-		if len(v.KeptBy) > 0 {
-			o.Say("With a standby, an instance of a StatefulSet or stateful group stops when its node loses the servers, so that a promotion makes no second writer.")
-		}
+	}
+	if s.autoPromote && len(v.KeptBy) > 0 {
+		o.Say("An instance of a StatefulSet or stateful group now stops when its node loses the servers, so that a promotion makes no second writer.")
 	}
 	if change.Standby != nil && !s.standby && v.Standby != nil {
 		o.Say("Its standby is removed, unless a volume that its job also uses has one: such volumes have their standbys together.")

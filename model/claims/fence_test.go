@@ -18,7 +18,8 @@ func TestNeedsNoFence(t *testing.T) {
 		"a time of its own": {volumes{{ID: "v"}}, time.Minute, false},
 		"no volume":         {nil, model.DefaultStateful, false},
 		"only a reader":     {volumes{{ID: "v", ReadOnly: true}}, model.DefaultStateful, false},
-		"a standby":         {volumes{{ID: "v"}, {ID: "w", Standby: true}}, model.DefaultStateful, false},
+		"a manual standby":  {volumes{{ID: "v", Standby: true, ManualPromotion: true}}, model.DefaultStateful, true},
+		"auto_promote":      {volumes{{ID: "v"}, {ID: "w", Standby: true}}, model.DefaultStateful, false},
 		"also a CSI volume": {volumes{{ID: "v"}, {ID: "w", PluginID: "p"}}, model.DefaultStateful, false},
 	} {
 		g := &model.TaskGroup{Stateful: &model.StatefulConfig{}, StopAfterClientDisconnect: c.after}

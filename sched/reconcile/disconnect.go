@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/steppe-project/steppe/model"
@@ -32,7 +33,7 @@ func (r *reconciler) irreplaceable(g *model.TaskGroup, a *model.Allocation) bool
 	if r.in.Tied == nil || r.in.Job.Type != model.JobTypeService || g.Gang != nil || a.NextAllocation != "" {
 		return false
 	}
-	return g.StopAfter() == 0 && groupOf(a, g).StopAfter() == 0 && r.in.Tied(a, g)
+	return g.StopAfter() == 0 && groupOf(a, g).StopAfter() == 0 && r.in.Tied(a, r.in.Job, g)
 }
 
 // runsOn reports whether a stateful instance is presumed to run although its node is down, or has not reported since it
@@ -43,7 +44,9 @@ func (r *reconciler) runsOn(g *model.TaskGroup, a *model.Allocation) bool {
 		return false
 	}
 	wanted := !a.Terminal() && !moving(a) && a.Index() < g.Count
-	return wanted && claims.NeedsNoFence(a, groupOf(a, g)) && r.in.Tied != nil && r.in.Tied(a, g)
+	// Its own version counts: a newer one without the volume could start elsewhere, but nothing has stopped this one.
+	own := groupOf(a, g)
+	return wanted && claims.NeedsNoFence(a, own) && r.in.Tied != nil && r.in.Tied(a, cmp.Or(a.Job, r.in.Job), own)
 }
 
 // lostAt returns when a group's allocations on a down node are marked lost, or zero for never.

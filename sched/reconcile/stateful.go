@@ -454,7 +454,7 @@ func (s *statefulGroup) untilEnded(list []*model.Allocation) string {
 		node = a.NodeID
 	}
 	if s.runsOn(s.group, a) {
-		return "until node " + node + ", which has its volume, is back"
+		return "until node " + node + ", which has its volume, is back or purged"
 	}
 	if at := s.goneAt(a); at.After(s.in.Now) {
 		return "until node " + node + " has stopped it, which is lost: until " + at.UTC().Format(time.RFC3339)

@@ -40,3 +40,27 @@ func TestJudgeRestarting(t *testing.T) {
 		}
 	}
 }
+
+// Nothing stops an instance with a volume on a node that is cut off, so a version without that volume must wait.
+func TestUpdateWaitsForUnfencedInstance(t *testing.T) {
+	old := testJob()
+	g := old.TaskGroups[0]
+	g.Count = 1
+	g.Stateful = &model.StatefulConfig{}
+	g.StopAfterClientDisconnect = model.DefaultStateful
+	next := old.Copy()
+	next.Version++
+	a := &model.Allocation{
+		ID: "a", Name: old.ID + ".g[0]", Job: old, TaskGroup: g.Name, NodeID: "n", Volumes: []*model.VolumeClaim{{ID: "v"}},
+		DesiredStatus: model.DesiredRun, ClientStatus: model.ClientRunning,
+	}
+	down := &model.Node{ID: "n", Status: model.NodeStatusDown, Attributes: map[string]string{model.AttrUnknown: "1"}}
+	out := Job(Input{
+		Job: next, Allocs: []*model.Allocation{a}, Now: time.Unix(86400, 0), Eval: &model.Evaluation{},
+		Node: func(string) *model.Node { return down },
+		Tied: func(_ *model.Allocation, job *model.Job, _ *model.TaskGroup) bool { return job == old },
+	})
+	if got := out.Groups[0].Places; len(got) > 0 {
+		t.Errorf("placements = %+v, want none", got)
+	}
+}

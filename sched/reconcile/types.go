@@ -66,8 +66,8 @@ type Input struct {
 	Pulls bool
 	// Waits holds, by name, the groups that are waiting for their dependencies.
 	Waits map[string]Wait
-	// Tied, if set, reports whether a volume pins an allocation's replacement to the same node.
-	Tied func(a *model.Allocation, g *model.TaskGroup) bool
+	// Tied, if set, reports whether a volume pins an allocation's replacement to the same node, in a version of the job.
+	Tied func(a *model.Allocation, job *model.Job, g *model.TaskGroup) bool
 	// Rate scores the nodes of two allocations of the same instance. Higher is better.
 	Rate func(a, b *model.Allocation, g *model.TaskGroup) (float64, float64)
 	// Free, if set, is called with an allocation that is stopped in favour of another one with the same name. It

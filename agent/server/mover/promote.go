@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
 	"github.com/steppe-project/steppe/model/copies"
 )
 
@@ -93,7 +94,7 @@ func (m *Mover) describe(ctx context.Context, set *copies.Set) (*copies.Promotio
 	}
 	p := &copies.Promotion{
 		Volumes: set.Names(), Jobs: set.Jobs(), FromNodeName: first.NodeName, NodeID: to.ID, NodeName: to.Name,
-		At: at, Until: m.cfg.Now().UnixNano(), Fenced: set.Unfenced() == nil, Warning: m.refusal(basis, set, to),
+		At: at, Until: m.cfg.Now().UnixNano(), Fenced: fenced(basis.Snapshot, set), Warning: m.refusal(basis, set, to),
 	}
 	switch from := basis.Node(first.NodeID); {
 	case from == nil:
@@ -108,6 +109,18 @@ func (m *Mover) describe(ctx context.Context, set *copies.Set) (*copies.Promotio
 		p.Wait = fmt.Sprintf("node %s does not answer, but does not count as down yet, and its tasks may be running. If it is gone for good, run steppe node purge %[1]s", from.Name)
 	}
 	return p, nil
+}
+
+// fenced reports whether all users of the volumes stop by themselves when their node is cut off.
+func fenced(snap *state.Snapshot, set *copies.Set) bool {
+	for _, v := range set.Volumes {
+		for a := range snap.Claimants(v) {
+			if claims.NeedsNoFence(a, a.Job.Group(a.TaskGroup)) {
+				return false
+			}
+		}
+	}
+	return set.Unfenced() == nil
 }
 
 // wholeStandbys returns the node that has a whole standby of each volume, and the instant of the oldest.

@@ -261,7 +261,7 @@ func (w *workload) rollout(g *convert.Block, count int, staticPort bool) {
 func (w *workload) statefulness(b *convert.Block, s *strategy) int {
 	r := s.RollingUpdate
 	w.note(0, differs, "an instance stops when its node has not reached the servers for 30s, so that it never runs twice, "+
-		"unless a host volume without a standby ties it to that node")
+		"unless a host volume without auto_promote ties it to that node")
 	if r.Partition > 0 {
 		b.Set("partition", r.Partition)
 	}

@@ -19,10 +19,12 @@ func TestTiedDatabaseOutlivesTheServers(t *testing.T) {
 	server.Start()
 	node.Start()
 	s.Await("the node is ready", Patience, func() error { return server.Nodes(1) })
-	run := func(name string, standby bool) {
+	run := func(name string, automatic bool) {
 		job := s.Script(name, model.JobTypeService, "raw_exec", 1, Forever)
 		job.TaskGroups[0].Stateful = &model.StatefulConfig{Ordered: true}
-		job.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{"v": {Name: "v", Type: "host", Source: name, Create: true, PerAlloc: true, Standby: standby}}
+		job.TaskGroups[0].Volumes = map[string]*model.VolumeRequest{
+			"v": {Name: "v", Type: "host", Source: name, Create: true, PerAlloc: true, Standby: true, AutoPromote: automatic},
+		}
 		server.Register(job)
 		server.AwaitRunning(name, 1)
 	}
@@ -39,6 +41,7 @@ func TestTiedDatabaseOutlivesTheServers(t *testing.T) {
 	tied := s.Tasks()
 	run("promotable", true)
 	awaitOutput(s, server, `"Standby": true`, "alloc", "status", "-json", must(server.Allocs("promotable"))[0].ID)
+	awaitOutput(s, server, `"ManualPromotion": true`, "alloc", "status", "-json", must(server.Allocs("tied"))[0].ID)
 	s.Await("the node knows of the standby", Patience, func() error { // assignments arrive in order
 		server.Register(s.Script("later", model.JobTypeBatch, "raw_exec", 1, "true"))
 		_, err := server.ExitCode("later")
