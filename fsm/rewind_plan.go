@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/fsm/state"
@@ -56,7 +57,25 @@ func PlanRewind(live, saved, merged *state.Snapshot) *rewind.Plan {
 			}
 		}
 	}
+	for job := range live.Jobs(state.Range{}) {
+		for _, tag := range lostTags(live, merged, job) {
+			add(rewind.Remove, "version tag", &state.Change{Key: job.Namespace + "/" + job.ID + " " + tag}, "")
+		}
+	}
 	return plan
+}
+
+// lostTags returns the names of the tags that a job has before a restore, but not after it.
+func lostTags(live, merged *state.Snapshot, job *model.Job) (names []string) {
+	for v := range live.JobVersions(job.Namespace, job.ID) {
+		if v.VersionTag == nil {
+			continue
+		}
+		if kept := merged.JobVersion(job.Namespace, job.ID, v.Version); kept == nil || kept.VersionTag == nil || kept.VersionTag.Name != v.VersionTag.Name {
+			names = append(names, v.VersionTag.Name)
+		}
+	}
+	return names
 }
 
 // matters reports whether a change is more than the cluster's own bookkeeping.
@@ -67,6 +86,10 @@ func matters(c *state.Change) bool {
 		return !both || !sameSpec(row, c.After.(*model.Job))
 	case *model.Node:
 		return both && row.SchedulingEligibility != c.After.(*model.Node).SchedulingEligibility
+	case *images.Image:
+		return !both || !slices.Equal(row.PresentNames(), c.After.(*images.Image).PresentNames())
+	case *model.SealedVariable: // an undo gives it a new index and ciphertext, but leaves the time of its value
+		return !both || row.ModifyTime != c.After.(*model.SealedVariable).ModifyTime || row.Lock != nil
 	case *kube.Object:
 		return row.Key.Kind != "Event"
 	}

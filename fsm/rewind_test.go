@@ -77,6 +77,22 @@ func TestRewindKeepsVolumes(t *testing.T) {
 	}
 }
 
+func TestRewindListsLostTags(t *testing.T) {
+	m := newMachine(t)
+	m.found("ours")
+	m.must(&fsm.RegisterJob{Job: testJob("web", 1)})
+	saved := m.restored()
+	m.must(&fsm.TagVersion{Namespace: "default", ID: "web", Name: "good"})
+	got, err := m.rewound(saved)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = "remove version tag default/web good"
+	if plan := fmt.Sprint(fsm.PlanRewind(m.snap(), saved.snap(), got).Changes); !strings.Contains(plan, want) {
+		t.Errorf("plan = %s, want it to have %q", plan, want)
+	}
+}
+
 func TestRewindOfRandomHistories(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		d := draw{rt}
