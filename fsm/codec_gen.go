@@ -9474,34 +9474,63 @@ func (z *TransitionAllocs) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Undelete) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 3
-	// string "Item"
-	o = append(o, 0x83, 0xa4, 0x49, 0x74, 0x65, 0x6d)
-	o, err = z.Item.MarshalMsg(o)
-	if err != nil {
-		err = msgp.WrapError(err, "Item")
-		return
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Images == nil {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
-	// string "Register"
-	o = append(o, 0xa8, 0x52, 0x65, 0x67, 0x69, 0x73, 0x74, 0x65, 0x72)
-	if z.Register == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Register.MarshalMsg(o)
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "Item"
+		o = append(o, 0xa4, 0x49, 0x74, 0x65, 0x6d)
+		o, err = z.Item.MarshalMsg(o)
 		if err != nil {
-			err = msgp.WrapError(err, "Register")
+			err = msgp.WrapError(err, "Item")
 			return
 		}
-	}
-	// string "Effects"
-	o = append(o, 0xa7, 0x45, 0x66, 0x66, 0x65, 0x63, 0x74, 0x73)
-	if z.Effects == nil {
-		o = msgp.AppendNil(o)
-	} else {
-		o, err = z.Effects.MarshalMsg(o)
-		if err != nil {
-			err = msgp.WrapError(err, "Effects")
-			return
+		// string "Register"
+		o = append(o, 0xa8, 0x52, 0x65, 0x67, 0x69, 0x73, 0x74, 0x65, 0x72)
+		if z.Register == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Register.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Register")
+				return
+			}
+		}
+		// string "Effects"
+		o = append(o, 0xa7, 0x45, 0x66, 0x66, 0x65, 0x63, 0x74, 0x73)
+		if z.Effects == nil {
+			o = msgp.AppendNil(o)
+		} else {
+			o, err = z.Effects.MarshalMsg(o)
+			if err != nil {
+				err = msgp.WrapError(err, "Effects")
+				return
+			}
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "Images"
+			o = append(o, 0xa6, 0x49, 0x6d, 0x61, 0x67, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Images)))
+			for za0001 := range z.Images {
+				if z.Images[za0001] == nil {
+					o = msgp.AppendNil(o)
+				} else {
+					o, err = z.Images[za0001].MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Images", za0001)
+						return
+					}
+				}
+			}
 		}
 	}
 	return
@@ -9565,6 +9594,36 @@ func (z *Undelete) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "Images":
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Images")
+				return
+			}
+			if cap(z.Images) >= int(zb0002) {
+				z.Images = (z.Images)[:zb0002]
+			} else {
+				z.Images = make([]*images.Image, zb0002)
+			}
+			for za0001 := range z.Images {
+				if msgp.IsNil(bts) {
+					bts, err = msgp.ReadNilBytes(bts)
+					if err != nil {
+						return
+					}
+					z.Images[za0001] = nil
+				} else {
+					if z.Images[za0001] == nil {
+						z.Images[za0001] = new(images.Image)
+					}
+					bts, err = z.Images[za0001].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Images", za0001)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -9590,6 +9649,14 @@ func (z *Undelete) Msgsize() (s int) {
 		s += msgp.NilSize
 	} else {
 		s += z.Effects.Msgsize()
+	}
+	s += 7 + msgp.ArrayHeaderSize
+	for za0001 := range z.Images {
+		if z.Images[za0001] == nil {
+			s += msgp.NilSize
+		} else {
+			s += z.Images[za0001].Msgsize()
+		}
 	}
 	return
 }

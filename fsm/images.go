@@ -108,13 +108,29 @@ func (x *tx) endNames(img *images.Image, match func(images.Name) bool) {
 func (x *tx) carryImages(to *model.Job) {
 	all := slices.Values(slices.Collect(x.Images()))
 	for img, n := range images.NamedBy(all, to) {
-		if images.Resolve(all, n.Ref, nil, n.Arch) == img {
-			continue
+		if images.Resolve(all, n.Ref, nil, n.Arch) != img {
+			x.pinImage(*x.Image(img.Digest), n, to)
 		}
-		next := *x.Image(img.Digest)
-		next.Names = withName(next.Names, images.Name{Ref: n.Ref, Arch: n.Arch, Since: x.index, Until: x.index, Job: images.JobKey(to)})
-		x.putImage(next)
 	}
+}
+
+// reviveImages is carryImages for a version out of a saved state, which had the given images. The record of one that was
+// removed since comes back without holders, so that it is fetched from the backups or reported as gone.
+func (x *tx) reviveImages(saved []*images.Image, to *model.Job) {
+	for img, n := range images.NamedBy(slices.Values(saved), to) {
+		next := images.Image{Digest: img.Digest, Blobs: img.Blobs, Ports: img.Ports, Volumes: img.Volumes, LoadedAt: img.LoadedAt, CreateIndex: x.index}
+		if now := x.Image(img.Digest); now != nil {
+			next = *now
+		}
+		next.Removed = false
+		x.pinImage(next, n, to)
+	}
+}
+
+// pinImage gives an image a name that holds only for the version of the job that was just written.
+func (x *tx) pinImage(img images.Image, n images.Name, job *model.Job) {
+	img.Names = withName(img.Names, images.Name{Ref: n.Ref, Arch: n.Arch, Since: x.index, Until: x.index, Job: images.JobKey(job)})
+	x.putImage(img)
 }
 
 // TrackImage records where an image is. Empty and nil fields change nothing, nor does an unknown digest. No value.

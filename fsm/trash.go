@@ -8,6 +8,7 @@ import (
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -126,6 +127,8 @@ type Undelete struct {
 	Register *RegisterJob
 	// Effects, if set, has the changes to other jobs and policies that the item entails.
 	Effects *WriteObjects
+	// Images are the loaded images that the job of an item from a snapshot had there.
+	Images []*images.Image `msg:",omitempty"`
 }
 
 // Kind is KindUndelete.
@@ -225,7 +228,11 @@ func (c *Undelete) restoreJob(x *tx) error {
 	if _, err := c.Register.apply(x); err != nil {
 		return err
 	}
-	if len(c.Item.Jobs) > 0 {
+	switch {
+	case len(c.Item.Jobs) == 0:
+	case len(c.Images) > 0:
+		x.reviveImages(c.Images, c.Item.Jobs[0].Job)
+	default:
 		x.carryImages(c.Item.Jobs[0].Job)
 	}
 	if len(c.Item.Origins) > 0 {

@@ -102,6 +102,20 @@ func TestImageStaysForAJobInTheTrash(t *testing.T) {
 	w.heldBy("one", "a")
 }
 
+func TestJobFromASnapshotAsksForItsOwnImage(t *testing.T) {
+	w := newWorld(t, "a")
+	w.loadOn("a", "one")
+	job := w.run(web)
+	saved := w.log.Store.Snapshot()
+	w.log.Must(&fsm.DeregisterJob{Namespace: "default", ID: "shop", Purge: true, Forever: true})
+	w.loadOn("a", "two")
+	w.heldBy("one")
+
+	w.log.Must(&fsm.Undelete{Item: *saved.JobItem(job), Register: &fsm.RegisterJob{Job: job}, Images: slices.Collect(saved.Images())})
+	w.runs(w.job(), "a", "one")
+	says(t, Missing(w.log.Store.Snapshot(), w.job(), nil), "load the same archive again")
+}
+
 func TestBuildsForTwoProcessorsShareAName(t *testing.T) {
 	w := newWorld(t, "a")
 	w.join("b", feature.Keeping, "arm64")

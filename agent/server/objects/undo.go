@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/images"
 	"github.com/steppe-project/steppe/model/trash"
 )
 
@@ -71,7 +72,7 @@ func (h *Handlers) undo(ctx context.Context, r *msg.TrashRequest) (*msg.TrashRes
 		ref.Index = state.SeedIndex // at which nothing was deleted, in case that outcome is forgotten meanwhile
 		return h.commitUndo(ctx, r.RequestID, &fsm.Undelete{Item: trash.Item{Entry: trash.Entry{Ref: ref}}}, trash.Restored{})
 	}
-	return h.undelete(ctx, r.RequestID, found[len(found)-1])
+	return h.undelete(ctx, r.RequestID, found[len(found)-1], nil)
 }
 
 // Take brings one item of a saved state back into the cluster.
@@ -81,12 +82,18 @@ func (h *Handlers) Take(ctx context.Context, saved *state.Snapshot, ref trash.Re
 		return nil, model.Errorf(model.CodeNotFound, "the saved state has no %s in namespace %q: check the name and -namespace, or choose another time",
 			ref.Label(), ref.Namespace)
 	}
-	return h.undelete(ctx, "", item)
+	var loaded []*images.Image
+	if len(item.Jobs) > 0 {
+		for img := range images.NamedBy(saved.Images(), item.Jobs[0].Job) {
+			loaded = append(loaded, img)
+		}
+	}
+	return h.undelete(ctx, "", item, loaded)
 }
 
 // undelete admits an item with the caller's rights, and commits it with all that it entails.
-func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash.Item) (*msg.TrashResponse, error) {
-	command := &fsm.Undelete{}
+func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash.Item, loaded []*images.Image) (*msg.TrashResponse, error) {
+	command := &fsm.Undelete{Images: loaded}
 	item := &command.Item
 	encoded, err := stored.MarshalMsg(nil) // for a deep copy
 	if err == nil {
@@ -115,7 +122,8 @@ func (h *Handlers) undelete(ctx context.Context, requestID string, stored *trash
 	}
 	missing := missingVariables(rpc.PrincipalOf(ctx), snap, item)
 	return h.commitUndo(ctx, requestID, command, trash.Restored{
-		Notes: slices.Concat(notes, remarks(snap, command), missing), Incomplete: len(missing)+len(parts.Later) > 0,
+		Notes:      slices.Concat(notes, remarks(snap, command), removedImages(snap, loaded), missing),
+		Incomplete: len(missing)+len(parts.Later) > 0,
 	})
 }
 
@@ -215,6 +223,20 @@ func remarks(snap *state.Snapshot, command *fsm.Undelete) (notes []string) {
 	return notes
 }
 
+// removedImages has a note for each image of a saved state that no node holds any more.
+func removedImages(snap *state.Snapshot, saved []*images.Image) (notes []string) {
+	remedy := "load the same archive again with steppe image load"
+	if snap.BackupConfig() != nil {
+		remedy = "it is fetched from the cluster's backups. If they no longer have it, " + remedy
+	}
+	for _, img := range saved {
+		if now := snap.Image(img.Digest); now == nil || len(now.Holders) == 0 {
+			notes = append(notes, fmt.Sprintf("no node holds its image %s any more: %s", img, remedy))
+		}
+	}
+	return slices.Compact(notes)
+}
+
 // missingVolumes names the volumes that a job would make anew.
 func missingVolumes(snap *state.Snapshot, job *model.Job) (names []string) {
 	for _, g := range job.TaskGroups {
@@ -232,13 +254,35 @@ func missingVolumes(snap *state.Snapshot, job *model.Job) (names []string) {
 	return names
 }
 
-// missingVariables has a note for each variable of a job that is still in the trash.
+// missingVariables has a note for each variable, Secret and ConfigMap of a job that is still in the trash.
 func missingVariables(who *acl.Principal, snap *state.Snapshot, job *trash.Item) (notes []string) {
+	if len(job.Jobs) == 0 {
+		return nil
+	}
 	for other := range snap.Trash(job.Namespace) {
-		own := job.Kind == trash.Job && other.Variable != nil && strings.HasPrefix(other.Name+"/", "nomad/jobs/"+job.Name+"/")
-		if own && snap.Variable(job.Namespace, other.Name) == nil && !snap.Inherited(other) && msg.CheckTrash(who, &other.Entry, acl.List) == nil {
-			notes = append(notes, "its variable is in the trash too: steppe undo var "+other.Name)
+		if other.Variable == nil || snap.Variable(job.Namespace, other.Variable.Path) != nil || !reads(job.Jobs[0].Job, other.Variable.Path) {
+			continue
+		}
+		note := "its variable is in the trash too: steppe undo var " + other.Name
+		if key := other.ObjectKey; key != nil {
+			note = fmt.Sprintf("its %s is in the trash too: steppe undo %s %s", key.Kind, strings.ToLower(key.Kind), key.Name)
+		}
+		if !snap.Inherited(other) && msg.CheckTrash(who, &other.Entry, acl.List) == nil && !slices.Contains(notes, note) {
+			notes = append(notes, note)
 		}
 	}
-	return slices.Compact(notes)
+	return notes
+}
+
+// reads reports whether a variable is a job's own, or one that its templates name.
+func reads(job *model.Job, path string) bool {
+	names := func(t *model.Template) bool { return strings.Contains(t.EmbeddedTmpl, `"`+path+`"`) }
+	for _, g := range job.TaskGroups {
+		for _, t := range g.Tasks {
+			if slices.ContainsFunc(t.Templates, names) {
+				return true
+			}
+		}
+	}
+	return strings.HasPrefix(path+"/", "nomad/jobs/"+job.ID+"/")
 }
