@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/command/base"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -258,10 +259,17 @@ func (l *list) runs(ctx context.Context, o *base.IO) error {
 	if done, err := o.Data(l.DataOptions, runs); done {
 		return err
 	}
+	damaged, err := damagedByRun(ctx, o)
+	if err != nil {
+		return err
+	}
 	showBackups(o, "No backups. See steppe backup status", []string{"ID", "Time", "Took", "Volumes", "Size", "Stored", "Note"}, base.Rows(runs, func(r *backup.Run) []string {
 		volumes := strconv.Itoa(r.Volumes)
 		if r.Failed > 0 {
 			volumes += fmt.Sprintf(" (%d not saved)", r.Failed)
+		}
+		if damaged[r.ID] > 0 {
+			volumes += fmt.Sprintf(" (%d damaged)", damaged[r.ID])
 		}
 		took := base.Age(time.Duration(r.Ended - r.Started))
 		if r.Unfinished {
@@ -270,6 +278,21 @@ func (l *list) runs(ctx context.Context, o *base.IO) error {
 		return []string{r.ID, stamp(r.Started), took, volumes, base.Bytes(r.Size), base.Bytes(r.Stored), note(r.OtherCluster, r.Damaged)}
 	}))
 	return nil
+}
+
+// damagedByRun counts the damaged backups of volumes that each run has.
+func damagedByRun(ctx context.Context, o *base.IO) (map[string]int, error) {
+	volumes, err := o.Client.Backups().Volumes(ctx, "", &api.Query{Namespace: model.AllNamespaces})
+	if err != nil && model.CodeOf(err) != model.CodeDenied {
+		return nil, err
+	}
+	counts := map[string]int{}
+	for _, v := range volumes {
+		for _, p := range v.DamagedPoints {
+			counts[p.RunID]++
+		}
+	}
+	return counts, nil
 }
 
 var runCommand = &base.Command{

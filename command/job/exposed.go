@@ -101,7 +101,10 @@ func (x *imageIndex) fetch(ref string) *api.Image {
 			return image
 		}
 	}
-	image, _ := x.o.Client.Images().Inspect(x.ctx, ref, true)
+	image, err := x.o.Client.Images().Inspect(x.ctx, ref, true)
+	if model.CodeOf(err) == model.CodeDenied {
+		x.o.Say("%s cannot be pulled for that: %v", base.Clean(ref), err)
+	}
 	return image
 }
 

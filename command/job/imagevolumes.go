@@ -95,6 +95,7 @@ func (r *runAny) keepVolumes(ctx context.Context, o *base.IO, index *imageIndex,
 	for _, dir := range r.kept {
 		if !running || !slices.Contains(present, dir) {
 			o.Say("The image's VOLUME %s is kept in the volume %s, one for each instance, which outlives the job.", base.Clean(dir), imageVolumeName(name, dir))
+			noteEarlierData(ctx, o, imageVolumeName(name, dir)+"[0]")
 		}
 	}
 	for _, dir := range present {
@@ -103,6 +104,14 @@ func (r *runAny) keepVolumes(ctx context.Context, o *base.IO, index *imageIndex,
 		}
 	}
 	return losses, nil
+}
+
+// noteEarlierData says so if a new container starts on the volume of an earlier one with its name.
+func noteEarlierData(ctx context.Context, o *base.IO, volume string) {
+	all, _, _ := o.Client.Volumes().List(ctx, nil) // the token may not list them
+	if slices.ContainsFunc(all, func(v *model.HostVolume) bool { return v.Name == volume }) {
+		o.Say("That volume has the data of an earlier job of this name. To start empty, choose another -name, or delete the volume.")
+	}
 }
 
 // tryVolumes plans the job. It leaves the new volumes out if the caller may not have them, or if they alone would
