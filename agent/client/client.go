@@ -41,6 +41,7 @@ import (
 	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/storage/image"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -103,8 +104,8 @@ type Client struct {
 	waker      *routes.Waker
 	sampler    *usage.Sampler
 	builtIn    func(driver string) bool
-	streams    chan struct{} // semaphore for file and log streams
-	execSlots  chan struct{} // semaphore for exec sessions and forwarded connections
+	streams    *keylock.Pool // for file and log streams
+	execSlots  *keylock.Pool // for exec sessions and forwarded connections
 	started    chan struct{} // closed when the first session is established
 	startup    sync.Once
 	retired    atomic.Bool
@@ -127,7 +128,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	cfg.CSIDir = cmp.Or(cfg.CSIDir, filepath.Join(cfg.StateDir, "csi"))
 	c := &Client{
 		cfg: cfg, log: cfg.Logger, reports: report.New(), tasks: stats.NewTasks(),
-		streams: make(chan struct{}, maxStreams), execSlots: make(chan struct{}, maxExecSessions), started: make(chan struct{}),
+		streams: keylock.NewPool(maxStreams), execSlots: keylock.NewPool(maxExecSessions), started: make(chan struct{}),
 	}
 	if err := prepareDirs(&cfg); err != nil {
 		return nil, err

@@ -20,20 +20,15 @@ import (
 )
 
 const (
-	// maxExecSessions limits the exec sessions and forwarded connections that are open at the same time.
-	maxExecSessions = 2048
+	// maxExecSessions limits the exec sessions and forwarded connections that are open at the same time. One
+	// namespace gets half of them.
+	maxExecSessions = 4096
 	// forwardChunkBytes is the most data of a forwarded connection in one message.
 	forwardChunkBytes = 32 << 10
 )
 
-// acquireExecSlot takes one of the maxExecSessions slots, or fails if none is free.
-func (c *Client) acquireExecSlot() (done func(), err error) {
-	select {
-	case c.execSlots <- struct{}{}:
-		return func() { <-c.execSlots }, nil
-	default:
-		return nil, model.Errorf(model.CodeUnavailable, "this node has %d exec sessions and forwarded connections already, which is the limit", maxExecSessions)
-	}
+func (c *Client) acquireExecSlot(allocID string) (done func(), err error) {
+	return c.acquireSlot(c.execSlots, allocID, "exec sessions and forwarded connections")
 }
 
 // exec runs a command inside a task.
@@ -46,7 +41,7 @@ func (c *Client) exec(ctx context.Context, st *rpc.Stream[msg.ExecOutput, msg.Ex
 	if start == nil || start.Action == "" && len(taskexec.SetupOf(start).Command) == 0 {
 		return model.Errorf(model.CodeInvalid, msg.NoCommand)
 	}
-	done, err := c.acquireExecSlot()
+	done, err := c.acquireExecSlot(start.AllocID)
 	if err != nil {
 		return err
 	}
@@ -114,7 +109,7 @@ func (c *Client) forward(ctx context.Context, st *rpc.Stream[msg.ForwardData, ms
 	if start == nil {
 		return model.Errorf(model.CodeInvalid, "no port is named")
 	}
-	done, err := c.acquireExecSlot()
+	done, err := c.acquireExecSlot(start.AllocID)
 	if err != nil {
 		return err
 	}

@@ -12,12 +12,13 @@ import (
 	"github.com/steppe-project/steppe/agent/client/stats"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 )
 
 // maxStreams limits the files and logs that are being streamed at the same time. Each stream needs a buffer and an
-// open file.
-const maxStreams = 256
+// open file. One namespace gets half of them.
+const maxStreams = 512
 
 // handle registers the client's RPC handlers.
 func (c *Client) handle(srv *rpc.Server) {
@@ -85,14 +86,21 @@ func (c *Client) fsStat(_ context.Context, req *msg.AllocFileRequest) (*msg.File
 	return &msg.FileInfosResponse{Files: []*msg.FileInfo{info}}, err
 }
 
-// acquireStreamSlot takes one of the maxStreams slots, or fails if none is free.
-func (c *Client) acquireStreamSlot() (done func(), err error) {
-	select {
-	case c.streams <- struct{}{}:
-		return func() { <-c.streams }, nil
-	default:
-		return nil, model.Errorf(model.CodeUnavailable, "%d files are being read on this node already", maxStreams)
+// acquireSlot takes a slot for an allocation's namespace. It does not wait, because the holders may stay for days.
+func (c *Client) acquireSlot(slots *keylock.Pool, allocID, what string) (done func(), err error) {
+	a, err := c.Alloc(allocID)
+	if err != nil {
+		return nil, err
 	}
+	done, ok := slots.TryAcquire(a.Namespace)
+	if !ok {
+		return nil, model.Errorf(model.CodeUnavailable, "the namespace %q has used up its share of this node's %s: close some", a.Namespace, what)
+	}
+	return done, nil
+}
+
+func (c *Client) acquireStreamSlot(allocID string) (done func(), err error) {
+	return c.acquireSlot(c.streams, allocID, "streams of logs and files")
 }
 
 func (c *Client) fsStream(ctx context.Context, st *rpc.Stream[msg.FileFrame, msg.AllocFileRequest]) error {
@@ -100,7 +108,7 @@ func (c *Client) fsStream(ctx context.Context, st *rpc.Stream[msg.FileFrame, msg
 	if err != nil {
 		return err
 	}
-	done, err := c.acquireStreamSlot()
+	done, err := c.acquireStreamSlot(req.AllocID)
 	if err != nil {
 		return err
 	}
@@ -141,7 +149,7 @@ func (c *Client) output(ctx context.Context, st *rpc.Stream[msg.OutputFrame, msg
 // readLogs checks a request for a task's logs, and calls read. It passes read a function that reports whether the
 // task has ended for good.
 func (c *Client) readLogs(allocID, task string, read func(root *os.Root, over func() bool) error) error {
-	done, err := c.acquireStreamSlot()
+	done, err := c.acquireStreamSlot(allocID)
 	if err != nil {
 		return err
 	}

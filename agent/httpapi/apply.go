@@ -22,8 +22,8 @@ import (
 
 const (
 	// maxUploads is how many processes convert or plan at once, and how many more apply. They are counted apart, so
-	// that an editor need not wait while an image is pulled.
-	maxUploads = 2
+	// that an editor need not wait while an image is pulled. One caller gets two of each.
+	maxUploads = 3
 	// applyLifetime leaves time to pull images.
 	applyLifetime = 15 * time.Minute
 )
@@ -59,10 +59,11 @@ func (s *Server) serveUpload(mode upload.Mode) Handler {
 		if mode == upload.Apply {
 			turns, lifetime = s.applies, applyLifetime
 		}
-		if err := q.takeTurn(turns, parseWait, "uploads"); err != nil {
+		release, err := q.takeTurn(turns, parseWait, "uploads")
+		if err != nil {
 			return nil, err
 		}
-		defer func() { <-turns }()
+		defer release()
 		q.releaseLargeBody() // the process may need that turn for a large job
 		ctx, cancel := context.WithTimeout(q.r.Context(), lifetime)
 		defer cancel()

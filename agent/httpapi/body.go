@@ -1,20 +1,24 @@
 package httpapi
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 )
 
 // A large body takes many times its size while it is decoded, so only a few are worked on at once.
 const (
 	largeBodyBytes   = 256 << 10
 	largeBodyObjects = 2000
-	maxLargeBodies   = 2
+	maxLargeBodies   = 3 // one caller gets two
 	// largeBodyTime limits the wait for a slot for a large body, and then the upload, so that a stalled client does
 	// not block others for long.
 	largeBodyTime = time.Minute
@@ -30,10 +34,9 @@ func (q *request) rawBody(limit int64) ([]byte, error) {
 	if len(raw) < largeBodyBytes && model.CountJSON(raw).Objects < largeBodyObjects {
 		return raw, nil
 	}
-	if err := q.takeTurn(q.s.largeBodies, largeBodyTime, "large requests"); err != nil {
+	if q.releaseBody, err = q.takeTurn(q.s.largeBodies, largeBodyTime, "large requests"); err != nil {
 		return nil, err
 	}
-	q.large = true
 	stalled := time.AfterFunc(largeBodyTime, func() { _ = http.NewResponseController(q.w).SetReadDeadline(time.Now()) })
 	rest, err := io.ReadAll(body)
 	stalled.Stop()
@@ -48,24 +51,31 @@ func (q *request) rawBody(limit int64) ([]byte, error) {
 }
 
 func (q *request) releaseLargeBody() {
-	if q.large {
-		q.large = false
-		<-q.s.largeBodies
+	if q.releaseBody != nil {
+		q.releaseBody()
 	}
 }
 
-// takeTurn acquires a slot of a semaphore, or fails with 429 if none is free within patience. The caller releases the
-// slot by receiving from the channel.
-func (q *request) takeTurn(turns chan<- struct{}, patience time.Duration, what string) error {
-	select {
-	case turns <- struct{}{}:
-		return nil
-	case <-q.r.Context().Done():
-		return q.r.Context().Err()
-	case <-time.After(patience):
+// takeTurn acquires a slot for the request's caller, or fails with 429 if it gets none within patience.
+func (q *request) takeTurn(slots *keylock.Pool, patience time.Duration, what string) (release func(), err error) {
+	ctx, cancel := context.WithTimeout(q.r.Context(), patience)
+	defer cancel()
+	release, err = slots.Acquire(ctx, q.party())
+	if err != nil && q.r.Context().Err() == nil {
 		q.w.Header().Set("Retry-After", "1")
-		return &statusError{http.StatusTooManyRequests, "Too many requests: this agent is busy with other " + what + "; try again"}
+		return nil, &statusError{http.StatusTooManyRequests, "Too many requests: this agent is busy with other " + what + "; try again"}
 	}
+	return release, err
+}
+
+// party names the caller. All without a valid token count as one.
+func (q *request) party() string {
+	if g := q.s.cfg.Guard; g != nil {
+		if who, err := g.Resolve(q.r.Context(), q.token()); err == nil && who.Kind != acl.KindAnonymous {
+			return rpc.Party(who)
+		}
+	}
+	return ""
 }
 
 func bodyError(err error, limit int64) error {

@@ -18,8 +18,8 @@ import (
 // limits, but a function of a library cannot be stopped. So the file is evaluated in a process of its own.
 const (
 	parserArg = "__parse"
-	// maxParses is how many such processes run at once.
-	maxParses = 1
+	// maxParses is how many such processes run at once. One caller gets one.
+	maxParses = 2
 	// parseWait is how long a request waits for its turn. An ordinary file takes 30 ms.
 	parseWait = 10 * time.Second
 	// parserLifetime ends a process whose own watchdog has failed.
@@ -53,10 +53,11 @@ func (s *Server) parseJob(q *request) (any, error) {
 	if body.JobHCL == "" {
 		return nil, bad("Job spec is empty")
 	}
-	if err := q.takeTurn(s.parses, parseWait, "job files"); err != nil {
+	release, err := q.takeTurn(s.parses, parseWait, "job files")
+	if err != nil {
 		return nil, err
 	}
-	defer func() { <-s.parses }()
+	defer release()
 	if !canStartParser {
 		return body.evaluate(nil)
 	}

@@ -38,8 +38,8 @@ type request struct {
 	route *Route
 	query msg.QueryOptions
 	began time.Time
-	// large is set while the request holds one of the server's slots for large bodies.
-	large bool
+	// releaseBody frees the request's slot for a large body. It is nil if there is none.
+	releaseBody func()
 }
 
 func (q *request) run(h Handler) (any, error) {

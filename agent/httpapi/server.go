@@ -29,6 +29,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/api"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/website"
 	"github.com/steppe-project/steppe/website/console"
@@ -95,14 +96,14 @@ type Server struct {
 	handler http.Handler
 	routes  []Route
 	sockets sync.WaitGroup // websockets, which net/http does not wait for
-	// These semaphores limit how many large bodies, job files and uploads are processed at once.
-	largeBodies, parses, previews, applies chan struct{}
+	// These pools limit how many large bodies, job files and uploads are processed at once.
+	largeBodies, parses, previews, applies *keylock.Pool
 }
 
 // New builds the routes.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg, largeBodies: make(chan struct{}, maxLargeBodies), parses: make(chan struct{}, maxParses)}
-	s.previews, s.applies = make(chan struct{}, maxUploads), make(chan struct{}, maxUploads)
+	s := &Server{cfg: cfg, largeBodies: keylock.NewPool(maxLargeBodies), parses: keylock.NewPool(maxParses)}
+	s.previews, s.applies = keylock.NewPool(maxUploads), keylock.NewPool(maxUploads)
 	s.routes = s.table()
 	// The pool routes would conflict with /v1/node/{id}, because the mux does not know that no node has the ID
 	// "pool". So they get their own mux.

@@ -25,9 +25,6 @@ const (
 	wordBytes      = 16
 )
 
-// renderings bounds how many templates use their budgets at once.
-var renderings = make(chan struct{}, 4)
-
 var errLarge = fmt.Errorf("a value is larger than %d MiB or nested deeper than %d", maxValue>>20, maxDepth)
 
 // budget tracks the resources that a rendering has used. Its checks panic at a limit, and text/template turns the

@@ -63,8 +63,6 @@ type run struct {
 
 // Render runs the template. It goes on after a missing value, to ask for the others too.
 func (t *Template) Render(in Input) (Result, error) {
-	renderings <- struct{}{}
-	defer func() { <-renderings }()
 	r := &run{in: in, text: t.text, scratch: map[string]any{}, budget: budget{deadline: time.Now().Add(maxTime)}}
 	r.set = r.bind(t, r.functions())
 	text, err := r.execute(r.set, rootName, nil)

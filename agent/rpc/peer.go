@@ -63,6 +63,15 @@ func PrincipalOf(ctx context.Context) *acl.Principal {
 	return unguarded
 }
 
+// Party returns the name under which a principal takes turns at what callers share. The tasks of a namespace count as
+// one, because a job can have any number of identities.
+func Party(who *acl.Principal) string {
+	if who.Workload != nil {
+		return "tasks of " + who.Workload.Namespace
+	}
+	return "token " + who.ID
+}
+
 type peerCtx struct{}
 
 func withPeer(ctx context.Context, p Peer) context.Context {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	osexec "os/exec"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -18,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/drivers/shim"
 	"github.com/steppe-project/steppe/drivers/shim/session"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -62,29 +64,33 @@ func Inside(task *tasks.Task, spec *entry.Spec, imageUser string) (session.Comma
 	if caps := container.Config().Capabilities; caps != nil && spec.UID == 0 { // root gets the full bounding set, even if the task's user has no capabilities
 		process.Capabilities = (&Granted{Bound: caps.Bounding}).For(true)
 	}
-	return &execCommand{container: container, spec: spec, process: process}, nil
+	return &execCommand{dir: task.State.Dir, container: container, spec: spec, process: process}, nil
 }
 
 // execCommand implements session.Command with a process in the task's container.
 type execCommand struct {
+	dir       string
 	container *libcontainer.Container
 	spec      *entry.Spec
 	process   *libcontainer.Process
 }
 
-// starts serializes the starts of commands, because libcontainer marks all descriptors of this process
-// close-on-exec during each.
-var starts sync.Mutex
+// starts lets one command at a time start in each container, by its directory. A start runs in the container's control
+// group, so it lasts as long as that is starved or frozen, and must not hold up other containers.
+var starts keylock.Set[string]
 
 // started holds the process IDs of the commands that have started and whose Wait has not returned.
 var started sync.Map
 
 func (v *execCommand) run(ctx context.Context) error {
-	if err := ctx.Err(); err != nil {
-		return err
+	if unlock, err := starts.Lock(ctx, v.dir); err == nil {
+		defer unlock()
 	}
-	starts.Lock()
-	defer starts.Unlock()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	runtime.LockOSThread() // for reapFailedStart
+	defer runtime.UnlockOSThread()
 	if err := v.container.Run(v.process); err != nil {
 		reapFailedStart()
 		return v.spec.ExplainError(err)
@@ -95,7 +101,8 @@ func (v *execCommand) run(ctx context.Context) error {
 
 // reapFailedStart kills and reaps the processes that libcontainer leaves as children of this one when a start fails
 // halfway, as it does if the container is killed meanwhile. One of them is inside the container, whose process 1
-// cannot exit while it is a zombie. The caller holds starts.
+// cannot exit while it is a zombie. They are children of the calling thread, which tells them from the processes of
+// other starts that are under way.
 func reapFailedStart() {
 	for again := true; again; { // one may have forked since the list was read
 		again = false
@@ -105,6 +112,9 @@ func reapFailedStart() {
 			}
 			if _, isCommand := started.Load(p.PID); isCommand { // it keeps that name until it executes its program
 				continue
+			}
+			if unix.Waitid(unix.P_PID, p.PID, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|unix.WNOTHREAD, nil) != nil {
+				continue // another thread's child
 			}
 			_ = unix.Kill(p.PID, unix.SIGKILL) // it may have ended
 			_, err := unix.Wait4(p.PID, nil, 0, nil)

@@ -1,4 +1,5 @@
-// Package keylock has a lock for each key. Waiting for one can be cancelled, and a free key costs no memory.
+// Package keylock has locks and pools of slots that many callers share. Waiters take turns, a waiter whose context ends
+// is forgotten, and a key that nobody uses costs no memory.
 package keylock
 
 import (
@@ -6,45 +7,54 @@ import (
 	"sync"
 )
 
-// Set holds the locks. Its zero value is ready for use.
+// Set has a lock for each key. Its zero value is ready for use.
 type Set[Key comparable] struct {
-	mu sync.Mutex
-	// held has a channel for each key that is locked. It is closed on unlocking.
-	held map[Key]chan struct{}
+	mu    sync.Mutex
+	locks map[Key]*lock
 }
 
-// Lock waits until the key is free, or returns the error of ctx.
+type lock struct {
+	held  chan struct{} // a channel serves its blocked senders in order
+	users int           // the holder and the waiters
+}
+
+// Lock waits for the earlier callers with the same key, or returns the error of ctx. A free key is locked even if ctx
+// has ended.
 func (s *Set[Key]) Lock(ctx context.Context, key Key) (unlock func(), err error) {
-	for {
-		other := s.take(key)
-		if other == nil {
-			return func() { s.free(key) }, nil
-		}
-		select {
-		case <-other:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+	l := s.use(key, 1)
+	unlock = func() {
+		<-l.held
+		s.use(key, -1)
+	}
+	select {
+	case l.held <- struct{}{}:
+		return unlock, nil
+	default:
+	}
+	select {
+	case l.held <- struct{}{}:
+		return unlock, nil
+	case <-ctx.Done():
+		s.use(key, -1)
+		return nil, ctx.Err()
 	}
 }
 
-// take locks a key and returns nil, or returns the channel of its holder.
-func (s *Set[Key]) take(key Key) <-chan struct{} {
+// use changes the number of a key's users, and returns its lock.
+func (s *Set[Key]) use(key Key, change int) *lock {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if other := s.held[key]; other != nil {
-		return other
+	if s.locks == nil {
+		s.locks = map[Key]*lock{}
 	}
-	if s.held == nil {
-		s.held = map[Key]chan struct{}{}
+	l := s.locks[key]
+	if l == nil {
+		l = &lock{held: make(chan struct{}, 1)}
+		s.locks[key] = l
 	}
-	s.held[key] = make(chan struct{})
-	return nil
-}
-
-func (s *Set[Key]) free(key Key) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	close(s.held[key])
-	delete(s.held, key)
+	l.users += change
+	if l.users == 0 {
+		delete(s.locks, key)
+	}
+	return l
 }

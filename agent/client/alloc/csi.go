@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/client/attach"
@@ -133,13 +132,12 @@ func (p *startPlan) attachments() *attach.Task {
 // holdSlot returns the function that releases the start slot which the caller holds.
 func (p *startPlan) holdSlot() (release func()) {
 	if p.volumes == nil {
-		return p.r.deps.release
+		return p.release
 	}
-	once := sync.OnceFunc(p.r.deps.release)
-	timer := time.AfterFunc(slotPatience, once)
+	timer := time.AfterFunc(slotPatience, p.release)
 	return func() {
 		timer.Stop()
-		once()
+		p.release()
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/report"
 	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -59,7 +60,8 @@ type Deps struct {
 	Artifacts artifact.Config
 	// MaxKillTimeout is the upper limit of a task's kill_timeout.
 	MaxKillTimeout time.Duration
-	// ParallelStarts is the number of tasks that may be starting at the same time.
+	// ParallelStarts is the number of a namespace's tasks that may be starting at the same time. All namespaces
+	// together may have twice as many.
 	ParallelStarts int
 	// Lease returns the time since the servers last confirmed the node's lease, and the duration of a lease. If it
 	// is nil, the lease never expires.
@@ -104,24 +106,12 @@ type Deps struct {
 	Place  func(allocID, task string, reserved bool) error
 	Logger *slog.Logger
 
-	starts chan struct{} // semaphore of ParallelStarts
+	starts *keylock.Pool // by namespace
 	// assigned is set once the servers have sent this run of the agent its full set of allocations.
 	assigned *atomic.Bool
 	// digestOf returns the image digest that other instances of the same job version use for a task.
 	digestOf func(b build, task string) string
 }
-
-// acquire waits for one of the ParallelStarts slots.
-func (d *Deps) acquire(ctx context.Context) error {
-	select {
-	case d.starts <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (d *Deps) release() { <-d.starts }
 
 const (
 	// startGrace is how long a running StartTask call may go on when the agent shuts down or the task is to stop.

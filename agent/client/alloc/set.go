@@ -14,6 +14,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/attach"
 	"github.com/steppe-project/steppe/agent/client/db"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -39,7 +40,7 @@ type Set struct {
 
 // NewSet makes an empty set.
 func NewSet(deps Deps) *Set {
-	deps.starts = make(chan struct{}, max(deps.ParallelStarts, 1))
+	deps.starts = keylock.NewPool(2 * max(deps.ParallelStarts, 1))
 	deps.assigned = new(atomic.Bool)
 	if deps.Lease == nil {
 		deps.Lease = func() (time.Duration, time.Duration) { return 0, 0 }

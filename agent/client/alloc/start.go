@@ -38,6 +38,7 @@ type startPlan struct {
 	laid     *hook.Build       // see layOut
 	driver   *driverset.Driver
 	config   *plugins.TaskConfig
+	release  func() // frees the start slot
 }
 
 // build is the part of an assignment that a start needs.
@@ -134,7 +135,13 @@ func (p *startPlan) prepare(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	return p.r.deps.acquire(ctx)
+	return p.acquireSlot(ctx)
+}
+
+// acquireSlot waits until the task's namespace may start another task.
+func (p *startPlan) acquireSlot(ctx context.Context) (err error) {
+	p.release, err = p.r.deps.starts.Acquire(ctx, p.assigned.alloc.Namespace)
+	return err
 }
 
 // note adds an event to the task's history.
@@ -198,10 +205,10 @@ func (p *startPlan) layOut(ctx context.Context) (*hook.Build, error) {
 
 // configure builds the driver's configuration, and records on disk that a start is under way.
 func (p *startPlan) configure(ctx context.Context) error {
-	if err := p.r.deps.acquire(ctx); err != nil {
+	if err := p.acquireSlot(ctx); err != nil {
 		return err
 	}
-	defer p.r.deps.release()
+	defer p.release()
 	driver, b, err := p.describe(ctx)
 	if err != nil {
 		return err

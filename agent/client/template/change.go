@@ -26,10 +26,10 @@ func readsVariables(q msg.WatchQuery) bool {
 // the leader's permission, which the argument turn says has been granted; this rolls the change through the group.
 // Without permission, templates are rendered from the previously applied variables and the current services, and the
 // result lists the changes held back.
-func (s *Set) next(b *hook.Build, force, turn bool) *pass {
+func (s *Set) next(ctx context.Context, b *hook.Build, force, turn bool) *pass {
 	s.readValues()
 	defer s.closeUnused()
-	current := s.render(b, force, nil)
+	current := s.render(ctx, b, force, nil)
 	current.newest = current.outputs
 	changed := differences(s.state.Accepted, current.read)
 	if turn || len(changed) == 0 || !current.acts() {
@@ -37,7 +37,7 @@ func (s *Set) next(b *hook.Build, force, turn bool) *pass {
 	}
 	kept := &pass{Set: s, b: b}
 	if s.state.Accepted != nil {
-		kept = s.render(b, force, s.state.Accepted)
+		kept = s.render(ctx, b, force, s.state.Accepted)
 		if sameOutputs(kept.outputs, current.outputs) {
 			return current
 		}

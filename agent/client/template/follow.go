@@ -77,7 +77,10 @@ func splay(list []*model.Template) time.Duration {
 func (s *Set) refresh(ctx context.Context, b *hook.Build, turn bool) *pass {
 	var first, last time.Time
 	for seen := []output(nil); ctx.Err() == nil; {
-		p := s.next(b, false, turn)
+		p := s.next(ctx, b, false, turn)
+		if ctx.Err() != nil { // it may have left templates out
+			break
+		}
 		if p.pending {
 			s.await(ctx, forever)
 			continue

@@ -2,6 +2,7 @@ package template
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +16,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/render"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )
@@ -30,6 +32,9 @@ var (
 	errPending  = errors.New("no server has answered yet")
 	errTooMany  = fmt.Errorf("a task watches at most %d variables and services, and its templates ask for more: keep several items in one variable", maxQueries)
 )
+
+// renderings bounds how many templates use their budgets of time and memory at once, by namespace.
+var renderings = keylock.NewPool(6)
 
 // query is a watched value.
 type query struct {
@@ -85,13 +90,13 @@ func (s *Set) readValues() {
 }
 
 // render renders all templates. If force is true, unchanged files are marked for writing too.
-func (s *Set) render(b *hook.Build, force bool, pinned variables) *pass {
+func (s *Set) render(ctx context.Context, b *hook.Build, force bool, pinned variables) *pass {
 	p := &pass{Set: s, b: b, pinned: pinned, read: variables{}}
 	for i, t := range s.Task.Templates {
 		if t.Once && s.state.Files[i].Sum != "" && !force {
 			continue
 		}
-		if err := p.one(i, t, force); err != nil && p.err == nil {
+		if err := p.one(ctx, i, t, force); err != nil && p.err == nil {
 			p.err = fmt.Errorf("template %s: %w", t.DestPath, err)
 		}
 	}
@@ -122,7 +127,7 @@ func (s *Set) closeUnused() {
 	s.state.Values = remember(s.state.Values, values)
 }
 
-func (p *pass) one(index int, t *model.Template, force bool) error {
+func (p *pass) one(ctx context.Context, index int, t *model.Template, force bool) error {
 	if p.size > maxOutputBytes {
 		return errTooLarge
 	}
@@ -137,6 +142,11 @@ func (p *pass) one(index int, t *model.Template, force bool) error {
 	} else if err != nil {
 		return err
 	}
+	release, err := renderings.Acquire(ctx, p.b.Alloc.Namespace)
+	if err != nil {
+		return err
+	}
+	defer release()
 	p.size += len(f.Source)
 	p.restarts = t.ChangeMode == "restart"
 	in := render.Input{Source: p, Now: f.Now, Strict: t.ErrMissingKey}

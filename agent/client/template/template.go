@@ -186,7 +186,10 @@ func (s *Set) Prepare(ctx context.Context, b *hook.Build, ran bool) error {
 	s.review(b, ran)
 	asked, turn := false, false
 	for late, force := time.Now().Add(patience), policy.RenderTemplates; ctx.Err() == nil; {
-		p := s.next(b, force, turn)
+		p := s.next(ctx, b, force, turn)
+		if ctx.Err() != nil { // it may have left templates out
+			break
+		}
 		if p.pending && time.Now().Before(late) {
 			s.await(ctx, time.Until(late))
 			continue

@@ -5,14 +5,16 @@ import (
 	"sync"
 	"time"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
 )
 
 const (
 	// viewIdleTime is how long an unused view of the fleet is kept. The view pins an old snapshot in memory.
 	viewIdleTime = time.Minute
-	// maxWorlds bounds concurrent forecasts, because each takes a core.
+	// maxWorlds bounds a caller's concurrent forecasts, because each takes a core. There is one more for other callers.
 	maxWorlds = 2
 )
 
@@ -20,7 +22,7 @@ const (
 // state, so consecutive questions share one. It is safe for concurrent use.
 type Source struct {
 	store *state.Store
-	room  chan struct{}
+	room  *keylock.Pool
 
 	mu    sync.Mutex
 	view  *fleet.View
@@ -30,7 +32,7 @@ type Source struct {
 
 // NewSource makes a source.
 func NewSource(store *state.Store) *Source {
-	return &Source{store: store, room: make(chan struct{}, maxWorlds)}
+	return &Source{store: store, room: keylock.NewPool(maxWorlds + 1)}
 }
 
 // Basis returns the current state with its fleet.
@@ -69,14 +71,9 @@ func (s *Source) Close() {
 	s.drop(0)
 }
 
-// Enter waits until fewer than maxWorlds forecasts are running. Call the returned function when the forecast is done.
+// Enter waits for the caller's turn to make a forecast. Call the returned function when the forecast is done.
 func (s *Source) Enter(ctx context.Context) (leave func(), err error) {
-	select {
-	case s.room <- struct{}{}:
-		return func() { <-s.room }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return s.room.Acquire(ctx, rpc.Party(rpc.PrincipalOf(ctx)))
 }
 
 // World forks the current state, with its clock set to now. The caller must close it.

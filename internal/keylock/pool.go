@@ -1,0 +1,126 @@
+package keylock
+
+import (
+	"container/list"
+	"context"
+	"slices"
+	"sync"
+)
+
+// Pool shares slots between parties, such as namespaces or tokens. A party gets a slot only while it holds fewer than
+// are free. So it has at most half of them, rounded up, and leaves room for others however long it keeps its own.
+// Parties that wait are served in turns, and the waiters of one party in order.
+type Pool struct {
+	mu      sync.Mutex
+	free    int
+	held    map[string]int
+	waiters map[string]*list.List // of channels, which are closed to grant a slot
+	turns   []string              // the keys of waiters, the next to be served first
+}
+
+// NewPool returns a pool with a number of slots.
+func NewPool(slots int) *Pool {
+	return &Pool{free: slots, held: map[string]int{}, waiters: map[string]*list.List{}}
+}
+
+// TryAcquire takes a slot if the party can have one now. Further calls of release do nothing.
+func (p *Pool) TryAcquire(party string) (release func(), ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.take(party) {
+		return nil, false
+	}
+	return p.releaser(party), true
+}
+
+// Acquire waits for a slot, or returns the error of ctx. Further calls of release do nothing.
+func (p *Pool) Acquire(ctx context.Context, party string) (release func(), err error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.take(party) {
+		return p.releaser(party), nil
+	}
+	if p.waiters[party] == nil {
+		p.waiters[party] = list.New()
+		p.turns = append(p.turns, party)
+	}
+	granted := make(chan struct{})
+	waiter := p.waiters[party].PushBack(granted)
+
+	p.mu.Unlock()
+	select {
+	case <-granted:
+	case <-ctx.Done():
+	}
+	p.mu.Lock()
+
+	if ctx.Err() == nil {
+		return p.releaser(party), nil
+	}
+	select {
+	case <-granted:
+		p.giveBack(party)
+	default:
+		p.dequeue(party, waiter)
+	}
+	return nil, ctx.Err()
+}
+
+func (p *Pool) releaser(party string) func() {
+	return sync.OnceFunc(func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.giveBack(party)
+	})
+}
+
+func (p *Pool) hasRoom(party string) bool { return p.held[party] < p.free }
+
+// take overtakes nobody, because giveBack leaves no waiter that there is room for.
+func (p *Pool) take(party string) bool {
+	if !p.hasRoom(party) {
+		return false
+	}
+	p.held[party]++
+	p.free--
+	return true
+}
+
+func (p *Pool) giveBack(party string) {
+	p.free++
+	p.held[party]--
+	if p.held[party] == 0 {
+		delete(p.held, party)
+	}
+	p.endTurn(party)
+	for {
+		i := slices.IndexFunc(p.turns, p.hasRoom)
+		if i < 0 {
+			return
+		}
+		next := p.turns[i]
+		waiter := p.waiters[next].Front()
+		p.take(next)
+		close(waiter.Value.(chan struct{}))
+		p.dequeue(next, waiter)
+		p.endTurn(next)
+	}
+}
+
+// endTurn puts a party behind all others that wait.
+func (p *Pool) endTurn(party string) {
+	if i := slices.Index(p.turns, party); i >= 0 {
+		p.turns = append(slices.Delete(p.turns, i, i+1), party)
+	}
+}
+
+func (p *Pool) dequeue(party string, waiter *list.Element) {
+	p.waiters[party].Remove(waiter)
+	if p.waiters[party].Len() == 0 {
+		delete(p.waiters, party)
+		p.turns = slices.DeleteFunc(p.turns, func(other string) bool { return other == party })
+	}
+}
