@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -122,6 +123,43 @@ func TestForeignOrigin(t *testing.T) {
 	for _, path := range []string{"/v1/client/gc", "/v1/client/allocation/a/gc"} {
 		if w := ask(New(Config{Logger: slog.New(slog.DiscardHandler)}), "GET", path, http.Header{"Sec-Fetch-Site": {"cross-site"}}); w.Code != 403 {
 			t.Errorf("%s: %d", path, w.Code)
+		}
+	}
+}
+
+func TestReboundNameReadsNothing(t *testing.T) {
+	const browser = "User-Agent=Mozilla/5.0 Accept-Language=en Connection=keep-alive"
+	s := echoing(map[string]string{"access-control-allow-origin": "http://trusted.test"})
+	s.cfg.Kubernetes = http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	for _, c := range []struct {
+		name, listener, host, headers string
+		want                          int
+	}{
+		{"a page", "127.0.0.1", "page.test:4646", browser, 403},
+		{"a page in the LAN", "10.0.0.1", "page.test:4646", browser, 403},
+		{"a page that poses as a program", "10.0.0.1", "page.test", "User-Agent=curl Accept-Language=", 403},
+		{"a page that poses as a proxy", "10.0.0.1", "page.test", browser + " X-Forwarded-For=10.0.0.2 X-Forwarded-Proto=https", 403},
+		{"a page's websocket", "10.0.0.1", "page.test", "Upgrade=websocket Origin=http://page.test", 403},
+		{"a neighbour's name for loopback", "127.0.0.1", "page.local", browser, 403},
+		{"the console by address", "10.0.0.1", "10.0.0.1:4646", browser, 200},
+		{"the console by a private name", "10.0.0.1", "agent.internal:4646", browser, 200},
+		{"the console by a trusted name", "10.0.0.1", "trusted.test", browser, 200},
+		{"a program", "127.0.0.1", "agent.test", "User-Agent=Go-http-client/1.1", 200},
+		{"PowerShell", "127.0.0.1", "agent.test", "User-Agent=Mozilla/5.0,PowerShell/7", 200},
+		{"a proxy with TLS, steppe ui or Node.js", "127.0.0.1", "agent.test", browser + " Sec-Fetch-Mode=cors", 200},
+		{"a proxy without TLS", "127.0.0.1", "agent.test", browser + " Connection=close X-Forwarded-For=10.0.0.2", 200},
+	} {
+		for _, path := range []string{"/v1/job/a", "/api/v1/secrets"} {
+			ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(c.listener)})
+			r, w := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.host+path, nil), httptest.NewRecorder()
+			for header := range strings.FieldsSeq(c.headers) {
+				name, value, _ := strings.Cut(header, "=")
+				r.Header.Set(name, value)
+			}
+			s.Handler().ServeHTTP(w, r)
+			if w.Code != c.want {
+				t.Errorf("%s, %s: status %d, want %d", c.name, path, w.Code, c.want)
+			}
 		}
 	}
 }

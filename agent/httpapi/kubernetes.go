@@ -41,6 +41,9 @@ func (s *Server) serveKubernetes(w http.ResponseWriter, r *http.Request) {
 
 // admitKubernetes checks a request's origin, its rate and a task's token, and reads its body into memory.
 func (q *request) admitKubernetes() error {
+	if err := q.checkHost(); err != nil {
+		return err
+	}
 	reads := q.r.Method == http.MethodGet || q.r.Method == http.MethodHead
 	upgrades := q.r.Header.Get("Upgrade") != ""
 	if !reads || upgrades {

@@ -5,9 +5,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
 )
 
 // checkOrigin refuses a request that a browser sends for a page of another origin. Any page
@@ -21,30 +24,94 @@ func (q *request) checkOrigin() error {
 	}
 	write := *q.r
 	write.Method = http.MethodPost // net/http lets every GET pass, but websockets and gc write by GET
-	if http.NewCrossOriginProtection().Check(&write) == nil && !q.mayBeRebound(origin) {
+	if http.NewCrossOriginProtection().Check(&write) == nil {
 		return nil
 	}
 	return model.Errorf(model.CodeDenied, "a web page of %s may not write to this agent: to trust that origin, "+
 		"name it as Access-Control-Allow-Origin in the agent's http_api_response_headers", cmp.Or(origin, "another origin"))
 }
 
-// mayBeRebound reports whether a page may have pointed its own name at loopback (DNS rebinding), which makes it look
-// like the agent's origin. That works only without TLS, and gains such a page nothing where a token is needed.
-func (q *request) mayBeRebound(origin string) bool {
+// checkHost refuses a page that may have pointed its own name at this agent (DNS rebinding). The browser then takes the
+// agent for the page's origin, and lets the page read and write.
+func (q *request) checkHost() error {
 	local, _ := q.r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	page, err := url.Parse(origin)
-	if local == nil || !local.IP.IsLoopback() || err != nil || page.Scheme != "http" {
+	if local == nil || !fromPlainPage(q.r) {
+		return nil
+	}
+	name := hostName("//" + q.r.Host)
+	trusted := q.w.Header().Get("Access-Control-Allow-Origin")
+	if isLocalName(name, local.IP) || name == hostName(trusted) || trusted != "" && trusted == q.r.Header.Get("Origin") {
+		return nil
+	}
+	// A proxy chooses the names that it serves. But it may serve any, so that is not enough for a write on loopback.
+	if isProxied(q.r) && (q.r.Header.Get("Origin") == "" || !local.IP.IsLoopback()) || q.restsOnLogin() {
+		return nil
+	}
+	return model.Errorf(model.CodeDenied, "a browser without a token may not use this agent as http://%s, since a foreign page could own that name: "+
+		"use its IP address or https, or name that origin as Access-Control-Allow-Origin in the agent's http_api_response_headers", q.r.Host)
+}
+
+// fromPlainPage reports whether a browser may have sent a request for a page without TLS. Only such a page can be rebound.
+func fromPlainPage(r *http.Request) bool {
+	page, program := cmp.Or(r.Header.Get("Origin"), r.Referer()), r.UserAgent()
+	switch {
+	case r.TLS != nil, strings.HasPrefix(page, "https://"):
+		return false
+	case page != "":
+		return true
+	case r.Header.Get("Sec-Fetch-Mode") != "": // browsers send it only to https and localhost, and no page can set it
+		return false
+	case r.Header.Get("Upgrade") != "": // a page's websocket has an origin
 		return false
 	}
-	name := page.Hostname()
-	if name == "localhost" || strings.HasSuffix(name, ".localhost") || net.ParseIP(name) != nil {
-		return false
+	// A page may change the values of these two headers, but cannot remove them.
+	_, hasLanguage := r.Header["Accept-Language"]
+	return hasLanguage || strings.HasPrefix(program, "Mozilla/") && !strings.Contains(program, "PowerShell")
+}
+
+// isProxied reports whether a request comes from a reverse proxy. A page can forge a proxy's headers, but not the
+// Connection header of its browser, which proxies do not pass on.
+func isProxied(r *http.Request) bool {
+	forwarded := cmp.Or(r.Header.Get("X-Forwarded-For"), r.Header.Get("Forwarded"), r.Header.Get("X-Real-Ip"))
+	return forwarded != "" && !strings.EqualFold(r.Header.Get("Connection"), "keep-alive")
+}
+
+func hostName(address string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		return address
 	}
+	return strings.ToLower(strings.TrimSuffix(u.Hostname(), "."))
+}
+
+// isLocalName reports whether a name is out of the reach of those who cannot connect to an address anyway.
+func isLocalName(name string, address net.IP) bool {
+	top := name[strings.LastIndexByte(name, '.')+1:]
+	machine, _ := os.Hostname() // without one, the other rules remain
+	if top == "localhost" || net.ParseIP(name) != nil || strings.EqualFold(name, machine) {
+		return true
+	}
+	// The public DNS has none of these, but a neighbour in the network can answer for them.
+	private := top == name || strings.HasSuffix(name, ".home.arpa") || slices.Contains([]string{"local", "internal", "lan", "consul"}, top)
+	return private && !address.IsLoopback()
+}
+
+// restsOnLogin reports whether a request has a token, which no foreign page has, or is a step of a login.
+func (q *request) restsOnLogin() bool {
 	if q.s.cfg.Guard == nil {
+		return false
+	}
+	if who, err := q.s.cfg.Guard.Resolve(q.r.Context(), q.token()); err == nil && who.Kind != acl.KindAnonymous {
 		return true
 	}
 	anybody, err := q.s.cfg.Guard.Resolve(q.r.Context(), "")
-	return err != nil || anybody.Management
+	if err != nil || anybody.Management {
+		return false
+	}
+	if q.r.Header.Get("Upgrade") != "" { // the token comes in the first message
+		return len(anybody.Rules) == 0
+	}
+	return strings.HasPrefix(q.r.URL.Path, "/v1/acl/") && q.r.URL.Path != "/v1/acl/bootstrap"
 }
 
 // writes wraps a GET handler that changes something, so that the origin check for writes applies to it.

@@ -44,6 +44,9 @@ type request struct {
 
 func (q *request) run(h Handler) (any, error) {
 	defer q.releaseLargeBody()
+	if err := q.checkHost(); err != nil {
+		return nil, err
+	}
 	if q.r.Method != http.MethodGet && q.r.Method != http.MethodHead {
 		if err := q.checkOrigin(); err != nil {
 			return nil, err

@@ -6,7 +6,7 @@
 // Invariants:
 //   - every route is in Server.table, with its methods and its documentation line, but for those of Kubernetes;
 //   - an error's code becomes a status and a header in one place (writeError);
-//   - a web page of another origin writes nothing (checkOrigin);
+//   - a web page of another origin reads and writes nothing (checkOrigin, checkHost);
 //   - a body is bounded before it is read, a slow reader by a write deadline.
 package httpapi
 
@@ -150,6 +150,8 @@ func (s *Server) Handler() http.Handler { return s.handler }
 
 func (s *Server) headers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// Otherwise a foreign page could include a task's file or log as a script or an image.
+		w.Header().Set("Cross-Origin-Resource-Policy", "same-origin")
 		for k, v := range s.cfg.Headers {
 			w.Header().Set(k, v)
 		}
