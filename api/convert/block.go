@@ -19,6 +19,7 @@ type Block struct {
 	// A recent block was added after version 0.1, and is left out of Earlier's output. A former block was written
 	// only by version 0.1, and appears only there.
 	recent, former bool
+	meter          func(bytes int) // may be nil
 }
 
 // attribute is a name with its current expression (text) and the one that version 0.1 wrote (earlier). Either may
@@ -28,18 +29,31 @@ type attribute struct{ name, text, earlier string }
 // NewJob begins a job file.
 func NewJob(id string) *Block { return new(Block).Add("job", id) }
 
+// Metered has meter called with the size of all that is added to the block, or to its later children.
+func (b *Block) Metered(meter func(bytes int)) *Block {
+	b.meter = meter
+	return b
+}
+
+func (b *Block) count(bytes int) {
+	if b.meter != nil {
+		b.meter(bytes)
+	}
+}
+
 // Add appends a block.
 func (b *Block) Add(name string, label ...string) *Block {
 	for _, l := range label {
 		name += " " + quote(l)
 	}
-	b.blocks = append(b.blocks, &Block{head: name})
+	b.count(len(name))
+	b.blocks = append(b.blocks, &Block{head: name, meter: b.meter})
 	return b.blocks[len(b.blocks)-1]
 }
 
 // AddBefore inserts a new block in front of next, which is a child of b.
 func (b *Block) AddBefore(next *Block, name string, label ...string) *Block {
-	added := new(Block).Add(name, label...)
+	added := new(Block).Metered(b.meter).Add(name, label...)
 	b.blocks = slices.Insert(b.blocks, slices.Index(b.blocks, next), added)
 	return added
 }
@@ -85,6 +99,7 @@ func (b *Block) set(a attribute) *Block {
 	if a.text == "" && a.earlier == "" {
 		return b
 	}
+	b.count(len(a.text))
 	if i := slices.IndexFunc(b.attributes, func(o attribute) bool { return o.name == a.name }); i >= 0 {
 		b.attributes[i] = a
 	} else {

@@ -193,7 +193,7 @@ func (c *converter) readRecord(v *model.Variable) *document {
 	d.stray = fmt.Sprintf("; to forget the object: steppe var purge -namespace %s %s", v.Namespace, v.Path)
 	d.stored = []byte(v.Items[kube.RecordManifest])
 	d.waits, d.isManaged = v.Items[RecordWaiting] != "", v.Items[RecordManaged] != ""
-	manifest, err := readJSON(d.stored)
+	manifest, err := c.readStored(v, d.stored)
 	err = cmp.Or(err, json.Unmarshal([]byte(cmp.Or(v.Items[recordPorts], "{}")), &d.exposed))
 	if cmp.Or(err, json.Unmarshal([]byte(cmp.Or(v.Items[recordLabels], "null")), &d.keptLabels)) != nil {
 		d.fail(0, "the variable is not the record of an applied object")

@@ -85,7 +85,9 @@ func (d *document) note(line int, v convert.Verdict, format string, args ...any)
 	n := convert.Note{Place: d.place, Verdict: v, Text: fmt.Sprintf(format, args...)}
 	n.Line = cmp.Or(line, n.Line)
 	d.lacking = d.lacking || v == refused
+	d.spend(0)
 	if !d.all.noted[n] {
+		d.spend(itemCost + len(n.Text))
 		d.all.noted[n] = true
 		d.all.result.Notes = append(d.all.result.Notes, n)
 	}
@@ -146,6 +148,7 @@ func (d *document) decode(n *yaml.Node, key string, v reflect.Value) {
 		}
 		v.Set(reflect.ValueOf(m))
 	case v.Kind() == reflect.Slice && d.is(n, key, yaml.SequenceNode) && len(n.Content) > 0:
+		d.spend(len(n.Content) * int(v.Type().Elem().Size()))
 		v.Set(reflect.MakeSlice(v.Type(), len(n.Content), len(n.Content)))
 		for i, item := range n.Content {
 			d.decode(item, "an item of "+key, v.Index(i))

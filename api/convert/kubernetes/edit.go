@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -90,9 +91,18 @@ func (c editedCluster) Pruned(_, path string) bool {
 
 // Convert converts the namespace's objects, which o names, before and after the edit.
 func (e *Edit) Convert(o convert.Options) (*Edited, error) {
+	return e.ConvertContext(context.Background(), o)
+}
+
+// ConvertContext is like Convert, but gives up with a refusal when ctx ends.
+func (e *Edit) ConvertContext(ctx context.Context, o convert.Options) (*Edited, error) {
+	if refusals := e.measure(); refusals != nil {
+		return &Edited{Refusals: refusals}, nil
+	}
 	cluster := editedCluster{e}
 	before, after := newConverter(o, cluster), newConverter(o, cluster)
 	before.editing, after.editing, after.pruned = true, true, cluster.Pruned
+	after.parsed = before.parsed
 	source := &jsonDocument{}
 	if e.Manifest != nil {
 		var err error
@@ -108,11 +118,11 @@ func (e *Edit) Convert(o convert.Options) (*Edited, error) {
 	if last := before.named[identity{e.Kind, o.Namespace, e.Name}]; last != nil && edited != nil {
 		edited.inherit(last, e.SamePods)
 	}
-	if before.run() != nil { // a stored object that is no longer valid can still be changed or deleted
+	if before.runWithin(ctx) != nil { // a stored object that is no longer valid can still be changed or deleted
 		before = newConverter(o, cluster)
 	}
 	out := &Edited{}
-	if after.run() != nil {
+	if after.runWithin(ctx) != nil {
 		out.Refusals = []FieldNote{e.fieldNote(source, after.failure)}
 		return out, nil
 	}

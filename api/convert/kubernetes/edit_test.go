@@ -1,7 +1,9 @@
 package kubernetes
 
 import (
+	"context"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -59,5 +61,45 @@ func TestEditsGiveTheJobsOfFiles(t *testing.T) {
 			}
 			slices.Reverse(documents)
 		}
+	}
+}
+
+func TestAnEditHasABudget(t *testing.T) {
+	many := func(n int, item string) string {
+		items := make([]string, n)
+		for i := range items {
+			items[i] = strings.ReplaceAll(item, "#", fmt.Sprint(i))
+		}
+		return strings.Join(items, ",")
+	}
+	store := kube.Object{Key: kube.Key{Namespace: "default", Kind: "ConfigMap", Name: "keys"}}
+	store.Manifest = []byte(`{"kind":"ConfigMap","metadata":{"name":"keys"},"data":{` + many(2000, `"k#":""`) + `}}`)
+	refusals := func(ctx context.Context, containers string) string {
+		pod := `{"kind":"Pod","metadata":{"name":"p"},"spec":{"volumes":[{"name":"v","configMap":{"name":"keys"}}],"containers":[` + containers + `]}}`
+		edit := &Edit{Records: []*model.Variable{store.Record()}, Kind: "Pod", Name: "p", Manifest: []byte(pod)}
+		out, err := edit.ConvertContext(ctx, convert.Options{Namespace: "default"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprint(out.Refusals)
+	}
+	const head, mounts = `{"name":"c#","image":"i",`, `"volumeMounts":[{"name":"v","mountPath":"/v"}]}`
+	long := `"env":[{"name":"X","value":"` + strings.Repeat("x", 100_000) + `"}],`
+	for name, c := range map[string]struct{ containers, want string }{
+		"one mount": {many(1, head+mounts), "[]"},
+		"mounts":    {many(500, head+mounts), "expands"},
+		"envFrom":   {many(1, head) + `"envFrom":[` + many(500, `{"prefix":"p#","configMapRef":{"name":"keys"}}`) + `]}`, "expands"},
+		"arguments": {many(1, head) + long + `"args":[` + many(1000, `"$(X)"`) + `]}`, "expands"},
+		"a probe":   {many(1, head) + long + `"readinessProbe":{"exec":{"command":["sh","` + many(1000, "$(X)") + `"]}}}`, "expands"},
+		"values":    {many(1, head) + `"args":[` + strings.Repeat("1,", maxInputValues) + `1]}`, "the limits are"},
+	} {
+		if got := refusals(t.Context(), c.containers); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got the refusals %s, want %q", name, got, c.want)
+		}
+	}
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	if got := refusals(gone, many(1, head+mounts)); !strings.Contains(got, "too long") {
+		t.Errorf("after its caller has gone: got the refusals %s, want it to give up", got)
 	}
 }

@@ -107,6 +107,7 @@ func (t *task) lookup(line int) func(string) value {
 			t.note(line, refused, "$(%s) may come from an envFrom that is not in these files: add that object, or name the key in env with valueFrom", name)
 		}
 		for _, p := range t.env[name] {
+			t.spend(itemCost + len(p.text) + len(p.call))
 			if size += 16 + len(p.text); size > maxExpansion || t.all.err != nil {
 				t.fail(line, "$(%s) makes the value longer than %d KiB", name, maxExpansion>>10)
 				return nil
@@ -200,6 +201,7 @@ func (t *task) envFrom(from envSource) {
 			continue // Kubernetes leaves binaryData out too
 		}
 		if v := t.envItem(s, keyRef{*ref, key}); v != nil {
+			t.spend(itemCost + len(from.Prefix))
 			t.env[from.Prefix+key] = v
 			t.overridable[from.Prefix+key] = len(t.unlisted)
 		}
@@ -234,6 +236,7 @@ func (t *task) writeEnv() {
 	lines := make([][]string, len(t.unlisted)+1)
 	for _, name := range keys(t.env) {
 		v := t.env[name]
+		t.spend(len(v[0].text))
 		if !v.rendered() && t.unlisted == nil {
 			env[name] = v.text(convert.Literal)
 			continue
@@ -304,6 +307,7 @@ func (t *task) downward(from downward) value {
 	case "":
 		var lines []string
 		for _, key := range keys(all) {
+			t.spend(itemCost + len(key) + len(all[key]))
 			lines = append(lines, fmt.Sprintf("%s=%q", key, all[key]))
 		}
 		return plain(strings.Join(lines, "\n"))

@@ -42,6 +42,8 @@ type converter struct {
 	cluster    Cluster // may be nil
 	editing    bool    // it converts an Edit
 	pruned     func(namespace, path string) bool
+	budget     *budget // nil for none
+	parsed     map[*model.Variable]*jsonDocument
 	files      []string
 	result     convert.Result
 	err        error
@@ -70,6 +72,7 @@ type document struct {
 	claim           *claim // of a PersistentVolumeClaim
 	stray           string // its first unknown field, which often explains a later error
 	mistyped        bool   // it has an unknown field
+	spent           int    // of the budget
 
 	earlier  bool                // it was applied earlier, and comes from a record
 	age      int                 // higher for older records; 0 for new objects
@@ -111,7 +114,7 @@ func newConverter(o convert.Options, cluster Cluster) *converter {
 		cluster: cluster, pruned: func(_, _ string) bool { return false },
 		options: o, noted: map[convert.Note]bool{}, fields: map[reflect.Type]map[string]reflect.StructField{}, named: map[identity]*document{},
 		stores: map[identity]*store{}, services: map[identity]*service{}, jobs: map[identity]bool{}, published: map[int]bool{}, routeSet: newRouteSet(),
-		classes: map[string]*storageClass{},
+		classes: map[string]*storageClass{}, parsed: map[*model.Variable]*jsonDocument{},
 	}
 }
 
@@ -312,6 +315,7 @@ func (d *document) dropMetadata(m metadata, labelsToo bool) {
 
 // matches reports whether a selector matches a pod with these labels. A nil selector matches nothing.
 func (d *document) matches(s *selector, has labels) bool {
+	d.spend(0)
 	if s == nil {
 		return false
 	}

@@ -141,6 +141,7 @@ func (d *document) allow(direction policy.Direction, peers []policyPeer, ports [
 		if direction == policy.Outbound {
 			listeners = others
 		}
+		d.spend(itemCost * len(ports))
 		var texts []string
 		for _, port := range ports {
 			if text := d.portText(port, listeners); text != "" {

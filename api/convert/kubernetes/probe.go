@@ -52,8 +52,15 @@ func (w *workload) probe(service *convert.Block, e endpoint, c container, name s
 	switch {
 	case p.Exec != nil && len(p.Exec.Command) > 0:
 		var args []string
+		lookup := func(name string) value {
+			v := c.written(name)
+			for _, p := range v {
+				w.spend(len(p.text))
+			}
+			return v
+		}
 		for _, arg := range p.Exec.Command[1:] {
-			args = append(args, expand(arg, c.written).text(convert.Literal))
+			args = append(args, expand(arg, lookup).text(convert.Literal))
 		}
 		b.Set("type", "script").Set("command", convert.Literal(p.Exec.Command[0])).Set("args", args)
 		service.Set("meta", literals(e.labels, labels{"steppe.warnings": "critical"})) // exit code 1 is a failure

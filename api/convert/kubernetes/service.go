@@ -202,12 +202,14 @@ func (w *workload) nodePortsOf(e endpoint) (ports []int) {
 
 func (w *workload) open(p hostPort) {
 	if !slices.Contains(w.ports, p) {
+		w.spend(itemCost)
 		w.ports = append(w.ports, p)
 	}
 }
 
 func (w *workload) announce(e endpoint) {
 	if !slices.Contains(w.endpoints, e) {
+		w.spend(itemCost)
 		w.endpoints = append(w.endpoints, e)
 	}
 }

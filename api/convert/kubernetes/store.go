@@ -94,6 +94,7 @@ func (d *document) variable(s *store) map[string]string {
 	if d.all.cluster == nil || d.all.pruned(d.namespace, s.path()) {
 		return nil
 	}
+	d.spend(0)
 	return d.all.cluster.Items(d.namespace, s.path())
 }
 
@@ -111,6 +112,7 @@ func (d *document) lacks(s *store, ref reference, key string) {
 // item returns the value of a key; nil if the object does not have it.
 func (d *document) item(s *store, ref reference, key string) value {
 	path := s.path() + "/" + key
+	d.spend(len(path))
 	p := part{call: fmt.Sprintf("key %q", path)}
 	switch _, has := s.items[key]; {
 	case !storeKey.MatchString(key):

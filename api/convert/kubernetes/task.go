@@ -155,6 +155,7 @@ func (t *task) names() {
 	}
 	for _, alias := range t.pod.HostAliases {
 		for _, name := range alias.Hostnames {
+			t.spend(len(alias.IP))
 			hosts = append(hosts, convert.Setting(name+":"+alias.IP))
 		}
 	}

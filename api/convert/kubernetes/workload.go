@@ -116,6 +116,7 @@ func (w *workload) account() string {
 }
 
 func (w *workload) containers() []container {
+	w.spend(0)
 	return slices.Concat(w.pod.InitContainers, w.pod.Containers)
 }
 
@@ -149,7 +150,7 @@ func literals(all ...labels) labels {
 }
 
 func (w *workload) write() {
-	job := convert.NewJob(w.id)
+	job := convert.NewJob(w.id).Metered(func(bytes int) { w.spend(itemCost + bytes) })
 	if w.namespace != model.DefaultNamespace || w.Metadata.Namespace != "" {
 		job.Set("namespace", w.namespace)
 	}

@@ -1,0 +1,88 @@
+package kubernetes
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+)
+
+// An Edit is converted inside a server, so it has a budget. Files are converted in a process that has limits as a whole.
+const (
+	// maxObjectCost and maxTotalCost bound, roughly in bytes, what is made of one object and of all.
+	maxObjectCost = 8 << 20
+	maxTotalCost  = 32 << 20
+	// itemCost is what a small structure costs beside its text.
+	itemCost = 64
+	// maxInputValues and maxInputBytes bound the JSON of the objects that are converted together.
+	maxInputValues = 300_000
+	maxInputBytes  = 32 << 20
+)
+
+// budget is what one conversion has used.
+type budget struct {
+	ctx   context.Context
+	spent int
+}
+
+// overBudget is the panic with which spend leaves the converter's nested loops.
+type overBudget struct{}
+
+// spend counts memory that an object's conversion needs. It ends a conversion that is too large, or whose context has ended.
+func (d *document) spend(cost int) {
+	b := d.all.budget
+	if b == nil {
+		return
+	}
+	d.spent += cost
+	b.spent += cost
+	switch {
+	case d.spent > maxObjectCost:
+		d.fail(0, "it expands to more than %d MiB: use fewer containers, mounted keys, variables or ports", maxObjectCost>>20)
+	case b.spent > maxTotalCost:
+		d.fail(0, "the namespace's objects expand to more than %d MiB: delete some, or use more namespaces", maxTotalCost>>20)
+	case b.ctx.Err() != nil:
+		d.fail(0, "the namespace's objects take too long to convert: delete some, or use more namespaces")
+	default:
+		return
+	}
+	panic(overBudget{})
+}
+
+// runWithin is run with a budget.
+func (c *converter) runWithin(ctx context.Context) (err error) {
+	c.budget = &budget{ctx: ctx}
+	defer func() {
+		c.budget = nil
+		if cause := recover(); cause != nil && cause != (overBudget{}) {
+			panic(cause)
+		}
+		err = c.err
+	}()
+	return c.run()
+}
+
+// measure refuses an edit whose objects are too large to be read.
+func (e *Edit) measure() []FieldNote {
+	size, values := len(e.Manifest), model.CountJSON(e.Manifest).Values
+	for _, v := range e.Records {
+		if v.Path != kube.RecordPath(e.Kind, e.Name) {
+			size += len(v.Items[kube.RecordManifest])
+			values += model.CountJSON([]byte(v.Items[kube.RecordManifest])).Values
+		}
+	}
+	if size <= maxInputBytes && values <= maxInputValues {
+		return nil
+	}
+	return []FieldNote{{Text: fmt.Sprintf("the namespace's workloads and the objects that go with them have %d values in %d MiB, and the limits are %d and %d MiB: "+
+		"delete some, or use more namespaces", values, size>>20, maxInputValues, maxInputBytes>>20)}}
+}
+
+// readStored parses a record's manifest, once for both conversions of an Edit.
+func (c *converter) readStored(v *model.Variable, manifest []byte) (_ *jsonDocument, err error) {
+	if c.parsed[v] == nil {
+		c.parsed[v], err = readJSON(manifest)
+	}
+	return c.parsed[v], err
+}
