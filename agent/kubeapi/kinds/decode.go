@@ -2,12 +2,15 @@ package kinds
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"mime"
 	"net/http"
+	"reflect"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -20,6 +23,13 @@ import (
 
 // maxFindings bounds the unknown fields and the causes that one answer names.
 const maxFindings = 100
+
+const (
+	// maxProtobufFields bounds the strings and messages of a body. One of two bytes may stand for a structure of hundreds.
+	maxProtobufFields = 100_000
+	// protobufLevels is more than any kind has.
+	protobufLevels = 32
+)
 
 func badRequest(format string, args ...any) error {
 	return apierrors.NewBadRequest(fmt.Sprintf(format, args...))
@@ -78,9 +88,12 @@ func (r *Resource) decodeJSON(body []byte) (o Object, strict []string, err error
 		return nil, nil, err
 	}
 	var head metav1.PartialObjectMetadata
+	if err := cmp.Or(tree.Measure(object, r.goType()), tree.Measure(object["metadata"], reflect.TypeOf(head.ObjectMeta))); err != nil {
+		return nil, nil, err
+	}
 	unknown, err := kjson.UnmarshalStrict(tree.Encode(tree.Only(object, "apiVersion", "kind", "metadata")), &head)
 	if err == nil {
-		err = errors.Join(r.checkKind(head.TypeMeta), tree.Measure(object, r.goType()))
+		err = r.checkKind(head.TypeMeta)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -128,7 +141,16 @@ func (r *Resource) decodeProtobuf(body []byte) (Object, error) {
 	if err := r.checkKind(metav1.TypeMeta{APIVersion: envelope.APIVersion, Kind: envelope.Kind}); err != nil {
 		return nil, err
 	}
-	if !r.is("ConfigMap") && !r.is("Secret") && hasHugeQuantity(envelope.Raw) {
+	levels, limit := protobufLevels, maxProtobufFields
+	hasValues := r.is("ConfigMap") || r.is("Secret")
+	if hasValues {
+		levels = 2 // a value may itself be protobuf
+		limit *= 3 // an entry has a key and a value
+	}
+	if countFields(envelope.Raw, levels) > limit {
+		return nil, fmt.Errorf("it has more than %d fields: send JSON", limit)
+	}
+	if !hasValues && hasHugeQuantity(envelope.Raw) {
 		return nil, errors.New("a quantity has too many digits; if that is no quantity, send JSON")
 	}
 	o := r.New()
@@ -136,6 +158,43 @@ func (r *Resource) decodeProtobuf(body []byte) (Object, error) {
 		return nil, err
 	}
 	return o, tree.Measure(tree.Of(o), r.goType())
+}
+
+// countFields counts the strings and messages in a message. It takes each for a message, and is at least as lenient as
+// the decoder, so it may count too many but never too few.
+func countFields(message []byte, levels int) (n int) {
+	varint := func() (value uint64) {
+		for shift, more := 0, true; more && len(message) > 0; shift += 7 {
+			value |= uint64(message[0]&0x7f) << shift
+			more, message = message[0] >= 0x80, message[1:]
+		}
+		return value
+	}
+	for levels > 0 && len(message) > 0 {
+		var size uint64
+		kind := protowire.Type(varint() & 7)
+		switch kind {
+		case protowire.VarintType:
+			varint()
+		case protowire.Fixed32Type:
+			size = 4
+		case protowire.Fixed64Type:
+			size = 8
+		case protowire.BytesType:
+			size = varint()
+		case protowire.StartGroupType, protowire.EndGroupType:
+		default:
+			return n
+		}
+		if size > uint64(len(message)) {
+			return n
+		}
+		if kind == protowire.BytesType {
+			n += 1 + countFields(message[:size], levels-1)
+		}
+		message = message[size:]
+	}
+	return n
 }
 
 // hasHugeQuantity looks at everything that could be a quantity, which is a message whose only field is a string.

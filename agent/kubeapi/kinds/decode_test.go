@@ -1,6 +1,8 @@
 package kinds
 
 import (
+	"bytes"
+	"encoding/binary"
 	"fmt"
 	"strings"
 	"testing"
@@ -77,6 +79,12 @@ func TestBadBodies(t *testing.T) {
 }
 
 func TestBadPatches(t *testing.T) {
+	deepening := `[{"op":"add","path":"/a","value":{}}`
+	for i := range 16 {
+		deepening += fmt.Sprintf(`,{"op":"copy","from":"/a","path":%q}`, strings.Repeat("/a", 1<<i+1))
+	}
+	const wrap = `,{"op":"add","path":"/b","value":{}},{"op":"move","from":"/a","path":"/b/a"},{"op":"move","from":"/b","path":"/a"}`
+	nesting := `[{"op":"add","path":"/a","value":{}}` + strings.Repeat(wrap, 300) + "]"
 	doubling := `[{"op":"add","path":"/a","value":["x"]}` + strings.Repeat(`,{"op":"copy","from":"/a","path":"/a/-"}`, 40) + "]"
 	for _, c := range []struct {
 		kind      string
@@ -91,6 +99,9 @@ func TestBadPatches(t *testing.T) {
 		{"Pod", types.MergePatchType, `{"spec":{"hostPID":1}}`, 422, "hostPID"},
 		{"Pod", types.MergePatchType, `{"kind":"Secret"}`, 422, "its kind"},
 		{"Pod", types.JSONPatchType, `{}`, 400, "list of operations"},
+		{"Pod", types.JSONPatchType, deepening + "]", 422, "128 levels"},
+		{"Pod", types.JSONPatchType, nesting, 422, "128 levels"},
+		{"StatefulSet", types.MergePatchType, `{"spec":{"volumeClaimTemplates":[0` + strings.Repeat(",0", 50_000) + `]}}`, 422, "too many items"},
 		{"Pod", types.JSONPatchType, doubling, 413, "copies more than"},
 		{"Pod", types.JSONPatchType, "[{}" + strings.Repeat(",{}", maxPatchOperations) + "]", 413, "operations"},
 		{"Pod", types.StrategicMergePatchType, `{"spec":{"containers":[{"image":"x"}]}}`, 400, "merge key"},
@@ -112,4 +123,44 @@ func TestPatchChangesOnlyItsResult(t *testing.T) {
 	has(t, fmt.Sprint(strict), `duplicate field "spec.replicas"`, `unknown field "spec.size"`)
 	has(t, tree.Encode(next), `"replicas":5`)
 	has(t, tree.Encode(current), `"replicas":1`)
+}
+
+func TestProtobufIsMeasured(t *testing.T) {
+	containers := bytes.Repeat([]byte{0x12, 0}, 1_000_000)
+	pod := append(binary.AppendUvarint([]byte{0x12}, uint64(len(containers))), containers...)
+	_, _, err := builtin("Pod").Decode(runtime.ContentTypeProtobuf, wrapped("v1", "Pod", pod))
+	refused(t, err, 400, "100000 fields")
+}
+
+func TestPatchOperations(t *testing.T) {
+	const original, fails = `{"l":[1,2],"m":{"a/~":1}}`, "null"
+	for patch, want := range map[string]string{
+		`[{"op":"add","path":"/l/1","value":3},{"op":"add","path":"/l/-","value":4},{"op":"add","path":"/l/4","value":5}]`: `{"l":[1,3,2,4,5],"m":{"a/~":1}}`,
+
+		`[{"op":"remove","path":"/l/-1"},{"op":"remove","path":"/m/a~1~0"}]`:                 `{"l":[1],"m":{}}`,
+		`[{"op":"replace","path":"","value":[]},{"op":"add","path":"/-","value":null}]`:      `[null]`,
+		`[{"op":"move","from":"/l/0","path":"/l/1"},{"op":"remove","path":"/m"}]`:            `{"l":[2,1]}`,
+		`[{"op":"copy","from":"/l","path":"/m"},{"op":"replace","path":"/m/0","value":0}]`:   `{"l":[1,2],"m":[0,2]}`,
+		`[{"op":"test","path":"/l","value":[1.0,2]},{"op":"test","path":"/x","value":null}]`: original,
+		`[{"op":"test","path":"/l/0","value":"1"}]`:                                          fails,
+		`[{"op":"add","path":"/l/3","value":1}]`:                                             fails,
+		`[{"op":"add","path":"/x/y","value":1}]`:                                             fails,
+		`[{"op":"add","path":"/x"}]`:                                                         fails,
+		`[{"op":"replace","path":"/l/2","value":1}]`:                                         fails,
+		`[{"op":"remove","path":"/x"}]`:                                                      fails,
+		`[{"op":"move","from":"/m","path":"/m/x"}]`:                                          fails,
+		`{"l":{"a":null,"b":1},"m":{"a/~":null},"n":[null]}`:                                 `{"l":{"b":1},"m":{},"n":[null]}`,
+	} {
+		var result any = must(tree.Stored([]byte(original)))
+		parsed, _, err := tree.Parse([]byte(patch))
+		ok(t, err)
+		if operations, isList := parsed.([]any); isList {
+			result, err = tree.Patch(result, operations, 100)
+		} else {
+			result = tree.Merge(result, parsed)
+		}
+		if got := string(tree.Encode(result)); got != want {
+			t.Errorf("%s: got %s (%v), want %s", patch, got, err, want)
+		}
+	}
 }

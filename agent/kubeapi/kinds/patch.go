@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 
-	jsonpatch "github.com/evanphx/json-patch/v5"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -48,13 +47,17 @@ func (r *Resource) Patch(current Object, kind types.PatchType, body []byte) (o O
 	if err != nil {
 		return nil, nil, err
 	}
+	object, err := tree.Stored(data)
+	if err != nil {
+		return nil, nil, err
+	}
 	switch kind {
 	case types.JSONPatchType:
-		data, err = applyOperations(data, body)
+		data, err = applyOperations(object, patch)
 	case types.MergePatchType:
-		data, err = jsonpatch.MergePatch(data, body)
+		data = tree.Encode(tree.Merge(object, patch))
 	default:
-		data, err = r.mergeStrategically(data, tree.At(patch))
+		data, err = r.mergeStrategically(object, tree.At(patch))
 	}
 	if err == nil {
 		o, strict, err = r.decodeJSON(data)
@@ -68,35 +71,27 @@ func (r *Resource) Patch(current Object, kind types.PatchType, body []byte) (o O
 	return o, append(texts(repeated), strict...), nil
 }
 
-func applyOperations(original, body []byte) ([]byte, error) {
-	var operations []json.RawMessage
-	if json.Unmarshal(body, &operations) != nil {
+func applyOperations(object tree.Map, patch any) ([]byte, error) {
+	operations, ok := patch.([]any)
+	if !ok && patch != nil {
 		return nil, badRequest("a JSON patch must be a list of operations")
 	}
 	if len(operations) > maxPatchOperations {
 		return nil, tooLarge("the patch has %d operations, and the limit is %d", len(operations), maxPatchOperations)
 	}
-	patch, err := jsonpatch.DecodePatch(body)
-	if err != nil {
-		// The library's text quotes the operation, which may hold a secret.
-		return nil, badRequest("each operation of a JSON patch needs a known op, a path, and the value or from that its op takes")
-	}
-	options := jsonpatch.NewApplyOptions()
-	options.AccumulatedCopySizeLimit = kube.MaxObjectBytes
-	data, err := patch.ApplyWithOptions(original, options)
-	if _, ok := errors.AsType[*jsonpatch.AccumulatedCopySizeError](err); ok {
+	patched, err := tree.Patch(object, operations, kube.MaxObjectBytes)
+	switch {
+	case errors.Is(err, tree.ErrOperation):
+		return nil, badRequest("%v", tree.ErrOperation)
+	case errors.Is(err, tree.ErrCopies):
 		return nil, tooLarge("the patch copies more than %d bytes", kube.MaxObjectBytes)
 	}
-	return data, err
+	return tree.Encode(patched), err
 }
 
-func (r *Resource) mergeStrategically(original []byte, patch tree.Map) (data []byte, err error) {
+func (r *Resource) mergeStrategically(object, patch tree.Map) (data []byte, err error) {
 	if tree.LongestList(patch) > tree.MaxMergedItems {
 		return nil, tooLarge("a list of the patch has more than %d items", tree.MaxMergedItems)
-	}
-	object, err := tree.Stored(original)
-	if err != nil {
-		return nil, err
 	}
 	// The library compares merge keys without looking at their types.
 	defer func() {

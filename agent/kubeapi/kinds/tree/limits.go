@@ -15,10 +15,14 @@ const (
 	maxDepth = 128
 	// MaxMergedItems bounds the lists that strategic patches merge, which takes more than linear time.
 	MaxMergedItems = 2000
+	// maxListBytes bounds the Go values of all lists. An item of two bytes may stand for a structure of hundreds.
+	maxListBytes = 16 << 20
 	// The time to parse a quantity grows with the number of digits that it stands for.
 	maxNumberLength   = 100
 	maxExponentLength = 3
 )
+
+var errDeep = fmt.Errorf("it is nested more than %d levels deep", maxDepth)
 
 func quantityType() reflect.Type { return reflect.TypeFor[resource.Quantity]() }
 
@@ -49,7 +53,7 @@ func scan(data []byte) error {
 		case c == '{' || c == '[':
 			depth++
 			if depth > maxDepth {
-				return fmt.Errorf("it is nested more than %d levels deep", maxDepth)
+				return errDeep
 			}
 		case c == '}' || c == ']':
 			depth--
@@ -65,16 +69,16 @@ func scan(data []byte) error {
 }
 
 // Measure refuses a tree of the type t that would take too long to decode or to patch.
-func Measure(value any, t reflect.Type) error { return measure(value, Field{Type: t}, "") }
+func Measure(value any, t reflect.Type) error { return measure(value, Field{Type: t}, "", new(int)) }
 
-func measure(value any, f Field, name string) error {
+func measure(value any, f Field, name string, listBytes *int) error {
 	if f.Type == nil {
 		return nil
 	}
 	switch v := value.(type) {
 	case Map:
 		for key, field := range v {
-			if err := measure(field, child(f.Type, key), key); err != nil {
+			if err := measure(field, child(f.Type, key), key, listBytes); err != nil {
 				return err
 			}
 		}
@@ -82,8 +86,14 @@ func measure(value any, f Field, name string) error {
 		if f.Strategy != "" && len(v) > MaxMergedItems {
 			return fmt.Errorf("%s has more than %d items", name, MaxMergedItems)
 		}
+		if item := element(f.Type); item != nil {
+			*listBytes += len(v) * int(item.Size())
+		}
+		if *listBytes > maxListBytes {
+			return fmt.Errorf("%s has too many items: its lists would take more than %d MiB", name, maxListBytes>>20)
+		}
 		for _, item := range v {
-			if err := measure(item, Field{Type: element(f.Type)}, name); err != nil {
+			if err := measure(item, Field{Type: element(f.Type)}, name, listBytes); err != nil {
 				return err
 			}
 		}
