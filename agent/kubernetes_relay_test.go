@@ -22,6 +22,9 @@ func TestKubernetesRelay(t *testing.T) {
 	left := make(chan struct{})
 	g.srv.front = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, peer := rpc.CredentialOf(r.Context()), rpc.PeerOf(r.Context())
+		if r.URL.Query().Has("large") { // more than the window
+			fmt.Fprint(w, strings.Repeat("x", 3<<20))
+		}
 		host, _, _ := net.SplitHostPort(c.From)
 		fmt.Fprintf(w, "%s %s %q by %q from %s as %q\n", r.Method, r.URL, must(io.ReadAll(r.Body)), c.Secret, host, peer.AgentID)
 		if r.URL.Query().Has("watch") {
@@ -56,6 +59,9 @@ func TestKubernetesRelay(t *testing.T) {
 		if got := ask(c.method, c.path, c.body, c.header); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s %s: got %s, want %s", c.method, c.path, got, c.want)
 		}
+	}
+	if got := ask("GET", "/api?large", "", ""); len(got) < 3<<20 {
+		t.Errorf("got %d bytes of a large answer, want more than %d", len(got), 3<<20)
 	}
 	stop() // the watch is still open
 	must(0, <-stopped)

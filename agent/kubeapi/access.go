@@ -3,6 +3,7 @@ package kubeapi
 import (
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
 
@@ -99,6 +101,27 @@ func hasVariableRule(who *acl.Principal, namespace string, c acl.Capability) boo
 	return slices.ContainsFunc(who.Rules, func(r acl.Rule) bool {
 		return r.Resource == acl.Variables && slices.Contains(r.Capabilities, c) && (r.Name == namespace || strings.Contains(r.Name, "*"))
 	})
+}
+
+// checkOwners lets only a caller that may delete an object set its owners, because the collector deletes the
+// object when those are gone.
+func (q *request) checkOwners(e edit, current kinds.Object) error {
+	key := q.key()
+	if current == nil && (key.VariablePath() != "" || !key.Converted()) { // other new objects may take over a job or policy
+		return nil
+	}
+	if len(e.Row.Owners) == 0 || e.old != nil && reflect.DeepEqual(e.old.Owners, e.Row.Owners) {
+		return nil
+	}
+	err := msg.CheckObject(q.who(), key, acl.Destroy)
+	if err == nil && key.Kind == "NetworkPolicy" {
+		err = msg.NetworkPolicyDelete.Needs.Check(q.who(), q.namespace)
+	}
+	if err != nil {
+		err = model.Errorf(model.CodeDenied, "setting metadata.ownerReferences needs the right to delete the object: %w", err)
+		q.pass.Finish(err)
+	}
+	return err
 }
 
 // visible reports whether the caller may read an object of the request's resource.

@@ -61,9 +61,8 @@ func (q *request) send(code int, value any) error {
 	if err != nil {
 		return err
 	}
-	q.begin(code)
-	_, _ = q.w.Write(append(body, '\n')) // a client that has gone needs no error
-	return nil
+	out := &output{q: q, code: code}
+	return out.finish(out.line(body))
 }
 
 func (q *request) sendError(err error) {

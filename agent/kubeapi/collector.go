@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/translate"
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -24,20 +26,35 @@ import (
 // eventLifetime is how long the Events that controllers write are kept, as in Kubernetes.
 const eventLifetime = time.Hour
 
+// collectorTurn is how long one pass deletes objects of a namespace. The next pass goes on with the rest.
+const collectorTurn = time.Second
+
+// refusal says when the deletion of an object was refused. Nothing speaks for another attempt while it stays the same.
+type refusal struct {
+	basis  kube.Basis
+	minute int64
+}
+
 // collector is one pass of the leader over the objects that are due to go.
 type collector struct {
 	*Front
 	ctx      context.Context
 	snap     *state.Snapshot
 	failures []error
+	spent    map[string]time.Duration // by namespace
+	// refused has the objects that stay, because deleting them would give a job another volume.
+	refused map[kube.Key]refusal
 }
 
 // CollectorTask deletes the objects whose owners are gone, the content of namespaces and definitions that are being
-// deleted, and old events. The leader runs it. asRoot gives a context all permissions.
+// deleted, and old events. The leader runs it. asRoot gives a context all permissions. Nobody gains by
+// them: see checkOwners and translate.ErrNewVolume.
 func (f *Front) CollectorTask(asRoot func(context.Context) context.Context) loop.Task {
+	refused := map[kube.Key]refusal{}
 	return loop.Task{
 		Run: func(ctx context.Context) error {
-			c := &collector{Front: f, ctx: asRoot(ctx), snap: f.cfg.Store.Snapshot()}
+			c := &collector{Front: f, ctx: asRoot(ctx), snap: f.cfg.Store.Snapshot(), spent: map[string]time.Duration{}, refused: refused}
+			maps.DeleteFunc(refused, func(key kube.Key, _ refusal) bool { return c.snap.Object(key) == nil })
 			if c.snap.Count(state.TableObjects) > 0 {
 				c.collect()
 			}
@@ -81,7 +98,7 @@ func (c *collector) keeps(owner kube.Owner, dependent *kube.Object) bool {
 }
 
 func (c *collector) request(res *kinds.Resource, namespace, name string) *request {
-	q := &request{Front: c.Front, ctx: c.ctx, res: res, snap: c.snap, target: target{name: name}}
+	q := &request{Front: c.Front, ctx: c.ctx, res: res, snap: c.snap, target: target{name: name}, unattended: true}
 	if res.Namespaced {
 		q.namespace = namespace
 	}
@@ -106,8 +123,31 @@ func (c *collector) note(key kube.Key, err error) {
 
 // delete deletes an object as a client would. uid may be empty.
 func (c *collector) delete(key kube.Key, uid string) {
-	_, err := c.requestFor(key).deleteObject(&metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(uid)})
-	c.note(key, err)
+	c.try(key, func() error {
+		_, err := c.requestFor(key).deleteObject(&metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(uid)})
+		return err
+	})
+}
+
+// try makes a deletion, unless its namespace has had its turn or it has just been refused.
+func (c *collector) try(key kube.Key, deletion func() error) {
+	began := time.Now()
+	present := func() refusal { return refusal{c.snap.ObjectBasis(key.Namespace), began.Unix() / 60} }
+	last, wasRefused := c.refused[key]
+	if c.spent[key.Namespace] > collectorTurn || wasRefused && last == present() {
+		return
+	}
+	switch err := deletion(); {
+	case err == nil: // only a write is sure to be followed by another pass
+		c.spent[key.Namespace] += time.Since(began)
+	case errors.Is(err, translate.ErrNewVolume):
+		c.refused[key] = present()
+		if !wasRefused {
+			c.cfg.Logger.Warn("a Kubernetes object is kept while a workload uses it", "object", key.String(), "reason", err)
+		}
+	default:
+		c.note(key, err)
+	}
 }
 
 // finalize does the work of the front's own finalizers on an object that is being deleted, and removes those that are
@@ -136,7 +176,7 @@ func (c *collector) finalize(row *kube.Object) {
 		_, err := msg.NamespaceDelete.Call(c.ctx, c.cfg.Servers, &msg.NameRequest{Name: row.Key.Name})
 		c.note(row.Key, err)
 	default:
-		c.note(row.Key, q.remove())
+		c.try(row.Key, q.remove)
 	}
 }
 

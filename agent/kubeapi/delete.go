@@ -1,6 +1,7 @@
 package kubeapi
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"strings"
@@ -54,13 +55,18 @@ func (q *request) deleteCollection(options *metav1.DeleteOptions) error {
 	if err := q.authorize("deletecollection"); err != nil {
 		return err
 	}
-	objects, err := q.selected(q.viewOf(q.snap), s)
+	reader := q.viewOf(q.snap)
+	names, err := q.names(reader, s)
 	if err != nil {
 		return err
 	}
-	for _, o := range objects {
-		q.name = o.GetName()
-		if _, err := q.deleteObject(options); err != nil && !apierrors.IsNotFound(err) {
+	for _, name := range names {
+		o, err := q.selected(reader, s, name)
+		if o != nil {
+			q.name = name.Name
+			_, err = q.deleteObject(options)
+		}
+		if err = cmp.Or(err, q.ctx.Err()); err != nil && !apierrors.IsNotFound(err) {
 			return err
 		}
 	}

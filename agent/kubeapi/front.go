@@ -7,6 +7,7 @@
 //   - An object is shown only to a caller that msg.CheckObject lets read it. Writes go through the leader's methods with
 //     the caller's credential, so that these check and audit them.
 //   - A watch delivers each log entry's effect once and in order, or fails with "too old".
+//   - No request holds a decoded collection, and none holds a large object without a slot (see turns).
 //   - Nothing is kept or started before the first request.
 //
 // Example:
@@ -19,6 +20,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"strings"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -29,7 +31,6 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm/state"
-	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 )
@@ -55,14 +56,13 @@ type Config struct {
 
 // Front is the Kubernetes API of a server.
 type Front struct {
-	cfg Config
-	// writing has a lock for each namespace, so that concurrent writes do not keep invalidating one another.
-	writing     keylock.Set[string]
+	cfg         Config
+	turns       *turns
 	definitions definitions
 }
 
 // New makes a front.
-func New(cfg Config) *Front { return &Front{cfg: cfg} }
+func New(cfg Config) *Front { return &Front{cfg: cfg, turns: newTurns()} }
 
 // request is one call of the API. The collector makes calls without w and r.
 type request struct {
@@ -74,9 +74,11 @@ type request struct {
 	target
 	res *kinds.Resource
 	// snap is the state that the request works on.
-	snap     *state.Snapshot
-	dryRun   bool
-	warnings []string
+	snap       *state.Snapshot
+	party      string // see findParty
+	unattended bool   // it is the collector's
+	dryRun     bool
+	warnings   []string
 }
 
 // ServeHTTP implements http.Handler.
@@ -107,7 +109,11 @@ func (q *request) serve() error {
 	if q.res = q.resolve(); q.res == nil {
 		return q.unknownResource()
 	}
-	return q.dispatch()
+	q.party = q.findParty()
+	if q.r.Method == http.MethodGet || q.subresource == "exec" || q.subresource == "attach" || q.subresource == "portforward" || q.subresource == "log" {
+		return q.dispatch()
+	}
+	return q.dispatchWrite()
 }
 
 // authenticate finds the caller. Its permissions are checked for each object.
@@ -212,4 +218,7 @@ func (q *request) serveSubresource() error {
 
 func (q *request) param(name string) string { return q.r.URL.Query().Get(name) }
 
-func (q *request) flag(name string) bool { return q.param(name) == "true" || q.param(name) == "1" }
+// flag reads a boolean parameter as Kubernetes does: it is true unless it is missing, 0, or false in any case.
+func (q *request) flag(name string) bool {
+	return q.r.URL.Query().Has(name) && q.param(name) != "0" && !strings.EqualFold(q.param(name), "false")
+}

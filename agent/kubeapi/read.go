@@ -19,6 +19,7 @@ import (
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/table"
 	"github.com/steppe-project/steppe/agent/kubeapi/view"
+	"github.com/steppe-project/steppe/internal/keylock"
 )
 
 const metaVersion = "meta.k8s.io/v1"
@@ -58,24 +59,56 @@ func (s selection) matches(o kinds.Object) bool {
 	return (s.labels.Empty() || s.labels.Matches(labels.Set(o.GetLabels()))) && (s.fields.Empty() || s.fields.Matches(view.Fields(s.res, o)))
 }
 
-// selected returns the objects of a selection that the caller may read.
-func (q *request) selected(reader *view.Reader, s selection) ([]kinds.Object, error) {
-	all, err := reader.List(q.res, view.Query{Namespace: q.namespace, Fields: s.fields, Visible: q.visible})
-	return slices.DeleteFunc(all, func(o kinds.Object) bool { return !s.matches(o) || q.concealed(o) }), err
+// names returns the names that the caller may read, and that may be in a selection.
+func (q *request) names(reader *view.Reader, s selection) (names []view.Name, err error) {
+	err = q.viewing(func() error {
+		defer reader.Trim()
+		names = reader.Names(q.res, view.Query{Namespace: q.namespace, Fields: s.fields, Visible: q.visible})
+		return nil
+	})
+	return names, err
+}
+
+// selected returns an object if it is in a selection, and otherwise nil. The caller must not change it.
+func (q *request) selected(reader *view.Reader, s selection, name view.Name) (kinds.Object, error) {
+	defer reader.Trim()
+	o, err := reader.Shared(q.res, name)
+	if err != nil || o == nil || !s.matches(o) || q.concealed(o) {
+		return nil, err
+	}
+	return o, nil
+}
+
+// deliverAll delivers the objects of a selection one by one, each as what present makes of it.
+func (q *request) deliverAll(slots *keylock.Pool, reader *view.Reader, s selection, present func(kinds.Object) any, write func([]byte) error) error {
+	names, err := q.names(reader, s)
+	for i := 0; i < len(names) && err == nil; i++ {
+		err = q.deliver(slots, func() (any, error) {
+			o, err := q.selected(reader, s, names[i])
+			if o == nil {
+				return nil, err
+			}
+			return present(o), nil
+		}, write)
+	}
+	return err
 }
 
 func (q *request) get() error {
 	if err := q.authorize("get"); err != nil {
 		return err
 	}
-	o, err := q.view().Get(q.res, q.viewName())
-	if err != nil {
-		return err
-	}
-	if o == nil || q.concealed(o) {
-		return q.notFound()
-	}
-	return q.send(http.StatusOK, q.present(o))
+	out := &output{q: q, code: http.StatusOK}
+	return out.finish(q.deliver(q.turns.answers, func() (any, error) {
+		o, err := q.view().Get(q.res, q.viewName())
+		if err != nil {
+			return nil, err
+		}
+		if o == nil || q.concealed(o) {
+			return nil, q.notFound()
+		}
+		return q.present(o), nil
+	}, out.line))
 }
 
 // list answers with the whole collection. Kubernetes lets a server pass over the parameter limit in this way.
@@ -91,35 +124,39 @@ func (q *request) list() error {
 	if q.param("continue") != "" || q.param("resourceVersionMatch") == "Exact" && q.param("resourceVersion") != version {
 		return apierrors.NewResourceExpired("only the current state can be listed")
 	}
-	objects, err := q.selected(q.view(), s)
-	if err != nil {
+	out := &output{q: q, code: http.StatusOK}
+	buffer := bufio.NewWriterSize(out, 64<<10)
+	present, separator := q.beginList(buffer, version), ""
+	err = q.deliverAll(q.turns.answers, q.view(), s, present, func(text []byte) error {
+		buffer.WriteString(separator)
+		separator = ",\n"
+		_, err := buffer.Write(text)
 		return err
+	})
+	if err == nil {
+		buffer.WriteString("]}\n")
+		err = buffer.Flush()
 	}
-	head := metav1.List{TypeMeta: metav1.TypeMeta{Kind: q.res.Kind + "List", APIVersion: q.res.APIVersion()}}
+	return out.finish(err)
+}
+
+// beginList writes what comes before the items of a list, and returns a function that makes an item.
+func (q *request) beginList(out *bufio.Writer, version string) (present func(kinds.Object) any) {
+	const head = `{"kind":%q,"apiVersion":%q,"metadata":{"resourceVersion":%q},`
+	kind, apiVersion := q.res.Kind+"List", q.res.APIVersion()
 	switch form := q.form(); {
 	case form == "Table":
-		return q.send(http.StatusOK, q.table(objects, version))
+		columns, row := q.table()
+		text, _ := json.Marshal(columns) // they are strings and numbers
+		fmt.Fprintf(out, head+`"columnDefinitions":%s,"rows":[`, form, metaVersion, version, text)
+		return func(o kinds.Object) any { return row(o) }
 	case form != "":
-		head.Kind, head.APIVersion = "PartialObjectMetadataList", metaVersion
+		kind, apiVersion = "PartialObjectMetadataList", metaVersion
 	case q.res.Custom != nil:
-		head.Kind = q.res.Custom.ListKind
+		kind = q.res.Custom.ListKind
 	}
-	q.begin(http.StatusOK)
-	// Each item is encoded by itself, so that a long list is never in memory as text.
-	out := bufio.NewWriterSize(q.w, 64<<10)
-	fmt.Fprintf(out, `{"kind":%q,"apiVersion":%q,"metadata":{"resourceVersion":%q},"items":[`, head.Kind, head.APIVersion, version)
-	encoder := json.NewEncoder(out)
-	for i, o := range objects {
-		if i > 0 {
-			out.WriteByte(',')
-		}
-		if encoder.Encode(q.present(o)) != nil {
-			return nil // the client has gone, or sees that the list is cut short
-		}
-	}
-	out.WriteString("]}\n")
-	_ = out.Flush()
-	return nil
+	fmt.Fprintf(out, head+`"items":[`, kind, apiVersion, version)
+	return q.present
 }
 
 // form returns the kind as which the client wants objects, such as Table, or "" for their own.
@@ -143,7 +180,11 @@ func (q *request) present(o kinds.Object) any {
 	case "":
 		return o
 	case "Table":
-		return q.table([]kinds.Object{o}, o.GetResourceVersion())
+		columns, row := q.table()
+		return &metav1.Table{
+			TypeMeta: metav1.TypeMeta{Kind: "Table", APIVersion: metaVersion}, ListMeta: metav1.ListMeta{ResourceVersion: o.GetResourceVersion()},
+			ColumnDefinitions: columns, Rows: []metav1.TableRow{row(o)},
+		}
 	}
 	return metadataOf(o)
 }
@@ -154,19 +195,19 @@ func metadataOf(o kinds.Object) *metav1.PartialObjectMetadata {
 	return &partial
 }
 
-func (q *request) table(objects []kinds.Object, version string) *metav1.Table {
-	t := table.Of(q.res, objects, time.Now())
-	t.TypeMeta = metav1.TypeMeta{Kind: "Table", APIVersion: metaVersion}
-	t.ResourceVersion = version
-	include := metav1.IncludeObjectPolicy(q.param("includeObject"))
-	for i, o := range objects {
+// table returns the columns of the request's resource, and a function that makes an object's row.
+func (q *request) table() ([]metav1.TableColumnDefinition, func(kinds.Object) metav1.TableRow) {
+	columns, cells := table.Of(q.res)
+	include, now := metav1.IncludeObjectPolicy(q.param("includeObject")), time.Now()
+	return columns, func(o kinds.Object) metav1.TableRow {
+		row := metav1.TableRow{Cells: cells(o, now)}
 		switch include {
 		case metav1.IncludeNone:
 		case metav1.IncludeObject:
-			t.Rows[i].Object.Object = o
+			row.Object.Object = o
 		default:
-			t.Rows[i].Object.Object = metadataOf(o)
+			row.Object.Object = metadataOf(o)
 		}
+		return row
 	}
-	return t
 }

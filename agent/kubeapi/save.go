@@ -36,7 +36,7 @@ var errStale = errors.New("the state has changed")
 
 // attempt runs a change, alone in its namespace on this server, until it is not stale.
 func (q *request) attempt(change func() error) error {
-	unlock, err := q.writing.Lock(q.ctx, q.namespace)
+	unlock, err := q.turns.namespaces.Lock(q.ctx, q.namespace)
 	if err != nil {
 		return err
 	}
@@ -47,6 +47,9 @@ func (q *request) attempt(change func() error) error {
 	}
 	warnings := slices.Clone(q.warnings)
 	for range maxAttempts {
+		if err := q.ctx.Err(); err != nil {
+			return err
+		}
 		if err := change(); !errors.Is(err, errStale) {
 			return err
 		}
@@ -111,6 +114,9 @@ func (q *request) save(verb string, next, current kinds.Object) (kinds.Object, e
 		q.warn("type: no token is put into it; steppe acl token create makes one")
 	}
 	e, err := q.editOf(next.DeepCopyObject().(kinds.Object), current)
+	if err == nil {
+		err = q.checkOwners(e, current)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -275,7 +281,7 @@ func (q *request) variableWrite(items map[string]string) []msg.VariableRequest {
 }
 
 func (q *request) translate(change translate.Change, write *msg.ObjectsWriteRequest) error {
-	t := translate.Translator{State: q.snap, Servers: q.cfg.Servers, Open: q.cfg.Secrets.Open}
+	t := translate.Translator{State: q.snap, Servers: q.cfg.Servers, Open: q.cfg.Secrets.Open, Unattended: q.unattended}
 	warnings, err := t.Translate(q.ctx, change, write)
 	q.warnings = append(q.warnings, warnings...)
 	return err

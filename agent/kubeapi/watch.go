@@ -21,18 +21,21 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 )
 
-const (
-	// bookmarkEvery is how often a watch tells its client how far it has come, and makes sure that its server still
-	// follows a leader.
-	bookmarkEvery = 15 * time.Second
-	// watchWriteLimit is how long a client may take to read an event.
-	watchWriteLimit = 40 * time.Second
-)
+// bookmarkEvery is how often a watch tells its client how far it has come, and makes sure that its server still
+// follows a leader.
+const bookmarkEvery = 15 * time.Second
 
-// event is one line of a watch.
+// event is a change that is to be sent. It only names its object, which may have to wait for a slow reader.
 type event struct {
 	kind   watch.EventType
-	object kinds.Object
+	reader *view.Reader
+	name   view.Name
+}
+
+// watchLine is an event as clients get it.
+type watchLine struct {
+	Type   watch.EventType `json:"type"`
+	Object any             `json:"object"`
 }
 
 // watcher follows the log for one watch.
@@ -41,8 +44,8 @@ type watcher struct {
 	selection selection
 	replay    *state.Replay
 	// reader shows the replay's state, or is nil. It remembers what it has decoded for the next entry.
-	reader  *view.Reader
-	control *http.ResponseController
+	reader *view.Reader
+	out    *output
 }
 
 func (q *request) watch() error {
@@ -61,8 +64,7 @@ func (q *request) watch() error {
 	if err != nil && !apierrors.IsResourceExpired(err) {
 		return err
 	}
-	w := &watcher{request: q, selection: s, control: http.NewResponseController(q.w)}
-	q.begin(http.StatusOK)
+	w := &watcher{request: q, selection: s, out: &output{q: q, code: http.StatusOK}}
 	if err == nil {
 		err = q.pass.Hold(func(ctx context.Context) error { return w.run(ctx, from, initial, tables) })
 	}
@@ -79,7 +81,7 @@ func (q *request) watch() error {
 func (q *request) watchStart() (index uint64, initial bool, err error) {
 	version := q.param("resourceVersion")
 	if q.flag("sendInitialEvents") || version == "" || version == "0" {
-		return q.snap.Index(), q.param("sendInitialEvents") != "false", nil
+		return q.snap.Index(), q.flag("sendInitialEvents") || q.param("sendInitialEvents") == "", nil
 	}
 	index, partial, err := kinds.ParseVersion(version)
 	switch {
@@ -97,7 +99,7 @@ func (w *watcher) run(ctx context.Context, from uint64, initial bool, tables []s
 	}
 	defer w.replay.Close()
 	if initial {
-		if err := w.sendInitial(); err != nil {
+		if err := w.sendInitial(ctx); err != nil {
 			return err
 		}
 	}
@@ -129,15 +131,15 @@ func (w *watcher) run(ctx context.Context, from uint64, initial bool, tables []s
 	}
 }
 
-func (w *watcher) sendInitial() error {
-	objects, err := w.selected(w.viewOf(w.snap), w.selection)
-	if err != nil {
+func (w *watcher) sendInitial(ctx context.Context) error {
+	if err := w.out.flush(); err != nil {
 		return err
 	}
-	for _, o := range objects {
-		if err := w.write(watch.Added, w.present(o)); err != nil {
-			return err
-		}
+	held := *w.request
+	held.ctx = ctx // which ends with the caller's token
+	added := func(o kinds.Object) any { return watchLine{watch.Added, w.present(o)} }
+	if err := held.deliverAll(w.turns.events, w.viewOf(w.snap), w.selection, added, w.out.line); err != nil {
+		return err
 	}
 	if w.flag("sendInitialEvents") {
 		return w.bookmark(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
@@ -167,16 +169,28 @@ func (w *watcher) drain(ctx context.Context) error {
 			return err
 		}
 		for i, e := range events {
-			e.object.SetResourceVersion(kinds.PartialVersion(changes[0].Index))
+			version := kinds.PartialVersion(changes[0].Index)
 			if i == len(events)-1 {
-				e.object.SetResourceVersion(kinds.Version(changes[0].Index))
+				version = kinds.Version(changes[0].Index)
 			}
-			if err := w.write(e.kind, w.present(e.object)); err != nil {
+			if err := w.sendEvent(e, version); err != nil {
 				return err
 			}
 		}
 	}
 	return ctx.Err()
+}
+
+func (w *watcher) sendEvent(e event, version string) error {
+	return w.deliver(w.turns.events, func() (any, error) {
+		defer e.reader.Trim()
+		o, err := e.reader.Get(w.res, e.name)
+		if o == nil {
+			return nil, err
+		}
+		o.SetResourceVersion(version)
+		return watchLine{e.kind, w.present(o)}, nil
+	}, w.out.line)
 }
 
 // finishRound flushes the events, after a bookmark if one is due. It fails if the watch must not go on.
@@ -194,7 +208,7 @@ func (w *watcher) finishRound(due bool) error {
 			return err
 		}
 	}
-	return w.control.Flush()
+	return w.out.flush()
 }
 
 // eventsOf compares the objects that one log entry has touched.
@@ -203,25 +217,39 @@ func (w *watcher) eventsOf(earlier, later *view.Reader, changes []state.Change) 
 		if w.namespace != "" && name.Namespace != w.namespace || w.name != "" && name.Name != w.name || !w.visible(name) {
 			continue
 		}
-		was, errBefore := earlier.Get(w.res, name)
-		is, errAfter := later.Get(w.res, name)
-		if err := errors.Join(errBefore, errAfter); err != nil {
+		err := w.viewing(func() error {
+			more, err := w.compare(earlier, later, name)
+			events = append(events, more...)
+			return err
+		})
+		if err != nil {
 			return nil, err
 		}
-		had, has := w.wants(was), w.wants(is)
-		replaced := was != nil && is != nil && was.GetUID() != is.GetUID()
-		switch {
-		case had && has && !replaced:
-			if differ(was, is) {
-				events = append(events, event{watch.Modified, is})
-			}
-			continue
-		case had:
-			events = append(events, event{watch.Deleted, was})
+	}
+	return events, nil
+}
+
+// compare returns the events of one object.
+func (w *watcher) compare(earlier, later *view.Reader, name view.Name) (events []event, err error) {
+	defer earlier.Trim()
+	defer later.Trim()
+	was, errBefore := earlier.Get(w.res, name)
+	is, errAfter := later.Get(w.res, name)
+	if err := errors.Join(errBefore, errAfter); err != nil {
+		return nil, err
+	}
+	had, has := w.wants(was), w.wants(is)
+	if had && has && was.GetUID() == is.GetUID() {
+		if differ(was, is) {
+			events = append(events, event{watch.Modified, later, name})
 		}
-		if has {
-			events = append(events, event{watch.Added, is})
-		}
+		return events, nil
+	}
+	if had {
+		events = append(events, event{watch.Deleted, earlier, name})
+	}
+	if has {
+		events = append(events, event{watch.Added, later, name})
 	}
 	return events, nil
 }
@@ -246,12 +274,5 @@ func (w *watcher) bookmark(annotations map[string]string) error {
 }
 
 func (w *watcher) write(kind watch.EventType, object any) error {
-	_ = w.control.SetWriteDeadline(time.Now().Add(watchWriteLimit)) // a relayed request has none
-	err := json.NewEncoder(w.w).Encode(struct {
-		Type   watch.EventType `json:"type"`
-		Object any             `json:"object"`
-	}{kind, object})
-	// Over HTTP/2 a deadline that passes would end a quiet watch too.
-	_ = w.control.SetWriteDeadline(time.Time{})
-	return err
+	return json.NewEncoder(w.out).Encode(watchLine{kind, object})
 }

@@ -18,6 +18,14 @@ import (
 	"github.com/steppe-project/steppe/internal/kubestatus"
 )
 
+// The transport buffers megabytes for each stream, which many slow watches would fill. So for a GET, the client agent
+// sends an empty message at the start, and one for each creditBytes that it has passed on. Once the server has seen
+// one, it keeps within windowCredits of them. Older agents send none, and ignore them.
+const (
+	creditBytes   = 64 << 10
+	windowCredits = 8
+)
+
 // New returns a handler that has one of the servers answer. A request's context must have the caller's
 // rpc.Credential, and its body must be of a bounded size.
 func New(servers rpc.Caller, log *slog.Logger) http.Handler {
@@ -56,7 +64,8 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	_ = st.Send(&msg.RelayData{Data: request.Bytes()}) // if the stream has ended, Recv tells why
-	c := &conn{stream: st}
+	c := &conn{stream: st, grants: r.Method == http.MethodGet && r.Header.Get("Upgrade") == ""}
+	c.passed(creditBytes)
 	in := bufio.NewReader(c)
 	var resp *http.Response
 	if _, err = in.Peek(1); err == nil { // ReadResponse would hide some of the stream's errors
@@ -84,6 +93,17 @@ type body struct {
 type conn struct {
 	stream *rpc.Stream[msg.RelayData, msg.RelayData]
 	unread []byte
+	// grants is set at the end that sends credits, and window at the end that gets them.
+	grants     bool
+	uncredited int
+	window     *window
+}
+
+// passed sends the credits for bytes that have left this agent's buffers.
+func (c *conn) passed(bytes int) {
+	for c.uncredited += bytes; c.grants && c.uncredited >= creditBytes; c.uncredited -= creditBytes {
+		_ = c.stream.Send(&msg.RelayData{}) // if the stream has ended, Recv tells why
+	}
 }
 
 // Read implements io.Reader.
@@ -93,7 +113,11 @@ func (c *conn) Read(p []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
+		if len(m.Data) == 0 && c.window != nil {
+			c.window.credit()
+		}
 		c.unread = m.Data
+		c.passed(len(m.Data))
 	}
 	n := copy(p, c.unread)
 	c.unread = c.unread[n:]

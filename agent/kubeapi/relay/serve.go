@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -47,12 +48,43 @@ func Serve(ctx context.Context, st *rpc.Stream[msg.RelayData, msg.RelayData], fr
 	defer context.AfterFunc(ctx, func() { _ = near.Close() })()
 	_ = srv.Serve(&listener{conn: far}) // it returns at once, and the connection is served on
 	c := &conn{stream: st, unread: first.Data}
+	c.window = &window{ctx: ctx, to: c, credited: make(chan struct{}, 1)}
 	go func() { // ends with the stream
 		_, _ = io.Copy(near, c)
 		_ = near.Close()
 	}()
-	_, _ = io.Copy(c, near) // a caller that is still there sees from HTTP whether the answer is whole
+	_, _ = io.Copy(c.window, near) // a caller that is still there sees from HTTP whether the answer is whole
 	return ctx.Err()
+}
+
+// window holds an answer back while the client agent has enough of it.
+type window struct {
+	ctx      context.Context
+	to       io.Writer
+	sent     int64
+	credits  atomic.Int64
+	credited chan struct{}
+}
+
+func (w *window) credit() {
+	w.credits.Add(1)
+	select {
+	case w.credited <- struct{}{}:
+	default:
+	}
+}
+
+// Write implements io.Writer.
+func (w *window) Write(p []byte) (int, error) {
+	for w.credits.Load() > 0 && w.sent >= (w.credits.Load()+windowCredits)*creditBytes {
+		select {
+		case <-w.credited:
+		case <-w.ctx.Done():
+			return 0, w.ctx.Err()
+		}
+	}
+	w.sent += int64(len(p))
+	return w.to.Write(p)
 }
 
 // listener has one connection.

@@ -25,8 +25,8 @@ type layout struct {
 	cells   func(o kinds.Object, now time.Time) []any
 }
 
-// Of returns the column definitions for a resource, and a row of cells for each object.
-func Of(res *kinds.Resource, objects []kinds.Object, now time.Time) *metav1.Table {
+// Of returns the column definitions for a resource, and a function that makes the cells of an object.
+func Of(res *kinds.Resource) ([]metav1.TableColumnDefinition, func(o kinds.Object, now time.Time) []any) {
 	l, ok := layouts()[res.Kind]
 	switch {
 	case res.Custom != nil && len(res.Custom.Columns) > 0:
@@ -36,14 +36,7 @@ func Of(res *kinds.Resource, objects []kinds.Object, now time.Time) *metav1.Tabl
 	case res.Custom != nil || !ok:
 		l = columns("Name|Age", func(kinds.Object, time.Time) []any { return nil })
 	}
-	t := &metav1.Table{
-		TypeMeta:          metav1.TypeMeta{APIVersion: "meta.k8s.io/v1", Kind: "Table"},
-		ColumnDefinitions: l.columns, Rows: make([]metav1.TableRow, len(objects)),
-	}
-	for i, o := range objects {
-		t.Rows[i].Cells = l.cells(o, now)
-	}
-	return t
+	return l.columns, l.cells
 }
 
 // layouts has the built-in kinds with more columns than a name and an age.

@@ -23,18 +23,19 @@ func printed(t *testing.T, res *kinds.Resource, fields string) string {
 	if err := json.Unmarshal([]byte(text), o); err != nil {
 		t.Fatal(err)
 	}
-	return strings.Join(seq.Map(Of(res, []kinds.Object{o}, now).Rows[0].Cells, func(cell any) string { return fmt.Sprint(cell) }), "|")
+	_, cells := Of(res)
+	return strings.Join(seq.Map(cells(o, now), func(cell any) string { return fmt.Sprint(cell) }), "|")
 }
 
 // An object whose manifest cannot be read is empty, and must be printed too.
 func TestEveryCellFitsItsColumn(t *testing.T) {
 	for _, res := range kinds.Builtin() {
-		table := Of(res, []kinds.Object{res.New()}, now)
-		cells := table.Rows[0].Cells
-		if len(cells) != len(table.ColumnDefinitions) {
-			t.Fatalf("%s: the cells %v for %v", res.Kind, cells, table.ColumnDefinitions)
+		columns, cellsOf := Of(res)
+		cells := cellsOf(res.New(), now)
+		if len(cells) != len(columns) {
+			t.Fatalf("%s: the cells %v for %v", res.Kind, cells, columns)
 		}
-		for i, c := range table.ColumnDefinitions {
+		for i, c := range columns {
 			if _, number := cells[i].(int64); number != (c.Type == "integer") {
 				t.Errorf("%s: %s is of type %s, and has a %T", res.Kind, c.Name, c.Type, cells[i])
 			}
@@ -43,7 +44,7 @@ func TestEveryCellFitsItsColumn(t *testing.T) {
 }
 
 func TestWideColumns(t *testing.T) {
-	columns := Of(kinds.Lookup("", "Pod"), nil, now).ColumnDefinitions
+	columns, _ := Of(kinds.Lookup("", "Pod"))
 	narrow := seq.Select(columns, func(c metav1.TableColumnDefinition) bool { return c.Priority == 0 })
 	if got := seq.Map(narrow, func(c metav1.TableColumnDefinition) string { return c.Name + c.Format }); fmt.Sprint(got) != "[Namename Ready Status Restarts Age]" {
 		t.Errorf("got %v", got)

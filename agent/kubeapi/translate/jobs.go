@@ -1,6 +1,7 @@
 package translate
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/jobcheck"
@@ -27,8 +28,11 @@ func (t *translation) workload(w *kubernetes.Workload) error {
 		t.setWaiting(row, w.Waiting)
 		return nil
 	case row.Waiting != "":
-		t.setWaiting(row, "")
-		return t.register(&t.request.Jobs, w.After.HCL, job, false)
+		err := t.register(&t.request.Jobs, w.After.HCL, job, false)
+		if err == nil {
+			t.setWaiting(row, "")
+		}
+		return err
 	case !w.Changed():
 		return nil
 	}
@@ -125,6 +129,12 @@ func (t *translation) register(list *[]msg.JobRegisterRequest, file []byte, have
 	if err := model.ProblemsError(jobcheck.Drivers(job, nil).Problems); err != nil {
 		return err
 	}
+	// Whoever deletes an object of the whole cluster has more rights than the namespace's users, too.
+	if t.Next == nil && (t.Unattended || t.Key.Namespace == "") {
+		if err := checkVolumes(job, have); err != nil {
+			return err
+		}
+	}
 	r := msg.JobRegisterRequest{
 		WriteOptions: msg.WriteOptions{Namespace: t.namespace}, Job: job, EnforceIndex: true, PreserveCounts: keepCount,
 		Submission: &model.JobSubmission{Source: string(file), Format: "hcl2"},
@@ -143,6 +153,23 @@ func (t *translation) register(list *[]msg.JobRegisterRequest, file []byte, have
 		}
 	}
 	*list = append(*list, r)
+	return nil
+}
+
+// checkVolumes refuses a job that mounts or creates more than the one that it replaces, which may be nil.
+func checkVolumes(job, have *model.Job) error {
+	for _, g := range job.TaskGroups {
+		for _, v := range g.VolumeRequests() {
+			covers := func(old *model.VolumeRequest) bool {
+				same := old.Type == v.Type && old.Source == v.Source && old.PerAlloc == v.PerAlloc
+				creates := old.Create && old.PluginID == v.PluginID && old.NFS == v.NFS
+				return same && (v.ReadOnly || !old.ReadOnly) && (!v.Create || creates)
+			}
+			if have == nil || !slices.ContainsFunc(have.Group(g.Name).VolumeRequests(), covers) {
+				return fmt.Errorf("the job %q is not changed, because it %w: %q", job.ID, ErrNewVolume, v.Source)
+			}
+		}
+	}
 	return nil
 }
 

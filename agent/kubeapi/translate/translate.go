@@ -6,16 +6,18 @@
 //   - A job is written only if its file changes, or its workload has been waiting.
 //   - A job that was changed by other means since its manifest was applied is overwritten only by a change to its own
 //     workload. A finished batch job is never run again.
-//   - A deletion is never refused for what it does to other objects.
+//   - A deletion is not refused for what it does to other objects, apart from ErrNewVolume.
 package translate
 
 import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -27,11 +29,24 @@ import (
 	"github.com/steppe-project/steppe/model/kube"
 )
 
+const (
+	// conversionTime bounds the conversion of a namespace's objects, which takes milliseconds for ordinary ones.
+	conversionTime = 30 * time.Second
+	// largeStoreBytes is the size of a ConfigMap's or Secret's manifest from which it is converted only if it is in use.
+	largeStoreBytes = 16 << 10
+)
+
+// ErrNewVolume refuses an unattended deletion. A workload whose claim is gone falls back to the host volume of that
+// name, which its author may have no right to.
+var ErrNewVolume = errors.New("would get a volume that it does not have now")
+
 // Translator translates changes on one state, with the permissions of the caller of its context.
 type Translator struct {
 	State   *state.Snapshot
 	Servers rpc.Caller
 	Open    func(context.Context, *model.SealedVariable) (*model.Variable, error)
+	// Unattended says that deletions have the rights of the server, not those of a user.
+	Unattended bool
 }
 
 // Change is a write or a deletion of an object of a converted kind.
@@ -96,10 +111,12 @@ func (t *translation) run(ctx context.Context) error {
 	}
 	old := t.State.Object(t.Key)
 	t.samePods = old != nil && t.Next != nil && kube.SamePods(old.Manifest, t.Next.Manifest)
-	facts := &facts{Translator: t.Translator, ctx: ctx, namespace: t.namespace}
+	limited, cancel := context.WithTimeout(ctx, conversionTime)
+	defer cancel()
+	facts := &facts{Translator: t.Translator, ctx: limited, namespace: t.namespace}
 	edit := &kubernetes.Edit{Records: t.records(), Kind: t.Key.Kind, Name: t.Key.Name, Manifest: t.Source, SamePods: t.samePods, Items: facts.items}
-	edited, err := edit.Convert(facts.options())
-	if err = cmp.Or(err, facts.err); err != nil {
+	edited, err := edit.ConvertContext(limited, facts.options())
+	if err = cmp.Or(ctx.Err(), err, facts.err); err != nil {
 		return err
 	}
 	t.request.Bases = append(t.request.Bases, t.State.ObjectBasis(t.namespace))
@@ -120,7 +137,10 @@ func (t *translation) run(ctx context.Context) error {
 		t.request.Policies = append(t.request.Policies, p.Policy)
 	}
 	for i := range edited.Workloads {
-		if err := t.workload(&edited.Workloads[i]); err != nil && t.Next != nil {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := t.workload(&edited.Workloads[i]); err != nil && (t.Next != nil || t.Unattended && errors.Is(err, ErrNewVolume)) {
 			return err
 		} else if err != nil {
 			t.warn("%v", err)
@@ -135,7 +155,7 @@ func (t *translation) warn(format string, args ...any) {
 
 // records returns the namespace's converted objects and the cluster's PersistentVolumes, oldest first.
 func (t *translation) records() []*model.Variable {
-	if t.Key.VariablePath() != "" && !t.mentioned() { // such as Helm's releases, which are written often
+	if t.Key.VariablePath() != "" && !t.mentioned(t.Key.Name) { // such as Helm's releases, which are written often
 		if own := t.State.Object(t.Key); own != nil {
 			return []*model.Variable{own.Record()}
 		}
@@ -145,7 +165,7 @@ func (t *translation) records() []*model.Variable {
 	for _, namespace := range []string{"", t.namespace} {
 		for o := range t.State.ObjectsIn(namespace) {
 			hidden := namespace == "" && t.State.Object(kube.Key{Namespace: t.namespace, Kind: o.Key.Kind, Name: o.Key.Name}) != nil
-			if o.Key.Converted() && !hidden {
+			if o.Key.Converted() && !hidden && !t.isIdleStore(o) {
 				v := o.Record()
 				v.Namespace = t.namespace
 				records = append(records, v)
@@ -158,9 +178,15 @@ func (t *translation) records() []*model.Variable {
 	return records
 }
 
-// mentioned reports whether another object of the namespace may refer to the changed one by its name.
-func (t *translation) mentioned() bool {
-	name := []byte(t.Key.Name)
+// isIdleStore reports whether an object is a large ConfigMap or Secret that has no bearing on the change.
+func (t *translation) isIdleStore(o *kube.Object) bool {
+	large := o.Key.VariablePath() != "" && len(o.Manifest) > largeStoreBytes
+	return large && o.Key != t.Key && !bytes.Contains(t.Source, []byte(o.Key.Name)) && !t.mentioned(o.Key.Name)
+}
+
+// mentioned reports whether an object of the namespace may refer to a ConfigMap or Secret by its name.
+func (t *translation) mentioned(store string) bool {
+	name := []byte(store)
 	return seq.Any(t.State.ObjectsIn(t.namespace), func(o *kube.Object) bool { return o.Key.VariablePath() == "" && bytes.Contains(o.Manifest, name) })
 }
 
@@ -168,6 +194,7 @@ func (t *translation) mentioned() bool {
 func (t *translation) remove(old *kube.Object) {
 	options := msg.WriteOptions{Namespace: t.namespace}
 	switch {
+	case t.Key.VariablePath() != "": // its author needs no right to jobs, so a job in its row means nothing
 	case old != nil && old.Job != "" && t.State.Job(t.namespace, old.Job) != nil:
 		t.request.Purge = append(t.request.Purge, msg.JobDeregisterRequest{WriteOptions: options, JobID: old.Job, Purge: true})
 		for launch := range t.State.JobsByParent(t.namespace, old.Job) {

@@ -20,7 +20,6 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
-	"github.com/steppe-project/steppe/agent/kubeapi/table"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
@@ -69,7 +68,7 @@ func (s *stage) cells(r *Reader, kind, name string) []any {
 	s.t.Helper()
 	o, err := r.Get(resourceOf(kind), Name{home, name})
 	s.check(err)
-	t := table.Of(resourceOf(kind), []kinds.Object{o}, s.now)
+	t := tableOf(resourceOf(kind), []kinds.Object{o}, s.now)
 	end := len(t.ColumnDefinitions)
 	for i, c := range t.ColumnDefinitions {
 		if c.Name == "Age" {
@@ -239,7 +238,7 @@ func TestReadingsOfMetrics(t *testing.T) {
 	for _, m := range a.Spec.Metrics {
 		a.Status.CurrentMetrics = append(a.Status.CurrentMetrics, metricStatus(m, readings, nil))
 	}
-	s.want("targets", table.Of(resourceOf(a.Kind), []kinds.Object{a}, s.now).Rows[0].Cells[2], "1500m/9, <unknown>/9, 3/9, memory: 4Mi/9Mi")
+	s.want("targets", tableOf(resourceOf(a.Kind), []kinds.Object{a}, s.now).Rows[0].Cells[2], "1500m/9, <unknown>/9, 3/9, memory: 4Mi/9Mi")
 }
 
 // What a client reads and writes back is stored as it was, apart from the replicas.

@@ -11,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
-	"github.com/steppe-project/steppe/agent/kubeapi/table"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -41,7 +40,7 @@ func (s *stage) line(name string) string {
 	if p == nil {
 		return "gone"
 	}
-	cells := table.Of(resourceOf("Pod"), []kinds.Object{p}, s.now).Rows[0].Cells
+	cells := tableOf(resourceOf("Pod"), []kinds.Object{p}, s.now).Rows[0].Cells
 	return fmt.Sprintf("%s %s %s", p.Status.Phase, cells[1], cells[2])
 }
 

@@ -11,9 +11,11 @@ import (
 
 	"github.com/google/uuid"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
+	"github.com/steppe-project/steppe/agent/kubeapi/table"
 	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/agent/server/memlog"
 	"github.com/steppe-project/steppe/api/convert"
@@ -408,4 +410,13 @@ func (s *stage) launch(parent string) string {
 		_ = s.try(&fsm.LaunchJob{Namespace: home, ParentID: parent, ID: id, Eval: s.eval(job, model.TriggerPeriodicJob)})
 	}
 	return id
+}
+
+func tableOf(res *kinds.Resource, objects []kinds.Object, now time.Time) *metav1.Table {
+	columns, cells := table.Of(res)
+	t := &metav1.Table{ColumnDefinitions: columns}
+	for _, o := range objects {
+		t.Rows = append(t.Rows, metav1.TableRow{Cells: cells(o, now)})
+	}
+	return t
 }

@@ -38,7 +38,10 @@ func show(res *kinds.Resource, row *kube.Object) kinds.Object {
 
 // manifest returns a stored object of a built-in kind, which the caller must not change.
 func (r *Reader) manifest(row *kube.Object) kinds.Object {
-	return remember(&r.manifests, row, func() kinds.Object { return show(kinds.Lookup(row.Key.Group, row.Key.Kind), row) })
+	return remember(&r.manifests, row, func() kinds.Object {
+		r.decoded += len(row.Manifest) + len(row.Managers)
+		return show(kinds.Lookup(row.Key.Group, row.Key.Kind), row)
+	})
 }
 
 // stored gets an object that is only its manifest.

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
-	"github.com/steppe-project/steppe/agent/kubeapi/table"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
@@ -57,7 +56,7 @@ func (w *watcher) look(s *stage, before, lister *Reader) {
 		}
 	}
 	if len(touched) > 0 {
-		if t := table.Of(w.res, listed, s.now); len(listed) > 0 && len(t.Rows[0].Cells) != len(t.ColumnDefinitions) {
+		if t := tableOf(w.res, listed, s.now); len(listed) > 0 && len(t.Rows[0].Cells) != len(t.ColumnDefinitions) {
 			s.t.Fatalf("a %s has the cells %v for %v", w.res.Kind, t.Rows[0].Cells, t.ColumnDefinitions)
 		}
 	}

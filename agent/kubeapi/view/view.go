@@ -59,6 +59,7 @@ type Reader struct {
 	cfg  Config
 	snap *state.Snapshot
 
+	decoded   int // the bytes that manifests and templates were made of
 	manifests map[*kube.Object]kinds.Object
 	templates map[*kube.Revision]*corev1.PodTemplateSpec
 	launched  map[*model.Job]*batchv1.Job
@@ -77,6 +78,18 @@ type Reader struct {
 
 // At returns a Reader of a snapshot.
 func (c Config) At(snap *state.Snapshot) *Reader { return &Reader{cfg: c, snap: snap} }
+
+// maxRemembered is how many bytes of manifests Trim lets a Reader keep in decoded form.
+const maxRemembered = 128 << 10
+
+// Trim forgets the decoded manifests if they take much memory. Call it between the objects of a collection.
+func (r *Reader) Trim() {
+	if r.decoded > maxRemembered {
+		r.decoded = 0
+		r.manifests, r.templates = nil, nil
+		r.launched, r.origins = nil, nil
+	}
+}
 
 // remember returns the value of a key, which it computes at the first use.
 func remember[K comparable, V any](cache *map[K]V, key K, compute func() V) V {
@@ -176,8 +189,8 @@ func (q Query) exact(field string) string {
 	return value
 }
 
-// List returns objects by namespace and name. They may share memory, and callers must not change them.
-func (r *Reader) List(res *kinds.Resource, q Query) ([]kinds.Object, error) {
+// Names returns the names that a query may find, in order. Some may have no object.
+func (r *Reader) Names(res *kinds.Resource, q Query) []Name {
 	s := sourceOf(res)
 	if !res.Namespaced {
 		q.Namespace = ""
@@ -191,12 +204,20 @@ func (r *Reader) List(res *kinds.Resource, q Query) ([]kinds.Object, error) {
 			s.derived(r, q, &names)
 		}
 	}
-	out := make([]kinds.Object, 0, len(names))
-	for _, name := range names.sorted(res) {
-		if cmp.Or(q.Namespace, name.Namespace) != name.Namespace || q.Visible != nil && !q.Visible(name) {
-			continue
-		}
-		o, err := s.get(r, res, name)
+	return slices.DeleteFunc(names.sorted(res), func(name Name) bool {
+		return cmp.Or(q.Namespace, name.Namespace) != name.Namespace || q.Visible != nil && !q.Visible(name)
+	})
+}
+
+// Shared returns the object of one of Names, or nil. It may share memory with others, and callers must not change it.
+func (r *Reader) Shared(res *kinds.Resource, name Name) (kinds.Object, error) {
+	return sourceOf(res).get(r, res, name)
+}
+
+// List returns the Shared objects of all Names.
+func (r *Reader) List(res *kinds.Resource, q Query) (out []kinds.Object, err error) {
+	for _, name := range r.Names(res, q) {
+		o, err := r.Shared(res, name)
 		if err != nil {
 			return nil, err
 		}

@@ -209,6 +209,7 @@ func (r *Reader) template(w *workload) *corev1.PodTemplateSpec {
 // only the manifest's labels, so that the workload's selector still finds its pods.
 func (r *Reader) templateOf(w *workload, revision *kube.Revision) *corev1.PodTemplateSpec {
 	return remember(&r.templates, revision, func() *corev1.PodTemplateSpec {
+		r.decoded += len(revision.Template)
 		t, err := kinds.Template(revision)
 		if err != nil {
 			t = &corev1.PodTemplateSpec{}

@@ -1,0 +1,178 @@
+package kubeapi
+
+import (
+	"context"
+	"encoding/json"
+	"net"
+	"net/http"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/model/acl"
+)
+
+// A decoded object takes many times the memory of its text, so few are worked on at once. One party gets half of each number.
+const (
+	maxWrites = 4
+	maxViews  = 6
+	// maxLargeSends is how many objects above largeObjectBytes may wait for their readers, and how many more for watchers.
+	maxLargeSends    = 16
+	largeObjectBytes = 64 << 10
+	// sendLimit is how long a client may take to read an object.
+	sendLimit = 40 * time.Second
+	// turnPatience is long enough for a stalled reader to lose its slot.
+	turnPatience = time.Minute
+)
+
+// turns is what the requests of a server share.
+type turns struct {
+	// callers admits one write of each caller and namespace, so that callers take turns in the queues behind it.
+	callers keylock.Set[[3]string]
+	// namespaces keeps concurrent writes from invalidating one another.
+	namespaces                     keylock.Set[string]
+	writes, views, answers, events *keylock.Pool
+}
+
+func newTurns() *turns {
+	return &turns{
+		writes: keylock.NewPool(maxWrites), views: keylock.NewPool(maxViews),
+		answers: keylock.NewPool(maxLargeSends), events: keylock.NewPool(maxLargeSends),
+	}
+}
+
+// findParty returns whom the request counts against: its namespace, so that more tokens give a team no more turns, or
+// else its caller.
+func (q *request) findParty() string {
+	if q.namespace != "" && q.snap.Namespace(q.namespace) != nil && q.who().May(acl.Namespace, q.namespace, "") {
+		return q.namespace
+	}
+	return rpc.Party(q.who())
+}
+
+// takeTurn acquires a slot for the request's party.
+func (q *request) takeTurn(slots *keylock.Pool, what string) (release func(), err error) {
+	if err := q.ctx.Err(); err != nil {
+		return nil, err
+	}
+	if release, ok := slots.TryAcquire(q.party); ok { // a long list then needs no timers
+		return release, nil
+	}
+	ctx, cancel := context.WithTimeout(q.ctx, turnPatience)
+	defer cancel()
+	release, err = slots.Acquire(ctx, q.party)
+	if err != nil && q.ctx.Err() == nil {
+		return nil, apierrors.NewTooManyRequests("the server is busy with other "+what+": try again", 1)
+	}
+	return release, err
+}
+
+// dispatchWrite serves a write in its turn, from decoding its body to sending its answer.
+func (q *request) dispatchWrite() error {
+	address, _, _ := net.SplitHostPort(q.r.RemoteAddr) // it tells callers apart without access control
+	q.snap = nil                                       // a waiting request must not keep an old state in memory
+	unlock, err := q.turns.callers.Lock(q.ctx, [3]string{q.party, rpc.Party(q.who()), address})
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	release, err := q.takeTurn(q.turns.writes, "writes")
+	if err != nil {
+		return err
+	}
+	defer release()
+	q.snap = q.cfg.Store.Snapshot()
+	return q.dispatch()
+}
+
+// viewing runs work that decodes stored objects, and keeps none of them.
+func (q *request) viewing(work func() error) error {
+	release, err := q.takeTurn(q.turns.views, "reads")
+	if err != nil {
+		return err
+	}
+	defer release()
+	return work()
+}
+
+// deliver passes the JSON of what produce returns to write, unless that is nil. A large text needs one of slots while
+// it is written. Without a free one it is dropped and produced again later, so that a waiting request holds no memory.
+func (q *request) deliver(slots *keylock.Pool, produce func() (any, error), write func([]byte) error) error {
+	var text []byte
+	encode := func() error {
+		value, err := produce()
+		if value != nil && err == nil {
+			text, err = json.Marshal(value)
+		}
+		return err
+	}
+	if err := q.viewing(encode); err != nil || text == nil {
+		return err
+	}
+	if len(text) <= largeObjectBytes {
+		return write(text)
+	}
+	if release, ok := slots.TryAcquire(q.party); ok {
+		defer release()
+		return write(text)
+	}
+	text = nil
+	release, err := q.takeTurn(slots, "clients that are slow to read large objects")
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := q.viewing(encode); err != nil || text == nil {
+		return err
+	}
+	return write(text)
+}
+
+// output is the body of an answer. It sends the headers with its first bytes, and gives up on a stalled reader.
+type output struct {
+	q             *request
+	code          int
+	begun, broken bool
+}
+
+// Write implements io.Writer.
+func (o *output) Write(text []byte) (n int, err error) {
+	defer o.limit()()
+	n, err = o.q.w.Write(text)
+	o.broken = err != nil
+	return n, err
+}
+
+func (o *output) line(text []byte) error {
+	_, err := o.Write(append(text, '\n'))
+	return err
+}
+
+func (o *output) flush() error {
+	defer o.limit()()
+	return http.NewResponseController(o.q.w).Flush()
+}
+
+// limit sets the deadline for one write. It must be lifted, or over HTTP/2 it would end a quiet watch too.
+func (o *output) limit() (lift func()) {
+	if !o.begun {
+		o.begun = true
+		o.q.begin(o.code)
+	}
+	control := http.NewResponseController(o.q.w)
+	_ = control.SetWriteDeadline(time.Now().Add(sendLimit)) // it fails only if the client has gone
+	return func() { _ = control.SetWriteDeadline(time.Time{}) }
+}
+
+// finish returns an error that can still be sent. After the headers, the client sees that the JSON is cut short.
+func (o *output) finish(err error) error {
+	if !o.begun {
+		return err
+	}
+	if err != nil && !o.broken && o.q.ctx.Err() == nil {
+		o.q.cfg.Logger.Warn("an answer of the Kubernetes API was cut short", "path", o.q.r.URL.Path, "error", err)
+	}
+	return nil
+}
