@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -41,33 +42,59 @@ func tryTunnels(ctx context.Context, servers rpc.Caller, self, token string) []a
 			return tunnelFinding(api.FindingWarning, "%s uses published ports, in the clear: %s", n.Name, n.Reason)
 		}
 	}
-	request := &msg.MeshProbeRequest{QueryOptions: options, NodeID: self}
-	names := map[string]string{}
-	for _, n := range status.Testable() {
-		if n.ID != self && len(request.Peers) < maxChecked {
-			request.Peers = append(request.Peers, n.ID)
-			names[n.ID] = n.Name
-		}
-	}
-	if len(request.Peers) == 0 {
+	others := slices.DeleteFunc(status.Testable(), func(n *mesh.NodeStatus) bool { return n.ID == self })
+	if len(others) == 0 {
 		return nil
 	}
-	ctx, cancel = context.WithTimeout(ctx, peerPatience)
-	defer cancel()
-	probed, err := msg.ClientMeshProbe.Call(ctx, servers, request)
-	if err != nil {
-		return tunnelFinding(api.FindingWarning, "not tried: %v", err)
-	}
-	var findings []api.Finding
-	for _, l := range probed.Links {
-		if l.RoundTrip == 0 {
-			findings = append(findings, doctor.Found(checkTunnels, api.FindingFailed,
-				"%s does not reach %s through the cluster's network (%s): open %d/udp to the other nodes; one of the firewalls of %[2]s, %[1]s and the provider drops it",
-				own.Name, names[l.NodeID], l.Problem, status.Config.Port))
-		}
+	probe := linkProbe{servers: servers, options: options, port: status.Config.Port}
+	findings := probe.try(ctx, own, others[:min(len(others), maxChecked)]...)
+	if len(findings) == 0 {
+		// A firewall may let this node's containers out, and nobody in.
+		findings = probe.try(ctx, others[0], own)
 	}
 	if len(findings) == 0 {
 		return tunnelFinding(api.FindingOK, "the tunnels to the other nodes answer on %d/udp", status.Config.Port)
+	}
+	return findings
+}
+
+// linkProbe asks nodes to test their links.
+type linkProbe struct {
+	servers rpc.Caller
+	options msg.QueryOptions
+	port    int
+}
+
+// try returns a finding for each of the peers that a node does not reach.
+func (p linkProbe) try(ctx context.Context, from *mesh.NodeStatus, peers ...*mesh.NodeStatus) (findings []api.Finding) {
+	request := &msg.MeshProbeRequest{QueryOptions: p.options, NodeID: from.ID}
+	byID := map[string]*mesh.NodeStatus{}
+	for _, n := range peers {
+		request.Peers = append(request.Peers, n.ID)
+		byID[n.ID] = n
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerPatience)
+	defer cancel()
+	probed, err := msg.ClientMeshProbe.Call(ctx, p.servers, request)
+	if err != nil {
+		return tunnelFinding(api.FindingWarning, "not tried from %s: %v", from.Name, err)
+	}
+	for _, l := range probed.Links {
+		to := byID[l.NodeID]
+		if l.RoundTrip > 0 || to == nil {
+			continue
+		}
+		text := fmt.Sprintf("%s does not reach %s through the cluster's network", from.Name, to.Name)
+		switch {
+		case to.Problem != "":
+			text += ", which does not work there: " + to.Problem
+		case l.Blocked:
+			text += ": " + l.Problem
+		default:
+			text += fmt.Sprintf(" (%s): open %d/udp to the other nodes; one of the firewalls of %s, %s and the provider drops it",
+				l.Problem, p.port, to.Name, from.Name)
+		}
+		findings = append(findings, tunnelFinding(api.FindingFailed, "%s", text)...)
 	}
 	return findings
 }

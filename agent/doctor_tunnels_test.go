@@ -39,6 +39,11 @@ func TestTryTunnels(t *testing.T) {
 	expect("[{tunnels failed a does not reach b through the cluster's network (no answer): open 4650/udp")
 	link.RoundTrip = 1
 	expect("[{tunnels ok")
+	link = mesh.Link{NodeID: "a", Blocked: true, Problem: "rejected"}
+	expect("[{tunnels failed b does not reach a through the cluster's network: rejected}")
+	link = mesh.Link{NodeID: "b"}
+	status.Nodes[1].Problem = "a VPN"
+	expect("[{tunnels failed a does not reach b through the cluster's network, which does not work there: a VPN}")
 	status.Nodes[0].Problem = "a route overlaps"
 	expect("[{tunnels failed the cluster's network does not work on a: a route overlaps")
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/network/vip"
 	"github.com/steppe-project/steppe/model"
@@ -36,11 +37,25 @@ func (a *Agent) checkServiceRange() error {
 	return nil
 }
 
-// RouteInto returns a route of this machine that overlaps p, other than a default route.
+// RouteInto returns a route of this machine that overlaps p, other than a default route. It reads all tables,
+// because VPNs keep their routes outside the main one.
 func RouteInto(p netip.Prefix) (to netip.Prefix, found bool, err error) {
-	routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
-	to, found = overlappingRoute(p, routes, ownRoute)
+	routes, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+	to, found = overlappingRoute(p, routes, func(r *netlink.Route) bool { return ownRoute(r) || !applies(r, p) })
 	return to, found, err
+}
+
+// applies reports whether the kernel consults the table of a route for the addresses that it shares with p.
+func applies(r *netlink.Route, p netip.Prefix) bool {
+	if r.Table == unix.RT_TABLE_MAIN {
+		return true
+	}
+	shared := r.Dst.IP
+	if first := p.Addr().AsSlice(); r.Dst.Contains(first) {
+		shared = first
+	}
+	taken, err := netlink.RouteGet(shared)
+	return err == nil && len(taken) > 0 && taken[0].Table == r.Table && r.Type == unix.RTN_UNICAST
 }
 
 // overlappingRoute returns a route that overlaps p. It ignores default routes, including those that VPNs split

@@ -17,8 +17,8 @@ import (
 )
 
 // privateRanges are the ranges that init tries for the network, in this order. Many clouds and VPNs route all of
-// 10.0.0.0/8, and Docker takes its networks from 172.17.0.0 upwards.
-var privateRanges = []string{mesh.DefaultRange, "10.176.0.0/12", "10.144.0.0/12", "172.28.0.0/14", "172.20.0.0/14", "192.168.128.0/17"}
+// 10.0.0.0/8, and Docker takes its networks from 172.17.0.0 upwards. Amazon's default VPC is 172.31.0.0/16.
+var privateRanges = []string{mesh.DefaultRange, "10.176.0.0/12", "10.144.0.0/12", "172.28.0.0/15", "172.20.0.0/14", "192.168.128.0/17"}
 
 // firstNetwork is the network that init gives a new cluster.
 type firstNetwork struct {
@@ -103,7 +103,7 @@ func warnOfOverlap(o *base.IO, addresses string, obstacle func(netip.Prefix) (st
 	}
 	if what, _ := obstacle(p); what != "" { // the agent reports routes that it cannot read
 		o.Say("Warning: the range %s of the cluster's network overlaps %s. Until that is removed, this node stays outside the network, "+
-			"and its traffic to other nodes is in the clear.", p, what)
+			"and its traffic to other nodes is in the clear, or fails if the route is a VPN's.", p, what)
 	}
 }
 

@@ -40,7 +40,8 @@ type survey struct {
 	// Sampled is set if not every pair was tested.
 	Sampled bool
 
-	names map[string]string // by node ID
+	names    map[string]string // by node ID
+	troubled map[string]bool   // the nodes that report a problem of their own
 }
 
 // run tests the links between the nodes that have joined, or only those of the node with the ID only. It does not
@@ -54,7 +55,9 @@ func (s *survey) run(ctx context.Context, api cluster, status *mesh.Status, only
 	}
 	nodes := status.Testable()
 	*s = survey{Links: []link{}, Silent: map[string]string{}, Sampled: only == "" && len(nodes) > mostExhaustive, names: map[string]string{}}
+	s.troubled = map[string]bool{}
 	for _, n := range status.Nodes {
+		s.troubled[n.ID] = troubled(n)
 		s.names[n.ID] = n.Name
 	}
 	found := make([][]link, len(nodes))
@@ -162,8 +165,8 @@ func (s *survey) silences() []string {
 	return lines
 }
 
-// remedy says where to open the port, or is "" if no pair fails. If all failures involve nodes that reach nobody,
-// it names only those.
+// remedy says where to open the port, or is "" if no pair fails without a known cause. If all failures involve nodes
+// that reach nobody, it names only those.
 func (s *survey) remedy(port int) string {
 	reaches := map[string]bool{}
 	for _, l := range s.pairs() {
@@ -174,6 +177,9 @@ func (s *survey) remedy(port int) string {
 	}
 	suspects := map[string]bool{}
 	for _, l := range s.failing() {
+		if l.Blocked || s.troubled[l.From] || s.troubled[l.NodeID] {
+			continue
+		}
 		for _, id := range []string{l.From, l.NodeID} {
 			if !reaches[id] || reaches[l.From] && reaches[l.NodeID] {
 				suspects[s.names[id]] = true

@@ -237,6 +237,10 @@ func (n *Node) Probe(ctx context.Context, r *msg.MeshProbeRequest) (*msg.MeshPro
 	out := &msg.MeshProbeResponse{Kernel: kernel}
 	for _, l := range links {
 		link := mesh.Link{NodeID: l.ID, Via: l.Via, RoundTrip: int64(l.RoundTrip), MTU: l.MTU, Problem: l.Problem}
+		if l.RoundTrip > 0 && l.Problem != "" {
+			link.RoundTrip = 0
+			link.Blocked = true
+		}
 		if l.Endpoint.IsValid() {
 			link.Endpoint = l.Endpoint.String()
 		}

@@ -59,8 +59,46 @@ func (d *Driver) setUp() error {
 	if err := d.forward(); err != nil {
 		return err
 	}
+	for _, name := range d.linkForwarding() {
+		if err := sysctl(name, "1"); err != nil {
+			return err
+		}
+	}
 	d.isUp = true
 	return nil
+}
+
+func forwardingOf(link string) string { return "net/ipv4/conf/" + link + "/forwarding" }
+
+// linkForwarding returns the sysctls that let packets from the uplink and the tunnel reach containers. Network managers
+// reset them for single links. The caller holds d.base.
+func (d *Driver) linkForwarding() (names []string) {
+	for _, link := range []string{uplink(), d.installed.Tunnel} {
+		if link != "" {
+			names = append(names, forwardingOf(link))
+		}
+	}
+	return names
+}
+
+// unforwardedLinks describes the links with an address on which forwarding was switched off. Only the uplink is
+// repaired, since the operator may want to keep containers from the other networks.
+func unforwardedLinks() (remarks []string) {
+	isOff := func(name string) bool {
+		value, _ := os.ReadFile("/proc/sys/" + name) // the link may have just gone
+		return strings.TrimSpace(string(value)) == "0"
+	}
+	if isOff(forwarding) {
+		return nil // the first network turns it on for all links
+	}
+	addrs, _ := netlink.AddrList(nil, netlink.FAMILY_V4) // an interrupted list is nearly complete
+	for _, a := range addrs {
+		if name := forwardingOf(a.Label); a.IP.IsGlobalUnicast() && a.Label != "lo" && isOff(name) {
+			remarks = append(remarks, fmt.Sprintf("forwarding is switched off on %s, so no packet from there reaches a container: run sysctl -w %s=1",
+				a.Label, name))
+		}
+	}
+	return slices.Compact(remarks)
 }
 
 // rulesOf returns the firewall configuration for a bridge.

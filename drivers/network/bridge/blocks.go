@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -104,6 +105,28 @@ func routedBlocks(bridge int) ([]netip.Prefix, error) {
 	return blocks, nil
 }
 
+// routedMesh reads the tunnel, the range and the blocks from the machine's routes, because a trial may run outside the
+// process that has the lease. It returns the zero value if one of them is missing.
+func routedMesh(bridge string) (m firewall.Mesh) {
+	if link, err := netlink.LinkByName(bridge); err == nil {
+		m.Blocks, _ = routedBlocks(link.Attrs().Index)
+	}
+	if len(m.Blocks) == 0 {
+		return firewall.Mesh{}
+	}
+	all, _ := routes(bridge)
+	for _, r := range all {
+		if !r.to.Overlaps(m.Blocks[0]) {
+			continue
+		}
+		if link, err := netlink.LinkByIndex(r.link); err == nil && strings.HasPrefix(link.Attrs().Name, firewall.TunnelPrefix) {
+			m.Tunnel, m.Range = link.Attrs().Name, r.to
+			return m
+		}
+	}
+	return firewall.Mesh{}
+}
+
 // routeBlocks routes these blocks to the bridge, and no others.
 func routeBlocks(b bridge, blocks []netip.Prefix) error {
 	routed, err := routedBlocks(b.index)
@@ -130,7 +153,11 @@ func unroutedBlocks(bridge int, blocks []netip.Prefix) []string {
 	var out []string
 	for _, block := range blocks {
 		way, err := netlink.RouteGet(block.Addr().Next().Next().AsSlice())
-		if err != nil || len(way) == 0 || way[0].LinkIndex != bridge {
+		if err == nil && len(way) > 0 && way[0].LinkIndex == bridge {
+			continue
+		}
+		// Another program's route may only hide ours, which no repair would change.
+		if routed, _ := routedBlocks(bridge); !slices.Contains(routed, block) {
 			out = append(out, fmt.Sprintf("the route to %s is gone", block))
 		}
 	}

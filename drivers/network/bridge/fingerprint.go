@@ -67,6 +67,9 @@ func (d *Driver) healthy(found trialResult) *plugins.Fingerprint {
 	if servers, _ := d.forwarders(); len(servers) == 0 {
 		words = append(words, "this machine has no name server, so containers resolve services only: set client { dns_forwarders }")
 	}
+	if found.withoutNames {
+		words = append(words, "the name server was not tried, because it starts with the first container")
+	}
 	name, subnet := c.bridge, c.subnet.String()
 	if used := d.used(); used.Bridge != "" && (used.Bridge != c.bridge || used.Subnet != c.subnet) {
 		words = append(words, fmt.Sprintf("bridge %s with %s is created once the last network of the earlier configuration is removed", name, subnet))

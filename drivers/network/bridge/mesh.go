@@ -1,6 +1,7 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,8 @@ type mesh struct {
 	// mu serializes updates and repairs. It is taken before any other lock.
 	mu        sync.Mutex
 	lastError string
+	// beaconMade is set once this process has set the beacon up. Its predecessor may have died halfway.
+	beaconMade bool
 }
 
 // lease is what a new process must know of the cluster's network before the agent has told it anything.
@@ -78,7 +81,7 @@ func (d *Driver) SyncMesh(_ context.Context, u *plugins.MeshUpdate) (*plugins.Me
 	}
 	var failure error
 	if next.Peers {
-		failure = d.mesh.tunnel.Sync(u)
+		failure = errors.Join(d.ensureBeacon(), d.mesh.tunnel.Sync(u))
 	}
 	status := d.meshStatus(next, failure)
 	status.MTU = tunnel.MTU(u.MeshSettings)
@@ -87,6 +90,11 @@ func (d *Driver) SyncMesh(_ context.Context, u *plugins.MeshUpdate) (*plugins.Me
 
 // takeLease records a lease, and brings aliases, routes and rules in line with it and with the present networks.
 func (d *Driver) takeLease(next lease) error {
+	if old := d.lease().beacon(); old.IsValid() && old != next.beacon() {
+		if err := d.removeBeacon(old); err != nil {
+			return err
+		}
+	}
 	changed := !reflect.DeepEqual(next, d.lease())
 	if changed {
 		if err := d.saveLease(next); err != nil {
@@ -143,8 +151,25 @@ func (d *Driver) meshStatus(l lease, failure error) *plugins.MeshStatus {
 	}
 	if failure != nil {
 		status.Problem = failure.Error()
+	} else {
+		status.Problem = cmp.Or(d.divertedBlock(l), d.mesh.tunnel.Problem())
 	}
 	return status
+}
+
+// divertedBlock describes another program's route that hides one of the machine's own blocks, or returns "".
+func (d *Driver) divertedBlock(l lease) string {
+	d.base.Lock()
+	defer d.base.Unlock()
+	if !d.isUp {
+		return ""
+	}
+	for _, block := range l.Blocks {
+		if text := tunnel.Diversion(block.Addr(), l.Range, d.shared.Bridge); text != "" {
+			return text
+		}
+	}
+	return ""
 }
 
 // addressed returns the records of the networks that are on the bridge, by their IDs.
@@ -223,7 +248,7 @@ func (d *Driver) checkMeshRange(addresses netip.Prefix) error {
 
 // ProbeMesh implements plugins.MeshProvider.
 func (d *Driver) ProbeMesh(ctx context.Context, ids []string) ([]plugins.MeshLink, error) {
-	return d.mesh.tunnel.Probe(ctx, ids), nil
+	return d.mesh.tunnel.Probe(ctx, ids, d.files.namespace(beaconID)), nil
 }
 
 // repairMesh repairs the tunnel, and lists what was missing.
@@ -231,6 +256,7 @@ func (d *Driver) repairMesh() []string {
 	d.mesh.mu.Lock()
 	defer d.mesh.mu.Unlock()
 	repaired, err := d.mesh.tunnel.Reconcile()
+	err = errors.Join(err, d.ensureBeacon())
 	if err != nil && err.Error() != d.mesh.lastError {
 		d.log.Error("cannot repair the tunnel to other nodes", "error", err)
 	}

@@ -226,3 +226,15 @@ func TestAddressesOfBlocks(t *testing.T) {
 		t.Errorf("%s, want %s", got, want)
 	}
 }
+
+func TestAClosedTunnelIsNamedWithoutTheAgent(t *testing.T) {
+	d, _ := online(t)
+	t.Cleanup(func() { syncMesh(t, d, &plugins.MeshUpdate{Full: true}) })
+	syncMesh(t, d, meshOf(t, "10.208.2.0/24"))
+	own(t, "iifname != steppe0 reject")
+	f, err := Trial(t.Context(), "", "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	hasLines(t, f.Description+remarksOf(f), map[string]bool{"Healthy": true, "--add-interface=stwg-+": true})
+}

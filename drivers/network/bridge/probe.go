@@ -14,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/drivers/network/tunnel"
 	"github.com/steppe-project/steppe/internal/netns"
 	"github.com/steppe-project/steppe/plugins"
 )
@@ -56,10 +57,13 @@ func (d *Driver) send(from netip.Addr, b sharedState, patience time.Duration) tr
 		return trialResult{err: fmt.Errorf("the rules of the network self-test: %w", err)}
 	}
 	rules := rulesOf(b, d.settings())
+	rules.Mesh = routedMesh(b.Bridge)
 	p := prober{path: d.files.namespace(trialID), deadline: time.Now().Add(patience)}
 	var names, machine, world bool
 	var wg sync.WaitGroup
-	wg.Go(func() { names = p.asks("udp4") && p.asks("tcp4") })
+	// Another process keeps its bridge for the tunnel, but runs no name server until a task needs it.
+	unneeded := !d.isTrying() && rules.Mesh.Tunnel != "" && !hasTaskNetworks()
+	wg.Go(func() { names = unneeded || p.asks("udp4") && p.asks("tcp4") })
 	wg.Go(func() { machine = p.connects() })
 	wg.Go(func() { world = rules.Uplink == "" || p.forwards(table) })
 	wg.Wait()
@@ -79,13 +83,21 @@ func (d *Driver) send(from netip.Addr, b sharedState, patience time.Duration) tr
 		failures[firewall.Through] = "other machines"
 	}
 	if len(failures) > 0 {
+		if diversion := tunnel.Diversion(from, b.Subnet, b.Bridge); diversion != "" {
+			return trialResult{err: errors.New(diversion), certain: true}
+		}
 		return d.blame(rules, failures)
 	}
 	remarks, err := d.firewall.Remarks(rules)
 	if err != nil {
 		remarks = append(remarks, "the firewall cannot be read: "+err.Error())
 	}
-	return trialResult{remarks: strings.Join(remarks, "; ")}
+	if m := rules.Mesh; d.alone && m.Tunnel != "" { // an agent reports this as a problem of the cluster's network
+		if diversion := tunnel.Diversion(m.Blocks[0].Addr(), m.Range, b.Bridge); diversion != "" {
+			remarks = append(remarks, diversion)
+		}
+	}
+	return trialResult{remarks: strings.Join(append(remarks, unforwardedLinks()...), "; "), withoutNames: unneeded}
 }
 
 // prober connects from a network namespace.
@@ -177,5 +189,5 @@ func (d *Driver) blame(rules firewall.Config, failures map[firewall.Path]string)
 		words = append(words, failures[path])
 	}
 	remarks := strings.Join(slices.Compact(all), "; ")
-	return trialResult{fmt.Errorf("a container does not reach %s; %s", strings.Join(words, ", nor "), remarks), remarks, certain}
+	return trialResult{err: fmt.Errorf("a container does not reach %s; %s", strings.Join(words, ", nor "), remarks), remarks: remarks, certain: certain}
 }

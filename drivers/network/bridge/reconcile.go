@@ -257,7 +257,9 @@ func (d *Driver) differences() ([]string, error) {
 	}
 	out = append(out, unroutedBlocks(link.Attrs().Index, d.installed.Blocks)...)
 	settings := settingsOf(c)
-	settings[forwarding] = "1"
+	for _, name := range append(d.linkForwarding(), forwarding) {
+		settings[name] = "1"
+	}
 	for name, want := range settings {
 		if got, err := os.ReadFile("/proc/sys/" + name); err == nil && strings.TrimSpace(string(got)) != want {
 			out = append(out, fmt.Sprintf("the setting %s is not %s", name, want))
@@ -270,7 +272,7 @@ func (d *Driver) differences() ([]string, error) {
 // settingsOf returns the sysctls for the bridge's interface.
 func settingsOf(c sharedState) map[string]string {
 	return map[string]string{
-		"net/ipv4/conf/" + c.Bridge + "/forwarding":     "1",
+		forwardingOf(c.Bridge):                          "1",
 		"net/ipv4/conf/" + c.Bridge + "/route_localnet": "1",
 		"net/ipv6/conf/" + c.Bridge + "/disable_ipv6":   "1",
 	}

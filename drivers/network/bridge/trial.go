@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -54,6 +55,8 @@ type trialResult struct {
 	remarks string
 	// certain is set if a firewall was seen to cause err.
 	certain bool
+	// withoutNames is set if the name server was not tried.
+	withoutNames bool
 }
 
 func (f trialResult) failure() *plugins.Fingerprint {
@@ -247,6 +250,15 @@ func hasNetworks(bridge netlink.Link) bool {
 		}
 	}
 	return false
+}
+
+// hasTaskNetworks reports whether the machine has a network other than those of trials and probes.
+func hasTaskNetworks() bool {
+	links, _ := netlink.LinkList() // an interrupted list is nearly complete
+	return slices.ContainsFunc(links, func(l netlink.Link) bool {
+		id, ours := strings.CutPrefix(l.Attrs().Alias, aliasPrefix)
+		return ours && validID(id)
+	})
 }
 
 // tryBeside probes a network on the bridge of another process.

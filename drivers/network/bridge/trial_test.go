@@ -184,3 +184,21 @@ func TestTrialWithoutAgent(t *testing.T) {
 		t.Errorf("a probe has left the machine:\n%s", seen)
 	}
 }
+
+func TestForwardingThatWasSwitchedOff(t *testing.T) {
+	d, other := online(t)
+	s := attach(t, d, "web")
+	suite.Greet(t, other, 90, "other")
+	run(t, "sh", "-ec", "ip link add lan9 up type bridge; ip addr add 198.51.100.1/24 dev lan9; echo 0 | tee /proc/sys/net/ipv4/conf/lan?/forwarding")
+	defer run(t, "ip", "link", "del", "lan9")
+	hasLines(t, strings.Join(d.reconcile(), "\n"), map[string]bool{"lan0/forwarding is not 1": true})
+	wants(t, s.Path, "192.0.2.2:90", "other 192.0.2.1")
+	hasLines(t, remarksOf(d.fingerprint()), map[string]bool{"switched off on lan9": true, "lan0": false})
+}
+
+func TestARouteInAnotherTableIsNamed(t *testing.T) {
+	d, _ := online(t)
+	run(t, "sh", "-ec", "ip route add 172.16.0.0/12 dev lan0 table 52; ip rule add lookup 52")
+	defer run(t, "ip", "rule", "del", "lookup", "52")
+	hasLines(t, d.fingerprint().Description, map[string]bool{"leave by lan0 instead of steppe0, because of the route to 172.16.0.0/12 in table 52": true})
+}

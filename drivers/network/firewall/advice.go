@@ -56,7 +56,11 @@ func (f *Table) Remarks(r Config) ([]string, error) {
 	chains, err := f.others()
 	out := Legacy(r.Bridge)
 	for _, c := range chains {
-		if _, filters := r.needed(c); !filters || c.table.owned {
+		_, filters := r.needed(c)
+		if filters && r.closesTunnel(c) {
+			out = append(out, fmt.Sprintf("%s seems to keep other nodes from this node's containers; to let them in, %s", c.owner(), c.remedy(r.Bridge)))
+		}
+		if !filters || c.table.owned {
 			continue // firewalld chooses zones by verdict maps, which packet cannot follow
 		}
 		published := packet{in: r.Uplink, out: r.Bridge, from: Outside, to: r.container(), translated: true}
@@ -69,6 +73,14 @@ func (f *Table) Remarks(r Config) ([]string, error) {
 		}
 	}
 	return out, err
+}
+
+// closesTunnel estimates whether a chain drops connections from other machines' containers to those on the bridge.
+func (r Config) closesTunnel(c foreignChain) bool {
+	if r.Mesh.Tunnel == "" || !hooked(c.Chain, nftables.ChainHookForward) {
+		return false
+	}
+	return packet{in: r.Mesh.Tunnel, out: r.Bridge, from: r.Mesh.Range.Addr(), to: r.Mesh.Blocks[0].Addr()}.droppedBy(c)
 }
 
 // ofIPTables reports whether iptables-nft has made the chain.
@@ -96,7 +108,7 @@ func (c foreignChain) owner() string {
 func (c foreignChain) remedy(bridge string) string {
 	switch {
 	case c.Table.Name == firewalld:
-		return fmt.Sprintf("run firewall-cmd --permanent --zone=trusted --add-interface=%s && firewall-cmd --reload", bridge)
+		return fmt.Sprintf("run firewall-cmd --permanent --zone=trusted --add-interface=%s --add-interface=%s && firewall-cmd --reload", bridge, Tunnels)
 	case c.ofUFW() && hooked(c.Chain, nftables.ChainHookInput):
 		return "run ufw allow in on " + bridge
 	case c.ofIPTables():

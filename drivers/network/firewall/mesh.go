@@ -26,6 +26,16 @@ type Mesh struct {
 	Aliases map[netip.Addr]netip.Addr
 }
 
+// TunnelPrefix begins the name of a tunnel's link. Tunnels is firewalld's pattern for these names.
+const (
+	TunnelPrefix = "stwg-"
+	Tunnels      = TunnelPrefix + "+"
+)
+
+// BeaconPort is the closed TCP port that probes between machines connect to. At its own address in the tunnel, a machine
+// refuses it with a reset instead of an ICMP error. That tells its peers that it has a beacon, which older agents lack.
+const BeaconPort = 9
+
 // aliasChain is the name of the chain that translates aliases.
 const aliasChain = "aliases"
 
@@ -143,6 +153,7 @@ func addTunnelRules(c *nftables.Conn, t *nftables.Table, r Config) (sources []ru
 	const echoRequest, prohibited = 8, 13
 	chain("mesh-machine", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityRaw,
 		rule{from, icmpType(echoRequest), setPassMark(), accept},
+		rule{from, isNewConnection(), protocol(unix.IPPROTO_TCP), toPort(BeaconPort), {&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}}},
 		rule{from, isNewConnection(), {&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: prohibited}}})
 	chain("mesh-segments", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityMangle, rule{to, clampSegments()})
 	sources = append(sources, rule{to, sentBy(plugins.IngressUser), translate(expr.NATTypeSourceNAT, m.Ingress)})

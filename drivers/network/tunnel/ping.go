@@ -27,8 +27,8 @@ const (
 )
 
 // ping returns the round trip to an address, and the size of the largest packet of at most most bytes that comes back.
-// Each is 0 if it could not be found.
-func ping(ctx context.Context, addr netip.Addr, most int) (roundTrip time.Duration, mtu int) {
+// Each is 0 if it could not be found. It calls answered after the first answer.
+func ping(ctx context.Context, addr netip.Addr, most int, answered func()) (roundTrip time.Duration, mtu int) {
 	e, err := newEcho(addr)
 	if err != nil {
 		return 0, 0
@@ -39,6 +39,7 @@ func ping(ctx context.Context, addr netip.Addr, most int) (roundTrip time.Durati
 	if first == 0 {
 		return 0, 0
 	}
+	answered()
 	roundTrip = first
 	if second := e.try(headers, 1, contactWait); second > 0 {
 		roundTrip = min(first, second)

@@ -24,8 +24,9 @@ const (
 	remeasureAfter = 10 * time.Minute
 )
 
-// Probe tests the tunnels to the peers with the given IDs, or to all if there are none.
-func (t *Tunnel) Probe(ctx context.Context, ids []string) []plugins.MeshLink {
+// Probe tests the tunnels to the peers with the given IDs, or to all if there are none. It also tests the way to their
+// beacons from this machine's, whose network namespace is at the path beacon.
+func (t *Tunnel) Probe(ctx context.Context, ids []string, beacon string) []plugins.MeshLink {
 	t.mu.Lock()
 	if len(ids) == 0 {
 		ids = slices.Sorted(maps.Keys(t.peers))
@@ -36,7 +37,8 @@ func (t *Tunnel) Probe(ctx context.Context, ids []string) []plugins.MeshLink {
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-answerTime))
 		defer cancel()
 	}
-	roundTrips := t.measure(ctx, ids)
+	results := make([]result, len(ids))
+	inParallel(ids, func(i int, id string) { results[i] = t.probe(ctx, id, beacon) })
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var failure error
@@ -45,21 +47,50 @@ func (t *Tunnel) Probe(ctx context.Context, ids []string) []plugins.MeshLink {
 	}
 	links := make([]plugins.MeshLink, len(ids))
 	for i, id := range ids {
-		links[i] = t.describe(id, roundTrips[i], failure)
+		links[i] = t.describe(id, results[i], failure)
 	}
 	return links
 }
 
+// result is the outcome of a probe. roundTrip is 0 if the peer does not answer, and problem is set if its cause is known.
+type result struct {
+	roundTrip time.Duration
+	problem   string
+}
+
+func (t *Tunnel) probe(ctx context.Context, id, beacon string) result {
+	t.mu.Lock()
+	p := t.peers[id]
+	if p == nil {
+		t.mu.Unlock()
+		return result{}
+	}
+	blocks, diversion := p.Blocks, t.diversion(p)
+	t.mu.Unlock()
+	if diversion != "" {
+		return result{problem: diversion}
+	}
+	// The search for the MTU may use up the time, so the beacon is tried as soon as the peer answers.
+	var found result
+	var trying sync.WaitGroup
+	found.roundTrip = t.measure(ctx, id, func() {
+		trying.Go(func() { found.problem = tryBeacon(ctx, beacon, blocks) })
+	})
+	trying.Wait()
+	return found
+}
+
 // describe returns the result of a probe. The caller holds t.mu.
-func (t *Tunnel) describe(id string, roundTrip time.Duration, failure error) plugins.MeshLink {
+func (t *Tunnel) describe(id string, found result, failure error) plugins.MeshLink {
 	p := t.peers[id]
 	if p == nil {
 		return plugins.MeshLink{ID: id, Problem: "this node does not know it as a peer yet"}
 	}
 	next := cmp.Or(t.peers[p.Via], p)
-	l := plugins.MeshLink{ID: id, Endpoint: next.endpoint(), Via: p.Via, Handshake: next.handshake, RoundTrip: roundTrip, MTU: t.mtuOf(p)}
+	l := plugins.MeshLink{ID: id, Endpoint: next.endpoint(), Via: p.Via, Handshake: next.handshake, RoundTrip: found.roundTrip, MTU: t.mtuOf(p)}
 	switch {
-	case roundTrip > 0:
+	case found.roundTrip > 0 || found.problem != "":
+		l.Problem = found.problem
 	case failure != nil:
 		l.Problem = failure.Error()
 	case !l.Endpoint.IsValid():
@@ -72,23 +103,23 @@ func (t *Tunnel) describe(id string, roundTrip time.Duration, failure error) plu
 	return l
 }
 
-// measure finds the round trip to some peers, which is 0 if one does not answer, and adapts the routes to their MTU.
-func (t *Tunnel) measure(ctx context.Context, ids []string) []time.Duration {
-	roundTrips := make([]time.Duration, len(ids))
+// inParallel calls probe for each ID, and waits for all calls.
+func inParallel(ids []string, probe func(i int, id string)) {
 	var all sync.WaitGroup
 	slots := make(chan struct{}, probesAtOnce)
 	for i, id := range ids {
 		slots <- struct{}{}
 		all.Go(func() {
 			defer func() { <-slots }()
-			roundTrips[i] = t.measureOne(ctx, id)
+			probe(i, id)
 		})
 	}
 	all.Wait()
-	return roundTrips
 }
 
-func (t *Tunnel) measureOne(ctx context.Context, id string) time.Duration {
+// measure finds the round trip to a peer, which is 0 if it does not answer, and adapts the routes to its MTU. It calls
+// answered after the first answer.
+func (t *Tunnel) measure(ctx context.Context, id string, answered func()) time.Duration {
 	t.mu.Lock()
 	p := t.peers[id]
 	if p == nil {
@@ -98,7 +129,7 @@ func (t *Tunnel) measureOne(ctx context.Context, id string) time.Duration {
 	p.measured = time.Now()
 	addr, most := NodeAddress(p.Blocks), min(t.link.mtu, cmp.Or(p.MTU, t.link.mtu))
 	t.mu.Unlock()
-	roundTrip, mtu := ping(ctx, addr, most)
+	roundTrip, mtu := ping(ctx, addr, most, answered)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p = t.peers[id]; p == nil || t.ctx.Err() != nil {
@@ -134,7 +165,7 @@ func (t *Tunnel) measureDue() {
 	}
 	t.measuring = true
 	t.work.Go(func() {
-		t.measure(t.ctx, due)
+		inParallel(due, func(_ int, id string) { t.measure(t.ctx, id, func() {}) })
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.measuring = false

@@ -25,11 +25,9 @@ import (
 
 	"golang.zx2c4.com/wireguard/wgctrl"
 
+	"github.com/steppe-project/steppe/drivers/network/firewall"
 	"github.com/steppe-project/steppe/plugins"
 )
-
-// linkPrefix begins the name of a tunnel's link.
-const linkPrefix = "stwg-"
 
 // Tunnel keeps the link in step with the peers. It is safe for concurrent use.
 type Tunnel struct {
@@ -53,12 +51,13 @@ type Tunnel struct {
 	control    *wgctrl.Client
 	lastRead   time.Time
 	measuring  bool
+	diverted   string // the ID of the last peer whose packets were found to miss the link
 }
 
 // New returns the tunnel of the agent whose networks are kept in dir. It does not change the kernel's state.
 func New(dir string, log *slog.Logger) *Tunnel {
 	t := &Tunnel{
-		dir: dir, name: fmt.Sprintf("%s%08x", linkPrefix, crc32.ChecksumIEEE([]byte(dir))), log: log,
+		dir: dir, name: fmt.Sprintf("%s%08x", firewall.TunnelPrefix, crc32.ChecksumIEEE([]byte(dir))), log: log,
 		peers: map[string]*peer{}, relayed: map[string]*peer{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())

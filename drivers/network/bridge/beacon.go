@@ -1,0 +1,50 @@
+package bridge
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+
+	"github.com/steppe-project/steppe/drivers/network/tunnel"
+	"github.com/steppe-project/steppe/internal/netns"
+)
+
+// beaconID is the ID of the network that probes between machines begin and end in. Like trialID, it is invalid.
+const beaconID = "(beacon)"
+
+// beacon returns the address of the machine's beacon. It is invalid if there are no peers.
+func (l lease) beacon() netip.Addr {
+	if !l.Peers {
+		return netip.Addr{}
+	}
+	return tunnel.BeaconAddress(l.Blocks)
+}
+
+// ensureBeacon creates or repairs the beacon, if the machine needs one. The caller holds mesh.mu.
+func (d *Driver) ensureBeacon() error {
+	addr := d.lease().beacon()
+	if !addr.IsValid() {
+		return nil
+	}
+	b, err := d.ensureUp()
+	if err != nil {
+		return err
+	}
+	link, err := netlink.LinkByName(hostLinkName(addr))
+	if d.mesh.beaconMade && err == nil && link.Attrs().MasterIndex == b.index && link.Attrs().Flags&net.FlagUp != 0 {
+		return nil
+	}
+	err = d.connect(beaconID, addr, b)
+	d.mesh.beaconMade = err == nil
+	if err != nil {
+		return fmt.Errorf("the network for probes between nodes: %w", err)
+	}
+	return nil
+}
+
+func (d *Driver) removeBeacon(addr netip.Addr) error {
+	return errors.Join(removeLinks(map[netip.Addr]bool{addr: true}), netns.Remove(d.files.namespace(beaconID)))
+}

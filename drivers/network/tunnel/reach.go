@@ -1,0 +1,74 @@
+package tunnel
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/drivers/network/firewall"
+	"github.com/steppe-project/steppe/internal/netns"
+)
+
+// knockTime allows for two retransmissions of a TCP handshake.
+const knockTime = 3500 * time.Millisecond
+
+// BeaconAddress returns the address of a machine's beacon, which is the first of its first block. A beacon is a
+// container's network without a process, so its packets take the same path as those of instances.
+func BeaconAddress(blocks []netip.Prefix) netip.Addr { return blocks[0].Addr() }
+
+// tryBeacon probes a peer's beacon from the network namespace at the path from. It returns what is wrong, or "".
+func tryBeacon(ctx context.Context, from string, blocks []netip.Prefix) string {
+	if errors.Is(knock(ctx, NodeAddress(blocks)), unix.EHOSTUNREACH) {
+		return "" // an older agent has no beacon; see firewall.BeaconPort
+	}
+	var failure error
+	err := netns.Within(from, func() error {
+		failure = reach(ctx, BeaconAddress(blocks))
+		return nil
+	})
+	const advice = ": run steppe doctor on both nodes. With firewalld, run firewall-cmd --permanent --zone=trusted --add-interface=" +
+		firewall.Tunnels + " && firewall-cmd --reload"
+	switch {
+	case err != nil:
+		return "the tunnel answers, but the way between containers cannot be tested: " + err.Error()
+	case errors.Is(failure, unix.EHOSTUNREACH):
+		return "the tunnel answers, but the packets of containers are rejected" + advice
+	case failure != nil:
+		return "the tunnel answers, but the packets of containers do not arrive" + advice
+	}
+	return ""
+}
+
+// reach needs both TCP and ICMP, because firewalls often let only ping through, and some reject with a TCP reset.
+func reach(ctx context.Context, addr netip.Addr) error {
+	if err := knock(ctx, addr); err != nil {
+		return err
+	}
+	e, err := newEcho(addr)
+	if err != nil {
+		return err
+	}
+	defer e.conn.Close()
+	defer context.AfterFunc(ctx, func() { e.conn.Close() })()
+	if e.try(headers, contactTries, contactWait) == 0 {
+		return unix.ETIMEDOUT
+	}
+	return nil
+}
+
+// knock connects to a closed port, and succeeds if the refusal comes back.
+func knock(ctx context.Context, addr netip.Addr) error {
+	dialer := net.Dialer{Timeout: knockTime}
+	conn, err := dialer.DialContext(ctx, "tcp4", netip.AddrPortFrom(addr, firewall.BeaconPort).String())
+	switch {
+	case err == nil:
+		return conn.Close()
+	case errors.Is(err, unix.ECONNREFUSED):
+		return nil
+	}
+	return err
+}
