@@ -253,7 +253,8 @@ func artifactConfig(a *config.Artifact) artifact.Config {
 func logReceiver(l *config.Logs) logship.Receiver {
 	u, _ := l.Receiver() // Validate has passed it
 	return logship.Receiver{
-		URL: u, CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, TokenFile: l.TokenFile, Headers: l.Headers, Labels: l.Labels,
+		URL: u, CAFile: l.CAFile, CertFile: l.CertFile, KeyFile: l.KeyFile, TokenFile: l.TokenFile,
+		Headers: l.Headers, Labels: l.Labels, AllocLabel: l.AllocLabel,
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/client/logship"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/alert"
 )
 
 // offsetsFile records how far logs were shipped, in the state directory.
@@ -66,7 +67,14 @@ func (c *Client) describeShipper(attrs map[string]string) {
 	if c.shipper == nil {
 		return
 	}
-	if problem := c.shipper.Problem(); problem != "" {
-		attrs[model.AttrLogsProblem] = problem
+	status := c.shipper.Status()
+	if status.Problem != "" {
+		attrs[model.AttrLogsProblem] = status.Problem
+	}
+	if status.Stuck {
+		attrs[alert.AttrLogsStuck] = "1"
+	}
+	if status.Lost {
+		attrs[alert.AttrLogsLost] = "1"
 	}
 }

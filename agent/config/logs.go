@@ -23,6 +23,8 @@ type Logs struct {
 	TokenFile string            `hcl:"token_file,optional"`
 	Headers   map[string]string `hcl:"headers,optional"`
 	Labels    map[string]string `hcl:"labels,optional"`
+	// AllocLabel makes the allocation an index label in Loki, instead of structured metadata.
+	AllocLabel bool `hcl:"alloc_label,optional"`
 }
 
 // receivers maps the schemes of Ship to their defaults: a port for syslog, and a path for the others.
@@ -80,7 +82,7 @@ func (k *checker) shipping(l *Logs) {
 		return
 	}
 	if u == nil {
-		if l.CAFile+l.CertFile+l.KeyFile+l.TokenFile != "" || len(l.Headers)+len(l.Labels) > 0 {
+		if l.CAFile+l.CertFile+l.KeyFile+l.TokenFile != "" || len(l.Headers)+len(l.Labels) > 0 || l.AllocLabel {
 			k.warn("client.logs", "has no effect without ship")
 		}
 		return
@@ -100,6 +102,9 @@ func (k *checker) shipping(l *Logs) {
 	}
 	if kind.path == "" && (l.TokenFile != "" || len(l.Headers) > 0) {
 		k.bad("client.logs", "syslog has no headers or tokens: remove headers and token_file")
+	}
+	if l.AllocLabel && !strings.HasPrefix(u.Scheme, "loki+") {
+		k.bad("client.logs.alloc_label", "applies only to Loki: remove it")
 	}
 	_, hasPassword := u.User.Password()
 	if hasPassword && l.TokenFile != "" {

@@ -7,6 +7,7 @@
 //
 //   - A line arrives at least once, or is counted as lost. Syslog has no acknowledgement: see the type syslog for
 //     what stands in for one.
+//   - Only lines that the receiver blames are dropped. A stream that it refuses otherwise waits, and the others go on.
 //   - Nothing waits for the shipper: not tasks, not rotation, not garbage collection.
 //   - It holds one batch in memory. The streams that have output share each batch equally, and take turns.
 //   - Whatever bytes a task writes arrive as text, inside records with that task's labels.
@@ -37,6 +38,8 @@ type Receiver struct {
 	Headers   map[string]string
 	// Labels are added to every line.
 	Labels map[string]string
+	// AllocLabel makes the allocation an index label in Loki, instead of structured metadata.
+	AllocLabel bool
 }
 
 // Task is a task whose output is shipped.
@@ -59,7 +62,7 @@ type Config struct {
 	File string
 	// Tasks lists the tasks whose files are on the node, whether they run or have ended.
 	Tasks func() []Task
-	// ProblemChanged is called when the result of Problem has changed.
+	// ProblemChanged is called when the result of Status has changed.
 	ProblemChanged func()
 	Logger         *slog.Logger
 }

@@ -4,10 +4,29 @@ import (
 	"bytes"
 	"encoding/json"
 	"maps"
-	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
+	"sync"
+
+	"google.golang.org/protobuf/encoding/protowire"
 )
+
+const (
+	jsonType     = "application/json"
+	protobufType = "application/x-protobuf"
+)
+
+// encoder returns the body of a request.
+type encoder func([]chunk) (body []byte, contentType string, err error)
+
+func jsonBody(value any) ([]byte, string, error) {
+	var body bytes.Buffer
+	enc := json.NewEncoder(&body)
+	enc.SetEscapeHTML(false)
+	err := enc.Encode(value)
+	return body.Bytes(), jsonType, err
+}
 
 type lokiPush struct {
 	Streams []lokiStream `json:"streams"`
@@ -15,33 +34,48 @@ type lokiPush struct {
 
 type lokiStream struct {
 	Labels map[string]string `json:"stream"`
-	Values [][2]string       `json:"values"` // nanoseconds and text
+	Values [][]any           `json:"values"` // nanoseconds, text, and perhaps structured metadata
 }
 
-func lokiBody(batch []chunk) any {
+// lokiBody keeps the allocation out of the labels, because each new value would count against Loki's limit of streams.
+func lokiBody(batch []chunk) ([]byte, string, error) {
 	var push lokiPush
 	for _, c := range batch {
-		values := make([][2]string, len(c.lines))
-		for i, line := range c.lines {
-			values[i] = [2]string{strconv.FormatInt(line.Time, 10), text(line.Text)}
+		s := lokiStream{Labels: maps.Clone(c.labels), Values: make([][]any, len(c.lines))}
+		metadata := &lokiMetadata{c.labels["alloc"]}
+		fields := 2
+		if !c.fallback {
+			delete(s.Labels, "alloc")
+			fields++
 		}
-		push.Streams = append(push.Streams, lokiStream{c.labels, values})
+		for i, line := range c.lines {
+			s.Values[i] = []any{strconv.FormatInt(line.Time, 10), text(line.Text), metadata}[:fields]
+		}
+		push.Streams = append(push.Streams, s)
 	}
-	return push
+	return jsonBody(push)
 }
 
-// lokiRefused reads the answer with which Loki drops lines that are too old, and keeps the others. It has a
-// "total ignored: 1 out of 2" for each stream.
-func lokiRefused(status int, answer []byte) int {
-	if status != http.StatusBadRequest {
-		return 0
-	}
-	sum := 0
-	for _, part := range bytes.Split(answer, []byte("total ignored: "))[1:] {
-		number, _, _ := bytes.Cut(part, []byte(" "))
-		if n, err := strconv.Atoi(string(number)); err == nil {
-			sum += n
-		}
+type lokiMetadata struct {
+	Alloc string `json:"alloc"`
+}
+
+// Loki says only in words which lines it has dropped while it kept the others, also at its endpoint for OTLP.
+var (
+	// lokiInvalid matches lines that are too old, too new or too long.
+	lokiInvalid = sync.OnceValue(func() *regexp.Regexp {
+		return regexp.MustCompile(`(?:(\d+) errors like: )?(?:entry for stream '.*?' has timestamp too (?:old|new)|[Mm]ax entry size '\d+' bytes exceeded)`)
+	})
+	lokiLabels = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\{(?:\w+="(?:[^"\\]|\\.)*"(?:, )?)+\}`) })
+	// lokiBehind matches lines that are too far behind the newest of their stream.
+	lokiBehind = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`total ignored: (\d+) out of`) })
+)
+
+// countLines adds up the numbers in the matches of a pattern. A match without a number is one line.
+func countLines(pattern *regexp.Regexp, answer []byte) (sum int) {
+	for _, match := range pattern.FindAllSubmatch(answer, -1) {
+		n, _ := strconv.ParseUint(string(match[1]), 10, 24)
+		sum += max(int(n), 1)
 	}
 	return sum
 }
@@ -80,7 +114,7 @@ type otlpValue struct {
 // otlpNames lists the labels that are repeated under OpenTelemetry's names, by which backends group logs.
 var otlpNames = map[string]string{"job": "service.name", "namespace": "service.namespace", "alloc": "service.instance.id", "node": "host.name"}
 
-func otlpBody(batch []chunk) any {
+func otlpBody(batch []chunk) ([]byte, string, error) {
 	var export otlpExport
 	for _, c := range batch {
 		var attributes []otlpAttribute
@@ -97,17 +131,81 @@ func otlpBody(batch []chunk) any {
 		}
 		export.ResourceLogs = append(export.ResourceLogs, otlpResourceLogs{otlpResource{attributes}, []otlpScope{{records}}})
 	}
-	return export
+	if batch[0].fallback {
+		return jsonBody(export)
+	}
+	return export.protobuf(), protobufType, nil
 }
 
-// otlpRefused reads a partial success. Its count may be a string or a number.
-func otlpRefused(_ int, answer []byte) int {
+// The numbers of the fields in OpenTelemetry's protobuf messages, and in google.rpc.Status. The generated packages would
+// register their types at the start of each of an agent's processes.
+const (
+	exportResourceLogs              = 1
+	logsResource, logsScope         = 1, 2
+	resourceAttributes              = 1
+	attributeKey, attributeValue    = 1, 2
+	valueString                     = 1
+	scopeRecords                    = 2
+	recordTime, recordBody          = 1, 5
+	responsePartial                 = 1
+	partialRejected, partialMessage = 1, 2
+	statusMessage                   = 2
+)
+
+func appendField(b []byte, number protowire.Number, value []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), value)
+}
+
+func (v otlpValue) protobuf() []byte { return appendField(nil, valueString, []byte(v.String)) }
+
+func (e otlpExport) protobuf() (out []byte) {
+	for _, logs := range e.ResourceLogs {
+		var resource, scope, record []byte
+		for _, a := range logs.Resource.Attributes {
+			key := appendField(nil, attributeKey, []byte(a.Key))
+			resource = appendField(resource, resourceAttributes, appendField(key, attributeValue, a.Value.protobuf()))
+		}
+		for _, r := range logs.ScopeLogs[0].LogRecords {
+			record = protowire.AppendTag(record[:0], recordTime, protowire.Fixed64Type)
+			record = protowire.AppendFixed64(record, uint64(r.Time))
+			record = appendField(record, recordBody, r.Body.protobuf())
+			scope = appendField(scope, scopeRecords, record)
+		}
+		out = appendField(out, exportResourceLogs, appendField(appendField(nil, logsResource, resource), logsScope, scope))
+	}
+	return out
+}
+
+// protoField returns the value of a field in a protobuf message, or nil. A number stays encoded.
+func protoField(message []byte, wanted protowire.Number) []byte {
+	for {
+		number, kind, size := protowire.ConsumeField(message)
+		if size < 0 {
+			return nil
+		}
+		if number == wanted {
+			value := message[protowire.SizeTag(number):size]
+			if kind == protowire.BytesType {
+				value, _ = protowire.ConsumeBytes(value)
+			}
+			return value
+		}
+		message = message[size:]
+	}
+}
+
+// partialSuccess returns how many lines OTLP's answer to an accepted request rejects, and why.
+func partialSuccess(answer []byte, protobuf bool) (rejected int, reason []byte) {
+	if protobuf {
+		partial := protoField(answer, responsePartial)
+		n, _ := protowire.ConsumeVarint(protoField(partial, partialRejected)) // absent if nothing was rejected
+		return int(n), protoField(partial, partialMessage)
+	}
 	var response struct {
 		PartialSuccess struct{ RejectedLogRecords json.Number }
 	}
-	if json.Unmarshal(answer, &response) != nil {
-		return 0
+	if json.Unmarshal(answer, &response) == nil {
+		rejected, _ = strconv.Atoi(response.PartialSuccess.RejectedLogRecords.String())
 	}
-	n, _ := strconv.Atoi(response.PartialSuccess.RejectedLogRecords.String()) // absent if nothing was rejected
-	return n
+	return rejected, answer
 }

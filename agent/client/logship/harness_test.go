@@ -120,7 +120,7 @@ func (n *node) awaitShipped(s *Shipper, lines int64) {
 
 func (n *node) awaitProblem(s *Shipper, words string) {
 	n.t.Helper()
-	n.await("the problem says "+words, func() bool { return strings.Contains(s.Problem(), words) })
+	n.await("the problem says "+words, func() bool { return strings.Contains(s.Status().Problem, words) })
 }
 
 // numbered returns lines of ten bytes, with the numbers from first up to but not including end.

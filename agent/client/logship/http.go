@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -14,36 +13,55 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/steppe-project/steppe/internal/redact"
 )
 
 const (
-	// maxAnswer limits how much of a response is read, and maxReason how much of it is logged.
-	maxAnswer = 64 << 10
-	maxReason = 300
+	// maxAnswer limits how much of a response is read. Loki has a sentence for each line that it drops.
+	maxAnswer = 4 << 20
 	// maxRetryAfter limits the pause that a receiver can ask for.
 	maxRetryAfter = 5 * time.Minute
-	// minSecret is the length from which a word of a header is hidden in a receiver's answer.
-	minSecret = 4
+	// minTooLarge is the length from which a line can be the reason why a request is too large.
+	minTooLarge = 1 << 10
 )
 
-// poster sends each batch as a JSON request. A response with status 2xx confirms it.
+// poster sends each batch as a request. A response with status 2xx confirms it.
 type poster struct {
 	receiver Receiver
 	url      string
 	client   *http.Client
-	// body returns the value that a request holds.
-	body func([]chunk) any
-	// refused returns how many lines a response says were dropped while the others were kept, or 0.
-	refused func(status int, answer []byte) int
+	encode   encoder
 }
 
-// statusError is a response after which the same request may still succeed.
-type statusError struct {
+// response is a receiver's answer. As an error, it means that the same lines may be taken later.
+type response struct {
 	status     int
 	retryAfter time.Duration
+	said       string // without secrets
+	// invalid and behind count the lines that the receiver has dropped while it kept the others. Those that are behind
+	// would fit into a stream of their own.
+	invalid, behind int
 }
 
-func (e *statusError) Error() string {
+// final reports whether the receiver has taken all lines, except those that it blames.
+func (e *response) final() bool { return e.status/100 == 2 || e.invalid+e.behind > 0 }
+
+// mayConcernOneStream reports whether other streams may be taken meanwhile. Loki answers 429 for a stream beyond its
+// limits, and OpenTelemetry's collector 500 for records that it cannot process.
+func (e *response) mayConcernOneStream() bool {
+	switch e.status {
+	case http.StatusRequestEntityTooLarge, http.StatusTooManyRequests, http.StatusInternalServerError:
+		return true
+	}
+	return e.mayConcernForm()
+}
+
+func (e *response) mayConcernForm() bool {
+	return e.status == http.StatusBadRequest || e.status == http.StatusUnsupportedMediaType || e.status == http.StatusUnprocessableEntity
+}
+
+func (e *response) Error() string {
 	hint := ""
 	switch {
 	case e.status == http.StatusUnauthorized || e.status == http.StatusForbidden:
@@ -51,14 +69,17 @@ func (e *statusError) Error() string {
 	case e.status < http.StatusBadRequest || e.status == http.StatusNotFound || e.status == http.StatusMethodNotAllowed:
 		hint = ": check the URL in client.logs.ship"
 	}
+	if e.said != "" {
+		hint = " (" + e.said + ")" + hint
+	}
 	return fmt.Sprintf("the receiver answers %d %s%s", e.status, http.StatusText(e.status), hint)
 }
 
-func newPoster(r Receiver, scheme string, secure *tls.Config, t timing, body func([]chunk) any, refused func(int, []byte) int) *poster {
+func newPoster(r Receiver, scheme string, secure *tls.Config, t timing, encode encoder) *poster {
 	target := *r.URL
 	target.Scheme = scheme
 	target.User = nil
-	return &poster{receiver: r, url: target.String(), body: body, refused: refused, client: &http.Client{
+	return &poster{receiver: r, url: target.String(), encode: encode, client: &http.Client{
 		Timeout: t.httpTimeout,
 		Transport: &http.Transport{
 			Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext,
@@ -77,49 +98,84 @@ func (p *poster) send(ctx context.Context, batch []chunk) (receipt, error) {
 	return out, err
 }
 
-// deliver posts a batch, and adds what is refused to out. It divides a batch that is refused as a whole, so that one
-// task's lines cannot take those of others with them. Only a status that blames the content drops lines: a wrong
-// password or path can be corrected.
+// deliver posts a batch, and adds the lines that the receiver blames to out. A status alone blames none: a proxy
+// answers 400 for a missing certificate too.
 func (p *poster) deliver(ctx context.Context, batch []chunk, out *receipt) error {
-	req, err := p.request(ctx, batch)
+	got, err := p.post(ctx, batch)
 	if err != nil {
 		return err
 	}
-	resp, err := p.client.Do(req)
-	if err != nil {
-		return err
-	}
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	if err := cmp.Or(err, resp.Body.Close()); err != nil {
-		return err
-	}
-	status := resp.StatusCode
-	accepted := status/100 == 2
-	tooLarge := status == http.StatusRequestEntityTooLarge
-	if !accepted && !tooLarge && status != http.StatusBadRequest && status != http.StatusUnprocessableEntity {
-		seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16) // without a number, the usual pause applies
-		return &statusError{status, min(time.Duration(seconds)*time.Second, maxRetryAfter)}
+	if len(batch) == 1 && got.mayConcernForm() && got.invalid == 0 && !p.receiver.AllocLabel {
+		other := batch[0]
+		other.fallback = !other.fallback
+		again, err := p.post(ctx, []chunk{other})
+		if err != nil {
+			return err
+		}
+		if !again.mayConcernForm() || again.final() {
+			got = again
+			out.switched = true
+		}
 	}
 	lines := 0
 	for _, c := range batch {
 		lines += len(c.lines)
 	}
-	refused := max(0, min(p.refused(status, answer), lines))
-	if !accepted && refused == 0 {
-		if len(batch) > 1 || tooLarge && lines > 1 {
-			first, second := halve(batch)
-			if err := p.deliver(ctx, first, out); err != nil {
-				return err
-			}
-			return p.deliver(ctx, second, out)
+	refused := min(got.invalid+got.behind, lines)
+	switch tooLarge := got.status == http.StatusRequestEntityTooLarge; {
+	case tooLarge && lines > 1:
+		first, second := halve(batch)
+		if err := p.deliver(ctx, first, out); err != nil {
+			return err
 		}
-		refused = lines
+		return p.deliver(ctx, second, out)
+	case tooLarge && len(batch[0].lines[0].Text) >= minTooLarge:
+		refused = 1
+	case !got.final(), got.status/100 != 2 && len(batch) > 1: // Loki reports only the last stream that has failed
+		return got
 	}
 	if refused > 0 {
 		out.refused += refused
-		out.reason = fmt.Sprintf("status %d: %s", status, p.quote(answer, req))
+		out.reason = fmt.Sprintf("status %d: %s", got.status, got.said)
 	}
 	return nil
+}
+
+// post makes one request.
+func (p *poster) post(ctx context.Context, batch []chunk) (*response, error) {
+	req, err := p.request(ctx, batch)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := p.client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	if err := cmp.Or(err, resp.Body.Close()); err != nil {
+		return nil, err
+	}
+	seconds, _ := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 16) // without a number, the usual pause applies
+	got := &response{status: resp.StatusCode, retryAfter: min(time.Duration(seconds)*time.Second, maxRetryAfter)}
+	kind := resp.Header.Get("Content-Type")
+	protobuf := strings.HasPrefix(kind, protobufType) || kind == "application/octet-stream"
+	if got.status/100 == 2 {
+		got.invalid, answer = partialSuccess(answer, protobuf)
+	} else if message := protoField(answer, statusMessage); protobuf && message != nil {
+		answer = message
+	}
+	if got.status == http.StatusBadRequest {
+		got.invalid = countLines(lokiInvalid(), answer)
+		got.behind = countLines(lokiBehind(), answer)
+	}
+	secrets := redact.OfRequest(req)
+	for _, value := range p.receiver.Headers {
+		secrets = append(secrets, strings.Fields(value)...)
+	}
+	// Loki repeats the labels of a stream, which name a job and would crowd out the reason.
+	answer = lokiLabels().ReplaceAll(answer, []byte("{...}"))
+	got.said = redact.Answer(string(answer), secrets)
+	return got, nil
 }
 
 // halve divides a batch between its streams, or else between the lines of its only one.
@@ -129,17 +185,15 @@ func halve(batch []chunk) (first, second []chunk) {
 	}
 	c := batch[0]
 	half := len(c.lines) / 2
-	return []chunk{{c.labels, c.lines[:half]}}, []chunk{{c.labels, c.lines[half:]}}
+	return []chunk{{c.labels, c.lines[:half], c.fallback}}, []chunk{{c.labels, c.lines[half:], c.fallback}}
 }
 
 func (p *poster) request(ctx context.Context, batch []chunk) (*http.Request, error) {
-	var body bytes.Buffer
-	enc := json.NewEncoder(&body)
-	enc.SetEscapeHTML(false)
-	if err := enc.Encode(p.body(batch)); err != nil {
+	body, contentType, err := p.encode(batch)
+	if err != nil {
 		return nil, err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url, &body)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +202,7 @@ func (p *poster) request(ctx context.Context, batch []chunk) (*http.Request, err
 		req.Header.Set(name, value)
 	}
 	req.Host = cmp.Or(req.Header.Get("Host"), req.Host)
-	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Content-Type", contentType)
 	password, _ := r.URL.User.Password()
 	if r.TokenFile != "" {
 		data, err := os.ReadFile(r.TokenFile)
@@ -165,24 +219,4 @@ func (p *poster) request(ctx context.Context, batch []chunk) (*http.Request, err
 		req.SetBasicAuth(r.URL.User.Username(), password)
 	}
 	return req, nil
-}
-
-// quote returns the beginning of an answer, without the secrets of the request, which error pages may repeat.
-func (p *poster) quote(answer []byte, req *http.Request) string {
-	_, password, _ := req.BasicAuth()
-	secrets := []string{password, req.URL.RawQuery, req.URL.EscapedPath(), req.URL.Path}
-	for _, values := range req.URL.Query() {
-		secrets = append(secrets, values...)
-	}
-	for _, values := range req.Header {
-		secrets = append(secrets, strings.Fields(values[0])...)
-	}
-	said := string(bytes.TrimSpace(answer))
-	for _, secret := range secrets {
-		if len(secret) >= minSecret {
-			said = strings.ReplaceAll(said, secret, "***")
-		}
-	}
-	said, _ = cut(text([]byte(said)), maxReason)
-	return said
 }

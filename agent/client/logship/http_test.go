@@ -13,13 +13,15 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/steppe-project/steppe/agent/client/fs"
 )
 
 // newLoki returns a node and its receiver, which stores the lines of a request unless refuse has answered it.
 func newLoki(t *testing.T, refuse func(w http.ResponseWriter, r *http.Request, lines []string) bool) (*node, *inbox) {
 	in := &inbox{}
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var push struct{ Streams []struct{ Values [][]string } }
+		var push struct{ Streams []struct{ Values [][]any } }
 		body, _ := io.ReadAll(r.Body)
 		if json.Unmarshal(body, &push) != nil {
 			return // the shipper was stopped
@@ -27,7 +29,7 @@ func newLoki(t *testing.T, refuse func(w http.ResponseWriter, r *http.Request, l
 		var lines []string
 		for _, s := range push.Streams {
 			for _, v := range s.Values {
-				lines = append(lines, v[1])
+				lines = append(lines, v[1].(string))
 			}
 		}
 		if refuse == nil || !refuse(w, r, lines) {
@@ -58,8 +60,8 @@ func TestResumesAfterARestart(t *testing.T) {
 	n.write("web", "stdout.3", numbered(5, 10)+"half")
 	n.awaitShipped(s, 10)
 	stop()
-	if s.Problem() != "" {
-		t.Errorf("files from before the first start count as lost: %s", s.Problem())
+	if s.Status().Problem != "" {
+		t.Errorf("files from before the first start count as lost: %s", s.Status().Problem)
 	}
 
 	n.write("web", "stdout.4", " a line\nthe end")
@@ -125,7 +127,7 @@ func TestRemovedFilesAreCounted(t *testing.T) {
 	down.Store(false)
 	n.awaitShipped(s, 9)
 	n.await("only the losses are shown", func() bool {
-		return s.Problem() == "Lines lost since the agent started: about 16 rotated away before they were shipped, about 7 removed with their allocations."
+		return s.Status().Problem == "Lines lost since the agent started: about 16 rotated away before they were shipped, about 7 removed with their allocations."
 	})
 	if got := in.text(); got != numbered(0, 1)+numbered(0, 4)+numbered(20, 24) {
 		t.Errorf("got %q", got)
@@ -151,28 +153,33 @@ func TestNoisyTasksHoldNobodyBack(t *testing.T) {
 }
 
 func TestOnlyRefusedLinesAreDropped(t *testing.T) {
+	long := strings.Repeat("x", minTooLarge)
 	for name, c := range map[string]struct {
 		status        int
 		answer        string
 		kept, refused int64
 	}{
-		"a bad stream":    {http.StatusBadRequest, "bad", 5, 3},
+		"old lines":       {http.StatusBadRequest, "2 errors like: entry for stream '{}' has timestamp too old: 1", 6, 2},
+		"a long line":     {http.StatusBadRequest, "max entry size '9' bytes exceeded for stream '{}'", 7, 1},
 		"a large line":    {http.StatusRequestEntityTooLarge, "", 7, 1},
 		"a partial write": {http.StatusBadRequest, "user 'fake', total ignored: 2 out of 3 for stream: {}", 6, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, _ := newLoki(t, func(w http.ResponseWriter, _ *http.Request, lines []string) bool {
-				bad := slices.Contains(lines, "bad")
+				bad := slices.Contains(lines, long)
 				if bad {
 					http.Error(w, c.answer, c.status)
 				}
 				return bad
 			})
 			n.write("a", "stdout.0", numbered(0, 5))
-			n.write("b", "stdout.0", "x\nbad\ny\n")
+			n.write("b", "stdout.0", "x\n"+long+"\ny\n")
 			s, _ := n.start()
 			n.awaitShipped(s, c.kept)
 			n.awaitProblem(s, fmt.Sprint(c.refused, " refused by the receiver"))
+			if got := s.Status(); !got.Lost || got.Stuck {
+				t.Errorf("status = %+v, want lost and not stuck", got)
+			}
 		})
 	}
 }
@@ -196,18 +203,22 @@ func TestSecretsAreSentButNotShown(t *testing.T) {
 	n.write("web", "stdout.0", "a\n")
 	s, _ := n.start()
 	n.awaitProblem(s, "does not take them")
-	shown := s.Problem()
+	shown := s.Status().Problem
 	must(t, os.WriteFile(n.receiver.TokenFile, []byte("secret-new\n"), 0o600))
-	n.awaitProblem(s, "1 refused")
-	if shown += n.logged(); strings.Contains(shown, "secret-") || !strings.Contains(shown, "you sent") {
+	n.awaitProblem(s, "you sent")
+	if shown += s.Status().Problem + n.logged(); strings.Contains(shown, "secret-") || !strings.Contains(shown, "you sent") {
 		t.Error(shown)
 	}
 }
 
-func TestOTLP(t *testing.T) {
+func TestOTLPFallsBackToJSON(t *testing.T) {
 	in := &inbox{}
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
+		if !json.Valid(body) {
+			w.WriteHeader(http.StatusUnsupportedMediaType)
+			return
+		}
 		in.add(r.Header.Get("Content-Type") + " " + string(body))
 		fmt.Fprint(w, `{"partialSuccess":{"rejectedLogRecords":"1","errorMessage":"too old"}}`)
 	}))
@@ -226,5 +237,93 @@ func TestOTLP(t *testing.T) {
 		if !strings.Contains(in.text(), want) {
 			t.Errorf("%s lacks %s", in.text(), want)
 		}
+	}
+}
+
+func TestOTLPIsProtobuf(t *testing.T) {
+	batch := []chunk{{labels: map[string]string{"k": "v"}, lines: []fs.Line{{Time: 5, Text: []byte("hi")}}}}
+	body, kind, err := otlpBody(batch)
+	must(t, err)
+	const want = "0a1f0a0a0a080a016b12030a01761211120f0905000000000000002a040a026869"
+	if got := fmt.Sprintf("%x", body); got != want || kind != "application/x-protobuf" {
+		t.Errorf("got %s as %s, want %s as protobuf", got, kind, want)
+	}
+	if n, reason := partialSuccess([]byte("\x0a\x07\x08\x02\x12\x03old"), true); n != 2 || string(reason) != "old" {
+		t.Errorf("partial success = %d, %q, want 2, old", n, reason)
+	}
+}
+
+func TestAStatusAloneDropsNothing(t *testing.T) {
+	for _, status := range []int{400, 413, 415, 422, 429, 500} {
+		for _, everything := range []bool{false, true} {
+			t.Run(fmt.Sprint(status, everything), func(t *testing.T) {
+				var mended atomic.Bool
+				n, _ := newLoki(t, func(w http.ResponseWriter, _ *http.Request, lines []string) bool {
+					refuse := !mended.Load() && (everything || slices.Contains(lines, "extra"))
+					if refuse {
+						http.Error(w, "<html><body><h1>not now</h1></body></html>", status)
+					}
+					return refuse
+				})
+				n.write("extra", "stdout.0", "extra\nextra\n")
+				n.write("web", "stdout.0", numbered(0, 5))
+				s, _ := n.start()
+				n.awaitProblem(s, "(not now)")
+				n.write("web", "stdout.0", numbered(5, 10))
+				if !everything {
+					n.awaitShipped(s, 10)
+				}
+				if got := s.Status(); !got.Stuck || got.Lost {
+					t.Errorf("status = %+v, want stuck and nothing lost", got)
+				}
+				mended.Store(true)
+				n.awaitShipped(s, 12)
+				n.await("the problem is gone", func() bool { return s.Status() == Status{} })
+			})
+		}
+	}
+}
+
+func TestTheAllocationIsALabelOnlyWhereNeeded(t *testing.T) {
+	for name, c := range map[string]struct {
+		setting bool
+		refusal string // of structured metadata
+	}{
+		"by default":                  {},
+		"by the setting":              {setting: true},
+		"without structured metadata": {refusal: "this feature is disallowed"},
+		"behind another instance":     {refusal: "total ignored: 1 out of 1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			in := &inbox{}
+			srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				body, _ := io.ReadAll(r.Body)
+				if !strings.Contains(string(body), `,{"alloc":"id-web"}]`) {
+					in.add(fmt.Sprint("label ", strings.Contains(string(body), `"stream":{"alloc":"id-web"`)))
+					return
+				}
+				in.add("metadata")
+				if c.refusal != "" {
+					http.Error(w, c.refusal, http.StatusBadRequest)
+				}
+			}))
+			t.Cleanup(srv.Close)
+			n := newNode(t, "loki+"+srv.URL)
+			n.receiver.AllocLabel = c.setting
+			s, _ := n.start()
+			for i := range 2 {
+				n.write("web", "stdout.0", "a\n")
+				n.awaitShipped(s, int64(i+1))
+			}
+			want := []string{"metadata", "metadata"}
+			if c.setting {
+				want = []string{"label true", "label true"}
+			} else if c.refusal != "" {
+				want = []string{"metadata", "label true", "label true"}
+			}
+			if got := in.all(); !slices.Equal(got, want) {
+				t.Errorf("requests = %q, want %q", got, want)
+			}
+		})
 	}
 }

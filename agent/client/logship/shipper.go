@@ -43,11 +43,14 @@ type Shipper struct {
 	failure string        // why deliveries fail, or ""
 	pause   time.Duration // after the last failure
 	sending time.Time     // when the current delivery began; zero between deliveries
+	// nextRetry is the earliest time for another attempt with any stream that was refused.
+	nextRetry time.Time
+	lastLoss  time.Time
 
 	published   outline
 	publishedAt time.Time
 
-	problem                    atomic.Pointer[string]
+	status                     atomic.Pointer[Status]
 	shipped, failures, backlog atomic.Int64
 	lost                       [len(losses)]atomic.Int64
 }
@@ -71,7 +74,7 @@ func newShipper(cfg Config, t timing) (*Shipper, error) {
 	return &Shipper{cfg: cfg, timing: t, sink: out, receiver: u.Scheme + "://" + u.Host, streams: map[streamID]*stream{}}, nil
 }
 
-// Run ships until ctx ends. No failure ends it: failures are retried, and shown by Problem.
+// Run ships until ctx ends. No failure ends it: failures are retried, and shown by Status.
 func (s *Shipper) Run(ctx context.Context) error {
 	s.tick = time.NewTicker(s.timing.poll)
 	defer s.tick.Stop()
@@ -98,29 +101,41 @@ func (s *Shipper) Run(ctx context.Context) error {
 
 // gather reads the next batch, and adds it to the pending ones unless it is empty.
 func (s *Shipper) gather() []chunk {
-	ready := 0
+	now := time.Now()
+	sharing := 0
 	for _, st := range s.queue {
-		if st.ready {
-			ready++
+		if st.ready && !st.alone(now) {
+			sharing++
 		}
-	}
-	if ready == 0 {
-		return nil
 	}
 	var batch []chunk
 	var marks []mark
-	turns := 0
-	for used := 0; turns < len(s.queue) && used < batchBytes; turns++ {
-		st := s.queue[turns]
-		read := s.read(st, max(batchBytes/ready, minShare))
-		if read == nil {
-			continue
+	var served []*stream
+	room := batchBytes
+	s.queue = slices.DeleteFunc(s.queue, func(st *stream) bool {
+		alone := st.alone(now)
+		if room <= 0 || alone && len(batch) > 0 || s.waits(st, now) {
+			return false
 		}
-		used += read.Cost
-		batch = append(batch, chunk{st.labels, read.Lines})
+		budget := batchBytes
+		if !alone {
+			budget = max(batchBytes/max(sharing, 1), minShare)
+		}
+		read := s.read(st, budget)
+		if read == nil {
+			st.release()
+			return false
+		}
+		room -= read.Cost
+		if alone {
+			room = 0
+		}
+		batch = append(batch, chunk{st.labels, read.Lines, st.fallback})
 		marks = append(marks, mark{st, read.From, read.To, len(read.Lines)})
-	}
-	s.queue = slices.Concat(s.queue[turns:], s.queue[:turns])
+		served = append(served, st)
+		return true
+	})
+	s.queue = append(s.queue, served...)
 	if len(marks) > 0 {
 		s.pending = append(s.pending, marks)
 	}
@@ -163,13 +178,26 @@ func (s *Shipper) deliver(ctx context.Context, batch []chunk) {
 	if ctx.Err() != nil {
 		return
 	}
+	marks := s.pending[0]
 	s.rewind()
 	s.failures.Add(1)
-	s.fail(text([]byte(cause(err).Error())))
-	s.pause = min(max(2*s.pause, s.timing.poll), s.timing.pause)
-	pause := s.pause
-	if e, ok := errors.AsType[*statusError](err); ok {
-		pause = max(pause, e.retryAfter)
+	var pause time.Duration
+	answer, answered := errors.AsType[*response](err)
+	if answered {
+		pause = answer.retryAfter
+	}
+	switch {
+	case !answered || !answer.mayConcernOneStream():
+		s.fail(text([]byte(cause(err).Error())))
+		s.pause = s.longer(s.pause)
+		pause = max(pause, s.pause)
+	case len(marks) == 1:
+		s.holdBack(marks[0].stream, answer)
+		return
+	default:
+		for _, m := range marks {
+			m.stream.suspect = true
+		}
 	}
 	s.surveyDuring(func() { wake.Sleep(ctx, pause) })
 }
@@ -211,6 +239,13 @@ func (s *Shipper) confirm(got receipt) {
 		}
 		m.stream.Confirmed = m.to
 		m.stream.unconfirmed--
+		m.stream.release()
+		if got.switched && len(s.pending[0]) == 1 {
+			m.stream.fallback = !m.stream.fallback
+		}
+		if got.refused > 0 && len(s.pending[0]) == 1 {
+			m.stream.refusedAt = time.Now()
+		}
 		lines += m.lines
 	}
 	s.pending = slices.Delete(s.pending, 0, got.batches)

@@ -24,6 +24,8 @@ const dialTimeout = 10 * time.Second
 type chunk struct {
 	labels map[string]string
 	lines  []fs.Line
+	// fallback selects the protocol's other form: the allocation as a label for Loki, and JSON for OTLP.
+	fallback bool
 }
 
 // receipt is the outcome of a call to send.
@@ -33,6 +35,8 @@ type receipt struct {
 	// refused is how many of their lines the receiver will never accept, and reason is what it said.
 	refused int
 	reason  string
+	// switched is set if the batch's only stream was taken in the other form than the one that its chunk asked for.
+	switched bool
 }
 
 // sink speaks a receiver's protocol.
@@ -58,9 +62,9 @@ func newSink(r Receiver, t timing) (sink, error) {
 		}
 		return s, nil
 	case "loki":
-		return newPoster(r, transport, secure, t, lokiBody, lokiRefused), nil
+		return newPoster(r, transport, secure, t, lokiBody), nil
 	case "otlp":
-		return newPoster(r, transport, secure, t, otlpBody, otlpRefused), nil
+		return newPoster(r, transport, secure, t, otlpBody), nil
 	}
 	return nil, fmt.Errorf("ship: the protocol %q is not syslog, loki or otlp", protocol)
 }

@@ -12,6 +12,17 @@ import (
 // republish is the time between changes of the problem's details. Each change is a write to the cluster's state.
 const republish = time.Minute
 
+// lossMemory is how long a loss counts as recent.
+const lossMemory = 10 * time.Minute
+
+// Status describes what is wrong with the shipping.
+type Status struct {
+	// Problem says why logs do not arrive and how many lines were lost, or is "".
+	Problem string
+	// Stuck is set while the receiver does not take some logs, and Lost if lines were lost recently.
+	Stuck, Lost bool
+}
+
 // loss is a reason why lines never arrive.
 type loss int
 
@@ -37,7 +48,9 @@ var losses = [...]struct{ label, warning, status string }{
 type outline struct {
 	failing bool
 	stalled bool
-	reasons int // the number of reasons for which lines were lost
+	held    bool
+	lost    bool // recently
+	reasons int  // the number of reasons for which lines were lost
 }
 
 // lose counts lines that will never arrive.
@@ -45,6 +58,7 @@ func (s *Shipper) lose(why loss, lines int64, details ...any) {
 	if lines > 0 {
 		s.warnings.Log(s.cfg.Logger, slog.LevelWarn, losses[why].label, losses[why].warning, append(details, "lines", lines)...)
 		s.lost[why].Add(lines)
+		s.lastLoss = time.Now()
 	}
 }
 
@@ -54,11 +68,14 @@ func (s *Shipper) fail(reason string) {
 	s.warnings.Log(s.cfg.Logger, slog.LevelWarn, "send", "cannot ship logs; they wait in their files", "receiver", s.receiver, "error", reason)
 }
 
-// publish updates the result of Problem.
+// publish updates the result of Status.
 func (s *Shipper) publish() {
 	var sentences, lost []string
+	held := s.describeHeld()
 	if s.failure != "" {
 		sentences = append(sentences, fmt.Sprintf("Logs wait on the node, because %s does not take them: %s.", s.receiver, s.failure))
+	} else if held != "" {
+		sentences = append(sentences, held)
 	}
 	for why := range losses {
 		if n := s.lost[why].Load(); n > 0 {
@@ -68,23 +85,23 @@ func (s *Shipper) publish() {
 	if len(lost) > 0 {
 		sentences = append(sentences, "Lines lost since the agent started: "+strings.Join(lost, ", ")+".")
 	}
-	problem := strings.Join(sentences, " ")
-	now := outline{failing: s.failure != "", stalled: s.stalled(), reasons: len(lost)}
-	if problem == s.Problem() || now == s.published && time.Since(s.publishedAt) < republish {
+	status := Status{Problem: strings.Join(sentences, " "), Stuck: s.failure != "" || held != "", Lost: time.Since(s.lastLoss) < lossMemory}
+	now := outline{failing: s.failure != "", stalled: s.stalled(), held: held != "", lost: status.Lost, reasons: len(lost)}
+	if status == s.Status() || now == s.published && time.Since(s.publishedAt) < republish {
 		return
 	}
 	s.published = now
 	s.publishedAt = time.Now()
-	s.problem.Store(&problem)
+	s.status.Store(&status)
 	s.cfg.ProblemChanged()
 }
 
-// Problem says why logs do not arrive and how many lines were lost, or returns "".
-func (s *Shipper) Problem() string {
-	if p := s.problem.Load(); p != nil {
+// Status may be called at any time.
+func (s *Shipper) Status() Status {
+	if p := s.status.Load(); p != nil {
 		return *p
 	}
-	return ""
+	return Status{}
 }
 
 // Collect emits the shipper's metrics.

@@ -49,6 +49,8 @@ type stream struct {
 	ready       bool      // there may be lines after sent
 	unreadable  bool      // the last attempt to read failed
 	present     bool      // the node still has the task's files
+	fallback    bool      // see chunk
+	hold
 }
 
 // distance returns the number of bytes between two places. It takes the files between them to be full, since they
@@ -92,6 +94,9 @@ func (s *Shipper) survey() {
 		return false
 	})
 	s.backlog.Store(backlog)
+	if backlog == 0 && len(s.pending) == 0 {
+		s.failure = "" // nothing waits, and no delivery would end the failure
+	}
 	s.publish()
 	if time.Since(s.saved) >= s.timing.save {
 		s.save()
@@ -148,7 +153,7 @@ func (s *Shipper) withFiles(st *stream, read func(*os.Root) error) {
 }
 
 func (s *Shipper) add(p progress) *stream {
-	st := &stream{progress: p, sent: p.Confirmed}
+	st := &stream{progress: p, sent: p.Confirmed, fallback: s.cfg.Receiver.AllocLabel}
 	s.streams[p.streamID] = st
 	s.queue = append(s.queue, st)
 	return st

@@ -173,7 +173,7 @@ func TestNothingIsLostWithTheReceiver(t *testing.T) {
 			if got := messages(in.all(), "\n"); got != numbered(0, 50) {
 				t.Errorf("got %q", got)
 			}
-			n.await("the problem is gone", func() bool { return s.Problem() == "" })
+			n.await("the problem is gone", func() bool { return s.Status().Problem == "" })
 		})
 	}
 }
