@@ -13,8 +13,11 @@ import (
 	"github.com/steppe-project/steppe/internal/subpath"
 )
 
-// libraryHooks are the commands by which NVIDIA's hooks install libraries in an image.
-var libraryHooks = []string{"create-symlinks", "update-ldcache", "enable-cuda-compat"}
+// nvidiaHooks has the directory that each of NVIDIA's hooks writes to, or "" if it changes no file of an image.
+var nvidiaHooks = map[string]string{
+	"create-symlinks": "/usr/lib", "update-ldcache": "/etc", "enable-cuda-compat": "/etc/ld.so.conf.d", "update-application-profile": "/etc/nvidia",
+	"chmod": "", "disable-device-node-modification": "",
+}
 
 // addDevices applies what the task's devices need. CDI files are written for images, but this task has the
 // machine's own directories, in which nothing can be created.
@@ -31,8 +34,8 @@ func (p *planner) addDevices(s *entry.Spec, inside *view) error {
 		p.warnings = append(p.warnings, "a device's "+m.Destination+" is left out: its directory is the machine's, and read-only")
 		return true
 	})
-	if hooks := edits.Hooks[configs.CreateContainer]; len(hooks) > 0 && p.conf.chroot == nil {
-		edits.Hooks[configs.CreateContainer] = slices.DeleteFunc(hooks, installsLibraries)
+	if hooks := edits.Hooks[configs.CreateContainer]; len(hooks) > 0 {
+		edits.Hooks[configs.CreateContainer] = slices.DeleteFunc(hooks, func(h configs.Hook) bool { return p.skips(h, s.Config.Mounts) })
 	}
 	edits.Apply(s)
 	return nil
@@ -44,11 +47,22 @@ func isReadOnly(mounts []*configs.Mount, path string) bool {
 	})
 }
 
-// installsLibraries reports whether a hook only repeats what the machine's /usr and /etc have already.
-func installsLibraries(h configs.Hook) bool {
+// skips reports whether a hook is one of NVIDIA's that would write to the machine's read-only directories. Most of them
+// do, so it also skips those that it does not know, with a warning.
+func (p *planner) skips(h configs.Hook, mounts []*configs.Mount) bool {
 	c, ok := h.(configs.CommandHook)
 	if !ok || !strings.HasPrefix(filepath.Base(c.Path), "nvidia-") {
 		return false
 	}
-	return slices.ContainsFunc(c.Args, func(arg string) bool { return slices.Contains(libraryHooks, arg) })
+	readOnly := func(dir string) bool { return isReadOnly(mounts, filepath.Join(dir, "file")) }
+	for _, arg := range c.Args {
+		if dir, known := nvidiaHooks[arg]; known {
+			return dir != "" && readOnly(dir)
+		}
+	}
+	if program := filepath.Base(c.Path); program != "nvidia-cdi-hook" && program != "nvidia-ctk" || !readOnly("/etc") {
+		return false
+	}
+	p.warnings = append(p.warnings, "a device's hook is left out, because it may write to the machine's directories: "+strings.Join(c.Args, " "))
+	return true
 }
