@@ -123,7 +123,9 @@ func (s *Server) pipeline(ctx context.Context, g *errgroup.Group) {
 		Source: s.deps.Store, Proposer: s.deps.Host, Clock: clock(s.deps.Now), Logger: s.deps.Logger,
 		OnStep: s.metrics.step,
 	})
-	g.Go(func() error { return runner.Run(ctx, alerts.NewRules(s.serversForAlerts, s.deps.Logger)) })
+	g.Go(func() error {
+		return runner.Run(ctx, alerts.NewRules(s.serversForAlerts, s.usage.RouteRates, s.deps.Logger))
+	})
 	g.Go(func() error { return view.Run(ctx) })
 	g.Go(func() error { return plans.Run(ctx) })
 	g.Go(func() error { return workers.Run(ctx) })

@@ -18,6 +18,8 @@ import (
 const (
 	// maxFile limits a file with a URL or a secret.
 	maxFile = 4096
+	// maxCAFile limits a file with authorities.
+	maxCAFile = 64 << 10
 	// keyBytes is the size of a signing secret that the command makes.
 	keyBytes = 32
 
@@ -25,10 +27,13 @@ const (
 )
 
 var notifyCommand = &base.Command{
-	Name: "alert notify", Synopsis: "Send alerts to Slack, Discord, ntfy, a webhook or by e-mail", Args: "URL", MinArgs: 1, MaxArgs: 1,
-	Long: "The command adds a receiver, which is told when an alert begins and when it ends. The URLs of Slack, Discord, ntfy.sh and mail servers are recognized; " +
+	Name: "alert notify", Synopsis: "Send alerts to a chat, PagerDuty, a webhook or by e-mail", Args: "URL", MinArgs: 1, MaxArgs: 1,
+	Long: "The command adds a receiver, which is told when an alert begins and when it ends. " +
+		"The URLs of Slack, Discord, Teams, Telegram, PagerDuty, ntfy.sh and mail servers are recognized; " +
 		"others need -kind. A webhook without -secret-file gets a new signing secret, which is printed once.\n\n" + urlHelp,
 	Example: "steppe alert notify https://hooks.slack.com/services/T0/B0/XXXX\nsteppe alert notify -kind webhook https://example.com/hook\n" +
+		"steppe alert notify 'https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT'\n" +
+		"steppe alert notify -secret-file key.txt https://events.pagerduty.com/v2/enqueue\n" +
 		"steppe alert notify -to ops@example.com -secret-file password.txt smtp://ops@mail.example.com",
 	New: func() base.Runner { return &notify{} },
 }
@@ -36,27 +41,40 @@ var notifyCommand = &base.Command{
 type notify struct {
 	alert.Receiver
 	secretFile string
+	caFile     string
 	replace    bool
 }
 
-func (n *notify) nameFlags(fs *flag.FlagSet) {
+func (n *notify) commonFlags(fs *flag.FlagSet) {
 	fs.StringVar(&n.Name, "name", "", "The receiver's `name`. The default is its kind.")
 	fs.BoolVar(&n.replace, "replace", false, "Replace the receiver of that name.")
+	fs.StringVar(&n.caFile, "ca-file", "", "Trust the authorities in this PEM `file` for the receiver's certificate, instead of the servers' own.")
 }
 
 func (n *notify) Flags(fs *flag.FlagSet) {
-	n.nameFlags(fs)
-	fs.StringVar(&n.Kind, "kind", "", "The `kind` of receiver: webhook, slack, discord, ntfy or email.")
-	fs.StringVar(&n.secretFile, "secret-file", "", "Read the webhook's signing secret, the token for ntfy or the SMTP password from this `file`; - is standard input.")
+	n.commonFlags(fs)
+	fs.StringVar(&n.Kind, "kind", "", "The `kind` of receiver: webhook, slack, discord, teams, mattermost, telegram, pagerduty, ntfy or email.")
+	fs.StringVar(&n.secretFile, "secret-file", "",
+		"Read the webhook's signing secret, PagerDuty's integration key, the token for ntfy or the SMTP password from this `file`; - is standard input.")
 	fs.StringVar(&n.Severity, "severity", "", "Send only alerts of at least this `severity`: warning or critical.")
 	fs.Var((*base.Strings)(&n.Namespaces), "only-namespace", "Send only the alerts of this `namespace`, and none of nodes and servers. May be repeated.")
 	fs.Var((*base.Strings)(&n.To), "to", "The `address` that gets e-mail. May be repeated.")
-	fs.StringVar(&n.From, "from", "", "The `address` that sends e-mail. The default is the first of -to.")
+	fs.StringVar(&n.From, "from", "", "The `address` that sends e-mail, also as 'Name <address>'. The default is the first of -to.")
 }
 
 func (n *notify) Run(ctx context.Context, o *base.IO, args []string) error {
 	if err := n.readSecrets(o, args[0]); err != nil {
 		return err
+	}
+	if n.caFile != "" {
+		pem, err := o.ReadFile(n.caFile, maxCAFile)
+		if err != nil {
+			return err
+		}
+		if len(pem) == 0 {
+			return model.Errorf(model.CodeInvalid, "-ca-file %s is empty: it needs a certificate in PEM format", n.caFile)
+		}
+		n.CA = string(pem)
 	}
 	made := n.Kind == alert.Webhook && n.secretFile == ""
 	if made {
@@ -108,7 +126,7 @@ var heartbeatCommand = &base.Command{
 type heartbeat struct{ notify }
 
 func (h *heartbeat) Flags(fs *flag.FlagSet) {
-	h.nameFlags(fs)
+	h.commonFlags(fs)
 	fs.DurationVar(&h.Interval, "every", time.Minute, "The `time` between two requests.")
 }
 

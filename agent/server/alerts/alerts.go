@@ -5,8 +5,8 @@
 //
 // Contract and invariants:
 //
-//   - The rules read only the state and the leader's view of the servers. A new leader restarts their timers, which
-//     delays beginnings and ends but causes none.
+//   - The rules read only the state, and the leader's view of the servers and of the routes' traffic. A new leader
+//     restarts their timers, which delays beginnings and ends but causes none.
 //   - A notification is sent until its confirmation is in the state. It is repeated only if the receiver's answer or
 //     the leader is lost in between.
 //   - While no alert begins or ends and no receiver starts or stops failing, nothing is written to the log.
@@ -16,8 +16,8 @@
 //
 //	handlers := alerts.New(cfg)
 //	handlers.Register(srv)
-//	go handlers.Lead(ctx)                             // while this server leads
-//	runner.Run(ctx, alerts.NewRules(servers, logger)) // likewise
+//	go handlers.Lead(ctx)                                      // while this server leads
+//	runner.Run(ctx, alerts.NewRules(servers, traffic, logger)) // likewise
 package alerts
 
 import (
@@ -91,6 +91,9 @@ func (h *Handlers) putReceiver(ctx context.Context, req *msg.ReceiverRequest) (*
 		return nil, err
 	}
 	if err := h.writer.Gate(&fsm.PutReceiver{}); err != nil {
+		return nil, err
+	}
+	if err := fsm.Gate(notify.Needs(&r), h.cfg.Store.Snapshot().FeatureLevel()); err != nil {
 		return nil, err
 	}
 	for _, name := range r.Namespaces {

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/steppe-project/steppe/agent/server/alerts/notify"
 	"github.com/steppe-project/steppe/agent/server/proposal"
@@ -22,8 +24,6 @@ const (
 	// longer than a tick of the rules.
 	groupPause = 7 * time.Second
 	groupLimit = 30 * time.Second
-	// perMessage bounds the alerts of one message.
-	perMessage = 500
 	// messagePause is the least time between two messages to a receiver. Slack takes one a second.
 	messagePause = time.Second
 	// The pause after a failure doubles from firstRetry to lastRetry. A receiver may ask for up to longestRetry.
@@ -132,7 +132,7 @@ func nextMessage(snap *state.Snapshot, r *alert.Receiver, now time.Time) (*notif
 	if wait := time.Duration(ready - now.UnixNano()); wait > 0 && wait <= groupLimit {
 		return nil, wait
 	}
-	return newMessage(first.status, seq.Map(events[:min(len(events), perMessage)], func(e event) *alert.Alert { return e.alert })), 0
+	return newMessage(first.status, seq.Map(events[:min(len(events), notify.MostAlerts(r))], func(e event) *alert.Alert { return e.alert })), 0
 }
 
 // newMessage derives the ID from the content, so that a new leader gives the same message the same ID.
@@ -228,7 +228,7 @@ func (h *Handlers) record(ctx context.Context, r *alert.Receiver, failure error)
 	if failure != nil {
 		problem = alert.Line(failure.Error(), alert.MaxText)
 	}
-	if now := h.cfg.Store.Snapshot().Receiver(r.Name); ctx.Err() != nil || now == nil || now.Problem == problem {
+	if now := h.cfg.Store.Snapshot().Receiver(r.Name); ctx.Err() != nil || now == nil || slices.Equal(gist(now.Problem), gist(problem)) {
 		return
 	}
 	if failure != nil {
@@ -237,4 +237,11 @@ func (h *Handlers) record(ctx context.Context, r *alert.Receiver, failure error)
 	if _, err := h.writer.Propose(ctx, "", &fsm.AlertDelivery{Receiver: r.Name, CreateIndex: r.CreateIndex, Problem: problem}); err != nil {
 		h.cfg.Logger.Debug("cannot record the state of a receiver", "receiver", r.Name, "error", err)
 	}
+}
+
+// gist returns the words of a problem without the IDs and times in a receiver's answer, which would make each attempt a
+// write. A status code of three digits stays.
+func gist(problem string) []string {
+	words := strings.FieldsFunc(problem, func(r rune) bool { return strings.ContainsRune(` ,"()`, r) })
+	return slices.DeleteFunc(words, func(word string) bool { return len(word) != len("500") && strings.ContainsFunc(word, unicode.IsDigit) })
 }

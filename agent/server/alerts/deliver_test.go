@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc"
@@ -191,5 +192,31 @@ func TestTokensKeepToTheirAlerts(t *testing.T) {
 				w.t.Errorf("the team removes a silence of %s: %v", s.Namespace, err)
 			}
 		}
+	})
+}
+
+func TestPagerDutyGetsOneAlertAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.receiver(alert.Receiver{Name: "pager", Kind: alert.PagerDuty})
+		w.put(newNode("n1", model.NodeStatusDown), newNode("n2", model.NodeStatusDown))
+		time.Sleep(2 * time.Minute)
+		w.told("pager", "firing 1", "firing 1")
+	})
+}
+
+func TestAChangingIDInAnAnswerIsNoWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.with(func() {
+			w.answer["beat"] = func(context.Context) error { return fmt.Errorf("it answered 500 (request a%d)", time.Now().Unix()) }
+		})
+		w.receiver(alert.Receiver{Name: "beat", Kind: alert.Heartbeat, Interval: time.Minute})
+		time.Sleep(time.Hour)
+		w.with(func() {
+			if w.entries != 2 {
+				t.Errorf("%d writes, want 2: the receiver and its problem", w.entries)
+			}
+		})
 	})
 }

@@ -31,6 +31,8 @@ type groupState struct {
 	placed, available, starting bool
 	// troubled is the newest allocation that should be available and is not.
 	troubled *model.Allocation
+	// ordinals has the same sums for each instance of a stateful group, and is nil for other groups.
+	ordinals []groupState
 }
 
 // instance is equal in an allocation and its replacements.
@@ -42,6 +44,9 @@ func (l *jobLook) instances(job *model.Job, waiting []string) {
 	counts := map[string]int{}
 	for _, g := range job.TaskGroups {
 		groups[g.Name], counts[g.Name] = &groupState{}, g.Count
+		if g.Stateful != nil {
+			groups[g.Name].ordinals = make([]groupState, g.Count)
+		}
 	}
 	newest := map[instance]uint64{}
 	var failed []*model.Allocation
@@ -54,10 +59,15 @@ func (l *jobLook) instances(job *model.Job, waiting []string) {
 		g.placed = true
 		crashes := l.crashesOf(a)
 		l.memory(a, crashes)
-		if a.DesiredStatus != model.DesiredRun && a.ClientStatus != model.ClientLost {
+		l.noteStranded(a)
+		fencing := g.ordinals != nil && !a.ClientTerminal() && isLost(l.snap.Node(a.NodeID))
+		if a.DesiredStatus != model.DesiredRun && a.ClientStatus != model.ClientLost && !fencing {
 			continue
 		}
 		l.weigh(g, a, crashes)
+		if i := a.Index(); i >= 0 && i < len(g.ordinals) && a.NextAllocation == "" {
+			l.weigh(&g.ordinals[i], a, crashes)
+		}
 		newest[instanceOf(job, a)] = max(newest[instanceOf(job, a)], a.CreateIndex)
 		if (crashes.last != 0 || a.ClientStatus == model.ClientFailed || a.RescheduleTracker != nil) && a.Index() < counts[a.TaskGroup] {
 			failed = append(failed, a)
@@ -71,6 +81,7 @@ func (l *jobLook) instances(job *model.Job, waiting []string) {
 	for _, g := range job.TaskGroups {
 		if state := groups[g.Name]; job.Type == model.JobTypeService && g.Count > 0 && (state.placed || !slices.Contains(waiting, g.Name)) {
 			l.outage(job, g, state)
+			l.ordinals(job, state)
 		}
 	}
 }
@@ -217,6 +228,10 @@ func (l *jobLook) weigh(g *groupState, a *model.Allocation, c crashes) {
 	unspoilt := !l.within(c.last, loopWindow)
 	// An instance that has passed its checks since its last start has finished booting.
 	booted := l.passed[a.ID] == started || a.Healthy() && a.DeploymentStatus.Timestamp.After(time.Unix(0, started))
+	// A stateful instance keeps its status until its lost node has surely stopped it.
+	if isLost(l.snap.Node(a.NodeID)) {
+		up, unspoilt = false, false
+	}
 	switch {
 	case up:
 		g.available = true
@@ -241,7 +256,7 @@ func (l *jobLook) outage(job *model.Job, g *model.TaskGroup, state *groupState) 
 		f.after = unplacedAfter // a new job gets the time for nodes to join
 	}
 	if a := state.troubled; a != nil {
-		f.cause += fmt.Sprintf(": %s: %s", a.Name, cmp.Or(a.FailingCheck(), standing.OfAlloc(standing.Stub(a)).String()))
+		f.cause += fmt.Sprintf(": %s: %s", a.Name, l.whyDown(a))
 	}
 	l.add(f)
 	// The outage may have begun as a crash loop or for lack of room, and is not over until an instance works.
@@ -249,5 +264,30 @@ func (l *jobLook) outage(job *model.Job, g *model.TaskGroup, state *groupState) 
 		if a.Severity == alert.Critical {
 			l.add(finding{kind: a.Kind, holdsOnly: true})
 		}
+	}
+}
+
+func (p *pass) whyDown(a *model.Allocation) string {
+	if n := p.snap.Node(a.NodeID); isLost(n) {
+		return fmt.Sprintf("its node %s is %s", n.Name, n.Status)
+	}
+	return cmp.Or(a.FailingCheck(), standing.OfAlloc(standing.Stub(a)).String())
+}
+
+// ordinals finds an instance of a stateful group that is down. Unlike in other groups, the rest may not do its work.
+func (l *jobLook) ordinals(job *model.Job, g *groupState) {
+	for _, state := range g.ordinals {
+		if state.available {
+			continue
+		}
+		a := state.troubled
+		if a == nil || state.starting || !g.available { // the last is an outage
+			l.add(finding{kind: alert.InstanceDown, holdsOnly: true})
+			continue
+		}
+		l.add(finding{
+			kind: alert.InstanceDown, after: patienceFor(l.snap.Node(a.NodeID)), next: command("explain", job.Namespace, job.ID),
+			cause: fmt.Sprintf("the stateful instance %s is down: %s", a.Name, l.whyDown(a)),
+		})
 	}
 }

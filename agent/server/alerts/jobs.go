@@ -33,10 +33,11 @@ const (
 )
 
 // precedence orders the findings of a job from causes to symptoms.
-var precedence = []string{alert.RunFailed, alert.OutOfMemory, alert.CrashLoop, alert.Unplaced, alert.DeploymentFailed, alert.NoInstances}
+var precedence = []string{alert.RunFailed, alert.OutOfMemory, alert.CrashLoop, alert.Unplaced, alert.DeploymentFailed, alert.InstanceDown, alert.NoInstances}
 
 // oneForJob chooses the alert that a job gets, if any. One fault has many symptoms, so a job that has an alert gets a
-// second one only if the first is a warning and the job has since lost all instances of a group.
+// second one only if the first is a warning and the job has since lost all instances of a group, or if a
+// stateful instance is down beside a failed deployment, whose alert lasts until the next version.
 func oneForJob(present, ripe []finding, firing []*alert.Alert) []finding {
 	if len(ripe) == 0 {
 		return nil
@@ -49,6 +50,8 @@ func oneForJob(present, ripe []finding, firing []*alert.Alert) []finding {
 	case outage && len(firing) == 0 && present[0].severity == alert.Critical:
 		return present[:1]
 	case outage:
+		return []finding{last}
+	case last.kind == alert.InstanceDown && len(firing) == 1 && firing[0].Kind == alert.DeploymentFailed:
 		return []finding{last}
 	case len(firing) > 0:
 		return nil
@@ -63,6 +66,8 @@ type jobLook struct {
 	*pass
 	report
 	firing []*alert.Alert
+	// stranded is a volume of the job that is on a lost node and has a standby, or nil.
+	stranded *model.HostVolume
 }
 
 // add records a finding, unless there is one of its kind that is at least as strong.
@@ -75,17 +80,25 @@ func (l *jobLook) add(f finding) {
 	}
 }
 
-// job applies the rules for jobs. job may be nil.
-func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
+// whyUnwatched says why a job, which may be nil, needs no alerts, or returns "".
+func whyUnwatched(job *model.Job) string {
 	switch {
 	case job == nil:
-		return report{gone: "the job was purged or collected"}
+		return "the job was purged or collected"
 	case job.Stop:
-		return report{gone: "the job was stopped"}
+		return "the job was stopped"
 	case job.Meta[alert.MetaAlerts] == alert.Off:
-		return report{gone: "the job's alerts were switched off"}
+		return "the job's alerts were switched off"
 	case !slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return g.Count > 0 }):
-		return report{gone: "the job was scaled to zero"}
+		return "the job was scaled to zero"
+	}
+	return ""
+}
+
+// job applies the rules for jobs. job may be nil.
+func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
+	if gone := whyUnwatched(job); gone != "" {
+		return report{gone: gone}
 	}
 	l := &jobLook{pass: p, firing: firing}
 	l.about = alert.Alert{Subject: "job " + job.ID, Namespace: job.Namespace, JobID: job.ID, JobVersion: job.Version}
@@ -104,11 +117,12 @@ func (p *pass) job(job *model.Job, firing []*alert.Alert) report {
 	slices.SortFunc(l.findings, func(a, b finding) int { return slices.Index(precedence, a.kind) - slices.Index(precedence, b.kind) })
 	if outage := l.find(alert.NoInstances); outage != nil && !outage.holdsOnly {
 		for i := range l.findings {
-			if l.findings[i].kind != alert.DeploymentFailed { // it outlasts the outage, and would hide the next one
+			if kind := l.findings[i].kind; kind != alert.DeploymentFailed && kind != alert.InstanceDown { // they outlast the outage, and would hide the next one
 				l.findings[i].severity = alert.Critical
 			}
 		}
 	}
+	l.mentionStandby()
 	return l.report
 }
 

@@ -28,6 +28,10 @@ const (
 	expiryNotice = 14 * 24 * time.Hour
 	expiryShare  = 4
 	expiryAfter  = time.Minute
+	// renewalAfter outlasts the first four attempts. A renewal begins weeks before it is needed.
+	renewalAfter = 15 * time.Minute
+	// stuckAfter lets a receiver of logs restart.
+	stuckAfter = 5 * time.Minute
 )
 
 // Server is the leader's view of a server.
@@ -52,18 +56,15 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 		rep.about.NodeID = id
 		rep.about.Subject = cmp.Or(rep.about.Subject, "node "+node.Name)
 	}
-	lost := node != nil && (node.Status == model.NodeStatusDown || node.Status == model.NodeStatusDisconnected)
+	lost := isLost(node)
 	retired := node != nil && node.SchedulingEligibility == model.NodeIneligible
-	after := downAfter
-	if retired || node != nil && node.Attributes[model.AttrRestartGrace] != "" {
-		after = plannedAfter
-	}
+	after := patienceFor(node)
 	hold := func(kind string) { rep.findings = append(rep.findings, finding{kind: kind, holdsOnly: true}) }
 	switch a := firingOf(firing, alert.ServerDown); {
 	case server.Down:
 		rep.findings = append(rep.findings, finding{
 			kind: alert.ServerDown, severity: alert.Critical, after: after, holdsOnly: firingOf(firing, alert.NodeDown) != nil,
-			cause: "it does not answer the other servers", next: "steppe operator autopilot health",
+			cause: "it does not answer the other servers" + p.standbyHint(id), next: "steppe operator autopilot health",
 		})
 		hold(alert.NodeDown)
 	case a != nil && (lost || !serves && p.within(a.StartedAt, removedHold)):
@@ -71,7 +72,8 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 	case lost:
 		rep.findings = append(rep.findings, finding{
 			kind: alert.NodeDown, severity: alert.Critical, after: after, holdsOnly: retired,
-			cause: fmt.Sprintf("it is %s: %s", node.Status, cmp.Or(node.StatusDescription, "its agent does not answer")), next: nodeStatus(node),
+			cause: fmt.Sprintf("it is %s: %s", node.Status, cmp.Or(node.StatusDescription, "its agent does not answer")) + p.standbyHint(id),
+			next:  nodeStatus(node),
 		})
 	case node == nil && !serves:
 		rep.gone = "it was removed from the cluster"
@@ -88,10 +90,42 @@ func (p *pass) machine(id string, firing []*alert.Alert) report {
 		rep.findings = append(rep.findings, finding{kind: alert.DiskFull, severity: alert.Warning, after: diskAfter, cause: node.DiskProblem(), next: nodeStatus(node)})
 	}
 	rep.findings = append(rep.findings, p.tunnels(node)...)
+	rep.findings = append(rep.findings, shippedLogs(node)...)
 	if server.ClockAhead != 0 && !server.Down {
 		rep.findings = append(rep.findings, wrongClock(server.ClockAhead))
 	}
 	return rep
+}
+
+// isLost reports whether the servers have given up on a node, which may be nil.
+func isLost(n *model.Node) bool {
+	return n != nil && (n.Status == model.NodeStatusDown || n.Status == model.NodeStatusDisconnected)
+}
+
+// patienceFor returns how long a machine may be down. Its node may be nil.
+func patienceFor(n *model.Node) time.Duration {
+	if n != nil && (n.SchedulingEligibility == model.NodeIneligible || n.Attributes[model.AttrRestartGrace] != "") {
+		return plannedAfter
+	}
+	return downAfter
+}
+
+// shippedLogs finds the problems of the logs that a node, which may be nil, sends to its receiver.
+func shippedLogs(n *model.Node) (found []finding) {
+	if n == nil {
+		return nil
+	}
+	f := finding{severity: alert.Warning, holdsOnly: isLost(n), cause: n.Attributes[model.AttrLogsProblem], next: nodeStatus(n)}
+	if n.Attributes[alert.AttrLogsLost] != "" {
+		f.kind = alert.LogsLost
+		found = append(found, f)
+	}
+	if n.Attributes[alert.AttrLogsStuck] != "" {
+		f.kind = alert.LogsStuck
+		f.after = stuckAfter
+		found = append(found, f)
+	}
+	return found
 }
 
 func wrongClock(ahead time.Duration) finding {
@@ -125,10 +159,11 @@ func (p *pass) tunnels(n *model.Node) []finding {
 		return nil
 	}
 	slices.Sort(names)
-	return []finding{{
-		kind: alert.TunnelDown, severity: alert.Critical, after: downAfter, next: "steppe network status",
-		cause: "its instances do not reach those on " + strings.Join(names, ", ") + ", because the tunnel does not answer",
-	}}
+	cause := "its instances do not reach those on " + strings.Join(names, ", ") + " through the tunnel"
+	if problem := n.Attributes[mesh.AttrProblem]; problem != "" {
+		cause += ": " + problem
+	}
+	return []finding{{kind: alert.TunnelDown, severity: alert.Critical, after: downAfter, cause: cause, next: "steppe network status"}}
 }
 
 // nodeStatus names the node by its ID, because names need not be unique.
@@ -136,7 +171,7 @@ func nodeStatus(n *model.Node) string {
 	return "steppe node status " + word(n.ID[:min(len(n.ID), shortID)])
 }
 
-// certificate applies the rule for the certificate of a route's host. Those of the ingress's own authority are
+// certificate applies the rules for the certificate of a route's host. Those of the ingress's own authority are
 // renewed without anybody's help.
 func (p *pass) certificate(host string) report {
 	c := p.snap.Certificate(host)
@@ -155,8 +190,15 @@ func (p *pass) certificate(host string) report {
 	case c.Lapsed != 0:
 		f.severity = alert.Critical
 		f.cause = "it has had no certificate that browsers trust since " + day(c.Lapsed)
+	case !c.Trusted() && c.Problem != "":
+		f.kind = alert.NoCertificate
+		f.cause = "it has no certificate that browsers trust"
 	case !c.Trusted():
 		return rep
+	case p.now.UnixNano() < notice && c.Problem != "":
+		f.kind = alert.RenewalFailed
+		f.after = renewalAfter
+		f.cause = "its certificate is valid until " + day(c.NotAfter) + ", and is not being renewed"
 	case p.now.UnixNano() < notice:
 		rep.again = time.Duration(notice - p.now.UnixNano())
 		return rep
@@ -169,5 +211,8 @@ func (p *pass) certificate(host string) report {
 		f.cause += ": write a new one to its variable"
 	}
 	rep.findings = append(rep.findings, f)
+	if f.kind == alert.CertificateEnds && c.Problem != "" { // the renewal must not be reported as recovered
+		rep.findings = append(rep.findings, finding{kind: alert.RenewalFailed, holdsOnly: true})
+	}
 	return rep
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model/backup"
 	"github.com/steppe-project/steppe/model/feature"
 	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/usage"
 )
 
 const (
@@ -44,10 +45,14 @@ const (
 const (
 	jobKey     = "job/"
 	machineKey = "machine/"
+	routesKey  = "routes/"
 	hostKey    = "host/"
 	standbyKey = "standby/"
 	backupKey  = "backup/" // followed by a namespace, or by nothing for the cluster
 )
+
+// sharingKinds are the kinds that wait for feature.Sharing. An older leader would end their alerts.
+var sharingKinds = []string{alert.InstanceDown, alert.RouteErrors, alert.NoCertificate, alert.RenewalFailed, alert.LogsStuck, alert.LogsLost}
 
 // finding is a problem that a rule sees in one look at a subject.
 type finding struct {
@@ -86,23 +91,30 @@ type tracked struct {
 	due, restUntil time.Time
 	seen           map[string]time.Time // by kind: since when the problem has been there
 	clear          map[string]time.Time // by alert ID: since when its problem has been gone
+	errors         errorLog
 }
 
 // Rules is the leader's component that begins and ends alerts. It looks only at the subjects that have changed, and
 // at those that have a problem.
 type Rules struct {
 	servers           func() []Server
+	traffic           Traffic
 	logger            *slog.Logger
 	subjects          map[string]*tracked
 	next, nextCollect time.Time
 	// passed has, by ID, the last start of the allocations whose checks have passed and then failed. The state shows
 	// that they had passed only if a deployment has judged them.
 	passed map[string]int64
+	// lost has the nodes that were lost since the last step. Their stateful allocations change only later.
+	lost []string
 }
 
+// Traffic returns the present rates of the routes that have requests.
+type Traffic func() map[usage.RouteID]usage.RouteRates
+
 // NewRules makes the component. servers returns the leader's view of the servers, and must not block.
-func NewRules(servers func() []Server, logger *slog.Logger) *Rules {
-	return &Rules{servers: servers, logger: logger}
+func NewRules(servers func() []Server, traffic Traffic, logger *slog.Logger) *Rules {
+	return &Rules{servers: servers, traffic: traffic, logger: logger}
 }
 
 // Name implements loop.Component.
@@ -116,7 +128,7 @@ func (r *Rules) Reads() []state.Table {
 
 // Reset implements loop.Component.
 func (r *Rules) Reset(snap *state.Snapshot) {
-	*r = Rules{servers: r.servers, logger: r.logger, subjects: map[string]*tracked{}, passed: map[string]int64{}}
+	*r = Rules{servers: r.servers, traffic: r.traffic, logger: r.logger, subjects: map[string]*tracked{}, passed: map[string]int64{}}
 	for j := range snap.Jobs(state.Range{}) {
 		r.note(j)
 	}
@@ -144,6 +156,9 @@ func (r *Rules) Reset(snap *state.Snapshot) {
 func (r *Rules) Observe(changes []state.Change) {
 	for i := range changes {
 		r.note(cmp.Or(changes[i].After, changes[i].Before))
+		if n, ok := changes[i].After.(*model.Node); ok && isLost(n) {
+			r.lost = append(r.lost, n.ID)
+		}
 		before, _ := changes[i].Before.(*model.Allocation)
 		if after, _ := changes[i].After.(*model.Allocation); before != nil && after != nil && after.FailingCheck() != "" && passes(before) {
 			r.passed[before.ID] = lastStart(before)
@@ -191,6 +206,12 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 		return nil, r.next
 	}
 	r.next = now.Add(tick)
+	for _, id := range r.lost {
+		for a := range snap.AllocsByNode(id) {
+			r.note(a)
+		}
+	}
+	r.lost = nil
 	if snap.FeatureLevel() < feature.Alerts {
 		return nil, r.next
 	}
@@ -201,6 +222,8 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 			r.touch(machineKey + s.ID)
 		}
 	}
+	p.rates = r.traffic()
+	r.noteErrors(p.rates)
 	var due []string
 	for key, t := range r.subjects {
 		if !now.Before(t.due) && !now.Before(t.restUntil) {
@@ -231,14 +254,16 @@ func (r *Rules) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.T
 
 // pass is the working state of one step.
 type pass struct {
-	now     time.Time
-	snap    *state.Snapshot
-	servers map[string]Server
-	passed  map[string]int64
-	room    int // for more rows
-	waiting int // alerts that have found no room
-	begins  []*alert.Alert
-	ends    []fsm.AlertEnd
+	now      time.Time
+	snap     *state.Snapshot
+	servers  map[string]Server
+	passed   map[string]int64
+	rates    map[usage.RouteID]usage.RouteRates
+	standbys map[string][]*model.HostVolume // see withStandby
+	room     int                            // for more rows
+	waiting  int                            // alerts that have found no room
+	begins   []*alert.Alert
+	ends     []fsm.AlertEnd
 }
 
 // within reports whether a time in unix nanoseconds is less than age ago.
@@ -257,6 +282,8 @@ func (r *Rules) look(p *pass, key string) {
 			job = nil
 		}
 		rep = p.job(job.WithoutIdle(), firing)
+	case routesKey:
+		rep = r.routes(p, name)
 	case machineKey:
 		rep = p.machine(name, firing)
 	case hostKey:
@@ -303,7 +330,8 @@ func (p *pass) begin(t *tracked, rep *report, firing []*alert.Alert) {
 	var present, ripe []finding
 	for _, f := range rep.findings {
 		reported := func(a *alert.Alert) bool { return f.event != 0 && a.EndedAt >= f.event }
-		if f.holdsOnly || seq.Any(p.snap.AlertsAbout(rep.about.Key), reported) {
+		early := p.snap.FeatureLevel() < feature.Sharing && slices.Contains(sharingKinds, f.kind)
+		if f.holdsOnly || early || seq.Any(p.snap.AlertsAbout(rep.about.Key), reported) {
 			continue
 		}
 		since := cmp.Or(t.seen[f.kind], p.now)

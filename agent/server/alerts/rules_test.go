@@ -210,7 +210,7 @@ func TestHealthySubjectsAreForgotten(t *testing.T) {
 			job := newJob(fmt.Sprint("job", i), model.JobTypeService, 1)
 			w.put(job, newAlloc(job, 0, event(model.EventStarted)), newNode(job.ID, model.NodeStatusReady))
 		}
-		r := NewRules(func() []Server { return nil }, w.handlers.cfg.Logger)
+		r := NewRules(func() []Server { return nil }, w.traffic, w.handlers.cfg.Logger)
 		r.Reset(w.store.Snapshot())
 		r.Step(time.Now(), w.store.Snapshot())
 		r.Observe([]state.Change{{After: newNode("job7", model.NodeStatusDown)}})
@@ -315,5 +315,24 @@ func TestAlertsThatWaitAreSeen(t *testing.T) {
 			}
 		})
 		w.after(keepAtLeast, "warning run_failed job report")
+	})
+}
+
+func TestLogsThatAreStuckOrLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		report := func(attr string) {
+			n := newNode("n1", model.NodeStatusReady)
+			n.Attributes = map[string]string{attr: "1", model.AttrLogsProblem: "the receiver answers 400"}
+			w.put(n)
+		}
+		report(alert.AttrLogsStuck)
+		w.after(4 * time.Minute)
+		w.after(2*time.Minute, "warning logs_stuck node n1")
+		report(alert.AttrLogsLost)
+		w.after(2*time.Minute, "warning logs_lost node n1")
+		report("other")
+		w.after(2 * time.Minute)
+		w.episodes(2, "the receiver answers 400")
 	})
 }

@@ -3,6 +3,8 @@ package alerts
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/steppe-project/steppe/model"
@@ -55,4 +57,55 @@ func (p *pass) standbyAge(v *model.HostVolume, s *model.VolumeStandby) report {
 	}
 	rep.findings = []finding{{kind: alert.StandbyBehind, severity: alert.Warning, cause: cause, next: command("volume status", v.Namespace, v.Name)}}
 	return rep
+}
+
+// withStandby returns the volumes of a node whose standbys could take over.
+func (p *pass) withStandby(nodeID string) []*model.HostVolume {
+	if p.standbys == nil {
+		p.standbys = map[string][]*model.HostVolume{}
+		for row := range p.snap.AllVolumeCopies() {
+			if v, s := p.snap.Volume(row.VolumeID), row.Standby; v != nil && s != nil && s.At != 0 && !isLost(p.snap.Node(s.NodeID)) {
+				p.standbys[v.NodeID] = append(p.standbys[v.NodeID], v)
+			}
+		}
+	}
+	return p.standbys[nodeID]
+}
+
+// standbyHint ends the cause of a machine that is down. It names no volume, because readers of the machine's alerts may
+// have no access to its namespace.
+func (p *pass) standbyHint(nodeID string) string {
+	count := len(p.withStandby(nodeID))
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf(". Another node has a standby for %d of its volumes: see steppe volume list -namespace '*' and steppe volume promote", count)
+}
+
+// noteStranded looks for a volume of an allocation that is on a lost node and has a standby.
+func (l *jobLook) noteStranded(a *model.Allocation) {
+	if len(a.Volumes) == 0 || !isLost(l.snap.Node(a.NodeID)) {
+		return
+	}
+	for _, v := range l.withStandby(a.NodeID) {
+		if slices.ContainsFunc(a.Volumes, func(c *model.VolumeClaim) bool { return c.ID == v.ID }) {
+			l.stranded = v
+		}
+	}
+}
+
+// mentionStandby adds the standby of a stranded volume to the findings that its promotion would end.
+func (l *jobLook) mentionStandby() {
+	v := l.stranded
+	if v == nil {
+		return
+	}
+	hint := fmt.Sprintf(". Volume %s has a standby on node %s", v.Name, l.snap.VolumeCopies(v.ID).Standby.NodeName)
+	hint = alert.Line(hint, alert.MaxText/2)
+	for _, kind := range []string{alert.Unplaced, alert.InstanceDown, alert.NoInstances} {
+		if f := l.find(kind); f != nil {
+			f.cause = alert.Line(strings.TrimRight(f.cause, ". "), alert.MaxText-len(hint)) + hint
+			f.next = command("volume promote -dry-run", v.Namespace, v.Name)
+		}
+	}
 }

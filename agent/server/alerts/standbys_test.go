@@ -38,3 +38,34 @@ func TestAutomaticPromotionIsToldForAnHour(t *testing.T) {
 		w.after(3 * time.Minute)
 	})
 }
+
+func TestStatefulInstanceOnADeadMachine(t *testing.T) {
+	for count, want := range map[int][]string{
+		1: {"critical no_instances job db", "critical node_down node n1"},
+		3: {"critical node_down node n1", "warning instance_down job db"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			node := newNode("n1", model.NodeStatusReady)
+			job := newJob("db", model.JobTypeService, count)
+			job.TaskGroups[0].Stateful = &model.StatefulConfig{}
+			w.put(node, job, &model.HostVolume{ID: "v", Name: "data", Namespace: model.DefaultNamespace, NodeID: node.ID})
+			w.put(&model.VolumeCopies{VolumeID: "v", Standby: &model.VolumeStandby{NodeName: "n2", At: time.Now().UnixNano()}})
+			for i := range count {
+				a := newAlloc(job, i, event(model.EventStarted))
+				if i == 0 {
+					a.NodeID = node.ID
+					a.Volumes = []*model.VolumeClaim{{ID: "v", Name: "data"}}
+				}
+				w.put(a)
+			}
+			w.after(time.Minute)
+			w.put(newNode("n1", model.NodeStatusDown)) // its allocation still counts as running
+			w.after(70*time.Second, want...)
+			w.episodes(2, "its node n1 is down. Volume data has a standby on node n2; next: steppe volume promote -dry-run data")
+			w.episodes(2, "a standby for 1 of its volumes")
+			w.put(node)
+			w.after(2 * time.Minute)
+		})
+	}
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
 	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/usage"
 )
 
 // world is a leader on virtual time, with a real state machine and receivers that only take notes.
@@ -31,6 +32,7 @@ type world struct {
 	mu       sync.Mutex
 	entries  int // proposals so far
 	servers  []Server
+	rates    map[usage.RouteID]usage.RouteRates
 	noQuorum bool
 	diskFull bool
 	answer   map[string]func(context.Context) error // by receiver
@@ -47,7 +49,7 @@ type sending struct {
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, store: state.New(), answer: map[string]func(context.Context) error{}}
 	w.machine = fsm.New(w.store)
-	w.put(&feature.Active{Level: feature.Alerts})
+	w.put(&feature.Active{Level: feature.Sharing})
 	w.handlers = New(Config{Store: w.store, Host: w, Secrets: w, Send: w.send, Now: time.Now, Logger: slog.New(slog.NewTextHandler(w, nil))})
 	w.elect()
 	t.Cleanup(func() { w.resign() })
@@ -64,11 +66,16 @@ func (w *world) elect() {
 	rules := NewRules(func() (servers []Server) {
 		w.with(func() { servers = w.servers })
 		return servers
-	}, w.handlers.cfg.Logger)
+	}, w.traffic, w.handlers.cfg.Logger)
 	runner := loop.New(loop.Config{Source: w.store, Proposer: w, Clock: loop.SystemClock{}, Logger: w.handlers.cfg.Logger})
 	wg.Go(func() { _ = runner.Run(ctx, rules) })
 	wg.Go(func() { w.handlers.Lead(ctx) })
 	w.resign = func() { cancel(); wg.Wait() }
+}
+
+func (w *world) traffic() (rates map[usage.RouteID]usage.RouteRates) {
+	w.with(func() { rates = w.rates })
+	return rates
 }
 
 // Write takes the log.

@@ -122,12 +122,12 @@ func (k *Keeper) Quiet(namespace, jobID, group string) (from, until time.Time, o
 	return from, until, len(heard) > 0 && allHeard(snap, reports)
 }
 
-// routeSums adds up the reports by route and by group. A route without requests has a sum too, if any ingress reports.
-func routeSums(snap *state.Snapshot, reports map[string]*report) map[msg.UsageKey]*sum {
-	heard := ingressReports(reports)
-	if len(heard) == 0 {
-		return nil
-	}
+// RouteRates returns the present rates of the routes that have had requests lately, summed over all nodes.
+func (k *Keeper) RouteRates() map[usage.RouteID]usage.RouteRates {
+	return totalRates(ingressReports(k.freshReports(k.now())))
+}
+
+func totalRates(heard []*report) map[usage.RouteID]usage.RouteRates {
 	total := map[usage.RouteID]usage.RouteRates{}
 	for _, r := range heard {
 		for id, s := range r.routes {
@@ -136,6 +136,16 @@ func routeSums(snap *state.Snapshot, reports map[string]*report) map[msg.UsageKe
 			total[id] = rates
 		}
 	}
+	return total
+}
+
+// routeSums adds up the reports by route and by group. A route without requests has a sum too, if any ingress reports.
+func routeSums(snap *state.Snapshot, reports map[string]*report) map[msg.UsageKey]*sum {
+	heard := ingressReports(reports)
+	if len(heard) == 0 {
+		return nil
+	}
+	total := totalRates(heard)
 	byKey := map[msg.UsageKey]usage.RouteRates{}
 	var job *model.Job
 	for e := range snap.Routes() {

@@ -9,12 +9,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"mime"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/redact"
 	"github.com/steppe-project/steppe/model/alert"
 )
 
@@ -25,7 +28,7 @@ const (
 	ntfyLimit    = 4000 // from 4,096 bytes on, a message becomes an attachment
 	// suppressEmbeds is Discord's flag against previews of links.
 	suppressEmbeds = 1 << 2
-	// maxHeaders limits an answer's headers. Its body is never read.
+	// maxHeaders limits an answer's headers.
 	maxHeaders = 64 << 10
 )
 
@@ -35,16 +38,21 @@ func sendHTTP(ctx context.Context, r *alert.Receiver, m *Message) error {
 		return err
 	}
 	// Messages are rare, so no connection is kept. Unlike a client, a transport follows no redirect.
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaders}
+	transport := &http.Transport{
+		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaders,
+		TLSClientConfig: tlsConfig(r), ForceAttemptHTTP2: true,
+	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return describe(ctx, err)
 	}
-	_ = resp.Body.Close() // only the status counts
+	defer resp.Body.Close()
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
-	err = fmt.Errorf("it answered %d %s%s", resp.StatusCode, http.StatusText(resp.StatusCode), advice(resp.StatusCode))
+	answer, _ := io.ReadAll(io.LimitReader(resp.Body, redact.MaxInput)) // the status is enough to report
+	secrets := append(redact.OfRequest(req), r.Secret, req.URL.Host, req.URL.Hostname(), req.Header.Get("Webhook-Signature"))
+	err = fmt.Errorf("it answered %d %s%s%s", resp.StatusCode, http.StatusText(resp.StatusCode), reason(string(answer), secrets), advice(resp.StatusCode))
 	if after := retryAfter(resp.Header.Get("Retry-After")); after > 0 {
 		return &RetryError{err, after}
 	}
@@ -76,7 +84,10 @@ func newRequest(ctx context.Context, r *alert.Receiver, m *Message) (*http.Reque
 	method := http.MethodPost
 	header := http.Header{"User-Agent": {"steppe"}, "Content-Type": {"application/json"}}
 	var body []byte
-	var err error
+	u, err := url.Parse(r.URL)
+	if err != nil {
+		return nil, errors.New("its URL is not valid")
+	}
 	switch r.Kind {
 	case alert.Heartbeat:
 		method = http.MethodGet
@@ -87,6 +98,14 @@ func newRequest(ctx context.Context, r *alert.Receiver, m *Message) (*http.Reque
 		body, err = slack(m)
 	case alert.Discord:
 		body, err = discord(m)
+	case alert.Mattermost:
+		body, err = json.Marshal(map[string]string{"text": codeBlock(m, mattermostLimit)})
+	case alert.Telegram:
+		body, err = telegram(u.Query(), m)
+	case alert.Teams:
+		body, err = teams(m)
+	case alert.PagerDuty:
+		body, err = pagerDuty(r.Secret, m)
 	case alert.Ntfy:
 		body = ntfy(header, r.Secret, m)
 	}
@@ -158,13 +177,17 @@ func slack(m *Message) ([]byte, error) {
 	})
 }
 
-// discord has no plain text, so the message is a code block, which only backticks could end.
-func discord(m *Message) ([]byte, error) {
+// codeBlock is the message for services that have no plain text. Only backticks could end the block.
+func codeBlock(m *Message, limit int) string {
 	const fence = "```"
 	escape := strings.NewReplacer("`", "\u02cb").Replace // it looks the same
 	head := fence + "\n" + escape(m.title()) + "\n\n"
+	return head + m.body(limit-len(head)-len(fence)-1, escape) + "\n" + fence
+}
+
+func discord(m *Message) ([]byte, error) {
 	return json.Marshal(map[string]any{
-		"content":          head + m.body(discordLimit-len(head)-len(fence)-1, escape) + "\n" + fence,
+		"content":          codeBlock(m, discordLimit),
 		"allowed_mentions": map[string]any{"parse": []string{}}, "flags": suppressEmbeds,
 	})
 }

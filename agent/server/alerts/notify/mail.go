@@ -5,19 +5,22 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
 	"mime/quotedprintable"
 	"net"
+	"net/mail"
 	"net/smtp"
 	"net/textproto"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/alert"
 )
 
@@ -36,35 +39,66 @@ const (
 	maxReplies = 256 << 10
 	// closing is the code with which a mail server ends the session, whatever it was asked.
 	closing = 421
+	// scanTime is how long a server may take to accept a message that it has got (RFC 5321, 4.5.3.2.6). Giving up
+	// earlier would deliver the message again with each retry.
+	scanTime = 10 * time.Minute
 )
 
-// refusal is an error in Steppe's own words, which is safe to show.
+// refusal is an error that is safe to show.
 type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// sendMail trusts the authorities in roots, or the machine's if it is nil.
-func sendMail(ctx context.Context, r *alert.Receiver, m *Message, roots *x509.CertPool) error {
+func sendMail(ctx context.Context, r *alert.Receiver, m *Message) error {
 	u, err := url.Parse(r.URL)
 	if err != nil {
 		return errors.New("its URL is not valid")
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), mailPorts[u.Scheme])))
+	deadline := time.Now().Add(Timeout)
+	dialer := net.Dialer{Deadline: deadline}
+	conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), mailPorts[u.Scheme])))
+	if os.IsTimeout(err) && !errors.As(err, new(*net.DNSError)) {
+		return fmt.Errorf("no connection within %v: many hosting providers block the ports 25, 465 and 587, "+
+			"so try another of the mail server, such as 2525", Timeout)
+	}
 	if err != nil {
 		return describe(ctx, err)
 	}
+	return converse(ctx, conn, deadline, &session{url: u, receiver: r, message: m})
+}
+
+// converse runs a session, closes its connection, and describes its failure.
+func converse(ctx context.Context, conn net.Conn, deadline time.Time, s *session) error {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	s := &session{url: u, receiver: r, tls: &tls.Config{ServerName: u.Hostname(), RootCAs: roots}, step: "the connection"}
-	err = s.run(boundedConn{conn, io.LimitReader(conn, maxReplies)}, letter(r, m))
+	_ = conn.SetDeadline(deadline) // it fails only on a closed connection
+	s.step = "the connection"
+	s.tls = tlsConfig(s.receiver)
+	s.tls.ServerName = s.url.Hostname()
+	err := s.run(boundedConn{conn, io.LimitReader(conn, maxReplies)})
 	var reply *textproto.Error
 	switch {
 	case err == nil || errors.As(err, new(refusal)) || errors.As(err, new(PartialError)):
 		return err
-	case errors.As(err, &reply): // its text may repeat the login, and often has an ID that changes
-		return fmt.Errorf("the mail server refused %s with code %d", s.step, reply.Code)
+	case errors.As(err, &reply):
+		return fmt.Errorf("the mail server refused %s %s", s.step, s.quote(reply))
 	}
 	return describe(ctx, err)
+}
+
+// quote describes a reply, whose text may repeat the login.
+func (s *session) quote(reply *textproto.Error) string {
+	user := s.url.User.Username()
+	secrets := []string{s.url.Hostname()}
+	for _, secret := range []string{user, s.password(), "\x00" + user + "\x00" + s.password()} {
+		secrets = append(secrets, secret, base64.StdEncoding.EncodeToString([]byte(secret)))
+	}
+	return fmt.Sprintf("with code %d%s", reply.Code, reason(reply.Msg, secrets))
+}
+
+func (s *session) password() string {
+	password, _ := s.url.User.Password()
+	return cmp.Or(s.receiver.Secret, password)
 }
 
 type boundedConn struct {
@@ -78,11 +112,12 @@ func (c boundedConn) Read(p []byte) (int, error) { return c.from.Read(p) }
 type session struct {
 	url      *url.URL
 	receiver *alert.Receiver
+	message  *Message
 	tls      *tls.Config
 	step     string // what the server was last asked to accept
 }
 
-func (s *session) run(conn net.Conn, text []byte) error {
+func (s *session) run(conn net.Conn) error {
 	if s.url.Scheme == implicitTLS {
 		conn = tls.Client(conn, s.tls)
 	}
@@ -93,8 +128,9 @@ func (s *session) run(conn net.Conn, text []byte) error {
 	if err := s.login(c); err != nil {
 		return err
 	}
-	s.step = "the sender " + s.receiver.From
-	if err := c.Mail(s.receiver.From); err != nil {
+	from := mailbox(s.receiver.From).Address
+	s.step = "the sender " + from + ", which -from sets,"
+	if err := c.Mail(from); err != nil {
 		return err
 	}
 	refused, err := s.recipients(c)
@@ -105,31 +141,47 @@ func (s *session) run(conn net.Conn, text []byte) error {
 	if len(refused) == all {
 		return refusal("the mail server refused every recipient: " + strings.Join(refused, ", "))
 	}
-	s.step = "the message"
-	w, err := c.Data()
-	if err != nil {
+	if err := s.data(c, conn); err != nil {
 		return err
 	}
-	if _, err := w.Write(text); err != nil {
-		return err
-	}
-	if err := w.Close(); err != nil {
-		return err
-	}
-	_ = c.Quit() // the message has been accepted
 	if len(refused) > 0 {
 		return PartialError(fmt.Sprintf("the mail server took the message for %d of %d recipients, and refused %s", all-len(refused), all, strings.Join(refused, ", ")))
 	}
 	return nil
 }
 
+// data sends the message, and ends the session.
+func (s *session) data(c *smtp.Client, conn net.Conn) error {
+	s.step = "the message"
+	w, err := c.Data()
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(letter(s.receiver, s.message)); err != nil {
+		return err
+	}
+	if s.message.Status != Test { // somebody waits for a test, and it is not repeated
+		_ = conn.SetDeadline(time.Now().Add(scanTime))
+	}
+	switch err := w.Close(); {
+	case os.IsTimeout(err):
+		return refusal("the mail server has not confirmed the message in time; it may still deliver it")
+	case err != nil:
+		return err
+	}
+	_ = conn.SetDeadline(time.Now().Add(time.Second))
+	_ = c.Quit() // the message has been accepted
+	return nil
+}
+
 // recipients names each recipient to the server, and describes those that it has refused.
 func (s *session) recipients(c *smtp.Client) (refused []string, err error) {
-	for _, to := range s.receiver.To {
+	for _, recipient := range s.receiver.To {
+		to := mailbox(recipient).Address
 		s.step = "the recipient " + to
 		err := c.Rcpt(to)
 		if reply := new(textproto.Error); errors.As(err, &reply) && reply.Code != closing {
-			refused = append(refused, fmt.Sprintf("%s with code %d", to, reply.Code))
+			refused = append(refused, to+" "+s.quote(reply))
 		} else if err != nil {
 			return nil, err
 		}
@@ -154,8 +206,7 @@ func (s *session) login(c *smtp.Client) error {
 		return nil
 	}
 	s.step = "the user name or password"
-	password, _ := s.url.User.Password()
-	password = cmp.Or(s.receiver.Secret, password)
+	password := s.password()
 	_, offer := c.Extension("AUTH")
 	switch mechanisms := strings.Fields(strings.ToUpper(offer)); {
 	case slices.Contains(mechanisms, "PLAIN"):
@@ -183,14 +234,31 @@ func (a *loginAuth) Next(_ []byte, more bool) ([]byte, error) {
 	return []byte(answer), nil
 }
 
-func domainOf(address string) string { return address[strings.LastIndex(address, "@")+1:] }
+// mailbox parses an address that Prepare has checked.
+func mailbox(text string) *mail.Address {
+	parsed, _ := mail.ParseAddress(text)
+	return cmp.Or(parsed, &mail.Address{Address: text})
+}
+
+// headerAddress encodes the name in an address.
+func headerAddress(text string) string {
+	if box := mailbox(text); box.Address != text {
+		return box.String()
+	}
+	return text
+}
+
+func domainOf(text string) string {
+	address := mailbox(text).Address
+	return address[strings.LastIndex(address, "@")+1:]
+}
 
 // letter is the message with its headers.
 func letter(r *alert.Receiver, m *Message) []byte {
 	var b bytes.Buffer
 	for _, field := range [][2]string{
-		{"From", r.From},
-		{"To", strings.Join(r.To, ",\r\n ")},
+		{"From", headerAddress(r.From)},
+		{"To", strings.Join(seq.Map(r.To, headerAddress), ",\r\n ")},
 		{"Subject", strings.ReplaceAll(headerText(m.title()), "?= =?", "?=\r\n =?")},
 		{"Date", time.Now().Format(time.RFC1123Z)},
 		{"Message-ID", fmt.Sprintf("<%s.%s@%s>", m.ID, r.Name, domainOf(r.From))},

@@ -1,9 +1,10 @@
-// Package notify writes messages about alerts and sends them to webhooks, Slack, Discord, ntfy and mail servers.
+// Package notify writes messages about alerts and sends them to webhooks, chat services, PagerDuty and mail servers.
 //
 // Contract and invariants:
 //
-//   - Send makes one attempt, follows no redirect, and returns within Timeout.
-//   - No error quotes a part of a receiver's URL or secret, or the body of an HTTP answer, which may repeat the URL.
+//   - Send makes one attempt, follows no redirect, and returns within Timeout. Only a mail server that has
+//     the whole message gets longer.
+//   - No error quotes a part of a receiver's URL or secret, even if the receiver's answer repeats it.
 //   - The texts of alerts are shown as they are: they cannot format, mention anybody or add a header.
 //
 // Example:
@@ -22,6 +23,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/steppe-project/steppe/internal/redact"
 	"github.com/steppe-project/steppe/model/alert"
 )
 
@@ -58,12 +60,33 @@ func (e PartialError) Error() string { return string(e) }
 
 // Send sends a message to a receiver whose secrets are open. A heartbeat ignores the message.
 func Send(ctx context.Context, r *alert.Receiver, m *Message) error {
+	if r.Kind == alert.Email {
+		return sendMail(ctx, r, m)
+	}
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	if r.Kind == alert.Email {
-		return sendMail(ctx, r, m, nil)
+	if r.Kind == alert.PagerDuty && m.Status == Test {
+		return testPagerDuty(ctx, r, m)
 	}
 	return sendHTTP(ctx, r, m)
+}
+
+// tlsConfig trusts the receiver's own authorities, or else the machine's.
+func tlsConfig(r *alert.Receiver) *tls.Config {
+	c := &tls.Config{}
+	if r.CA != "" {
+		c.RootCAs = x509.NewCertPool()
+		c.RootCAs.AppendCertsFromPEM([]byte(r.CA)) // Prepare has checked it
+	}
+	return c
+}
+
+// reason returns a receiver's own words in parentheses, or "" if it gave none.
+func reason(answer string, secrets []string) string {
+	if said := redact.Answer(answer, secrets); said != "" {
+		return " (" + said + ")"
+	}
+	return ""
 }
 
 // describe says what went wrong with a connection. The errors of Go's libraries name the address, which is secret, and
@@ -83,7 +106,7 @@ func describe(ctx context.Context, err error) error {
 	case ctx.Err() != nil || errors.As(err, &network) && network.Timeout():
 		return fmt.Errorf("no answer within %v", Timeout)
 	case errors.As(err, &unknown):
-		return errors.New("its certificate is from an unknown authority: add that authority to the servers' machines")
+		return errors.New("its certificate is from an unknown authority: add the receiver again with -replace and -ca-file")
 	case errors.As(err, &untrusted):
 		return errors.New("its certificate has expired or is for another host")
 	case errors.As(err, &notTLS):

@@ -3,9 +3,9 @@ package notify
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -179,7 +179,9 @@ func mailServer(l net.Listener, config *tls.Config, scheme, offer string) (login
 			login = decode(line[len("AUTH PLAIN "):])
 			line = ask("235 ok")
 		case strings.HasPrefix(line, "RCPT TO:<5"), strings.HasPrefix(line, "RCPT TO:<4"): // the address is the code
-			line = ask(line[len("RCPT TO:<"):][:3] + " hush")
+			line = ask(line[len("RCPT TO:<"):][:3] + " not for hush")
+		case strings.Count(line, "<") > 1:
+			line = ask("501 a name in the envelope")
 		case line == "DATA":
 			_ = c.PrintfLine("354 go on")
 			text, _ := c.ReadDotBytes()
@@ -192,29 +194,33 @@ func mailServer(l net.Listener, config *tls.Config, scheme, offer string) (login
 	return login, letter
 }
 
+func authorityOf(server *httptest.Server) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
+}
+
 func TestMail(t *testing.T) {
 	lender := httptest.NewTLSServer(nil) // of a certificate for 127.0.0.1
 	defer lender.Close()
-	roots := x509.NewCertPool()
-	roots.AddCert(lender.Certificate())
+	roots := authorityOf(lender)
 	for _, c := range []struct {
 		scheme, user, offer string
-		roots               *x509.CertPool
+		roots               string
 		failure             string
 	}{
 		{startTLS, "ops@", "250-STARTTLS\r\n250 AUTH LOGIN", roots, ""},
 		{implicitTLS, "ops@", "250 AUTH PLAIN LOGIN", roots, ""},
-		{withoutTLS, "", "250 SIZE", nil, ""},
+		{withoutTLS, "", "250 SIZE", "", ""},
 		{startTLS, "ops@", "250 AUTH PLAIN", roots, "does not offer STARTTLS"},
-		{implicitTLS, "ops@", "250 AUTH PLAIN", x509.NewCertPool(), "unknown authority"},
+		{implicitTLS, "ops@", "250 AUTH PLAIN", "", "unknown authority"},
 	} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		done := make(chan error)
-		r := &alert.Receiver{Name: "mail", URL: c.scheme + "://" + c.user + l.Addr().String(), Secret: "hush", From: "a@example.com", To: []string{"b@example.com"}}
-		go func() { done <- sendMail(t.Context(), r, message(1), c.roots) }()
+		r := &alert.Receiver{Name: "mail", URL: c.scheme + "://" + c.user + l.Addr().String(), Secret: "hush", CA: c.roots}
+		r.From, r.To = "Bär <a@example.com>", []string{`"Ops, all" <b@example.com>`}
+		go func() { done <- sendMail(t.Context(), r, message(1)) }()
 		login, text := mailServer(l, lender.TLS, c.scheme, c.offer)
 		l.Close()
 		err = <-done
@@ -227,6 +233,9 @@ func TestMail(t *testing.T) {
 		got, unreadable := mail.ReadMessage(strings.NewReader(text))
 		if err != nil || unreadable != nil || (login == "\x00ops\x00hush") != (c.user != "") {
 			t.Fatalf("%v: %v, %v, login %q", c, err, unreadable, login)
+		}
+		if from, want := got.Header.Get("From"), "=?utf-8?q?B=C3=A4r?= <a@example.com>"; from != want {
+			t.Errorf("From = %q, want %q", from, want)
 		}
 		subject, _ := new(mime.WordDecoder).DecodeHeader(got.Header.Get("Subject"))
 		body, _ := io.ReadAll(quotedprintable.NewReader(got.Body))
@@ -241,16 +250,16 @@ func TestRefusedRecipients(t *testing.T) {
 		to, want string
 		sent     bool
 	}{
-		{"550@x a@x 450@x", "1 of 3 recipients, and refused 550@x with code 550, 450@x with code 450", true},
-		{"550@x 450@x", "every recipient: 550@x with code 550, 450@x with code 450", false},
-		{"a@x 421@x", "the recipient 421@x with code 421", false},
+		{"550@x a@x 450@x", "1 of 3 recipients, and refused 550@x with code 550 (not for ***), 450@x with code 450 (not for ***)", true},
+		{"550@x 450@x", "every recipient: 550@x with code 550 (not for ***), 450@x with code 450 (not for ***)", false},
+		{"a@x 421@x", "the recipient 421@x with code 421 (not for ***)", false},
 	} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
 		done := make(chan error)
-		r := &alert.Receiver{Kind: alert.Email, URL: withoutTLS + "://" + l.Addr().String(), From: "a@x", To: strings.Fields(c.to)}
+		r := &alert.Receiver{Kind: alert.Email, URL: withoutTLS + "://" + l.Addr().String(), Secret: "hush", From: "a@x", To: strings.Fields(c.to)}
 		go func() { done <- Send(t.Context(), r, message(1)) }()
 		_, text := mailServer(l, nil, withoutTLS, "250 SIZE")
 		l.Close()
@@ -282,6 +291,15 @@ func TestPrepare(t *testing.T) {
 		{alert.Receiver{URL: "https://hooks.slack.com/services/hush"}, "slack"},
 		{alert.Receiver{URL: "https://discord.com/api/webhooks/1/hush"}, "discord"},
 		{alert.Receiver{URL: "https://ntfy.sh/hush"}, "ntfy"},
+		{alert.Receiver{URL: "https://api.telegram.org/bot1:hush/sendMessage?chat_id=-5&message_thread_id=2"}, "telegram"},
+		{alert.Receiver{URL: "https://api.telegram.org/bot1:hush/sendMessage?chat_id=5&parse_mode=HTML"}, "the URL for Telegram"},
+		{alert.Receiver{URL: "https://a.environment.api.powerplatform.com:443/powerautomate?sig=hush"}, "teams"},
+		{alert.Receiver{URL: "https://events.pagerduty.com/v2/enqueue", Secret: "hush"}, "pagerduty"},
+		{alert.Receiver{URL: "https://events.pagerduty.com/v2/enqueue"}, "integration key"},
+		{alert.Receiver{URL: "https://ntfy.sh/a", CA: "-----BEGIN PRIVATE KEY-----\nhush\n-----END PRIVATE KEY-----\n"}, "not a valid certificate"},
+		{alert.Receiver{URL: "https://ntfy.sh/a", CA: "hush"}, "PEM format"},
+		{alert.Receiver{URL: "smtp://example.com", From: "Bär <a@example.com>", To: to}, "email"},
+		{alert.Receiver{URL: "smtp://example.com", From: "=?utf-8?q?=0D=0A?= <a@example.com>", To: to}, "no address"},
 		{alert.Receiver{URL: "smtps://u:hush@example.com", To: to}, "email"},
 		{alert.Receiver{URL: "https://hooks.slack.com.example.com/services/hush"}, "give -kind"},
 		{alert.Receiver{URL: "https://example.com/hush\n"}, "not valid"},

@@ -2,7 +2,9 @@ package notify
 
 import (
 	"cmp"
+	"crypto/x509"
 	"encoding/base64"
+	"encoding/pem"
 	"net/mail"
 	"net/url"
 	"slices"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // Limits of a receiver.
@@ -20,6 +23,7 @@ const (
 	maxSecret    = 2048 // also of the URL
 	maxList      = 50   // of recipients, and of namespaces
 	maxAddress   = 254
+	maxCA        = 64 << 10
 	minInterval  = 10 * time.Second
 	maxInterval  = 24 * time.Hour
 	beatInterval = time.Minute
@@ -56,10 +60,46 @@ func Prepare(in alert.Receiver) (alert.Receiver, error) {
 	if err := checkCommon(&r); err != nil {
 		return r, err
 	}
+	if r.CA, err = authorities(in.CA, u); err != nil {
+		return r, err
+	}
 	if r.Kind == alert.Email {
 		return r, checkMail(&r, u)
 	}
 	return r, checkHTTP(&r, u)
+}
+
+// Needs returns the feature level at which every server can send to a prepared receiver.
+func Needs(r *alert.Receiver) feature.Level {
+	named := func(text string) bool { return mailbox(text).Address != text }
+	newKind := slices.Contains([]string{alert.Telegram, alert.Teams, alert.PagerDuty, alert.Mattermost}, r.Kind)
+	if newKind || r.CA != "" || named(r.From) || slices.ContainsFunc(r.To, named) {
+		return feature.Sharing
+	}
+	return feature.Alerts
+}
+
+// authorities returns the certificates of a PEM text. They are not sealed, so it refuses a text that also has a key.
+func authorities(text string, u *url.URL) (string, error) {
+	switch {
+	case text == "":
+		return "", nil
+	case len(text) > maxCA:
+		return "", invalid("the authorities of a receiver have at most %d KiB: give only the one that signs its certificate", maxCA>>10)
+	case u.Scheme == "http" || u.Scheme == withoutTLS:
+		return "", invalid("%s:// does not use TLS: leave out the authority, or change the URL", u.Scheme)
+	}
+	var out []byte
+	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
+		if _, err := x509.ParseCertificate(block.Bytes); err != nil || block.Type != "CERTIFICATE" {
+			return "", invalid("the authority has a PEM block %.40q that is not a valid certificate: remove it", block.Type)
+		}
+		out = append(out, pem.EncodeToMemory(block)...)
+	}
+	if len(out) == 0 {
+		return "", invalid("the authority is not a certificate in PEM format, which begins with -----BEGIN CERTIFICATE-----")
+	}
+	return string(out), nil
 }
 
 // kindOf returns the kind of receiver that a URL must be, or "".
@@ -71,6 +111,12 @@ func kindOf(u *url.URL) string {
 		return alert.Slack
 	case slices.Contains([]string{"discord.com", "discordapp.com", "ptb.discord.com", "canary.discord.com"}, host) && strings.Contains(u.Path, "/webhooks/"):
 		return alert.Discord
+	case host == "api.telegram.org":
+		return alert.Telegram
+	case host == "events.pagerduty.com" || host == "events.eu.pagerduty.com":
+		return alert.PagerDuty
+	case strings.HasSuffix(host, ".api.powerplatform.com") || strings.HasSuffix(host, ".logic.azure.com") || strings.HasSuffix(host, ".webhook.office.com"):
+		return alert.Teams
 	case host == "ntfy.sh":
 		return alert.Ntfy
 	case host == "hc-ping.com":
@@ -113,8 +159,22 @@ func checkHTTP(r *alert.Receiver, u *url.URL) error {
 		return err
 	case r.Kind == alert.Ntfy && strings.Trim(u.Path, "/") == "":
 		return invalid("the URL lacks the topic: write it like https://ntfy.sh/TOPIC")
-	case r.Kind != alert.Ntfy && r.Secret != "":
+	case r.Kind == alert.PagerDuty && (r.Secret == "" || strings.Trim(u.Path, "/") == ""):
+		return invalid("PagerDuty needs a URL like https://events.pagerduty.com/v2/enqueue, and an integration key, which -secret-file reads")
+	case r.Kind != alert.Ntfy && r.Kind != alert.PagerDuty && r.Secret != "":
 		return invalid("a %s receiver takes no secret besides its URL", r.Kind)
+	case r.Kind == alert.Telegram:
+		return checkTelegram(u)
+	}
+	return nil
+}
+
+func checkTelegram(u *url.URL) error {
+	query := u.Query()
+	query.Del("message_thread_id")
+	// Other parameters could turn the text into markup.
+	if !strings.HasSuffix(u.Path, "/sendMessage") || query.Get("chat_id") == "" || len(query) > 1 {
+		return invalid("the URL for Telegram is https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT, with &message_thread_id=TOPIC for a topic")
 	}
 	return nil
 }
@@ -142,9 +202,15 @@ func checkMail(r *alert.Receiver, u *url.URL) error {
 	}
 	for _, address := range append([]string{r.From}, r.To...) {
 		parsed, err := mail.ParseAddress(address)
-		if err != nil || parsed.Address != address || len(address) > maxAddress || strings.ContainsFunc(address, func(c rune) bool { return c > unicode.MaxASCII }) {
-			return invalid("%.80q is no address: write it like ops@example.com", address)
+		if err != nil || len(address) > maxAddress || strings.ContainsFunc(address+parsed.Name, unicode.IsControl) || !isPlain(parsed.Address) {
+			return invalid("%.80q is no address: write it like ops@example.com or Operations <ops@example.com>", address)
 		}
 	}
 	return nil
+}
+
+// isPlain reports whether an address needs neither quotes nor an extension of SMTP.
+func isPlain(address string) bool {
+	parsed, err := mail.ParseAddress(address)
+	return err == nil && parsed.Address == address && !strings.ContainsFunc(address, func(c rune) bool { return c > unicode.MaxASCII })
 }

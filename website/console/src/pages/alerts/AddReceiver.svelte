@@ -10,15 +10,24 @@
   const kinds: Record<string, { label: string; example: string; secret?: string }> = {
     slack: { label: 'Slack', example: 'https://hooks.slack.com/services/…' },
     discord: { label: 'Discord', example: 'https://discord.com/api/webhooks/…' },
+    teams: { label: 'Microsoft Teams', example: 'https://….api.powerplatform.com/…' },
+    mattermost: { label: 'Mattermost', example: 'https://chat.example.com/hooks/…' },
+    telegram: { label: 'Telegram', example: 'https://api.telegram.org/botTOKEN/sendMessage?chat_id=CHAT' },
+    pagerduty: { label: 'PagerDuty', example: 'https://events.pagerduty.com/v2/enqueue', secret: 'Integration key' },
     ntfy: { label: 'ntfy', example: 'https://ntfy.sh/TOPIC', secret: 'Access token' },
     email: { label: 'E-mail', example: 'smtp://USER@mail.example.com', secret: 'Password' },
     webhook: { label: 'Webhook', example: 'https://example.com/hook' },
     heartbeat: { label: 'Heartbeat, to a service that notices silence', example: 'https://hc-ping.com/…' },
   };
-  const blank = { kind: 'slack', address: '', name: '', to: '', secret: '', onlyCritical: false };
+  const blank = { kind: 'slack', address: '', name: '', from: '', to: '', secret: '', ca: '', onlyCritical: false };
   let form = $state({ ...blank });
   let signingSecret = $state('');
   const kind = $derived(kinds[form.kind]);
+
+  /** recipients splits a list after each address, since a name may have spaces and commas. */
+  function recipients(list: string): string[] {
+    return list.split(/(?<=@[^\s,;]+)[\s,;]+/).filter(Boolean);
+  }
 
   async function add(): Promise<string> {
     const made = form.kind === 'webhook' ? `whsec_${base64(crypto.getRandomValues(new Uint8Array(32)))}` : '';
@@ -27,7 +36,9 @@
       Kind: form.kind,
       URL: form.address.trim(),
       Secret: kind?.secret ? form.secret : made,
-      To: form.kind === 'email' ? form.to.split(/[\s,;]+/).filter(Boolean) : undefined,
+      From: form.kind === 'email' ? form.from.trim() : undefined,
+      To: form.kind === 'email' ? recipients(form.to) : undefined,
+      CA: form.ca.trim(),
       Severity: form.onlyCritical && form.kind !== 'heartbeat' ? 'critical' : '',
     });
     signingSecret = made;
@@ -46,10 +57,16 @@
   </Field>
   {#if form.kind === 'email'}
     <Field label="To"><input required placeholder="ops@example.com" bind:value={form.to} /></Field>
+    <Field label="From" hint="Many providers accept only the account’s own address. The default is the first recipient.">
+      <input placeholder="Steppe <alerts@example.com>" bind:value={form.from} />
+    </Field>
   {/if}
   {#if kind?.secret}
     <Field label={kind.secret}><input type="password" autocomplete="new-password" bind:value={form.secret} /></Field>
   {/if}
+  <Field label="Private authority" hint="Only if no public authority has signed the receiver’s certificate.">
+    <textarea rows="2" spellcheck="false" placeholder="-----BEGIN CERTIFICATE-----" bind:value={form.ca}></textarea>
+  </Field>
   <Field label="Name"><input placeholder={form.kind} bind:value={form.name} /></Field>
   {#if form.kind !== 'heartbeat'}
     <Field label="Only critical alerts" inline><input type="checkbox" bind:checked={form.onlyCritical} /></Field>

@@ -22,7 +22,7 @@
   let comment = $state('');
 
   function hrefOf({ Namespace, JobID, NodeID, Kind }: Alert): string {
-    if (Kind === 'certificate_expiring') {
+    if (Kind.startsWith('certificate_')) {
       return '/ui/routes';
     }
     if (Kind.startsWith('backup_')) {

@@ -71,7 +71,7 @@
       </ul>
     {:else}
       <Empty icon={Send} title="Nobody is told about alerts">
-        <p>A receiver sends them to Slack, Discord, ntfy, an e-mail address or a webhook.</p>
+        <p>A receiver sends them to a chat such as Slack, Teams or Telegram, to PagerDuty, an e-mail address or a webhook.</p>
       </Empty>
     {/if}
   </Loaded>

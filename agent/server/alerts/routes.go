@@ -1,0 +1,124 @@
+package alerts
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/alert"
+	"github.com/steppe-project/steppe/model/usage"
+)
+
+const (
+	// A route fails while errorShare of its answers are errors. It gets an alert once it has failed for failingFor within
+	// errorWindow, with leastErrors in all, so that neither one burst nor one request of a quiet site raises it.
+	errorShare  = 0.05
+	failingFor  = time.Minute
+	errorWindow = 5 * time.Minute
+	leastErrors = 5
+	// From criticalShare on, the alert is critical.
+	criticalShare = 0.5
+	// errorCalm is how long a route must not fail before its problem is over.
+	errorCalm = 2 * time.Minute
+)
+
+// answers are the rates of a route at one tick.
+type answers struct {
+	at          time.Time
+	all, errors float64
+}
+
+func (a answers) failing() bool { return a.errors > 0 && a.errors >= errorShare*a.all }
+
+// errorLog has the answers of a job's routes, each since its first failure within errorWindow.
+type errorLog map[usage.RouteID][]answers
+
+// noteErrors asks for a look at the jobs whose routes fail.
+func (r *Rules) noteErrors(rates map[usage.RouteID]usage.RouteRates) {
+	for id, now := range rates {
+		if !(answers{all: now.Requests, errors: now.Errors}).failing() {
+			continue
+		}
+		key := routesKey + state.JobKey(id.Namespace, id.JobID)
+		r.touch(key)
+		t := r.subjects[key]
+		if t.errors == nil {
+			t.errors = errorLog{}
+		}
+		if _, known := t.errors[id]; !known {
+			t.errors[id] = nil
+		}
+	}
+}
+
+// routes applies the rule for the routes of the job with the given key in the state.
+func (r *Rules) routes(p *pass, name string) report {
+	namespace, jobID, _ := strings.Cut(name, "/")
+	if gone := whyUnwatched(p.snap.Job(namespace, jobID)); gone != "" {
+		return report{gone: gone}
+	}
+	rep := report{about: alert.Alert{Subject: "routes of job " + jobID, Namespace: namespace, JobID: jobID}}
+	log := r.subjects[routesKey+name].errors
+	if r.hasOutage(p, jobKey+name) {
+		clear(log) // the job's own alert names the cause
+		rep.findings = []finding{{kind: alert.RouteErrors, holdsOnly: true}}
+		return rep
+	}
+	var worst finding
+	for id, history := range log {
+		history = append(history, answers{p.now, p.rates[id].Requests, p.rates[id].Errors})
+		first := slices.IndexFunc(history, func(a answers) bool { return a.failing() && p.now.Sub(a.at) < errorWindow })
+		if first < 0 {
+			delete(log, id)
+			continue
+		}
+		log[id] = history[first:]
+		rep.again = tick
+		f, found := routeErrors(id, log[id])
+		if found && (worst.kind == "" || worst.holdsOnly || !f.holdsOnly && f.severity == alert.Critical) {
+			worst = f
+		}
+	}
+	if worst.kind != "" {
+		rep.findings = []finding{worst}
+	}
+	return rep
+}
+
+// hasOutage reports whether a job has a critical alert, or is about to get one.
+func (r *Rules) hasOutage(p *pass, key string) bool {
+	t := cmp.Or(r.subjects[key], &tracked{})
+	critical := func(a *alert.Alert) bool { return a.Fires() && a.Severity == alert.Critical }
+	return !t.seen[alert.NoInstances].IsZero() || seq.Any(p.snap.AlertsAbout(key), critical)
+}
+
+// routeErrors judges the history of one route, which begins with a failure.
+func routeErrors(id usage.RouteID, history []answers) (f finding, found bool) {
+	var sum answers // with the time of the last failure
+	var failed time.Duration
+	for _, a := range history {
+		sum.all += a.all * tick.Seconds()
+		sum.errors += a.errors * tick.Seconds()
+		if a.failing() {
+			failed += tick
+			sum.at = a.at
+		}
+	}
+	now := history[len(history)-1]
+	if !sum.failing() || now.at.Sub(sum.at) >= errorCalm {
+		return f, false
+	}
+	f = finding{
+		kind: alert.RouteErrors, severity: alert.Warning, holdsOnly: failed < failingFor || sum.errors < leastErrors || !now.failing(),
+		cause: fmt.Sprintf("%s has answered about %.0f of its last %.0f requests with a status of 500 or above", id.Address, sum.errors, sum.all),
+		next:  command("logs", id.Namespace, id.JobID),
+	}
+	if sum.errors >= criticalShare*sum.all {
+		f.severity = alert.Critical
+	}
+	return f, true
+}
