@@ -225,6 +225,8 @@ func unreachable(err error) error {
 func parseAnswer(status int, body []byte) (float64, error) {
 	var answer struct {
 		Status, Error string
+		Warnings      []string
+		IsPartial     bool // of VictoriaMetrics
 		Data          struct {
 			ResultType string
 			Result     json.RawMessage
@@ -256,8 +258,17 @@ func parseAnswer(status int, body []byte) (float64, error) {
 	if err != nil {
 		return 0, errMalformed
 	}
-	return parseValue(point[1])
+	value, err := parseValue(point[1])
+	// Prometheus has this prefix on its remarks about the query. Other warnings are about sources that have not answered.
+	missing := func(warning string) bool { return !strings.HasPrefix(warning, "PromQL ") }
+	if err == nil && (answer.IsPartial || slices.ContainsFunc(answer.Warnings, missing)) {
+		err = errPartial
+	}
+	return value, err
 }
+
+// errPartial comes with a value that may be too low.
+var errPartial = errors.New("the answer is partial")
 
 var errMalformed = errors.New("the answer is not one of Prometheus' query API; see the servers' autoscaling block")
 

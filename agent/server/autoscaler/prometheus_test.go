@@ -41,6 +41,8 @@ func TestAnswersOfPrometheus(t *testing.T) {
 	}{
 		{200, vector("12.5"), "value 12.5"},
 		{200, `{"status":"success","data":{"resultType":"scalar","result":[1.5,"0"]}}`, "value 0"},
+		{200, `{"warnings":["a store is down"],` + vector("1")[1:], "is partial"},
+		{200, `{"warnings":["PromQL info: metric might not be a counter"],` + vector("1")[1:], "value 1"},
 		{200, vector(), "no series"},
 		{200, vector("1", "2", "3"), "returns 3 series"},
 		{200, vector(make([]string, 100_000)...), "larger than 1 MiB"},

@@ -2,6 +2,7 @@ package autoscaler
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -61,7 +62,9 @@ func (p *pass) read(g *model.TaskGroup, m *model.ScalingMetric, instances []inst
 	switch autoscale.SourceOf(m) {
 	case autoscale.FromQuery:
 		var err error
-		if r.Total, err = p.Queries.Result(m.Query); err != nil {
+		r.Total, err = p.Queries.Result(m.Query)
+		r.Partial = errors.Is(err, errPartial)
+		if err != nil && !r.Partial {
 			r.Problem = err.Error()
 		}
 	case autoscale.FromRoutes:
