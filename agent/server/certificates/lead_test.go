@@ -173,3 +173,11 @@ func TestOrderable(t *testing.T) {
 		}
 	}
 }
+
+func TestARenewalByARIDoesNotWaitForTheAccountsLimit(t *testing.T) {
+	for checkAt, want := range map[int64]int64{0: 20, 5: 10} {
+		if got := orderAt(&routing.Certificate{Source: routing.SourceACME, RenewAt: 10, CheckAt: checkAt}, 20); got != want {
+			t.Errorf("with CheckAt %d: ordered at %d, want %d", checkAt, got, want)
+		}
+	}
+}

@@ -82,6 +82,9 @@ func orderAt(row *routing.Certificate, limit int64) int64 {
 	if current(row) {
 		at = max(at, row.RenewAt)
 	}
+	if current(row) && row.CheckAt != 0 {
+		return at // its order names the certificate that it replaces, and so is exempt from the limit on new orders
+	}
 	return max(at, limit)
 }
 
