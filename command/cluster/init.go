@@ -49,7 +49,7 @@ type initCmd struct {
 func (c *initCmd) Flags(fs *flag.FlagSet) {
 	c.machine.Flags(fs)
 	fs.StringVar(&c.region, "region", "global", "The region's `name`.")
-	fs.StringVar(&c.email, "email", "", "Have Let's Encrypt issue certificates for routes, with this contact `address`. You thereby agree to its terms.")
+	fs.StringVar(&c.email, "email", "", "Have Let's Encrypt issue certificates for routes, with this contact `address`. You thereby agree to its terms. Failures raise alerts, not mail.")
 	c.network.Flags(fs)
 	c.recovery.Flags(fs)
 	c.example.Flags(fs)
@@ -148,6 +148,7 @@ func (m *machine) createCluster(ctx context.Context, o *base.IO, keys map[string
 		return err
 	}
 	defer report(o, problems)
+	defer mentionSettings(o, m.configDir)
 	defer w.print(o) // after finish: a closed pipe ends the process
 	return m.finish()
 }

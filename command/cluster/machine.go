@@ -30,8 +30,7 @@ import (
 )
 
 const (
-	systemConfig = "/etc/steppe.d"
-	configFile   = "steppe.hcl"
+	configFile = "steppe.hcl"
 	// unfinishedFile marks a setup that has not completed, whose files the same command may overwrite. It contains
 	// the command's purpose and the operator's token.
 	unfinishedFile = ".unfinished"

@@ -41,14 +41,17 @@ func TestCheckAdvertised(t *testing.T) {
 		"other network":                {[]string{dialled}, dialled, other, "the servers advertise", true},
 		"both":                         {[]string{dialled}, elsewhere, other, "this machine does not reach the gossip port", true},
 	} {
-		gossip := c.advertised + ":" + listen(t, c.gossipAt)
-		text := fmt.Sprint(new(joinCmd).checkAdvertised(t.Context(), &base.IO{}, dialled+":"+listen(t, c.rpcAt...), []string{gossip}, 4650))
-		if !strings.HasPrefix(text, c.begins) || !strings.Contains(text, gossip) || !strings.Contains(text, "firewall") || strings.Contains(text, "init -advertise") != c.move {
-			t.Errorf("%s: %s", name, text)
-		}
-		if !strings.Contains(text, "4650/udp") {
-			t.Errorf("%s: the network's port is not named: %s", name, text)
-		}
+		// A subtest closes its listeners, whose port the next case could otherwise get at another address.
+		t.Run(name, func(t *testing.T) {
+			gossip := c.advertised + ":" + listen(t, c.gossipAt)
+			text := fmt.Sprint(new(joinCmd).checkAdvertised(t.Context(), &base.IO{}, dialled+":"+listen(t, c.rpcAt...), []string{gossip}, 4650))
+			if !strings.HasPrefix(text, c.begins) || !strings.Contains(text, gossip) || !strings.Contains(text, "firewall") || strings.Contains(text, "init -advertise") != c.move {
+				t.Errorf("%s: %s", name, text)
+			}
+			if !strings.Contains(text, "4650/udp") {
+				t.Errorf("%s: the network's port is not named: %s", name, text)
+			}
+		})
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // Command is "kubeconfig".
 var Command = &base.Command{
 	Name: "kubeconfig", Synopsis: "Configure kubectl, Helm and k9s for this cluster",
-	Long: `Prints a configuration with your address, token, namespace and certificates. It contains your token, so keep it private. To use it on another machine, name an address that works from there with -address.
+	Long: `Prints a configuration with your address, token, namespace and certificates. It contains your token, so keep it private. On a machine of the cluster it has the address that the agent advertises, so that it works elsewhere too. -address names another.
 With -merge, the configuration is added to the first file of KUBECONFIG, or else to ~/.kube/config, and becomes the current context. Entries of the same name are replaced, and all others stay. Under sudo, the user who called sudo gets it too.
 kubectl sends a token only over https, so the configuration uses https wherever the agent offers it.`,
 	Example: "steppe kubeconfig -merge\nsteppe kubeconfig -merge -name shop -namespace shop\nsteppe kubeconfig -address https://10.0.0.1:4646",
@@ -26,6 +26,7 @@ kubectl sends a token only over https, so the configuration uses https wherever 
 type command struct {
 	merge bool
 	name  string
+	flags *flag.FlagSet
 }
 
 // config is a kubeconfig file with one context.
@@ -68,6 +69,7 @@ type binding struct {
 }
 
 func (c *command) Flags(fs *flag.FlagSet) {
+	c.flags = fs
 	fs.BoolVar(&c.merge, "merge", false, "Add the configuration to your own file, and make it the current one.")
 	fs.StringVar(&c.name, "name", "steppe", "The `name` of the cluster, the user and the context.")
 }
@@ -84,6 +86,9 @@ func (c *command) Run(ctx context.Context, o *base.IO, _ []string) error {
 	to, as, err := reach(ctx, o)
 	if err != nil {
 		return err
+	}
+	if !c.merge && !base.Given(c.flags, "address") { // a printed configuration is often copied to another machine
+		advertise(ctx, o, to)
 	}
 	if region := o.Client.Config().Region; region != "" {
 		o.Say("Warning: kubectl cannot name a region. It gets that of the agent at %s, whether or not that is %s.", to.Server, region)

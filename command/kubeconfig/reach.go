@@ -8,8 +8,11 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
+	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,6 +61,32 @@ func reach(ctx context.Context, o *base.IO) (*cluster, *user, error) {
 		return nil, nil, err
 	}
 	return &cluster{Server: address}, &user{}, nil
+}
+
+// advertise replaces a loopback address with the one that the agent advertises, if the same certificate works there.
+func advertise(ctx context.Context, o *base.IO, to *cluster) {
+	u, err := url.Parse(to.Server)
+	if err != nil || to.Authority == "" || !net.ParseIP(u.Hostname()).IsLoopback() {
+		return
+	}
+	var self struct{ Member api.Member }
+	if _, err := o.Client.WithRegion("").Get(ctx, "/v1/agent/self", nil, &self); err == nil && isLocal(self.Member.Addr) {
+		u.Host = net.JoinHostPort(self.Member.Addr, u.Port())
+		roots := x509.NewCertPool()
+		authority, _ := base64.StdEncoding.DecodeString(to.Authority) // secureCluster has encoded it
+		roots.AppendCertsFromPEM(authority)
+		if _, err := probe(ctx, u.String(), &tls.Config{RootCAs: roots, ServerName: to.ServerName}); err == nil {
+			to.Server = u.String()
+			return
+		}
+	}
+	o.Say("The address %s works only on this machine. To use the configuration elsewhere, give -address.", to.Server)
+}
+
+// isLocal reports whether an address is one of this machine. It is not if loopback leads to the agent through SSH.
+func isLocal(address string) bool {
+	own, _ := net.InterfaceAddrs() // without them, none is
+	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), address+"/") })
 }
 
 // explainPlain says why there is no https for a token to go over.
