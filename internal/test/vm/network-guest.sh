@@ -55,7 +55,7 @@ eventually steppe network status second
 load_busybox
 eventually steppe image load -node second image.tar
 web ''
-run client "$(hostname)" '' '"sleep", "3600"'
+run client "$(hostname)" '' '"httpd", "-f", "-h", "/bin"'
 works
 if is_kernel env || is_kernel second; then false; fi
 steppe doctor || true # it has the findings for a reader of this log
@@ -72,6 +72,40 @@ eventually is_kernel second
 works
 systemctl restart steppe
 works
+
+# Only firewalld 2.2 and later keep other programs' rules out of their table. For earlier ones, a copy of the table does.
+own_rules() {
+  disown_rules
+  nft list table inet firewalld | sed '/comment "steppe-/d; /^\sflags owner/d; 1c table inet owned { flags owner' >owned.nft
+  exec {owner}> >(nft -i >/dev/null)
+  echo "include \"$PWD/owned.nft\"" >&$owner
+  eventually nft list table inet owned
+}
+disown_rules() {
+  [ -z "${owner:-}" ] || exec {owner}>&-
+  eventually sh -c '! nft list table inet owned'
+}
+fails_with() { ! "${@:2}" >said 2>&1 && grep -qe "$1" said; }
+is_fetched() { steppe exec web busybox timeout 20 busybox wget -qO /dev/null client/busybox; }
+
+step "firewalld that trusts only the bridge and the other node"
+firewall-offline-cmd --zone=trusted --add-interface=steppe0
+firewall-offline-cmd --zone=trusted --add-source=192.0.2.2
+systemctl start firewalld
+eventually firewall-cmd --state
+own_rules
+eventually fails_with --add-interface=stwg-+ steppe network status
+eventually fails_with 'seems to keep other nodes' steppe doctor
+if is_fetched; then false; fi
+
+step "firewalld $(firewall-cmd --version) with the manual's commands"
+rm /etc/firewalld/zones/trusted.xml
+firewall-cmd --reload
+grep -o 'firewall-cmd --permanent.*--reload' /usr/share/doc/steppe/manual/networking.md | sed 's,10.0.0.0/24,192.0.2.0/24,' | sh -ex
+own_rules
+works
+eventually is_fetched
+if grep 'seems to keep other nodes' <(steppe doctor || true); then false; fi
 
 step "a policy"
 web $'network_policy {\n inbound {}\n }'
