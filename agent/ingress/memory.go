@@ -3,7 +3,9 @@ package ingress
 import (
 	"os"
 	"path"
+	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"strconv"
 	"strings"
 
@@ -22,7 +24,19 @@ func fitMachine(p *proxy.Proxy) {
 	groups, _ := os.ReadFile("/proc/self/cgroup") // without control groups, there is no lower limit
 	memory := lowestLimit("/sys/fs/cgroup", string(groups), uint64(system.Totalram)*uint64(system.Unit))
 	p.Fit(memory, files.Cur)
-	debug.SetMemoryLimit(int64(memory / 5 * 2)) // or garbage would triple what the bounds allow
+	limitGarbage(memory/6, 0)
+}
+
+// limitGarbage keeps garbage from tripling what the bounds allow. A fixed soft limit would make the collector spin once
+// the requests need as much, so it follows their memory, and is set again after each collection.
+func limitGarbage(least, current uint64) {
+	used := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	metrics.Read(used)
+	limit := max(least, (used[0].Value.Uint64()+used[1].Value.Uint64())*3/2)
+	if limit != current {
+		debug.SetMemoryLimit(int64(limit))
+	}
+	runtime.AddCleanup(&used[0], func(current uint64) { limitGarbage(least, current) }, limit)
 }
 
 // lowestLimit lowers memory to the limits of the listed control groups and their parents.

@@ -8,12 +8,16 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pires/go-proxyproto"
 )
 
-// freeHeaderBytes is what a connection may send of a TLS handshake and of headers before that counts.
-const freeHeaderBytes = 4 << 10
+const (
+	// freeHeaderBytes is what a connection may send of a TLS handshake and of headers before that counts.
+	freeHeaderBytes = 4 << 10
+	sheddingPause   = 10 * time.Millisecond
+)
 
 // customer returns the address by which a client is limited. One customer has a whole /64.
 func customer(address netip.Addr) netip.Addr {
@@ -32,10 +36,12 @@ type clientConn struct {
 
 	// requests counts those in flight, and uploads those of them for which HTTP/2 may fill its buffer.
 	requests, uploads atomic.Int32
-	// unparsed is what has been read since the last request, up to maxHeaderBytes.
-	unparsed atomic.Int64
+	// headerBytes is the size of the headers that no request in flight accounts for, up to about maxHeaderBytes.
+	headerBytes atomic.Int64
 	// fresh is set until the first request. useful is set by each request, and cleared when it saves the connection.
-	fresh, useful, closed atomic.Bool
+	fresh, useful atomic.Bool
+	// done is set once net/http has let go of the connection.
+	closed, done atomic.Bool
 }
 
 // clientOf unwraps a connection of the server.
@@ -51,13 +57,49 @@ func clientOf(conn net.Conn) *clientConn {
 
 func (c *clientConn) Read(data []byte) (int, error) {
 	n, err := c.socket.Read(data)
-	if n == 0 || c.requests.Load() > 0 || c.unparsed.Load() >= maxHeaderBytes {
+	if n == 0 || c.requests.Load() > 0 || c.headerBytes.Load() >= maxHeaderBytes {
 		return n, err
 	}
-	if sum := c.unparsed.Add(int64(n)); sum > freeHeaderBytes && !c.enter(&c.proxy.headers, int(sum)) {
-		return 0, net.ErrClosed
+	if !c.addHeaders(int64(n)) {
+		return n, err
+	}
+	// A connection that was shed has its memory until its goroutine has run, which on a busy machine can take long.
+	for c.proxy.headersInMemory.Load() > int64(c.proxy.headers.limit)*5/4 && !c.closed.Load() {
+		time.Sleep(sheddingPause)
 	}
 	return n, err
+}
+
+// counted returns how much of a connection's headers counts.
+func counted(bytes int64) int64 {
+	if bytes <= freeHeaderBytes {
+		return 0
+	}
+	return bytes
+}
+
+// addHeaders reports whether the connection's headers are large enough to count.
+func (c *clientConn) addHeaders(bytes int64) bool {
+	sum := c.headerBytes.Add(bytes)
+	if counted(sum) == 0 {
+		return false
+	}
+	c.proxy.headersInMemory.Add(sum - counted(sum-bytes))
+	c.enter(&c.proxy.headers, int(sum))
+	if c.done.Load() {
+		c.releaseHeaders()
+	}
+	return true
+}
+
+// releaseHeaders returns how much has counted.
+func (c *clientConn) releaseHeaders() int64 {
+	bytes := counted(c.headerBytes.Swap(0))
+	if bytes > 0 {
+		c.proxy.headers.remove(c) // first, because it may wait
+		c.proxy.headersInMemory.Add(-bytes)
+	}
+	return bytes
 }
 
 // enter takes room in a pool, and closes the connections that have to leave for it. It reports whether c stays.
@@ -68,18 +110,6 @@ func (c *clientConn) enter(p *connPool, amount int) bool {
 			"client", shed.RemoteAddr(), "limit", p.limit, "limit_of_an_address", p.peerLimit)
 	}
 	return !c.closed.Load()
-}
-
-func (c *clientConn) beginRequest() {
-	c.requests.Add(1)
-	if c.unparsed.Swap(0) > freeHeaderBytes {
-		c.proxy.headers.remove(c)
-	}
-}
-
-func (c *clientConn) endRequest() {
-	c.useful.Store(true)
-	c.requests.Add(-1)
 }
 
 func (c *clientConn) Close() error {

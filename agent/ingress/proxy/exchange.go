@@ -33,6 +33,8 @@ type exchange struct {
 	upload               bool
 	ofClient             claim[netip.Addr]
 	ofNamespace, inQueue claim[string]
+	// fromConn is what counted for the connection until the request took its share.
+	fromConn int64
 
 	// host is canonical, and hostPort is "" if the request names none.
 	host, hostPort string
@@ -65,7 +67,7 @@ func (port *Port) handle(w http.ResponseWriter, r *http.Request) {
 	}
 	x := &exchange{ResponseWriter: w, request: r, proxy: port.proxy, port: port, table: port.proxy.table.Load(), began: time.Now()}
 	x.conn = r.Context().Value(connKey{}).(*clientConn)
-	x.conn.beginRequest()
+	x.conn.requests.Add(1)
 	defer x.finish() // also when ReverseProxy aborts the response by a panic
 	if r.ContentLength != 0 {
 		x.body = newRequestBody(w, r, x.proxy.bodyPatience)

@@ -204,6 +204,6 @@ func (x *exchange) blame(who string, err error) {
 	case errors.Is(err, errTimeout):
 		x.refuse(http.StatusGatewayTimeout, "The %s did not answer within %v.", who, cmp.Or(x.route.Timeout, model.DefaultRouteTimeout))
 	default:
-		x.refuse(http.StatusBadGateway, "The %s closed the connection, or its answer was not valid HTTP.", who)
+		x.refuse(http.StatusBadGateway, "The %s closed the connection, its machine is gone, or its answer was not valid HTTP.", who)
 	}
 }

@@ -102,18 +102,23 @@ func (port *Port) expectsRequests(closed time.Time) bool {
 }
 
 func (port *Port) track(conn net.Conn, state http.ConnState) {
+	c := clientOf(conn)
 	switch state {
 	case http.StateNew:
 		port.open.Add(1)
 		port.fresh.Add(1)
 	case http.StateClosed, http.StateHijacked:
 		port.open.Add(-1)
+		c.done.Store(true)
 	default:
 		if port.closing.Load() {
 			port.lastActive.Store(new(time.Now()))
 		}
 	}
-	if clientOf(conn).fresh.Swap(state == http.StateNew) {
+	if state != http.StateActive {
+		c.releaseHeaders()
+	}
+	if c.fresh.Swap(state == http.StateNew) {
 		port.fresh.Add(-1)
 	}
 }

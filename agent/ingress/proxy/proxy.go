@@ -36,6 +36,8 @@ type Proxy struct {
 
 	// conns counts the clients' connections, and headers the bytes of their unfinished handshakes and headers.
 	conns, headers connPool
+	// headersInMemory also has the bytes of the connections that were shed, and have not ended yet.
+	headersInMemory atomic.Int64
 	// These count the requests in flight.
 	byClient    shares[netip.Addr]
 	byNamespace shares[string]

@@ -101,7 +101,11 @@ func (x *exchange) takeClientShare() (taken bool) {
 		size += uploadBufferBytes
 	}
 	x.ofClient, taken = x.proxy.byClient.take(customer(x.client), int64(size+requestBytes*3/2)/requestBytes)
-	return taken || x.refuseCrowded("client", x.client.String())
+	if !taken {
+		return x.refuseCrowded("client", x.client.String())
+	}
+	x.fromConn = x.conn.releaseHeaders()
+	return true
 }
 
 // takeNamespaceShare counts the request for its route's namespace.
@@ -144,5 +148,9 @@ func (x *exchange) releaseShares() {
 	}
 	x.proxy.byClient.release(x.ofClient)
 	x.proxy.byNamespace.release(x.ofNamespace)
-	x.conn.endRequest()
+	x.conn.useful.Store(true)
+	if x.fromConn > 0 && x.request.ProtoMajor == 1 { // net/http keeps the headers while it waits for the client to read or write
+		x.conn.addHeaders(x.fromConn)
+	}
+	x.conn.requests.Add(-1)
 }

@@ -80,10 +80,22 @@ func TestUnfinishedHeadersAreShed(t *testing.T) {
 		eventually(t, "its bytes count", func() bool { return f.headers.size() > 0 })
 		f.raw("GET / HTTP/1.1\r\nHost: h\r\nCookie: "+filler+"\r\n\r\n").want(200, "app")
 		_, _ = io.ReadAll(stuck)
+		eventually(t, "all has ended", func() bool { return f.plain.open.Load()+f.secure.open.Load() == 1 && f.headers.size() == 0 })
 	}
 	f.do("POST", "http://h/", strings.NewReader(strings.Repeat(filler, 10))).want(200, "app")
 	fmt.Fprint(small, plainGet)
 	f.read(http.ReadResponse(answers, nil)).want(200, "app")
+}
+
+func TestHeadersCountWhileTheyAreInMemory(t *testing.T) {
+	f := newFront(t)
+	conn, reader := f.open("POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\nBig: " + strings.Repeat("x", 2*freeHeaderBytes) + "\r\n\r\n")
+	f.read(http.ReadResponse(reader, nil)).want(404, "")
+	if got := f.headersInMemory.Load(); got < 2*freeHeaderBytes {
+		t.Errorf("%d bytes count while the body is awaited, want all headers", got)
+	}
+	conn.Close()
+	eventually(t, "nothing counts", func() bool { return f.headersInMemory.Load() == 0 })
 }
 
 func TestRequestsLeaveRoomForOthers(t *testing.T) {

@@ -37,6 +37,9 @@ func TestTagRoutes(t *testing.T) {
 		got := ""
 		for e := range log.Store.Snapshot().ServedRoutes() {
 			got += e.Host
+			if e.Route.Compress {
+				got += " compressed"
+			}
 			for _, allowed := range e.Route.Allow {
 				got += " " + allowed
 			}
@@ -56,5 +59,7 @@ func TestTagRoutes(t *testing.T) {
 	expect("a.com 10.0.0.0/8", job("shared", "traefik.http.middlewares.office.ipallowlist.sourcerange=10.0.0.0/8"))
 	expect("", &fsm.DeregisterJob{Namespace: "default", ID: "shared", Purge: true})
 	expect("a.com", job("web", enable, rule))
+	expect("a.com", job("web", enable, rule, "traefik.http.routers.web.middlewares=z", "traefik.http.middlewares.z.compress=true"))
+	expect("a.com compressed", &fsm.FeatureLevel{Level: feature.Sharing})
 	expect("", job("web"))
 }
