@@ -147,7 +147,8 @@ func (a *autoscaling) register(ctx context.Context, o *base.IO, job *model.Job, 
 	} else {
 		o.Print("Group %q is autoscaled from %d to %d instances. To see its readings: steppe job autoscale %s", base.Clean(g.Name), g.Scaling.Min, g.Scaling.Max, base.Clean(job.ID))
 	}
-	o.Say("Running or applying the job's file again replaces this with what the file says. To keep it, write it into the group's scaling block.")
+	o.Say("Running or applying the job's file again replaces this with what the file says. " +
+		"To keep it, write it into the group's scaling block, or in a Compose file into the service's x-steppe.scaling.")
 	return nil
 }
 

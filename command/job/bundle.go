@@ -15,6 +15,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -23,6 +24,7 @@ import (
 	"github.com/steppe-project/steppe/command/variable"
 	"github.com/steppe-project/steppe/internal/textfile"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // bundleOptions say how Kubernetes and Compose files are read.
@@ -161,6 +163,12 @@ func (b *bundleOptions) read(ctx context.Context, o *base.IO, files fileOptions,
 	options := convert.Options{
 		Namespace: namespaceOf(o), Exposed: all.images.ports, Volumes: all.images.volumes, Network: all.network.state,
 		Env: os.Environ(), EnvFiles: b.envFiles, Profiles: b.profiles, Project: b.project,
+	}
+	if o.Client != nil {
+		options.OlderRoutes = sync.OnceValue(func() bool {
+			features, err := o.Client.Cluster().Features(ctx) // if the token may not ask, the servers say what they lack
+			return err == nil && feature.Level(features.Active) < feature.Sharing
+		})
 	}
 	if b.uploaded {
 		options.Env = b.env

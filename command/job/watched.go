@@ -42,14 +42,21 @@ func convertWatched(run func([]convert.Source, convert.Options) (*convert.Result
 		}
 		o.Exposed = offTheClock(clock, o.Exposed)
 		o.Volumes = offTheClock(clock, o.Volumes)
-		if ask := o.Network; ask != nil {
-			o.Network = func() convert.Network {
-				defer clock.Pause()()
-				return ask()
-			}
-		}
+		o.Network = askOffTheClock(clock, o.Network)
+		o.OlderRoutes = askOffTheClock(clock, o.OlderRoutes)
 		return run(sources, storageOffTheClock(clock, o))
 	})
+}
+
+// askOffTheClock pauses the watchdog's clock during a question to the agent.
+func askOffTheClock[T any](clock *watchdog.Clock, ask func() T) func() T {
+	if ask == nil {
+		return nil
+	}
+	return func() T {
+		defer clock.Pause()()
+		return ask()
+	}
 }
 
 // offTheClock pauses the watchdog's clock during an image lookup, which may wait for a pull.
