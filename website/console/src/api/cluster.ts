@@ -103,13 +103,14 @@ export interface Route {
   Service: string;
   Port: string;
   Host: string;
-  Route: { Path?: string };
+  Route: { Path?: string; Compress?: boolean; CORS?: { Origins: string[] } };
   URL: string;
   Instances: number;
   Ready: number;
   Problem?: string;
   Idle?: boolean;
   UsersProblem?: string;
+  Foreign?: number;
   AuthDown?: boolean;
   Certificate?: Certificate;
 }

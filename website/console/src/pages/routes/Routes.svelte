@@ -44,7 +44,11 @@
   const nodes = $derived(routes.data?.Nodes);
 </script>
 
-{#snippet address(route: Route)}<ExternalLink href={route.URL || addressOf(route)} />{/snippet}
+{#snippet address(route: Route)}
+  <ExternalLink href={route.URL || addressOf(route)} />
+  {#if route.Route.Compress}<span class="muted small">gzip</span>{/if}
+  {#if route.Route.CORS}<span class="muted small" title={route.Route.CORS.Origins.join(', ')}>CORS</span>{/if}
+{/snippet}
 {#snippet status(route: Route)}<Status word={stateOf(route).word} tone={stateOf(route).tone} />{/snippet}
 {#snippet job(route: Route)}
   <a href={links.job(route.Namespace, route.JobID)}>{route.JobID}</a>

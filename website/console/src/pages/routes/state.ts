@@ -9,6 +9,9 @@ export function stateOf(route: Route): { word: string; tone: Tone; problem?: str
   if (route.Problem) {
     return { word: 'not served', tone: 'bad', problem: route.Problem };
   }
+  if (route.Foreign) {
+    return { word: 'not served', tone: 'bad', problem: 'The address of its service belongs to another namespace.' };
+  }
   if (route.UsersProblem || route.AuthDown) {
     return {
       word: 'login fails',
