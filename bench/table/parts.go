@@ -39,6 +39,11 @@ func ingressRows(kind string, timesNginx float64) []row {
 	}
 }
 
+// growthRow compares the processor time for ten times an input with that for the input.
+func growthRow(input, name string) row {
+	return row{name: name, unit: "×", most: 12, find: metric("Growth/"+input, "times")}
+}
+
 var parts = []part{
 	{name: "agent", root: true, commands: []string{
 		buildAgentbench,
@@ -192,6 +197,21 @@ var parts = []part{
 		{name: "the same as whole objects", unit: " ms", most: 1000, find: metric("Kubernetes", "ms/objects")},
 		{name: "steppe version", unit: " ms", find: metric("CommandStart", "ms/own")},
 		{name: "that, later than without the Kubernetes API by", unit: " ms", most: 10, find: metric("CommandStart", "ms/later"), without: "no STEPPE_PEER"},
+	}},
+	{name: "growth", root: true, commands: []string{
+		goBench("internal/test/faults", "Growth$", "{5x,1x}"),
+	}, rows: []row{
+		growthRow("configmap-keys", "keys of a ConfigMap, 80,000 against 8,000"),
+		growthRow("applied-keys", "the same, by server-side apply and a merge patch"),
+		growthRow("custom-keys", "keys of a custom object, 100,000 against 10,000"),
+		growthRow("containers", "containers that mount 2,000 keys, refused, 100 against 10"),
+		growthRow("list", "one list, 30 MB against 3"),
+		growthRow("rules", "rules of a Role, 90,000 against 9,000"),
+		growthRow("properties", "properties of a schema, 10,000 against 1,000"),
+		growthRow("hosts", "hosts of routes, on a server that is no node, 10,000 against 1,000"),
+		growthRow("import", "files of an import, 20,000 against 2,000"),
+		growthRow("configmaps", "ConfigMaps of 1 MB, 300 against 30"),
+		growthRow("jobs", "unplaced jobs, 1,000 against 100"),
 	}},
 	{name: "access", commands: []string{
 		goBench("agent", "Access$", "{20s,3s}"),

@@ -27,6 +27,9 @@ import (
 const maxInFlight = 2
 
 func main() {
+	if len(os.Args) == 1 { // as a probe
+		return
+	}
 	if len(os.Args) > 2 {
 		net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(_ context.Context, network, _ string) (net.Conn, error) {
 			return net.Dial(network, os.Args[2]+":53")

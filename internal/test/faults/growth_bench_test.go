@@ -1,0 +1,258 @@
+package faults
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/api/jobspec"
+)
+
+// tenant sends requests to one agent.
+type tenant struct {
+	*Agent
+	namespace, token string
+}
+
+// open sends a request such as "GET /path", in which NS stands for the namespace. JSON, MERGE and APPLY are patches.
+func (u tenant) open(request, body string) (*http.Response, error) {
+	method, path, _ := strings.Cut(strings.Replace(request, "NS", u.namespace, 1), " ")
+	patch := map[string]string{"JSON": "json-patch+json", "MERGE": "merge-patch+json", "APPLY": "apply-patch+yaml"}[method]
+	if patch != "" {
+		method = http.MethodPatch
+	}
+	r := must(http.NewRequestWithContext(u.site.t.Context(), method, u.URL()+path, strings.NewReader(body)))
+	r.Header.Set("Content-Type", "application/"+cmp.Or(patch, "json"))
+	r.Header.Set("X-Nomad-Token", u.token)
+	return (&http.Transport{DialContext: u.site.dial, DisableKeepAlives: true}).RoundTrip(r)
+}
+
+// send returns the status and the beginning of the answer, or 0 and an error's text.
+func (u tenant) send(request, body string) (status int, text string) {
+	resp, err := u.open(request, body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer resp.Body.Close()
+	answer, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return resp.StatusCode, string(answer[:min(len(answer), 4000)])
+}
+
+func (u tenant) try(want int, request, body string) error {
+	if status, text := u.send(request, body); status != want {
+		return fmt.Errorf("%s: status %d, want %d: %.500s", request, status, want, text)
+	}
+	return nil
+}
+
+func (u tenant) do(want int, request, body string) {
+	u.site.t.Helper()
+	if err := u.try(want, request, body); err != nil {
+		u.site.t.Fatal(err)
+	}
+}
+
+func (u tenant) read(request, body string, into any) {
+	u.site.t.Helper()
+	if status, text := u.send(request, body); json.Unmarshal([]byte(text), into) != nil {
+		u.site.t.Fatalf("%s: status %d, want JSON: %s", request, status, text)
+	}
+}
+
+// in makes a namespace, once the cluster's feature level lets it.
+func (u tenant) in(namespace string) tenant {
+	u.namespace = namespace
+	u.site.Await("a namespace is made", Patience, func() error { return u.try(201, "POST /api/v1/namespaces", `{"metadata":{"name":"`+namespace+`"}}`) })
+	return u
+}
+
+func (u tenant) runJob(file string) {
+	u.site.t.Helper()
+	job := must(jobspec.Parse("job.hcl", []byte(file), jobspec.Options{})).Job
+	job.Namespace = u.namespace
+	job.Canonicalize()
+	u.do(200, "PUT /v1/jobs?namespace=NS", string(must(json.Marshal(map[string]any{"Job": job}))))
+}
+
+// newVolume returns the request that imports an archive into a new volume.
+func (u tenant) newVolume() string {
+	var made struct{ Volume struct{ ID string } }
+	u.read("PUT /v1/volume/host/create?namespace=NS", `{"Volume":{"Name":"`+u.namespace+`","PluginID":"mkdir"}}`, &made)
+	request := "PUT /v1/volume/host/" + made.Volume.ID + "/archive?namespace=NS"
+	u.site.Await("the volume is ready", Patience, func() error { return u.try(200, request, string(must(tarOf(map[string][]byte{"f": nil})))) })
+	return request
+}
+
+// numbered joins n items, in which # stands for a short name of each.
+func numbered(n int, item string) string {
+	items := make([]string, n)
+	for i := range items {
+		items[i] = strings.ReplaceAll(item, "#", strconv.FormatInt(int64(36*36*36+i), 36))
+	}
+	return strings.Join(items, ",")
+}
+
+const (
+	configMapsPath = "/api/v1/namespaces/NS/configmaps"
+	dryDeployment  = "POST /apis/apps/v1/namespaces/NS/deployments?dryRun=All"
+)
+
+func manyKeys(n int, value string) string {
+	return `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"keys"},"data":{` + numbered(n, `"#":"`+value+`"`) + `}}`
+}
+
+func megabyte(i int) string {
+	return fmt.Sprintf(`{"metadata":{"name":"large%d"},"data":{"a":"%s"}}`, i, strings.Repeat("x", 1_000_000))
+}
+
+// manyMounts is a Deployment whose containers all mount the ConfigMap of manyKeys.
+func manyMounts(containers int) string {
+	return `{"metadata":{"name":"mounts"},"spec":{"selector":{"matchLabels":{"a":"b"}},"template":{"metadata":{"labels":{"a":"b"}},"spec":{
+		"volumes":[{"name":"v","configMap":{"name":"keys"}}],
+		"containers":[` + numbered(containers, `{"name":"c#","image":"i","volumeMounts":[{"name":"v","mountPath":"/v"}]}`) + `]}}}}`
+}
+
+func (u tenant) storeMegabytes(n int) {
+	for i := range n {
+		u.do(201, "POST "+configMapsPath, megabyte(i))
+	}
+}
+
+// define makes the kind Thing in the group NS.test.
+func (u tenant) define(spec string) {
+	u.do(201, "POST /apis/apiextensions.k8s.io/v1/customresourcedefinitions", fmt.Sprintf(`{"metadata":{"name":"things.%s.test"},
+		"spec":{"group":"%[1]s.test","scope":"Cluster","names":{"kind":"Thing","plural":"things"},"versions":[{"name":"v1","served":true,"storage":true,
+		"schema":{"openAPIV3Schema":{"type":"object","properties":{"spec":{"type":"object",%s}}}}}]}}`, u.namespace, spec))
+}
+
+// unplacedJob has a number, and more for its task.
+const unplacedJob = `job "j%d" {
+  datacenters = ["nowhere"]
+  group "g" {
+    task "t" {
+      driver = "docker"
+      config { image = "` + webImage + `" }
+      %s
+    }
+  }
+}`
+
+// growing is an input with its usual size. send sends one of size n, and may restart the clock after its preparations.
+type growing struct {
+	name  string
+	usual int
+	send  func(u tenant, n int, restart func())
+}
+
+var growingInputs = []growing{
+	{"configmap-keys", 8000, func(u tenant, n int, _ func()) { u.do(201, "POST "+configMapsPath, manyKeys(n, "a")) }},
+	{"applied-keys", 8000, func(u tenant, n int, _ func()) {
+		u.do(201, "APPLY "+configMapsPath+"/keys?fieldManager=bench", manyKeys(n, "a"))
+		u.do(200, "MERGE "+configMapsPath+"/keys", manyKeys(n, "c"))
+	}},
+	{"custom-keys", 10_000, func(u tenant, n int, restart func()) {
+		u.define(`"x-kubernetes-preserve-unknown-fields":true`)
+		restart()
+		u.do(201, "POST /apis/NS.test/v1/things", `{"metadata":{"name":"keys"},"spec":{`+numbered(n, `"#":1`)+`}}`)
+	}},
+	{"containers", 10, func(u tenant, n int, restart func()) {
+		u.do(201, "POST "+configMapsPath, manyKeys(2000, "a"))
+		restart()
+		u.do(422, dryDeployment, manyMounts(n))
+	}},
+	{"list", 3, func(u tenant, n int, restart func()) {
+		u.storeMegabytes(n)
+		restart()
+		for range 10 { // one is shorter than a cycle of the garbage collector
+			u.do(200, "GET "+configMapsPath, "")
+		}
+	}},
+	{"rules", 9000, func(u tenant, n int, _ func()) {
+		u.do(201, "POST /apis/rbac.authorization.k8s.io/v1/namespaces/NS/roles", `{"metadata":{"name":"r"},"rules":[`+numbered(n, `{"verbs":["a"]}`)+`]}`)
+	}},
+	{"properties", 1000, func(u tenant, n int, _ func()) {
+		u.define(`"properties":{` + numbered(n, `"p#":{"type":"string"}`) + `}`)
+	}},
+	{"hosts", 1000, func(u tenant, n int, _ func()) {
+		const service = "service {\n name = \"s%d\"\n port = \"80\"\n%s}"
+		for i := 0; i < n; i += 1000 { // the most that a job may have
+			routes := numbered(min(n, 1000), fmt.Sprintf("route { host = \"h#.j%d.%s.test\" }\n", i, u.namespace))
+			u.runJob(fmt.Sprintf(unplacedJob, i, fmt.Sprintf(service, i, strings.ReplaceAll(routes, ",", ""))))
+		}
+	}},
+	{"import", 2000, func(u tenant, n int, restart func()) {
+		request, files := u.newVolume(), map[string][]byte{}
+		for i := range n {
+			files[fmt.Sprint("f", i)] = []byte("data")
+		}
+		restart()
+		u.do(200, request, string(must(tarOf(files))))
+	}},
+	{"configmaps", 30, func(u tenant, n int, _ func()) {
+		for i := 0; i < n; i += 30 { // one namespace may not store them all
+			u.in(fmt.Sprint(u.namespace, i)).storeMegabytes(min(n, 30))
+		}
+	}},
+	{"jobs", 100, func(u tenant, n int, _ func()) {
+		for i := range n {
+			u.runJob(fmt.Sprintf(unplacedJob, i, ""))
+		}
+	}},
+}
+
+// BenchmarkGrowth compares an agent's processor time for ten times an input with that for the input.
+func BenchmarkGrowth(b *testing.B) {
+	for _, input := range growingInputs {
+		b.Run(input.name, func(b *testing.B) {
+			s := NewSite(b, Namespaces)
+			var usual, tenfold []time.Duration
+			for b.Loop() {
+				usual = append(usual, input.measure(s, input.usual))
+				tenfold = append(tenfold, input.measure(s, 10*input.usual))
+			}
+			b.ReportMetric(medianMillis(usual), "ms/usual")
+			b.ReportMetric(medianMillis(tenfold), "ms/tenfold")
+			b.ReportMetric(medianMillis(tenfold)/medianMillis(usual), "times")
+		})
+	}
+}
+
+// measure sends the input to a new agent, after one of size 1 that pays for what is set up at first use.
+func (g growing) measure(s *Site, n int) time.Duration {
+	roles, nodes := bothRoles, 1
+	if g.name == "hosts" { // a node would add the work of its ingress
+		roles, nodes = serverOnly, 0
+	}
+	a := s.Agent(fmt.Sprint("n", len(s.agents)), roles)
+	a.Start()
+	defer a.PowerOff()
+	s.Await("the agent is ready", Patience, func() error { return a.Nodes(nodes) })
+	g.send(tenant{Agent: a}.in("first"), 1, func() {})
+	u := tenant{Agent: a}.in("measured")
+	start := a.settledTime()
+	g.send(u, n, func() { start = a.settledTime() })
+	return a.settledTime() - start
+}
+
+// settledTime returns the agent's processor time, once it has finished what it does in the background.
+func (a *Agent) settledTime() time.Duration {
+	for last := time.Duration(0); ; time.Sleep(200 * time.Millisecond) {
+		var used unix.Timespec
+		must(0, unix.ClockGettime(int32(^a.PID()<<3|2), &used)) // the clock of clock_getcpuclockid(3)
+		if time.Duration(used.Nano())-last < 5*time.Millisecond {
+			return last
+		}
+		last = time.Duration(used.Nano())
+	}
+}
