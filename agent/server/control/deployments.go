@@ -35,11 +35,18 @@ type Deployments struct {
 	healthAttrs map[string]string // model.AttrHealth of the nodes that do not report health for all jobs
 	derivedAt   map[string]time.Time
 	closed      uint64 // the index of the newest change of a node that takes no new work
+	// unplaced has the IDs of deployments that wait for their first allocation, by job. They are not in active, so that
+	// a step does not take longer with each job that finds no node. firstDeadline is the earliest of theirs.
+	unplaced      map[model.NamespacedID]string
+	firstDeadline alarm
 }
 
 // NewDeployments makes the component.
 func NewDeployments() *Deployments {
-	return &Deployments{active: make(map[string]bool), healthAttrs: make(map[string]string), derivedAt: make(map[string]time.Time)}
+	return &Deployments{
+		active: make(map[string]bool), healthAttrs: make(map[string]string), derivedAt: make(map[string]time.Time),
+		unplaced: make(map[model.NamespacedID]string),
+	}
 }
 
 // Name implements loop.Component.
@@ -48,12 +55,14 @@ func (w *Deployments) Name() string { return "deployments" }
 // Reads implements loop.Component. Allocations are not needed, because deployments hold the
 // counters.
 func (w *Deployments) Reads() []state.Table {
-	return []state.Table{state.TableDeployments, state.TableEvals, state.TableNodes}
+	return []state.Table{state.TableDeployments, state.TableEvals, state.TableJobs, state.TableNodes}
 }
 
 // Reset implements loop.Component.
 func (w *Deployments) Reset(snap *state.Snapshot) {
 	clear(w.active)
+	clear(w.unplaced)
+	w.firstDeadline = alarm{}
 	clear(w.healthAttrs)
 	clear(w.derivedAt)
 	for n := range snap.Nodes(state.Range{}) {
@@ -69,8 +78,15 @@ func (w *Deployments) Observe(changes []state.Change) {
 	for i := range changes {
 		switch changes[i].Table {
 		case state.TableDeployments:
+			if was, _ := changes[i].Before.(*model.Deployment); was != nil {
+				w.resume(model.NamespacedID{Namespace: was.Namespace, ID: was.JobID})
+			}
 			d, _ := changes[i].After.(*model.Deployment)
 			w.note(changes[i].Key, d)
+		case state.TableJobs:
+			if was, _ := changes[i].Before.(*model.Job); was != nil {
+				w.resume(model.NamespacedID{Namespace: was.Namespace, ID: was.ID})
+			}
 		case state.TableNodes:
 			n, _ := changes[i].After.(*model.Node)
 			w.noteNode(changes[i].Key, n, changes[i].Index)
@@ -105,15 +121,52 @@ func (w *Deployments) note(id string, d *model.Deployment) {
 	}
 }
 
+// resume makes a job's unplaced deployment active again.
+func (w *Deployments) resume(job model.NamespacedID) {
+	if id, ok := w.unplaced[job]; ok {
+		w.active[id] = true
+		delete(w.unplaced, job)
+	}
+	if len(w.unplaced) == 0 {
+		w.firstDeadline = alarm{}
+	}
+}
+
 // Step implements loop.Component.
 func (w *Deployments) Step(now time.Time, snap *state.Snapshot) ([]fsm.Command, time.Time) {
-	p := &deploymentPass{now: now, snap: snap, Deployments: w}
-	for _, id := range slices.Sorted(maps.Keys(w.active)) {
-		if d := snap.Deployment(id); d.Active() {
-			p.deployment(d)
+	if due := w.firstDeadline.wake; !due.IsZero() && !now.Before(due) {
+		for job := range w.unplaced {
+			w.resume(job)
 		}
 	}
-	return p.cmds, p.wake
+	p := &deploymentPass{now: now, snap: snap, Deployments: w}
+	next := w.firstDeadline
+	for _, id := range slices.Sorted(maps.Keys(w.active)) {
+		d := snap.Deployment(id)
+		if !d.Active() {
+			continue
+		}
+		proposed := len(p.cmds)
+		p.alarm = alarm{}
+		p.deployment(d)
+		next.include(p.alarm)
+		job := model.NamespacedID{Namespace: d.Namespace, ID: d.JobID}
+		if len(p.cmds) == proposed && w.unplaced[job] == "" && p.isUnplaced(d) {
+			delete(w.active, id)
+			w.unplaced[job] = id
+			w.firstDeadline.include(p.alarm)
+		}
+	}
+	return p.cmds, next.wake
+}
+
+// isUnplaced reports whether a deployment's next step depends only on the time, on itself and on its job.
+func (p *deploymentPass) isUnplaced(d *model.Deployment) bool {
+	for range p.snap.AllocsByJob(d.Namespace, d.JobID) {
+		return false
+	}
+	job := p.snap.Job(d.Namespace, d.JobID)
+	return d.HealthIndex == 0 && job.Type != model.JobTypeSystem && !job.HasDependencies()
 }
 
 // deploymentPass holds the working state of one Step.

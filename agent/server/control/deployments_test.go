@@ -699,3 +699,23 @@ func TestCanaryMoves(t *testing.T) {
 	s.pass(20 * time.Second)
 	s.want("successful", "two=3")
 }
+
+func TestUnplacedDeploymentCostsNoStepAndStillEnds(t *testing.T) {
+	for want, event := range map[string]func(*deploymentStage){
+		model.DeploymentFailed:    func(s *deploymentStage) { _, s.now = s.c.Step(s.now, s.Store.Snapshot()) },
+		model.DeploymentCancelled: func(s *deploymentStage) { s.run("2", 1, nil) },
+	} {
+		s := newDeploymentStage(t)
+		s.volumes = map[string]*model.VolumeRequest{"v": {Name: "v", Type: "host", Source: "missing"}}
+		s.run("1", 1, nil)
+		id := s.c.unplaced[model.NamespacedID{Namespace: "default", ID: "web"}]
+		if id == "" || len(s.c.active) > 0 {
+			t.Fatalf("active %v and unplaced %v, want one that is unplaced", s.c.active, s.c.unplaced)
+		}
+		event(s)
+		s.settle()
+		if got := s.Store.Snapshot().Deployment(id).Status; got != want {
+			t.Errorf("the deployment is %s, want %s", got, want)
+		}
+	}
+}

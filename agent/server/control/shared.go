@@ -30,6 +30,13 @@ func (a *alarm) wakeAt(at time.Time) {
 	}
 }
 
+// include also wakes when another alarm does, if that is set.
+func (a *alarm) include(other alarm) {
+	if !other.wake.IsZero() {
+		a.wakeAt(other.wake)
+	}
+}
+
 // evalDue tells whether an evaluation is pending and not delayed.
 func evalDue(e *model.Evaluation, now time.Time) bool {
 	return e.Status == model.EvalPending && !e.WaitUntil.After(now)
