@@ -61,10 +61,6 @@ func (s scheme) ObjectToTyped(o runtime.Object, options ...smd.ValidationOptions
 }
 
 func (scheme) TypedToObject(value *smd.TypedValue) (runtime.Object, error) {
-	// The library goes on to walk the results of its merges, and this is the only place where it shows them.
-	if ordered, err := inKeyOrder(value); err == nil {
-		*value = *ordered
-	}
 	return managedfields.NewDeducedTypeConverter().TypedToObject(value)
 }
 

@@ -153,9 +153,7 @@ func (r *Resource) Convert(o Object) (Object, error) { return r.from(treeOf(o)) 
 // treeOf returns the tree of an object, which shares no memory with it.
 func treeOf(o Object) tree.Map {
 	if u, ok := o.(*unstructured.Unstructured); ok {
-		// Unlike DeepCopy, this copes with values such as an int or a []string.
-		object, _ := tree.Stored(tree.Encode(u.Object))
-		return object
+		return tree.At(tree.Clone(u.Object))
 	}
 	return tree.Of(o)
 }

@@ -8,9 +8,6 @@ import (
 // inKeyOrder returns an object whose maps are walked in the order of their keys. The field manager inserts each key
 // into a sorted slice, which takes quadratic time in any other order.
 func inKeyOrder(o *smd.TypedValue) (*smd.TypedValue, error) {
-	if _, done := o.AsValue().(sortedValue); done {
-		return o, nil
-	}
 	return smd.AsTyped(sorted(o.AsValue()), o.Schema(), o.TypeRef(), smd.AllowDuplicates)
 }
 

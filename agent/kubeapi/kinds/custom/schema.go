@@ -120,19 +120,29 @@ func (s *Schema) prune(path *field.Path, value any, keep bool, unknown *[]*field
 	}
 	isResource := path == nil || s.is(openapi.Embedded)
 	keep = keep || s.Written.AdditionalProperties != nil && s.Written.AdditionalProperties.Allows
-	for _, name := range tree.Keys(object) {
+	for _, name := range s.names(object, !keep) {
 		switch p := s.property(name); {
 		case isResource && (name == "apiVersion" || name == "kind" || name == "metadata"):
-		case p == nil && !keep:
+		case p == nil:
 			delete(object, name)
 			*unknown = append(*unknown, path.Child(name))
-		case p == nil:
 		case object[name] == nil && !p.Written.Nullable:
 			delete(object, name)
 		default:
 			p.prune(path.Child(name), object[name], false, unknown)
 		}
 	}
+}
+
+// names returns the keys of an object that have a schema, or all, in order. Sorting is most of the work on the others.
+func (s *Schema) names(object tree.Map, all bool) (names []string) {
+	for name := range object {
+		if all || s.property(name) != nil {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // Fill adds the defaults to an object. It returns false, and stops, if they would make it too large.

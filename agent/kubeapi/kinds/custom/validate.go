@@ -144,10 +144,8 @@ func (v *validator) object(path *field.Path, object tree.Map, s *Schema) {
 			v.add(field.Required(path.Child(name), ""))
 		}
 	}
-	for _, name := range tree.Keys(object) {
-		if p := s.property(name); p != nil {
-			v.value(path.Child(name), object[name], p)
-		}
+	for _, name := range s.names(object, false) {
+		v.value(path.Child(name), object[name], s.property(name))
 	}
 }
 

@@ -57,6 +57,29 @@ func Encode(value any) []byte {
 	return data
 }
 
+// Clone returns a copy of a tree. Other values in it, such as an int or a []string, become what their JSON decodes to.
+func Clone(value any) any {
+	switch v := value.(type) {
+	case nil, string, bool, int64:
+		return value
+	case Map:
+		object := make(Map, len(v))
+		for key, field := range v {
+			object[key] = Clone(field)
+		}
+		return object
+	case []any:
+		list := make([]any, len(v))
+		for i, item := range v {
+			list[i] = Clone(item)
+		}
+		return list
+	}
+	var decoded any
+	_ = kjson.UnmarshalCaseSensitivePreserveInts(Encode(value), &decoded) // it has just been encoded
+	return decoded
+}
+
 // At follows keys, and returns the object there, or nil.
 func At(value any, keys ...string) Map {
 	object, _ := value.(Map)
