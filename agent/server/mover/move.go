@@ -123,7 +123,7 @@ func (a *attempt) prepare(ctx context.Context) error {
 	if err := a.awaitBatchJobs(ctx); err != nil {
 		return err
 	}
-	release, err := acquire(ctx, a.whole)
+	release, err := acquire(ctx, a.whole, a.volumes)
 	if err != nil {
 		return err
 	}

@@ -36,6 +36,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 )
 
@@ -74,14 +75,14 @@ type Mover struct {
 	cfg             Config
 	writer          proposal.Writer
 	tasks           tasks
-	whole, renewals chan struct{} // semaphores
+	whole, renewals *keylock.Pool // by namespace, of which one gets half
 }
 
 // New makes a Mover.
 func New(cfg Config) *Mover {
 	return &Mover{
 		cfg: cfg, writer: proposal.Writer{Store: cfg.Store, Proposer: cfg.Proposer}, tasks: newTasks(),
-		whole: make(chan struct{}, wholeAtOnce), renewals: make(chan struct{}, renewalsAtOnce),
+		whole: keylock.NewPool(2 * wholeAtOnce), renewals: keylock.NewPool(2 * renewalsAtOnce),
 	}
 }
 
@@ -112,14 +113,10 @@ func (m *Mover) requested(ctx context.Context, namespace, id string) (*state.Sna
 	return snap, v, m.writer.Gate(&fsm.BeginMove{})
 }
 
-// acquire takes a place of a semaphore.
-func acquire(ctx context.Context, places chan struct{}) (release func(), err error) {
-	select {
-	case places <- struct{}{}:
-		return func() { <-places }, nil
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
+// acquire takes a place for the namespace of a set of volumes.
+func acquire(ctx context.Context, places *keylock.Pool, set []*model.HostVolume) (release func(), err error) {
+	release, err = places.Acquire(ctx, set[0].Namespace)
+	return release, cause(ctx, err)
 }
 
 // cause returns why ctx has ended if that explains err, and otherwise err.

@@ -175,7 +175,7 @@ func (m *Mover) renewTogether(ctx context.Context, volumes []*model.HostVolume, 
 	if first {
 		places = m.whole
 	}
-	release, err := acquire(ctx, places)
+	release, err := acquire(ctx, places, volumes)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/steppe-project/steppe/agent/server/secrets"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/acl"
 	"github.com/steppe-project/steppe/model/feature"
@@ -44,11 +45,13 @@ type Config struct {
 type Handlers struct {
 	cfg Config
 	// turn lets one change at a time go from its rehearsal to the log, so that the next is rehearsed on its outcome.
-	turn chan struct{}
+	turn *keylock.Pool
+	// end ends the current turn. Only its holder uses it.
+	end func()
 }
 
 // New makes the handlers.
-func New(cfg Config) *Handlers { return &Handlers{cfg: cfg, turn: make(chan struct{}, 1)} }
+func New(cfg Config) *Handlers { return &Handlers{cfg: cfg, turn: keylock.NewPool(1)} }
 
 // Register adds the handlers to srv.
 func (h *Handlers) Register(srv *rpc.Server) {
@@ -68,15 +71,13 @@ func (h *Handlers) begin(ctx context.Context) (*state.Snapshot, error) {
 	if _, err := h.cfg.Host.ReadIndex(ctx); err != nil {
 		return nil, err
 	}
-	select {
-	case h.turn <- struct{}{}:
-		return h.cfg.Store.Snapshot(), nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	end, err := h.turn.Acquire(ctx, rpc.Party(rpc.PrincipalOf(ctx)))
+	if err != nil {
+		return nil, err
 	}
+	h.end = end
+	return h.cfg.Store.Snapshot(), nil
 }
-
-func (h *Handlers) end() { <-h.turn }
 
 // Write answers msg.ObjectsWrite.
 func (h *Handlers) Write(ctx context.Context, r *msg.ObjectsWriteRequest) (*msg.ObjectsWriteResponse, error) {
@@ -193,6 +194,11 @@ func (h *Handlers) row(ctx context.Context, snap *state.Snapshot, put *msg.Objec
 	if put.Overwrite && old != nil {
 		if kube.SameManifest(old.Manifest, next.Manifest) && old.Job == next.Job && maps.Equal(old.Memo, next.Memo) && old.Waiting == "" {
 			return nil, nil
+		}
+		if next.Job != old.Job && (len(old.Owners) > 0 || old.DeleteTime != 0) { // the collector would purge that job
+			if err := msg.CheckObject(rpc.PrincipalOf(ctx), next.Key, acl.Destroy); err != nil {
+				return nil, err
+			}
 		}
 		next.ModifyIndex, next.DeleteTime = old.ModifyIndex, old.DeleteTime
 		next.Managers, next.Owners, next.Finalizers, next.Sealed = old.Managers, old.Owners, old.Finalizers, old.Sealed

@@ -99,6 +99,9 @@ func (s *Store) fillFor(ctx context.Context, c *content, p *pull) ([]string, err
 	watched := &content{layers: slices.Clone(c.layers)}
 	for i, l := range c.layers {
 		watched.layers[i].repository = p.repository
+		if p.tenant != nil {
+			watched.layers[i].namespace = p.tenant.Namespace
+		}
 		watched.layers[i].open = func(ctx context.Context) (io.ReadCloser, error) {
 			fetched[i].Store(true)
 			return l.open(ctx)

@@ -45,7 +45,9 @@ type layerSource struct {
 	size int64
 	// repository is the layer's origin. It is empty for an archive.
 	repository string
-	open       func(context.Context) (io.ReadCloser, error)
+	// namespace is that of the task which needs the layer, if any.
+	namespace string
+	open      func(context.Context) (io.ReadCloser, error)
 }
 
 func digestOf(data []byte) string {

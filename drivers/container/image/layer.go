@@ -112,12 +112,11 @@ func (s *Store) layer(ctx context.Context, p layerSource, chain string, done *at
 
 // fetch unpacks a layer from its source.
 func (s *Store) fetch(ctx context.Context, p layerSource, done *atomic.Int64) (key string, open *unfinished, err error) {
-	select {
-	case s.slots <- struct{}{}:
-		defer func() { <-s.slots }()
-	case <-ctx.Done():
+	release, err := s.slots.Acquire(ctx, p.namespace)
+	if err != nil {
 		return "", nil, context.Cause(ctx)
 	}
+	defer release()
 	dir, err := os.MkdirTemp(s.tmp, "layer-")
 	if err != nil {
 		return "", nil, err

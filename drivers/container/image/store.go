@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/container/image/unpack"
+	"github.com/steppe-project/steppe/internal/keylock"
 )
 
 // Options of a store.
@@ -30,7 +31,7 @@ type Options struct {
 	DockerConfig string
 	// CredentialHelper names a program docker-credential-<helper> to ask for any registry; "" = none.
 	CredentialHelper string
-	// Parallel is how many layers are fetched at a time; 0 = four.
+	// Parallel is how many layers are fetched at a time for one namespace; 0 = four. All together get twice as many.
 	Parallel int
 	// Log may be nil.
 	Log *slog.Logger
@@ -55,7 +56,7 @@ type Store struct {
 	tmp     string   // this process's temporary directory
 	tmpLock *os.File // held while the process lives
 	machine []platform
-	slots   chan struct{}
+	slots   *keylock.Pool
 	budget  *diskBudget
 	// Tests set dial and pause to override the defaults of registry clients.
 	dial  func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -89,7 +90,7 @@ func Open(o Options) (*Store, error) {
 		return nil, fmt.Errorf("image store: %w", err)
 	}
 	s := &Store{
-		o: o, boot: strings.TrimSpace(string(boot)), machine: runnable(), slots: make(chan struct{}, o.Parallel),
+		o: o, boot: strings.TrimSpace(string(boot)), machine: runnable(), slots: keylock.NewPool(2 * o.Parallel),
 		budget: &diskBudget{disk: func() (disk, error) { return diskOf(o.Dir) }},
 		images: map[string]*record{}, names: map[string]string{}, users: map[string]string{}, layers: map[string]*layer{},
 		pulls: map[string]*pull{}, fetching: map[string]chan struct{}{}, transports: map[string]*http.Transport{},
