@@ -43,7 +43,7 @@ func (d *document) readStore() {
 		s.items[key] = string(data)
 	}
 	maps.Copy(s.items, text)
-	for _, key := range keys(s.items) {
+	for key := range s.items {
 		if !storeKey.MatchString(key) {
 			d.fail(d.line("data"), "a key may have only letters, digits, -, _ and .")
 		}
