@@ -41,7 +41,7 @@ import (
 )
 
 const (
-	// wholeAtOnce bounds the copies of whole volumes that pass through the leader at a time. Renewals of standbys
+	// wholeAtOnce bounds a namespace's copies of whole volumes that pass through the leader at a time. Renewals of standbys
 	// have their own limit, so that they never wait for those.
 	wholeAtOnce    = 4
 	renewalsAtOnce = 16

@@ -13,6 +13,8 @@ const (
 	// maxObjectCost and maxTotalCost bound, roughly in bytes, what is made of one object and of all.
 	maxObjectCost = 8 << 20
 	maxTotalCost  = 32 << 20
+	// maxTemplates ends early what admission would refuse anyway.
+	maxTemplates = 4000
 	// itemCost is what a small structure costs beside its text.
 	itemCost = 64
 	// maxInputValues and maxInputBytes bound the JSON of the objects that are converted together.
@@ -38,6 +40,8 @@ func (d *document) spend(cost int) {
 	d.spent += cost
 	b.spent += cost
 	switch {
+	case d.templates > maxTemplates:
+		d.fail(0, "it expands to more than %d mounted files, far more than a pod may have: mount fewer keys, or in fewer containers", maxTemplates)
 	case d.spent > maxObjectCost:
 		d.fail(0, "it expands to more than %d MiB: use fewer containers, mounted keys, variables or ports", maxObjectCost>>20)
 	case b.spent > maxTotalCost:

@@ -263,6 +263,7 @@ func (t *task) writeEnv() {
 // template adds a template block with change_mode "noop", because a changed ConfigMap does not restart a pod
 // either.
 func (t *task) template(destination string) *convert.Block {
+	t.templates++
 	return t.block.Add("template").Set("destination", convert.Literal(destination)).Set("change_mode", "noop")
 }
 

@@ -73,6 +73,7 @@ type document struct {
 	stray           string // its first unknown field, which often explains a later error
 	mistyped        bool   // it has an unknown field
 	spent           int    // of the budget
+	templates       int
 
 	earlier  bool                // it was applied earlier, and comes from a record
 	age      int                 // higher for older records; 0 for new objects
