@@ -71,6 +71,9 @@ var (
 	lokiBehind = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`total ignored: (\d+) out of`) })
 )
 
+// lokiNoMetadata is in an answer that has kept no line, even if it blames only some for their time or length.
+const lokiNoMetadata = "includes structured metadata, but this feature is disallowed"
+
 // countLines adds up the numbers in the matches of a pattern. A match without a number is one line.
 func countLines(pattern *regexp.Regexp, answer []byte) (sum int) {
 	for _, match := range pattern.FindAllSubmatch(answer, -1) {

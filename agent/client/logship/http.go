@@ -164,7 +164,7 @@ func (p *poster) post(ctx context.Context, batch []chunk) (*response, error) {
 	} else if message := protoField(answer, statusMessage); protobuf && message != nil {
 		answer = message
 	}
-	if got.status == http.StatusBadRequest {
+	if got.status == http.StatusBadRequest && !bytes.Contains(answer, []byte(lokiNoMetadata)) {
 		got.invalid = countLines(lokiInvalid(), answer)
 		got.behind = countLines(lokiBehind(), answer)
 	}

@@ -292,6 +292,7 @@ func TestTheAllocationIsALabelOnlyWhereNeeded(t *testing.T) {
 		"by default":                  {},
 		"by the setting":              {setting: true},
 		"without structured metadata": {refusal: "this feature is disallowed"},
+		"beside an old line":          {refusal: "entry for stream '{}' has timestamp too old: 1; stream '{}' " + lokiNoMetadata},
 		"behind another instance":     {refusal: "total ignored: 1 out of 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
