@@ -41,7 +41,7 @@ type reply struct {
 func startFront(t *testing.T) front {
 	t.Parallel()
 	f := front{startGuarded(t, "acl {\nenabled = true\n}\n"), rootSecret}
-	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() >= feature.Objects })
+	f.until("the feature level is active", func() bool { return f.srv.store.Snapshot().FeatureLevel() == feature.Newest })
 	return f
 }
 

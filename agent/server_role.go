@@ -23,6 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/memlimit"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/trash"
 )
@@ -77,6 +78,7 @@ func (a *Agent) newServer() error {
 		return err
 	}
 	s := &serverRole{store: state.New()}
+	s.store.Limits = state.Limits{Region: a.cfg.Region, Bytes: a.stateLimit()}
 	a.srv = s
 	conns := connsOf(a.cfg.Limits.RPCMaxConns)
 	l, err := listen("rpc", a.ends.rpc.bind)
@@ -271,4 +273,13 @@ func (a *Agent) sayWaits(peers []consensus.Peer) {
 		a.foundSeen = seen
 		a.log.Info("no cluster yet: it is founded when as many servers have met as bootstrap_expect says", "seen", seen, "expected", expect)
 	}
+}
+
+// stateLimit returns how many bytes users may store. A server needs two to three times that, so the default is
+// 192 MB for each gigabyte of its memory.
+func (a *Agent) stateLimit() int {
+	if mb := a.cfg.Server.StateLimitMB; mb > 0 {
+		return mb << 20
+	}
+	return int(memlimit.Bytes() / 16 * 3)
 }

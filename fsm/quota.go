@@ -128,6 +128,9 @@ func QuotaUsage(s *state.Snapshot, quota *tenancy.Quota) *tenancy.Usage {
 	for _, l := range quota.Limits {
 		use := quotaUse(s, quota.Name, l.Region, model.NamespacedID{})
 		out.Used[l.Region] = &tenancy.Limit{Region: l.Region, RegionLimit: use.Amount.Resources()}
+		if l.RegionLimit.LimitsStored() {
+			out.Used[l.Region].RegionLimit.SetStored(StoredUnder(s, quota.Name))
+		}
 		out.Jobs[l.Region] = use.Jobs
 	}
 	return out

@@ -22,6 +22,9 @@ func (*UpsertNamespace) Kind() Kind { return KindUpsertNamespace }
 // needs returns the feature level for the fields that older servers would drop.
 func (c *UpsertNamespace) needs() feature.Level {
 	n := c.Namespace
+	if n != nil && n.Capabilities.RestrictsContent() {
+		return feature.Sharing
+	}
 	if n != nil && n.Closed {
 		return feature.Policies
 	}
@@ -158,6 +161,14 @@ type UpsertQuota struct{ Quota *tenancy.Quota }
 
 // Kind is KindUpsertQuota.
 func (*UpsertQuota) Kind() Kind { return KindUpsertQuota }
+
+// needs returns the feature level for the limits that older servers would drop.
+func (c *UpsertQuota) needs() feature.Level {
+	if c.Quota != nil && slices.ContainsFunc(c.Quota.Limits, func(l *tenancy.Limit) bool { return l != nil && l.RegionLimit.LimitsStored() }) {
+		return feature.Sharing
+	}
+	return feature.Base
+}
 
 func (c *UpsertQuota) apply(x *tx) (result, error) {
 	if c.Quota == nil || c.Quota.Name == "" {

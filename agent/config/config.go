@@ -174,6 +174,8 @@ type Server struct {
 	BatchEvalGCThreshold string  `hcl:"batch_eval_gc_threshold,optional"` // default 24h
 	DeploymentGC         string  `hcl:"deployment_gc_threshold,optional"` // default 1h
 	TrashGCThreshold     string  `hcl:"trash_gc_threshold,optional"`      // default 168h
+	// StateLimitMB bounds the jobs, variables and objects that users store. The default follows the machine's memory.
+	StateLimitMB int `hcl:"state_limit_mb,optional"`
 	// EventBufferSize is the number of change batches kept for the event stream.
 	EventBufferSize int `hcl:"event_buffer_size,optional"`
 	// RaftLogStore chooses how the Raft log is stored.

@@ -287,6 +287,7 @@ func (k *checker) server() (warnings []string) {
 	k.autoscaling(s.Autoscaling)
 	k.between("server.job_tracked_versions", s.JobTrackedVersions, 1, maxJobVersions)
 	k.between("server.job_version_max_mb", s.JobVersionMaxMB, 0, maxJobVersionMB)
+	k.between("server.state_limit_mb", s.StateLimitMB, 0, 1<<20)
 	k.between("server.disk_reserve_mb", s.DiskReserveMB, 1, maxDiskReserveMB)
 	if s.JobMaxPriority != 100 {
 		k.bad("server.job_max_priority", "%d: a maximum priority other than 100 is not supported by this version", s.JobMaxPriority)

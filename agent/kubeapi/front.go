@@ -110,17 +110,25 @@ func (q *request) serve() error {
 		return q.unknownResource()
 	}
 	q.party = q.findParty()
+	dispatch := q.dispatchWrite
 	if q.r.Method == http.MethodGet || q.subresource == "exec" || q.subresource == "attach" || q.subresource == "portforward" || q.subresource == "log" {
-		return q.dispatch()
+		dispatch = q.dispatch
 	}
-	return q.dispatchWrite()
+	err := dispatch()
+	if q.readsSecrets() {
+		q.pass.Finish(err)
+	}
+	return err
 }
+
+// readsSecrets reports whether the answer may have stored values of Secrets, as even that to a patch without effect does.
+func (q *request) readsSecrets() bool { return q.plural == "secrets" && q.r.Method != http.MethodPost }
 
 // authenticate finds the caller. Its permissions are checked for each object.
 func (q *request) authenticate() error {
 	about := &struct{ Namespace, Noun, Name, Op string }{q.namespace, q.plural, q.name, q.subresource}
 	needs := rpc.HandlerDecides
-	if q.r.Method != http.MethodGet || q.subresource == "exec" || q.subresource == "portforward" {
+	if q.r.Method != http.MethodGet || q.subresource == "exec" || q.subresource == "portforward" || q.readsSecrets() {
 		needs = needs.Audited()
 	}
 	pass, err := rpc.Enter(q.ctx, q.cfg.Guard, needs, "Kubernetes."+q.r.Method, about)

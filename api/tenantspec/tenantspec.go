@@ -142,6 +142,11 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 			DisabledModes   []string `hcl:"disabled_network_modes,optional"`
 			StaticPorts     string   `hcl:"static_ports,optional"`
 			NodePorts       string   `hcl:"node_ports,optional"`
+			RouteHosts      []string `hcl:"route_hosts,optional"`
+			OutsideBackends []string `hcl:"outside_backends,optional"`
+			Registries      []string `hcl:"registries,optional"`
+			NFSExports      []string `hcl:"nfs_exports,optional"`
+			NoRoot          bool     `hcl:"no_root,optional"`
 		} `hcl:"capabilities,block"`
 		Pools *struct {
 			Default string   `hcl:"default,optional"`
@@ -158,7 +163,9 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 		n.Capabilities = &tenancy.Capabilities{
 			EnabledTaskDrivers: c.EnabledDrivers, DisabledTaskDrivers: c.DisabledDrivers,
 			EnabledNetworkModes: c.EnabledModes, DisabledNetworkModes: c.DisabledModes,
-			StaticPorts: c.StaticPorts, NodePorts: c.NodePorts,
+			StaticPorts: c.StaticPorts, NodePorts: c.NodePorts, NoRoot: c.NoRoot,
+			RouteHosts: allowList(c.RouteHosts), OutsideBackends: allowList(c.OutsideBackends),
+			Registries: allowList(c.Registries), NFSExports: allowList(c.NFSExports),
 		}
 	}
 	if p := f.Pools; p != nil {
@@ -172,6 +179,14 @@ func namespaceOf(name string, src []byte) (*tenancy.Namespace, error) {
 	var err error
 	n.Meta, err = f.Meta.values(name)
 	return n, err
+}
+
+// allowList makes a list that is written as [] allow nothing. To the API, an empty list is no rule.
+func allowList(list []string) []string {
+	if list != nil && len(list) == 0 {
+		return []string{"none"}
+	}
+	return list
 }
 
 // NodePool reads a node pool.
@@ -217,12 +232,17 @@ func quotaOf(name string, src []byte) (*tenancy.Quota, error) {
 		Limits      []struct {
 			Region string `hcl:"region,optional"`
 			Limit  struct {
-				CPU       int `hcl:"cpu,optional"`
-				Cores     int `hcl:"cores,optional"`
-				Memory    int `hcl:"memory,optional"`
-				MemoryMax int `hcl:"memory_max,optional"`
-				Disk      int `hcl:"disk,optional"`
-				Count     int `hcl:"count,optional"`
+				CPU        int `hcl:"cpu,optional"`
+				Cores      int `hcl:"cores,optional"`
+				Memory     int `hcl:"memory,optional"`
+				MemoryMax  int `hcl:"memory_max,optional"`
+				Disk       int `hcl:"disk,optional"`
+				Count      int `hcl:"count,optional"`
+				Objects    int `hcl:"objects,optional"`
+				Variables  int `hcl:"variables,optional"`
+				Volumes    int `hcl:"volumes,optional"`
+				VolumeSize int `hcl:"volume_size,optional"`
+				State      int `hcl:"state,optional"`
 			} `hcl:"region_limit,block"`
 		} `hcl:"limit,block"`
 	}
@@ -233,6 +253,7 @@ func quotaOf(name string, src []byte) (*tenancy.Quota, error) {
 	for _, l := range f.Limits {
 		q.Limits = append(q.Limits, &tenancy.Limit{Region: l.Region, RegionLimit: &tenancy.Resources{
 			CPU: l.Limit.CPU, Cores: l.Limit.Cores, MemoryMB: l.Limit.Memory, MemoryMaxMB: l.Limit.MemoryMax, DiskMB: l.Limit.Disk, Count: l.Limit.Count,
+			Objects: l.Limit.Objects, Variables: l.Limit.Variables, Volumes: l.Limit.Volumes, VolumeSizeMB: l.Limit.VolumeSize, StateMB: l.Limit.State,
 		}})
 	}
 	return q, nil

@@ -169,6 +169,10 @@ func (c *cluster) mayUpdate(r *kubernetes.Applied, j *convert.Job) bool {
 			return true
 		}
 	}
+	if err == nil && text != nil && kubernetes.SameJobFile([]byte(text.Source), kubernetes.WithoutRootCheck(r.Before[j])) {
+		j.HCL = kubernetes.WithoutRootCheck(j.HCL)
+		return true
+	}
 	r.Note(j.From, convert.Refused, "the job %q has changed since its manifest was run: first run that manifest again, with steppe job run FILE", j.ID)
 	return false
 }

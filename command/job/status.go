@@ -71,7 +71,11 @@ func (s *status) Run(ctx context.Context, o *base.IO, args []string) error {
 		fields = append(fields, "Idle Groups", strings.Join(job.Idle, ", ")+" (until the next request)")
 	}
 	o.Fields(append(fields, launches(job)...)...)
-	for _, text := range tenancy.Exemptions(job) {
+	warnings := tenancy.Exemptions(job)
+	if ns, _, err := o.Client.Namespaces().Get(ctx, job.Namespace, nil); err == nil { // the token may not read it
+		warnings = append(warnings, ns.Warnings(job)...)
+	}
+	for _, text := range warnings {
 		o.Say("Warning: %s", base.Clean(text))
 	}
 	if s.short {

@@ -19,11 +19,14 @@ import (
 )
 
 var resource = base.Resource[tenancy.Namespace]{
-	Noun:    "namespace",
-	API:     func(c *api.Client) base.Endpoint[tenancy.Namespace] { return c.Namespaces() },
-	Parse:   tenantspec.Namespace,
-	Name:    func(n *tenancy.Namespace) string { return n.Name },
-	Stored:  warnUnguarded,
+	Noun:  "namespace",
+	API:   func(c *api.Client) base.Endpoint[tenancy.Namespace] { return c.Namespaces() },
+	Parse: tenantspec.Namespace,
+	Name:  func(n *tenancy.Namespace) string { return n.Name },
+	Stored: func(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
+		warnUnguarded(ctx, o, n)
+		warnOfViolations(ctx, o, n)
+	},
 	Columns: []string{"Name", "Quota", "Description"},
 	Row: func(n *tenancy.Namespace) []string {
 		return []string{n.Name, base.Dash(n.Quota), base.Dash(n.Description)}
@@ -83,6 +86,30 @@ func (a *apply) Run(ctx context.Context, o *base.IO, args []string) error {
 		ns.Closed = a.closed
 	}
 	return resource.Store(ctx, o, ns)
+}
+
+// warnOfViolations names the stored jobs that break the namespace's rules.
+func warnOfViolations(ctx context.Context, o *base.IO, n *tenancy.Namespace) {
+	if !n.Capabilities.RestrictsContent() && n.Meta[tenancy.PodSecurityEnforce] == "" {
+		return
+	}
+	q := &api.Query{Namespace: n.Name}
+	stubs, _, err := o.Client.Jobs().List(ctx, q)
+	for _, stub := range stubs {
+		if stub.ParentID != "" {
+			continue
+		}
+		var job *model.Job
+		if job, _, err = o.Client.Jobs().Get(ctx, stub.ID, q); err != nil {
+			break
+		}
+		if len(n.Violations(job)) > 0 {
+			o.Say("Warning: %s", base.Clean(n.Warnings(job)[0]))
+		}
+	}
+	if err != nil {
+		o.Say("Could not check whether its jobs follow the rules: %s", base.Clean(err.Error()))
+	}
 }
 
 // warnUnguarded names the instances of a closed namespace that stay open.
@@ -182,6 +209,13 @@ func rules(n *tenancy.Namespace) []string {
 		add("Disabled Network Modes", c.DisabledNetworkModes)
 		add("Static Ports", strings.Fields(strings.ReplaceAll(c.StaticPorts, ",", " ")))
 		add("Node Ports", strings.Fields(strings.ReplaceAll(c.NodePorts, ",", " ")))
+		add("Route Hosts", c.RouteHosts)
+		add("Outside Backends", c.OutsideBackends)
+		add("Registries", c.Registries)
+		add("NFS Exports", c.NFSExports)
+		if c.NoRoot {
+			out = append(out, "No Root", base.YesNo(true))
+		}
 	}
 	if r := n.NodePoolConfiguration; r != nil {
 		add("Default Node Pool", []string{n.Pool()})

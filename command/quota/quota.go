@@ -135,7 +135,7 @@ func show(ctx context.Context, o *base.IO, q *tenancy.Quota) error {
 	if err != nil {
 		return err
 	}
-	var rows [][]string
+	var rows, stored [][]string
 	for _, l := range q.Limits {
 		limit := l.RegionLimit
 		used := &tenancy.Resources{}
@@ -146,9 +146,16 @@ func show(ctx context.Context, o *base.IO, q *tenancy.Quota) error {
 			l.Region, share(used.CPU, limit.CPU), share(used.Cores, limit.Cores), share(used.MemoryMB, limit.MemoryMB),
 			share(used.MemoryMaxMB, limit.MemoryMaxMB), share(used.DiskMB, limit.DiskMB), share(used.Count, limit.Count), fmt.Sprint(use.Jobs[l.Region]),
 		})
+		if limit.LimitsStored() {
+			stored = append(stored, []string{
+				l.Region, share(used.Objects, limit.Objects), share(used.Variables, limit.Variables), share(used.Volumes, limit.Volumes),
+				share(used.VolumeSizeMB, limit.VolumeSizeMB), share(used.StateMB, limit.StateMB),
+			})
+		}
 	}
 	o.Title("Used / Limit")
 	o.Table([]string{"Region", "CPU (MHz)", "Cores", "Memory (MB)", "Memory Max (MB)", "Disk (MB)", "Count", "Jobs"}, rows)
+	o.Section("Stored / Limit", []string{"Region", "Objects", "Variables", "Volumes", "Volume Size (MB)", "State (MB)"}, stored)
 	return nil
 }
 

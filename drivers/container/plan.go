@@ -107,7 +107,7 @@ func (p *planner) make(d *Driver) error {
 		OpenStdin: p.t.interactive, Terminal: p.t.tty,
 		Image: &entry.Image{
 			Layers: p.image.Layers, Unrecorded: slices.Sorted(maps.Keys(p.c.Env)), Dir: filepath.Join(p.plan.State.Dir, "fs"),
-			User: cmp.Or(p.c.User, p.image.Config.User), Groups: p.t.groups,
+			User: cmp.Or(p.c.User, p.image.Config.User), Groups: p.t.groups, NonRoot: p.t.nonRoot,
 			Volumes: map[string]string{}, Anonymous: map[string]entry.Anonymous{},
 		},
 	}

@@ -41,6 +41,7 @@ type taskConfig struct {
 
 	init, interactive, tty bool
 	terminationLog         string
+	nonRoot                bool
 
 	ulimits map[string]string
 	sysctl  map[string]string
@@ -279,6 +280,7 @@ func (t *taskConfig) readRest(b *settings.Block) error {
 	t.init = b.Bool("init")
 	t.interactive = b.Bool("interactive")
 	t.tty = b.Bool("tty")
+	t.nonRoot = b.Bool("run_as_non_root")
 	t.terminationLog = b.String("termination_log")
 	if a := b.Block("auth"); a != nil {
 		t.pull.username, t.pull.password = a.String("username"), a.String("password")

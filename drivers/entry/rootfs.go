@@ -24,6 +24,8 @@ type Image struct {
 	Dir string
 	// User is "name", "uid" or either with ":group"; empty = root.
 	User string
+	// NonRoot refuses a User with the ID 0.
+	NonRoot bool
 	// Groups are the names or IDs of additional groups.
 	Groups []string
 	// Ambient are the effective capabilities of a non-root user.
@@ -130,6 +132,9 @@ func (s *Spec) become(i *Image, root int) error {
 	who, err := user.GetExecUser(i.User, &user.ExecUser{Home: "/"}, passwd, groups)
 	if err != nil {
 		return fmt.Errorf("user %q is not in the image's /etc/passwd and /etc/group: an id needs no entry there", i.User)
+	}
+	if i.NonRoot && uint32(who.Uid) == 0 {
+		return errors.New("the task would run as root, which run_as_non_root (runAsNonRoot) forbids: give it another user, or an image with a USER")
 	}
 	s.UID = who.Uid
 	s.GID = who.Gid

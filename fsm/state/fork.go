@@ -10,7 +10,7 @@ func (s *Store) Fork(snap *Snapshot) *Store {
 	// them.
 	epoch := s.epoch
 	s.writer.Unlock()
-	f := &Store{epoch: epoch, tallies: make(map[jobRef]*tally), understands: s.understands, origin: snap}
+	f := &Store{Limits: s.Limits, epoch: epoch, tallies: make(map[jobRef]*tally), understands: s.understands, origin: snap}
 	f.feed.subs = make(map[*Subscription]struct{})
 	f.watches.init()
 	f.current.Store(snap)

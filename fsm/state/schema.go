@@ -176,7 +176,7 @@ var jobSchema = declare(schema[model.Job]{
 const TableJobVersions Table = "job_versions"
 
 var versionSchema = declare(schema[model.Job]{
-	name: TableJobVersions, section: 18, secondary: true,
+	name: TableJobVersions, section: 18, secondary: true, after: countStored[model.Job],
 	key: func(j *model.Job) string { return versionKey(j.Namespace, j.ID, j.Version) },
 	indexes: []index[model.Job]{{order: func(a, b *model.Job) int {
 		return cmp.Or(comparePair(a.Namespace, a.ID, b.Namespace, b.ID), cmp.Compare(a.Version, b.Version))
@@ -187,7 +187,7 @@ var versionSchema = declare(schema[model.Job]{
 const TableSubmissions Table = "job_submissions"
 
 var submissionSchema = declare(schema[Submission]{
-	name: TableSubmissions, section: 19,
+	name: TableSubmissions, section: 19, after: countStored[Submission],
 	key: func(s *Submission) string { return versionKey(s.Namespace, s.JobID, s.Version) },
 	indexes: []index[Submission]{{order: func(a, b *Submission) int {
 		return cmp.Or(comparePair(a.Namespace, a.JobID, b.Namespace, b.JobID), cmp.Compare(a.Version, b.Version))

@@ -19,6 +19,7 @@ type Snapshot struct {
 	index   uint64
 	changed [maxSections]uint64 // index of the last change, by ordinal of the table
 	tables  [maxSections]any    // a *table[T] by section number
+	stored  storedSums
 }
 
 // Index returns the index of the last log entry that the snapshot includes.

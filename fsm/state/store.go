@@ -18,6 +18,9 @@ const SeedIndex = 1
 // Store holds the current state. One goroutine at a time may write (Begin);
 // readers take snapshots, watches and subscriptions at any time.
 type Store struct {
+	// Limits may be set before the store is used.
+	Limits Limits
+
 	writer  sync.Mutex // held from Begin to Publish
 	current atomic.Pointer[Snapshot]
 	epoch   uint64 // of the latest transaction; guarded by writer

@@ -15,7 +15,7 @@ const (
 
 var (
 	variableSchema = declare(schema[model.SealedVariable]{
-		name: TableVariables, section: 47,
+		name: TableVariables, section: 47, after: countStored[model.SealedVariable],
 		key:     func(v *model.SealedVariable) string { return v.Namespace + "/" + v.Path },
 		indexes: []index[model.SealedVariable]{{order: func(a, b *model.SealedVariable) int { return comparePair(a.Namespace, a.Path, b.Namespace, b.Path) }}},
 	})

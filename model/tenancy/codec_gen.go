@@ -10,8 +10,8 @@ import (
 func (z *Capabilities) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
 	_ = zb0001Mask
 	if z.StaticPorts == "" {
 		zb0001Len--
@@ -20,6 +20,26 @@ func (z *Capabilities) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.NodePorts == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.RouteHosts == nil {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.OutsideBackends == nil {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	if z.Registries == nil {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	if z.NFSExports == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	if z.NoRoot == false {
+		zb0001Len--
+		zb0001Mask |= 0x400
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -59,6 +79,43 @@ func (z *Capabilities) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "NodePorts"
 			o = append(o, 0xa9, 0x4e, 0x6f, 0x64, 0x65, 0x50, 0x6f, 0x72, 0x74, 0x73)
 			o = msgp.AppendString(o, z.NodePorts)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "RouteHosts"
+			o = append(o, 0xaa, 0x52, 0x6f, 0x75, 0x74, 0x65, 0x48, 0x6f, 0x73, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.RouteHosts)))
+			for za0005 := range z.RouteHosts {
+				o = msgp.AppendString(o, z.RouteHosts[za0005])
+			}
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "OutsideBackends"
+			o = append(o, 0xaf, 0x4f, 0x75, 0x74, 0x73, 0x69, 0x64, 0x65, 0x42, 0x61, 0x63, 0x6b, 0x65, 0x6e, 0x64, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.OutsideBackends)))
+			for za0006 := range z.OutsideBackends {
+				o = msgp.AppendString(o, z.OutsideBackends[za0006])
+			}
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Registries"
+			o = append(o, 0xaa, 0x52, 0x65, 0x67, 0x69, 0x73, 0x74, 0x72, 0x69, 0x65, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Registries)))
+			for za0007 := range z.Registries {
+				o = msgp.AppendString(o, z.Registries[za0007])
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "NFSExports"
+			o = append(o, 0xaa, 0x4e, 0x46, 0x53, 0x45, 0x78, 0x70, 0x6f, 0x72, 0x74, 0x73)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.NFSExports)))
+			for za0008 := range z.NFSExports {
+				o = msgp.AppendString(o, z.NFSExports[za0008])
+			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "NoRoot"
+			o = append(o, 0xa6, 0x4e, 0x6f, 0x52, 0x6f, 0x6f, 0x74)
+			o = msgp.AppendBool(o, z.NoRoot)
 		}
 	}
 	return
@@ -170,6 +227,88 @@ func (z *Capabilities) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "NodePorts")
 				return
 			}
+		case "RouteHosts":
+			var zb0006 uint32
+			zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RouteHosts")
+				return
+			}
+			if cap(z.RouteHosts) >= int(zb0006) {
+				z.RouteHosts = (z.RouteHosts)[:zb0006]
+			} else {
+				z.RouteHosts = make([]string, zb0006)
+			}
+			for za0005 := range z.RouteHosts {
+				z.RouteHosts[za0005], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "RouteHosts", za0005)
+					return
+				}
+			}
+		case "OutsideBackends":
+			var zb0007 uint32
+			zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OutsideBackends")
+				return
+			}
+			if cap(z.OutsideBackends) >= int(zb0007) {
+				z.OutsideBackends = (z.OutsideBackends)[:zb0007]
+			} else {
+				z.OutsideBackends = make([]string, zb0007)
+			}
+			for za0006 := range z.OutsideBackends {
+				z.OutsideBackends[za0006], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "OutsideBackends", za0006)
+					return
+				}
+			}
+		case "Registries":
+			var zb0008 uint32
+			zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Registries")
+				return
+			}
+			if cap(z.Registries) >= int(zb0008) {
+				z.Registries = (z.Registries)[:zb0008]
+			} else {
+				z.Registries = make([]string, zb0008)
+			}
+			for za0007 := range z.Registries {
+				z.Registries[za0007], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Registries", za0007)
+					return
+				}
+			}
+		case "NFSExports":
+			var zb0009 uint32
+			zb0009, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NFSExports")
+				return
+			}
+			if cap(z.NFSExports) >= int(zb0009) {
+				z.NFSExports = (z.NFSExports)[:zb0009]
+			} else {
+				z.NFSExports = make([]string, zb0009)
+			}
+			for za0008 := range z.NFSExports {
+				z.NFSExports[za0008], bts, err = msgp.ReadStringBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "NFSExports", za0008)
+					return
+				}
+			}
+		case "NoRoot":
+			z.NoRoot, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "NoRoot")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -200,7 +339,23 @@ func (z *Capabilities) Msgsize() (s int) {
 	for za0004 := range z.DisabledNetworkModes {
 		s += msgp.StringPrefixSize + len(z.DisabledNetworkModes[za0004])
 	}
-	s += 12 + msgp.StringPrefixSize + len(z.StaticPorts) + 10 + msgp.StringPrefixSize + len(z.NodePorts)
+	s += 12 + msgp.StringPrefixSize + len(z.StaticPorts) + 10 + msgp.StringPrefixSize + len(z.NodePorts) + 11 + msgp.ArrayHeaderSize
+	for za0005 := range z.RouteHosts {
+		s += msgp.StringPrefixSize + len(z.RouteHosts[za0005])
+	}
+	s += 16 + msgp.ArrayHeaderSize
+	for za0006 := range z.OutsideBackends {
+		s += msgp.StringPrefixSize + len(z.OutsideBackends[za0006])
+	}
+	s += 11 + msgp.ArrayHeaderSize
+	for za0007 := range z.Registries {
+		s += msgp.StringPrefixSize + len(z.Registries[za0007])
+	}
+	s += 11 + msgp.ArrayHeaderSize
+	for za0008 := range z.NFSExports {
+		s += msgp.StringPrefixSize + len(z.NFSExports[za0008])
+	}
+	s += 7 + msgp.BoolSize
 	return
 }
 
@@ -885,25 +1040,79 @@ func (z *Quota) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Resources) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 6
-	// string "CPU"
-	o = append(o, 0x86, 0xa3, 0x43, 0x50, 0x55)
-	o = msgp.AppendInt(o, z.CPU)
-	// string "Cores"
-	o = append(o, 0xa5, 0x43, 0x6f, 0x72, 0x65, 0x73)
-	o = msgp.AppendInt(o, z.Cores)
-	// string "MemoryMB"
-	o = append(o, 0xa8, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x42)
-	o = msgp.AppendInt(o, z.MemoryMB)
-	// string "MemoryMaxMB"
-	o = append(o, 0xab, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x61, 0x78, 0x4d, 0x42)
-	o = msgp.AppendInt(o, z.MemoryMaxMB)
-	// string "DiskMB"
-	o = append(o, 0xa6, 0x44, 0x69, 0x73, 0x6b, 0x4d, 0x42)
-	o = msgp.AppendInt(o, z.DiskMB)
-	// string "Count"
-	o = append(o, 0xa5, 0x43, 0x6f, 0x75, 0x6e, 0x74)
-	o = msgp.AppendInt(o, z.Count)
+	// check for omitted fields
+	zb0001Len := uint32(11)
+	var zb0001Mask uint16 /* 11 bits */
+	_ = zb0001Mask
+	if z.Objects == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x40
+	}
+	if z.Variables == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x80
+	}
+	if z.Volumes == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x100
+	}
+	if z.VolumeSizeMB == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x200
+	}
+	if z.StateMB == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "CPU"
+		o = append(o, 0xa3, 0x43, 0x50, 0x55)
+		o = msgp.AppendInt(o, z.CPU)
+		// string "Cores"
+		o = append(o, 0xa5, 0x43, 0x6f, 0x72, 0x65, 0x73)
+		o = msgp.AppendInt(o, z.Cores)
+		// string "MemoryMB"
+		o = append(o, 0xa8, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x42)
+		o = msgp.AppendInt(o, z.MemoryMB)
+		// string "MemoryMaxMB"
+		o = append(o, 0xab, 0x4d, 0x65, 0x6d, 0x6f, 0x72, 0x79, 0x4d, 0x61, 0x78, 0x4d, 0x42)
+		o = msgp.AppendInt(o, z.MemoryMaxMB)
+		// string "DiskMB"
+		o = append(o, 0xa6, 0x44, 0x69, 0x73, 0x6b, 0x4d, 0x42)
+		o = msgp.AppendInt(o, z.DiskMB)
+		// string "Count"
+		o = append(o, 0xa5, 0x43, 0x6f, 0x75, 0x6e, 0x74)
+		o = msgp.AppendInt(o, z.Count)
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "Objects"
+			o = append(o, 0xa7, 0x4f, 0x62, 0x6a, 0x65, 0x63, 0x74, 0x73)
+			o = msgp.AppendInt(o, z.Objects)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "Variables"
+			o = append(o, 0xa9, 0x56, 0x61, 0x72, 0x69, 0x61, 0x62, 0x6c, 0x65, 0x73)
+			o = msgp.AppendInt(o, z.Variables)
+		}
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
+			// string "Volumes"
+			o = append(o, 0xa7, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x73)
+			o = msgp.AppendInt(o, z.Volumes)
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "VolumeSizeMB"
+			o = append(o, 0xac, 0x56, 0x6f, 0x6c, 0x75, 0x6d, 0x65, 0x53, 0x69, 0x7a, 0x65, 0x4d, 0x42)
+			o = msgp.AppendInt(o, z.VolumeSizeMB)
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "StateMB"
+			o = append(o, 0xa7, 0x53, 0x74, 0x61, 0x74, 0x65, 0x4d, 0x42)
+			o = msgp.AppendInt(o, z.StateMB)
+		}
+	}
 	return
 }
 
@@ -961,6 +1170,36 @@ func (z *Resources) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Count")
 				return
 			}
+		case "Objects":
+			z.Objects, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Objects")
+				return
+			}
+		case "Variables":
+			z.Variables, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Variables")
+				return
+			}
+		case "Volumes":
+			z.Volumes, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Volumes")
+				return
+			}
+		case "VolumeSizeMB":
+			z.VolumeSizeMB, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "VolumeSizeMB")
+				return
+			}
+		case "StateMB":
+			z.StateMB, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "StateMB")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -975,7 +1214,7 @@ func (z *Resources) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Resources) Msgsize() (s int) {
-	s = 1 + 4 + msgp.IntSize + 6 + msgp.IntSize + 9 + msgp.IntSize + 12 + msgp.IntSize + 7 + msgp.IntSize + 6 + msgp.IntSize
+	s = 1 + 4 + msgp.IntSize + 6 + msgp.IntSize + 9 + msgp.IntSize + 12 + msgp.IntSize + 7 + msgp.IntSize + 6 + msgp.IntSize + 8 + msgp.IntSize + 10 + msgp.IntSize + 8 + msgp.IntSize + 13 + msgp.IntSize + 8 + msgp.IntSize
 	return
 }
 

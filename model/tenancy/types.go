@@ -36,6 +36,19 @@ type Capabilities struct {
 	// ports that the machine does not need. Both need feature level Boundaries.
 	StaticPorts string `msg:",omitempty" json:",omitempty"`
 	NodePorts   string `msg:",omitempty" json:",omitempty"`
+
+	// The rest needs feature level Sharing. An empty list allows everything, and ["none"] nothing.
+
+	// RouteHosts are the names and patterns, such as *.example.com, that routes may have. Other namespaces may not take them.
+	RouteHosts []string `msg:",omitempty" json:",omitempty"`
+	// OutsideBackends are the hosts, addresses and ranges that a service's address and forward authentication may name.
+	OutsideBackends []string `msg:",omitempty" json:",omitempty"`
+	// Registries are the beginnings of allowed image names, in whole path segments.
+	Registries []string `msg:",omitempty" json:",omitempty"`
+	// NFSExports are the "server:/directory" at or below which volumes may lie.
+	NFSExports []string `msg:",omitempty" json:",omitempty"`
+	// NoRoot refuses tasks that may start as root.
+	NoRoot bool `msg:",omitempty" json:",omitempty"`
 }
 
 // NodePoolRules restrict the node pools in which a namespace's jobs may run. Allowed and Denied hold patterns in
@@ -77,6 +90,13 @@ type Resources struct {
 	MemoryMaxMB int
 	DiskMB      int
 	Count       int // allocations
+
+	// These are the amounts of Stored, and need feature level Sharing.
+	Objects      int `msg:",omitempty" json:",omitempty"`
+	Variables    int `msg:",omitempty" json:",omitempty"`
+	Volumes      int `msg:",omitempty" json:",omitempty"`
+	VolumeSizeMB int `msg:",omitempty" json:",omitempty"`
+	StateMB      int `msg:",omitempty" json:",omitempty"`
 }
 
 // Usage is how much of a quota is in use, by region.

@@ -1,6 +1,7 @@
 package tenancy
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -79,7 +80,7 @@ func (n *Namespace) Validate() error {
 			}
 		}
 	}
-	return n.validatePools()
+	return cmp.Or(n.validateNames(), n.validatePodSecurity(), n.validatePools())
 }
 
 func (n *Namespace) validatePools() error {

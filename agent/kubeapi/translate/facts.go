@@ -12,6 +12,7 @@ import (
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
 )
 
 // imagePatience bounds asking the nodes for an image's ports, which are otherwise guessed.
@@ -29,6 +30,7 @@ type facts struct {
 func (f *facts) options() convert.Options {
 	return convert.Options{
 		Namespace: f.namespace, Exposed: f.exposed, Plugins: sync.OnceValue(f.plugins),
+		OlderRoutes: func() bool { return f.State.FeatureLevel() < feature.Sharing },
 		Stored: func(q convert.VolumeQuery) convert.Stored {
 			return storedVolume(f.State, q.Namespace, q.Name, q.PerAlloc)
 		},

@@ -102,6 +102,9 @@ func (t *translation) formOf(w *kubernetes.Workload, job *model.Job) (file []byt
 	if kubernetes.SameJobFile(source, w.Before.HCL) {
 		return w.After.HCL, true
 	}
+	if kubernetes.SameJobFile(source, kubernetes.WithoutRootCheck(w.Before.HCL)) {
+		return kubernetes.WithoutRootCheck(w.After.HCL), true
+	}
 	if kubernetes.SameJobFile(source, w.Before.Earlier()) {
 		return w.After.Earlier(), true
 	}

@@ -7,11 +7,14 @@ import (
 
 //go:generate go tool msgp -file variable.go -tests=false -io=false
 
+// readsSecret has the audit log record who asked for a value.
+var readsSecret = rpc.HandlerDecides.Audited()
+
 // The methods of users.
 var (
-	VariableGet       = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.Read", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
+	VariableGet       = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.Read", Forward: rpc.LeaderOrStale, Needs: readsSecret}
 	VariableList      = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.List", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
-	VariableHistory   = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.History", Forward: rpc.LeaderOrStale, Needs: rpc.HandlerDecides}
+	VariableHistory   = rpc.Method[IDQuery, VariablesResponse]{Name: "Variables.History", Forward: rpc.LeaderOrStale, Needs: readsSecret}
 	VariablePut       = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Put", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	VariableDelete    = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.Delete", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}
 	VariableAcquire   = rpc.Method[VariableRequest, VariableResponse]{Name: "Variables.AcquireLock", Forward: rpc.Leader, Keyed: true, Needs: rpc.HandlerDecides}

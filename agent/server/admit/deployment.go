@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -114,7 +115,8 @@ func (h *Handlers) jobRevert(ctx context.Context, r *msg.JobRevertRequest) (*msg
 		}
 		version = tagged.Version
 	}
-	if err := checkReach(ctx, snap.JobVersion(job.Namespace, job.ID, version)); err != nil {
+	target := snap.JobVersion(job.Namespace, job.ID, version)
+	if err := cmp.Or(checkReach(ctx, target), checkRules(ctx, snap, target)); err != nil {
 		return nil, err
 	}
 	eval := h.eval(job, model.TriggerJobRegister, 0, r.RequestID)

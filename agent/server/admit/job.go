@@ -70,7 +70,7 @@ func (h *Handlers) JobRegister(ctx context.Context, r *msg.JobRegisterRequest) (
 	routeWarnings, routeNotes := routeRemarks(h.cfg.Store.Snapshot(), job)
 	exposures := exposureWarnings(snap, h.cfg.Store.Snapshot(), job.Namespace, job.ID)
 	policyWarnings := netpolicy.NewView(ctx, h.cfg.Store.Snapshot()).JobWarnings(job)
-	resp.Warnings = warningsText(slices.Concat(warnings, routeWarnings, exposures, policyWarnings))
+	resp.Warnings = warningsText(slices.Concat(warnings, ruleWarnings(snap, job), routeWarnings, exposures, policyWarnings))
 	resp.Notes = append(notes, routeNotes...)
 	return resp, nil
 }
@@ -127,7 +127,7 @@ func (h *Handlers) checkJob(ctx context.Context, snap *state.Snapshot, job *mode
 	if err := cmp.Or(checkMeshPort(snap, job), checkPolicies(job)); err != nil {
 		return err
 	}
-	return cmp.Or(checkPlace(snap, job), checkStopped(snap, job))
+	return cmp.Or(checkPlace(snap, job), checkStopped(snap, job), checkRules(ctx, snap, job))
 }
 
 // maxStoppedJobs is the number of stopped jobs at which a namespace takes no new job. Nothing collects them, and a stop

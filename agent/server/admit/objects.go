@@ -20,6 +20,7 @@ func (h *Handlers) WriteParts(ctx context.Context, r *msg.ObjectsWriteRequest) (
 		if _, err := h.namespaceUpsert(ctx, &msg.NamespaceUpsertRequest{Tenant: n}); err != nil {
 			return nil, err
 		}
+		out.Warnings = append(out.Warnings, storedViolations(h.cfg.Store.Snapshot(), n)...)
 	}
 	for _, purge := range r.Purge {
 		purge.RequestID = ""

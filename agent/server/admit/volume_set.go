@@ -7,6 +7,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
@@ -35,6 +36,9 @@ func (h *Handlers) volumeSet(ctx context.Context, r *msg.VolumeSetRequest) (*msg
 		}
 	}
 	if v.SizeMB != now.SizeMB {
+		if err := (proposal.Writer{Store: h.cfg.Store}).CheckRoom(&fsm.PutVolume{Volume: v}); err != nil {
+			return nil, err
+		}
 		if _, err := msg.ClientVolume.Call(ctx, h.cfg.Node(v.NodeID), &msg.ClientVolumeRequest{Volume: v}); err != nil {
 			return nil, err
 		}

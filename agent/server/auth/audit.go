@@ -22,7 +22,7 @@ import (
 // maxText bounds what a caller can put into one field of the audit log.
 const maxText = 256
 
-// Audit is the audit log: one line of JSON for each write.
+// Audit is the audit log: one line of JSON for each write, and each read of a secret.
 type Audit struct {
 	File logfile.File
 	// Always makes the log record writes even while access control is off.
@@ -61,6 +61,9 @@ func (g *Guard) Record(ctx context.Context, who *acl.Principal, action string, r
 		e.Result = "canceled"
 	}
 	g.describe(&e, reflect.ValueOf(req), 3)
+	if r, ok := req.(*msg.IDQuery); ok {
+		e.Namespace = clip(r.RequestNamespace())
+	}
 	if r, ok := req.(rpc.ObjectRequest); ok {
 		if object := r.Object(); object.Kind != rpc.ObjectName && object.Key != "" {
 			place, _ := g.Find(ctx, object.Kind, object.Key) // an unknown object has no namespace

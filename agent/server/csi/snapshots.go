@@ -3,7 +3,9 @@ package csi
 import (
 	"cmp"
 	"context"
+	"slices"
 
+	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/fsm/state"
@@ -35,6 +37,8 @@ func (h *Handlers) list(ctx context.Context, r *msg.CSIExternalQuery, m nodeMeth
 	if err != nil {
 		return nil, err
 	}
+	held := holdingsOf(rpc.PrincipalOf(ctx), snap, r.RequestNamespace(), r.PluginID)
+	out.Snapshots = slices.DeleteFunc(out.Snapshots, func(s *model.CSISnapshot) bool { return !held.mayCopy(s.ExternalSourceVolumeID) })
 	ids := map[string]string{}
 	for v := range snap.CSIVolumes(state.Range{Namespace: r.RequestNamespace()}) {
 		if v.PluginID == r.PluginID && v.Namespace == r.RequestNamespace() {
@@ -110,6 +114,9 @@ func (h *Handlers) deleteSnapshot(ctx context.Context, r *msg.CSISnapshotRequest
 	snap := h.cfg.Store.Snapshot()
 	c, err := snapshotController(snap, r.Snapshot.PluginID, nil)
 	if err != nil {
+		return nil, err
+	}
+	if err := h.checkSnapshot(ctx, snap, r.RequestNamespace(), &r.Snapshot); err != nil {
 		return nil, err
 	}
 	_, err = h.callController(ctx, c, msg.ClientCSIDeleteSnapshot, msg.ClientCSIRequest{Snapshot: &r.Snapshot})

@@ -109,8 +109,10 @@ func (s *stage) elect() {
 func (s *stage) register(name string, change func(*model.Node)) {
 	info := &model.CSIInfo{
 		PluginID: plugin, AllocID: "plugin", Healthy: true,
-		NodeInfo:       &model.CSINodeInfo{ID: name, AccessibleTopology: &model.CSITopology{Segments: map[string]string{"zone": name}}},
-		ControllerInfo: &model.CSIControllerInfo{SupportsCreateDelete: true, SupportsAttachDetach: true, SupportsExpand: true},
+		NodeInfo: &model.CSINodeInfo{ID: name, AccessibleTopology: &model.CSITopology{Segments: map[string]string{"zone": name}}},
+		ControllerInfo: &model.CSIControllerInfo{
+			SupportsCreateDelete: true, SupportsAttachDetach: true, SupportsExpand: true, SupportsClone: true, SupportsListSnapshots: true,
+		},
 	}
 	n := &model.Node{
 		ID: name, SecretID: name, Name: name, Datacenter: "dc1", NodePool: model.DefaultNodePool, Status: model.NodeStatusReady, ComputedClass: name,
@@ -146,6 +148,10 @@ func (s *stage) nodeServer(name string) rpc.Caller {
 	serve(msg.ClientCSICreate, func(r *msg.ClientCSIRequest, out *msg.ClientCSIResponse) error {
 		s.created = new(*r.Volume)
 		out.Volume = &model.CSIVolume{ExternalID: "ext-" + r.Volume.ID, Capacity: r.Volume.RequestedCapacityMin, Topologies: requiredTopologies(r.Volume)}
+		return nil
+	})
+	serve(msg.ClientCSISnapshots, func(_ *msg.ClientCSIRequest, out *msg.ClientCSIResponse) error {
+		out.Snapshots = []*model.CSISnapshot{{ID: "of-data", ExternalSourceVolumeID: "ext-data"}, {ID: "of-own", ExternalSourceVolumeID: "ext-own"}}
 		return nil
 	})
 	serve(msg.ClientCSIExpand, func(r *msg.ClientCSIRequest, out *msg.ClientCSIResponse) error {

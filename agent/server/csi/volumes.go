@@ -47,9 +47,13 @@ func (h *Handlers) put(ctx context.Context, r *msg.CSIVolumeRequest, fresh func(
 	if snap.Namespace(v.Namespace) == nil {
 		return nil, model.Errorf(model.CodeInvalid, "volume %q is in nonexistent namespace %q", v.ID, v.Namespace)
 	}
-	if now := snap.CSIVolume(v.Namespace, v.ID); now != nil {
+	now := snap.CSIVolume(v.Namespace, v.ID)
+	if err := h.checkRoom(now, v); err != nil {
+		return nil, err
+	}
+	if now != nil {
 		v, err = h.update(ctx, now, v)
-	} else {
+	} else if err = h.checkSource(ctx, snap, v); err == nil {
 		v.Name = cmp.Or(v.Name, v.ID)
 		err = fresh(ctx, v)
 	}
@@ -68,6 +72,15 @@ func (h *Handlers) put(ctx context.Context, r *msg.CSIVolumeRequest, fresh func(
 	plugin := Plugins(snap, false)[v.PluginID]
 	status := Status(snap, cmp.Or(snap.CSIVolume(v.Namespace, v.ID), &sealed), plugin, false)
 	return &msg.CSIVolumeResponse{WriteMeta: msg.WriteMeta{Index: out.Index}, Volume: status, Warnings: unusable(snap, v)}, nil
+}
+
+// checkRoom asks the quota before a plugin makes or expands a disk. now is nil for a new volume.
+func (h *Handlers) checkRoom(now, asked *model.CSIVolume) error {
+	next := *cmp.Or(now, asked)
+	next.Secrets = nil
+	next.RequestedCapacityMin = asked.RequestedCapacityMin
+	next.RequestedCapacityMax = asked.RequestedCapacityMax
+	return h.writer.CheckRoom(&fsm.PutCSIVolume{Volume: next})
 }
 
 // requested returns the fields of a request's volume that users may set.

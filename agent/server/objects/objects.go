@@ -117,6 +117,9 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 		return h.commit(ctx, fsm.Command{Kind: fsm.Kind(done.Kind), RequestID: r.RequestID}, out)
 	}
 	write, out, err := h.rehearse(ctx, snap, r)
+	if err == nil && !out.Stale {
+		err = h.checkRoom(r, write)
+	}
 	if err != nil || out.Stale || r.DryRun || len(write.Steps)+len(write.Put)+len(write.Delete) == 0 {
 		return out, err
 	}
@@ -126,6 +129,18 @@ func (h *Handlers) write(ctx context.Context, snap *state.Snapshot, r *msg.Objec
 	}
 	cmd.RequestID = r.RequestID
 	return h.commit(ctx, cmd, out)
+}
+
+// checkRoom refuses a write whose objects and variables exceed a limit on what is stored.
+func (h *Handlers) checkRoom(r *msg.ObjectsWriteRequest, write *fsm.WriteObjects) error {
+	var namespaces []string
+	for i := range write.Put {
+		namespaces = append(namespaces, write.Put[i].Key.Namespace)
+	}
+	for i := range r.Variables {
+		namespaces = append(namespaces, r.Variables[i].RequestNamespace())
+	}
+	return proposal.Writer{Store: h.cfg.Store}.CheckRoom(write, namespaces...)
 }
 
 // commit proposes a rehearsed command, and completes its response.

@@ -23,10 +23,19 @@ func (w Writer) Gate(body fsm.Body) error {
 	return fsm.Gate(fsm.Needs(body), w.Store.Snapshot().FeatureLevel())
 }
 
-// Propose checks a command with Gate, commits it, and returns its outcome. A refusal by the state
+// Propose checks a command with Gate and CheckRoom, commits it, and returns its outcome. A refusal by the state
 // machine is returned as the error. Commands with the same requestID are applied only once; it may be empty.
 // The commands in before are applied first, in the same log entry; the first refusal is returned.
 func (w Writer) Propose(ctx context.Context, requestID string, body fsm.Body, before ...fsm.Body) (fsm.Outcome, error) {
+	made := body.Kind() == fsm.KindPutVolume || body.Kind() == fsm.KindPutCSIVolume // storage that exists must be recorded
+	retry := requestID != "" && w.Store.Snapshot().Request(requestID) != nil
+	if !made && !retry {
+		release, err := w.holdRoom(ctx, body)
+		if err != nil {
+			return fsm.Outcome{}, err
+		}
+		defer release()
+	}
 	var cmds []fsm.Command
 	for _, b := range append(before, body) {
 		if err := w.Gate(b); err != nil {

@@ -78,6 +78,12 @@ func SameJobFile(a, b []byte) bool {
 	return bytes.Equal(a, b) || bytes.Equal(essence(a), essence(b))
 }
 
+// WithoutRootCheck returns a job file as it was converted before runAsNonRoot was enforced. A stored workload keeps
+// that form until its pods change, because the check would restart it, and stop it if it runs as root.
+func WithoutRootCheck(file []byte) []byte {
+	return regexp.MustCompile(`(?m)^        run_as_non_root += true\n`).ReplaceAll(file, nil)
+}
+
 // editedCluster gives a conversion the variables of an Edit.
 type editedCluster struct{ edit *Edit }
 

@@ -104,7 +104,7 @@ var mappedFields = map[string][]fieldCase{
 		{manifest("Deployment", "", "securityContext: {runAsUser: 1},", "securityContext: {runAsUser: 2}"), `user = "2"`},
 		{inPod("securityContext: {supplementalGroups: [4000], fsGroup: 2000}"), `group_add = ["4000", "2000"]`},
 		{inPod("securityContext: {runAsGroup: 5}"), "without runAsUser it is an additional group"},
-		{inPod("securityContext: {runAsNonRoot: true}"), "the image's user is not checked"},
+		{inPod("securityContext: {runAsNonRoot: true}"), "run_as_non_root = true"},
 		{inPod("securityContext: {sysctls: [{name: net.core.somaxconn, value: '1024'}]}"), `"net.core.somaxconn" = "1024"`},
 		{inPod("hostPID: true"), `pid_mode = "host"`},
 		{inContainer("securityContext: {privileged: true}"), "allow_privileged = true"},

@@ -13,6 +13,7 @@ import (
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/mesh"
 	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/tenancy"
 )
 
 const (
@@ -54,9 +55,10 @@ type policyPort struct {
 	EndPort        int
 }
 
-// keepLabels hands on the labels of a Namespace, if there can be policies to select it by them.
+// keepLabels hands on the labels of a Namespace, if there can be policies to select it by them, or if they set Pod Security.
 func (d *document) keepLabels() bool {
-	if len(d.Metadata.Labels) == 0 || d.all.options.NetworkIs(convert.NetworkOff) {
+	secures := slices.ContainsFunc(slices.Collect(maps.Keys(d.Metadata.Labels)), func(key string) bool { return strings.HasPrefix(key, tenancy.PodSecurityPrefix) })
+	if len(d.Metadata.Labels) == 0 || d.all.options.NetworkIs(convert.NetworkOff) && !secures {
 		return false
 	}
 	own := maps.Clone(d.Metadata.Labels)
@@ -69,7 +71,7 @@ func (d *document) keepLabels() bool {
 		r.NamespaceLabels = map[string]labels{}
 	}
 	r.NamespaceLabels[d.name] = merged(r.NamespaceLabels[d.name], own)
-	d.note(d.Metadata.line("labels"), mapped, "labels: they become the namespace's meta, which only network policies read")
+	d.note(d.Metadata.line("labels"), mapped, "labels: they become the namespace's meta, which network policies and Pod Security read")
 	return true
 }
 

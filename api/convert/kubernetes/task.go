@@ -182,7 +182,7 @@ func (t *task) user() {
 		t.note(line("runAsGroup"), differs, "runAsGroup: without runAsUser it is an additional group")
 	}
 	if nonRoot := valueOr(cmp.Or(own.RunAsNonRoot, pod.RunAsNonRoot), false); nonRoot && user == nil {
-		t.note(line("runAsNonRoot"), differs, "runAsNonRoot: the image's user is not checked; set runAsUser to be sure")
+		t.config.SetRecent("run_as_non_root", true, nil)
 	} else if nonRoot && *user == 0 {
 		t.note(line("runAsUser"), refused, "runAsUser: 0 contradicts runAsNonRoot: change one")
 	}

@@ -25,7 +25,7 @@ func DataPaths(t Task) []string {
 		return nil
 	}
 	var sources []string
-	for _, volume := range texts(t.Config["volumes"]) {
+	for _, volume := range Texts(t.Config["volumes"]) {
 		parts := strings.Split(volume, ":")
 		if len(parts) == 2 || len(parts) > 2 && !slices.Contains(strings.Split(parts[2], ","), "ro") {
 			sources = append(sources, path.Clean(parts[0]))

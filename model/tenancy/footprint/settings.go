@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/steppe-project/steppe/internal/seq"
 )
 
 // driver classifies the settings of a built-in driver.
@@ -80,7 +82,7 @@ const containerHarmless = "" +
 	// The runtime accepts only sysctls of namespaces that the task does not share with the node.
 	`sysctl ` +
 	// They only narrow what the task has. pids_limit is kept within the agent's.
-	`cap_drop cpu_hard_limit cpu_cfs_period cpuset_cpus pids_limit disable_log_collection ` +
+	`run_as_non_root cap_drop cpu_hard_limit cpu_cfs_period cpuset_cpus pids_limit disable_log_collection ` +
 	// They use the ports and volumes that the group was granted.
 	`ports port_map volume_path volume_path.volume volume_path.path volume_path.destination volume_path.read_only
 	volume_path.files volume_path.from_image ` +
@@ -108,7 +110,7 @@ func containerNetwork(r *reading) {
 		r.Network = BridgeNetwork
 		r.NetworkCause = "the default of containers"
 	}
-	dropped := slices.ContainsFunc(texts(r.task.Config["cap_drop"]), func(name string) bool {
+	dropped := slices.ContainsFunc(Texts(r.task.Config["cap_drop"]), func(name string) bool {
 		return Capability(name) == Capability("net_raw") || Capability(name) == Capability("all")
 	})
 	if on := r.sharedNetwork(); on != "" && !dropped {
@@ -163,7 +165,7 @@ var (
 )
 
 func capabilities(r *reading, name string, value any) {
-	for _, v := range texts(value) {
+	for _, v := range Texts(value) {
 		c, unknown := Capability(v), r.unknown(v)
 		setting := fmt.Sprintf("%s = [%q]", name, v)
 		r.take(Take{Kind: Capabilities, Setting: setting, Needs: c, Uncertain: unknown})
@@ -177,7 +179,7 @@ func capabilities(r *reading, name string, value any) {
 }
 
 func securityOptions(r *reading, name string, value any) {
-	for _, option := range texts(value) {
+	for _, option := range Texts(value) {
 		key, v, _ := strings.Cut(strings.Replace(option, ":", "=", 1), "=")
 		take := Take{Kind: Protection, Setting: name + " " + option, Needs: Privileged, Uncertain: r.unknown(option)}
 		switch {
@@ -214,7 +216,7 @@ func devices(r *reading, name string, value any) {
 
 // volumes reads texts of the form "source:target[:options]".
 func volumes(r *reading, _ string, value any) {
-	for _, volume := range texts(value) {
+	for _, volume := range Texts(value) {
 		parts := strings.Split(volume, ":")
 		if len(parts) > 1 || r.unknown(volume) {
 			r.bind(parts[0])
@@ -234,7 +236,7 @@ func mounts(r *reading, _ string, value any) {
 		}
 		for _, o := range items(block["bind_options"]) {
 			options, _ := asBlock(o)
-			r.propagate(source, texts(options["propagation"]))
+			r.propagate(source, Texts(options["propagation"]))
 		}
 	}
 }
@@ -287,17 +289,7 @@ func IsPriorityLimit(name string) bool {
 }
 
 func ulimits(r *reading, name string, value any) {
-	var limits []string
-	for _, item := range items(value) {
-		block, _ := asBlock(item)
-		for limit := range block {
-			if IsPriorityLimit(limit) {
-				limits = append(limits, limit)
-			}
-		}
-	}
-	slices.Sort(limits)
-	for _, limit := range limits {
+	for _, limit := range seq.Select(Keys(value), IsPriorityLimit) {
 		r.take(Take{Kind: Priority, Setting: name + " " + limit, Needs: Privileged, Optional: true, Exempt: true})
 	}
 }

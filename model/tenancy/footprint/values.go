@@ -2,6 +2,8 @@ package footprint
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/steppe-project/steppe/internal/seq"
@@ -31,8 +33,19 @@ func text(value any) string {
 	return fmt.Sprint(value)
 }
 
-func texts(value any) []string {
+// Texts reads a setting that is a list of texts, or a single one.
+func Texts(value any) []string {
 	return seq.Map(items(value), text)
+}
+
+// Keys returns the sorted keys of a setting that is a map, or a list of blocks.
+func Keys(value any) (keys []string) {
+	for _, item := range items(value) {
+		block, _ := asBlock(item)
+		keys = slices.AppendSeq(keys, maps.Keys(block))
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // items returns the elements of a list. A single value counts as a list of one.

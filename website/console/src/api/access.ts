@@ -4,9 +4,19 @@ export interface Namespace {
   Name: string;
   Description: string;
   Quota: string;
+  Meta?: Record<string, string> | null;
+  Capabilities?: {
+    RouteHosts?: string[];
+    OutsideBackends?: string[];
+    Registries?: string[];
+    NFSExports?: string[];
+    NoRoot?: boolean;
+  } | null;
 }
 
-export type Amounts = Record<'CPU' | 'Cores' | 'MemoryMB' | 'MemoryMaxMB' | 'DiskMB' | 'Count', number | undefined>;
+type Reserved = 'CPU' | 'Cores' | 'MemoryMB' | 'MemoryMaxMB' | 'DiskMB' | 'Count';
+type Stored = 'Objects' | 'Variables' | 'Volumes' | 'VolumeSizeMB' | 'StateMB';
+export type Amounts = Record<Reserved | Stored, number | undefined>;
 
 export interface Limit {
   Region: string;

@@ -26,6 +26,20 @@
   const jobsIn = ({ Name }: Namespace) =>
     session.may(Name, 'read-job') ? jobs.data?.filter((job) => job.Namespace === Name).length : undefined;
 
+  function rulesOf({ Capabilities: rules, Meta }: Namespace): string {
+    const level = Meta?.['pod-security.kubernetes.io/enforce'];
+    const list = (label: string, names?: string[]) => names && `${label}: ${names.join(', ')}`;
+    const parts = [
+      level && `Pod Security: ${level}`,
+      rules?.NoRoot && 'no root',
+      list('hosts', rules?.RouteHosts),
+      list('registries', rules?.Registries),
+      list('backends', rules?.OutsideBackends),
+      list('NFS', rules?.NFSExports),
+    ];
+    return parts.filter(Boolean).join('; ');
+  }
+
   async function create(): Promise<string> {
     const Name = form.Name.trim();
     // The same request would replace the settings of a namespace that exists.
@@ -103,6 +117,7 @@
             wide: true,
             hidden: !all.some((each) => each.Quota),
           },
+          { title: 'Rules', value: rulesOf, muted: true, wide: true, hidden: !all.some(rulesOf) },
           { title: 'Applications', value: jobsIn, width: 116, right: true },
           { title: 'Actions', cell: buttons, width: 60, right: true, untitled: true, hidden: !session.management },
         ]}

@@ -26,6 +26,11 @@
     ['MemoryMaxMB', 'Memory at most', megabytes],
     ['DiskMB', 'Disk', megabytes],
     ['Count', 'Instances', number],
+    ['Objects', 'Kubernetes objects', number],
+    ['Variables', 'Variables', number],
+    ['Volumes', 'Volumes', number],
+    ['VolumeSizeMB', 'Size of volumes', megabytes],
+    ['StateMB', 'Stored on servers', megabytes],
   ];
 
   async function load(address: string, signal: AbortSignal): Promise<Row[]> {
@@ -47,7 +52,7 @@
   const rows = $derived(narrowed(all, [], (quota) => [quota.Name, quota.Description, ...quota.namespaces]));
 </script>
 
-<Page title="Quotas" lead="Limits on what the applications of a namespace may reserve.">
+<Page title="Quotas" lead="Limits on what the applications of a namespace may reserve and store.">
   {#if allowed}
     {#if all.length > 0}<FilterBar
         search="Search by name or namespace"

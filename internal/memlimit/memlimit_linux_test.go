@@ -1,4 +1,4 @@
-package ingress
+package memlimit
 
 import (
 	"errors"

@@ -1,0 +1,129 @@
+package agent
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/steppe-project/steppe/api/convert/kubernetes"
+	"github.com/steppe-project/steppe/api/jobspec"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/model"
+)
+
+func TestPodSecurityAppliesToWhatIsSubmitted(t *testing.T) {
+	f := startFront(t)
+	label := func(status int, mode, level string) string {
+		body := fmt.Sprintf(`{"metadata":{"labels":{"pod-security.kubernetes.io/%s":%q}}}`, mode, level)
+		return f.do(status, "MERGE /api/v1/namespaces/default", body).warnings
+	}
+	label(422, "enforce", "restricetd")
+	label(200, "warn", "restricted")
+	f.mentions(f.do(201, "POST "+deploymentsPath, deployment("old", "", "")).warnings, "may start as root")
+	f.mentions(label(200, "enforce", "restricted"), "runs on against a rule")
+
+	f.mentions(f.do(422, "POST "+deploymentsPath, deployment("new", "", "")).at("message"), "may start as root", "cap_drop", "no-new-privileges")
+	f.mentions(f.want(500, rootSecret, "PUT /v1/jobs", "{"+jobJSON("default", "plain", "")+"}"), "use a container")
+	f.do(200, "MERGE "+deploymentsPath+"/old/scale", `{"spec":{"replicas":3}}`)
+	f.do(200, "MERGE "+deploymentsPath+"/old", `{"spec":{"replicas":4}}`)
+	f.do(201, "POST "+inDefault+"services", strings.ReplaceAll(webService, `"web"`, `"old"`))
+	f.do(422, "APPLY "+deploymentsPath+"/old?fieldManager=test&force=true", deployment("old", `,"args":["x"]`, ""))
+
+	f.do(201, "POST "+inDefault+"configmaps", kubeObject("v1", "ConfigMap", `"name":"conf"`, `,"data":{"a":"1"}`))
+	f.do(201, "POST "+deploymentsPath, deployment("new",
+		`,"securityContext":{"runAsNonRoot":true,"allowPrivilegeEscalation":false,"capabilities":{"drop":["ALL"]}},
+		"readinessProbe":{"tcpSocket":{"port":80}},
+		"volumeMounts":[{"name":"c","mountPath":"/c"},{"name":"e","mountPath":"/e"},{"name":"m","mountPath":"/m"}]`,
+		`,"automountServiceAccountToken":true,
+		"volumes":[{"name":"c","configMap":{"name":"conf"}},{"name":"e","emptyDir":{}},{"name":"m","emptyDir":{"medium":"Memory"}}]`))
+}
+
+func TestOlderWorkloadGetsNoRootCheckUnasked(t *testing.T) {
+	f := startFront(t)
+	f.do(201, "POST "+deploymentsPath, deployment("web", `,"tty":true,"securityContext":{"runAsNonRoot":true}`, ""))
+	source := kubernetes.WithoutRootCheck([]byte(f.srv.store.Snapshot().Submission("default", "web", 0).Text.Source))
+	older := must(jobspec.Parse("web.hcl", source, jobspec.Options{})).Job
+	older.Canonicalize()
+	must(f.srv.host.Propose(t.Context(), must(fsm.NewCommand(&fsm.RegisterJob{Job: older, Submission: &model.JobSubmission{Source: string(source)}}))))
+
+	f.do(201, "POST "+inDefault+"services", webService)
+	if got := f.job("web").TaskGroups[0].Tasks[0].Config["run_as_non_root"]; got != nil {
+		t.Errorf("after a new Service, run_as_non_root = %v, want it unset", got)
+	}
+}
+
+func TestHostsAreReserved(t *testing.T) {
+	f := startFront(t)
+	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"pay","Capabilities":{"RouteHosts":["pay.example.com"]}}`)
+	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"rest","Capabilities":{"RouteHosts":["*.example.com"]}}`)
+	route := func(host string) string { return fmt.Sprintf(`"Routes":[{"Hosts":[%q]}]`, host) }
+	for _, c := range []struct {
+		namespace, service string
+		status             int
+		words              string
+	}{
+		{"default", route("pay.example.com"), 400, "reserved for another namespace"},
+		{"default", `"Tags":["urlprefix-pay.example.com/"]`, 500, "reserved for another namespace"},
+		{"rest", route("PAY.example.com"), 400, "pay.example.com"},
+		{"rest", route("*.example.com"), 400, "reserved for another namespace"},
+		{"rest", route("*"), 400, "not in route_hosts"},
+		{"rest", `"Tags":["urlprefix-example.org/"]`, 500, "not in route_hosts"},
+		{"rest", route("a.b.example.com"), 200, ""},
+		{"pay", route("pay.example.com"), 200, ""},
+		{"default", route("example.org"), 200, ""},
+	} {
+		group := `"Networks":[{"DynamicPorts":[{"Label":"http"}]}],"Services":[{"Name":"web","PortLabel":"http",` + c.service + `}],`
+		f.mentions(f.want(c.status, rootSecret, "PUT /v1/jobs?namespace="+c.namespace, "{"+jobJSON(c.namespace, "web", group)+"}"), c.words)
+	}
+}
+
+func TestQuotaCountsStoredThings(t *testing.T) {
+	f := startFront(t)
+	f.want(200, rootSecret, "PUT /v1/quota", `{"Name":"q","Limits":[{"RegionLimit":{"Objects":1,"Variables":2,"Volumes":1,"VolumeSizeMB":500}}]}`)
+	f.want(200, rootSecret, "PUT /v1/namespace", `{"Name":"default","Quota":"q"}`)
+	configMap := func(name string) string {
+		return kubeObject("v1", "ConfigMap", `"name":"`+name+`"`, `,"data":{"a":"1"}`)
+	}
+	f.do(201, "POST "+inDefault+"configmaps", configMap("first"))
+	f.mentions(f.do(422, "POST "+inDefault+"configmaps?dryRun=All", configMap("second")).at("message"), "allows objects = 1")
+	f.do(200, "MERGE "+inDefault+"configmaps/first", `{"data":{"a":"2"}}`)
+
+	const items = `{"Items":{"k":"v"}}`
+	f.want(200, rootSecret, "PUT /v1/var/a", items)
+	f.mentions(f.want(400, rootSecret, "PUT /v1/var/b", items), "allows variables = 2")
+	f.do(200, "DELETE "+inDefault+"configmaps/first", "")
+	var racers sync.WaitGroup // for the last place; the usage below shows that one gets it
+	for i := range 8 {
+		racers.Go(func() { f.open(rootSecret, fmt.Sprint("PUT /v1/var/b", i), items).Body.Close() })
+	}
+	racers.Wait()
+
+	withVolume := func(mb int) string {
+		return "{" + jobJSON("default", "db", fmt.Sprintf(`"Volumes":{"v":{"Type":"host","Source":"data","Create":true,"PerAlloc":true,"SizeMB":%d}},`, mb)) + "}"
+	}
+	f.mentions(f.want(500, rootSecret, "PUT /v1/jobs", withVolume(0)), "needs a size")
+	f.mentions(f.want(500, rootSecret, "PUT /v1/jobs", withVolume(600)), "allows volume_size = 500")
+	f.want(200, rootSecret, "PUT /v1/jobs", withVolume(200))
+	f.mentions(f.want(409, rootSecret, "PUT /v1/job/db/scale", `{"Count":2,"Target":{"Group":"g"}}`), "allows volumes = 1")
+	f.mentions(f.want(200, rootSecret, "GET /v1/quota/usage/q", ""), `"Variables":2,"Volumes":1,"VolumeSizeMB":200`)
+}
+
+func TestReadsOfSecretsAreAudited(t *testing.T) {
+	f := startFront(t)
+	f.do(201, "POST "+inDefault+"secrets", kubeObject("v1", "Secret", `"name":"db"`, `,"stringData":{"k":"v"}`))
+	reader := f.token("reader", `namespace "default" { capabilities = ["read-job"] }`).SecretID
+	for secret, status := range map[string]int{rootSecret: 200, reader: 403} {
+		f.want(status, secret, "GET /v1/var/secrets/db", "")
+		front{f.guarded, secret}.do(status, "GET "+inDefault+"secrets/db", "")
+	}
+	for _, line := range []string{
+		`"Variables.Read","namespace":"default","object":"ID=secrets/db","result":"ok"`,
+		`"Variables.Read","namespace":"default","object":"ID=secrets/db","result":"denied"`,
+		`"Kubernetes.GET","namespace":"default","object":"Noun=secrets Name=db","result":"ok"`,
+		`"Kubernetes.GET","namespace":"default","object":"Noun=secrets Name=db","result":"denied"`,
+	} {
+		f.until("the audit log has "+line, func() bool { return strings.Contains(string(must(os.ReadFile(f.audit.File.Path))), line) })
+	}
+}

@@ -1,0 +1,49 @@
+package admit
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+func TestFullNamespaceLeavesRoomForOthers(t *testing.T) {
+	s := bounded(tenancy.Namespace{})
+	s.Store.Limits.Bytes = 3 << 20
+	run := func(namespace, id, refusal string) {
+		t.Helper()
+		job := jobWith("exec", "args", []any{strings.Repeat("x", 1<<20)})
+		job.Namespace = namespace
+		job.ID = id
+		s.Must(&fsm.UpsertNamespace{Namespace: &tenancy.Namespace{Name: namespace}})
+		_, err := msg.JobRegister.Call(t.Context(), s.call, &msg.JobRegisterRequest{Job: job})
+		if (err == nil) != (refusal == "") || !strings.Contains(fmt.Sprint(err), refusal) {
+			t.Errorf("job %s/%s: got %v, want %q", namespace, id, err, refusal)
+		}
+	}
+	run("a", "first", "")
+	run("a", "second", "the limit for one namespace is 1 MB")
+	run("a", "first", "") // unchanged
+	run("b", "first", "")
+	run("c", "first", "")
+	run("d", "first", "the cluster has reached its limit of 3 MB")
+	s.Must(&fsm.DeregisterJob{Namespace: "a", ID: "first", Purge: true})
+	run("d", "first", "")
+
+	var saved bytes.Buffer
+	restored := state.New()
+	if _, err := s.Store.Snapshot().WriteTo(&saved); err != nil {
+		t.Fatal(err)
+	}
+	if err := restored.Restore(&saved); err != nil {
+		t.Fatal(err)
+	}
+	if got, want := restored.Snapshot().StoredBytes(), s.Store.Snapshot().StoredBytes(); got != want {
+		t.Errorf("bytes after a restore = %d, want %d", got, want)
+	}
+}

@@ -1,0 +1,116 @@
+package admit
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/server/control"
+	"github.com/steppe-project/steppe/agent/server/csi"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
+	"github.com/steppe-project/steppe/model/routing/tags"
+	"github.com/steppe-project/steppe/model/tenancy"
+	"github.com/steppe-project/steppe/sched/reconcile"
+)
+
+// maxViolations bounds how many broken rules an answer names.
+const maxViolations = 10
+
+// checkRules refuses a job that breaks a rule of its namespace, or takes a host or an NFS export of another one. job may be nil.
+func checkRules(ctx context.Context, snap *state.Snapshot, job *model.Job) error {
+	if job == nil || snap.Namespace(job.Namespace) == nil {
+		return nil
+	}
+	ns := snap.Namespace(job.Namespace)
+	if list := violations(snap, ns, job); len(list) > 0 && !inherits(snap, ns, job, list) {
+		return model.Errorf(model.CodeInvalid, "namespace %q refuses job %q: %s", ns.Name, job.ID, strings.Join(firstViolations(list), "; "))
+	}
+	for _, g := range job.TaskGroups {
+		for _, v := range g.VolumeRequests() {
+			if v.NFS == "" || ns.ExportViolation(v.NFS) != "" {
+				continue
+			}
+			if err := csi.CheckExport(rpc.PrincipalOf(ctx), snap, ns, v.NFS); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func violations(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job) []string {
+	return append(ns.Violations(job), hostViolations(snap, ns, job)...)
+}
+
+// inherits reports whether a job has only the violations and the tasks of its stored version. So a new rule keeps nobody
+// from starting or scaling a job, or from changing its Services.
+func inherits(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job, list []string) bool {
+	now := snap.Job(job.Namespace, job.ID)
+	if now == nil || slices.ContainsFunc(job.TaskGroups, func(g *model.TaskGroup) bool { return reconcile.Changed(now, job, g.Name) }) {
+		return false
+	}
+	known := violations(snap, ns, now)
+	slices.Sort(known)
+	return !slices.ContainsFunc(list, func(text string) bool {
+		_, found := slices.BinarySearch(known, text)
+		return !found
+	})
+}
+
+func firstViolations(list []string) []string {
+	if len(list) <= maxViolations {
+		return list
+	}
+	return append(list[:maxViolations], fmt.Sprintf("and %d more", len(list)-maxViolations))
+}
+
+// hostViolations adds what a namespace cannot judge alone: the hosts in tags, and those that others have reserved.
+// Tags count even while the ingress ignores them, because that can change.
+func hostViolations(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job) (list []string) {
+	entries := routing.Blocks(job)
+	if len(entries) == 0 && !tags.Uses(job) {
+		return nil
+	}
+	owners := slices.Collect(seq.Filter(snap.Namespaces(state.Range{}), func(n *tenancy.Namespace) bool {
+		return n.Capabilities != nil && len(n.Capabilities.RouteHosts) > 0
+	}))
+	if len(owners) > 0 && tags.Uses(job) {
+		tagged, _ := tags.Entries(job, control.Middlewares(snap, job.Namespace))
+		entries = append(entries, tagged...)
+	}
+	for _, e := range entries {
+		own := ns.Reservation(e.Host)
+		switch violation := ns.HostViolation(e.Host); {
+		case e.Host == "", violation != "" && e.Origin == "":
+		case violation != "":
+			list = append(list, fmt.Sprintf("service %q: %s", e.Service, violation))
+		case slices.ContainsFunc(owners, func(n *tenancy.Namespace) bool { return n.Reservation(e.Host) > own }):
+			list = append(list, fmt.Sprintf("service %q: %s is reserved for another namespace: choose another host, or ask an operator", e.Service, e.Host))
+		}
+	}
+	return slices.Compact(list)
+}
+
+// ruleWarnings names the rules that a stored job breaks.
+func ruleWarnings(snap *state.Snapshot, job *model.Job) []string {
+	ns := snap.Namespace(job.Namespace)
+	if ns == nil {
+		return nil
+	}
+	return firstViolations(append(ns.Warnings(job), hostViolations(snap, ns, job)...))
+}
+
+// storedViolations names, for a namespace's new rules, one violation of each job that it has.
+func storedViolations(snap *state.Snapshot, ns *tenancy.Namespace) (list []string) {
+	for job := range snap.JobsIn(ns.Name) {
+		if job.ParentID == "" && len(ns.Violations(job)) > 0 {
+			list = append(list, ns.Warnings(job)[0])
+		}
+	}
+	return firstViolations(list)
+}

@@ -1,0 +1,100 @@
+package csi
+
+import (
+	"context"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// maxSnapshotPages bounds the search for a snapshot in a plugin's list.
+const maxSnapshotPages = 100
+
+// holdings has the external IDs of a plugin's volumes, divided by whether a caller has them.
+type holdings struct{ own, foreign []string }
+
+// holdingsOf counts as the caller's own the volumes of the request's namespace, and of those where it may write volumes.
+func holdingsOf(who *acl.Principal, snap *state.Snapshot, namespace, pluginID string) (h holdings) {
+	for v := range snap.CSIVolumes(state.Range{}) {
+		switch {
+		case v.PluginID != pluginID || v.ExternalID == "":
+		case v.Namespace == namespace || who.May(acl.Namespace, v.Namespace, acl.CSIWriteVolume):
+			h.own = append(h.own, v.ExternalID)
+		default:
+			h.foreign = append(h.foreign, v.ExternalID)
+		}
+	}
+	return h
+}
+
+// mayCopy reports whether the caller may have the data of a volume. In a plugin that teams share, an unknown ID may be
+// another spelling of a foreign volume, or one that was deregistered.
+func (h holdings) mayCopy(externalID string) bool {
+	return len(h.foreign) == 0 || slices.Contains(h.own, externalID)
+}
+
+// CheckExport refuses an NFS export that a namespace's rule does not list. Without a rule, it refuses one that overlaps
+// the export of another team. Only their paths are compared, because a server has many names.
+func CheckExport(who *acl.Principal, snap *state.Snapshot, ns *tenancy.Namespace, source string) error {
+	if violation := ns.ExportViolation(source); violation != "" {
+		return model.Errorf(model.CodeInvalid, "namespace %q refuses the volume: %s", ns.Name, violation)
+	}
+	h := holdingsOf(who, snap, ns.Name, model.NFSPlugin)
+	if ns.Capabilities != nil && len(ns.Capabilities.NFSExports) > 0 || h.mayCopy(source) {
+		return nil
+	}
+	_, dir, _ := model.ParseNFS(source)
+	for _, other := range h.foreign {
+		if _, taken, _ := model.ParseNFS(other); tenancy.Below(dir, taken) || tenancy.Below(taken, dir) {
+			return model.Errorf(model.CodeDenied, "Permission denied: the path of %s overlaps an NFS volume of another namespace. "+
+				"An operator can make the volume, or list the export in nfs_exports of namespace %q", source, ns.Name)
+		}
+	}
+	return nil
+}
+
+// checkSource refuses a new volume that would have the data of another team.
+func (h *Handlers) checkSource(ctx context.Context, snap *state.Snapshot, v *model.CSIVolume) error {
+	who := rpc.PrincipalOf(ctx)
+	if v.PluginID == model.NFSPlugin {
+		return CheckExport(who, snap, snap.Namespace(v.Namespace), v.ExternalID)
+	}
+	source := snap.CSIVolume(v.Namespace, v.CloneID)
+	named := source != nil && source.PluginID == v.PluginID
+	if v.CloneID != "" && !named && !holdingsOf(who, snap, v.Namespace, v.PluginID).mayCopy(v.CloneID) {
+		return model.Errorf(model.CodeDenied, "Permission denied: clone_id %q is no volume of namespace %q, and other namespaces use plugin %s too. "+
+			"Name one of your volumes, or ask an operator", v.CloneID, v.Namespace, v.PluginID)
+	}
+	if v.SnapshotID == "" {
+		return nil
+	}
+	return h.checkSnapshot(ctx, snap, v.Namespace, &model.CSISnapshot{ID: v.SnapshotID, PluginID: v.PluginID, Secrets: v.Secrets})
+}
+
+// checkSnapshot refuses a snapshot of a plugin that teams share, unless the plugin lists it for one of the caller's volumes.
+func (h *Handlers) checkSnapshot(ctx context.Context, snap *state.Snapshot, namespace string, s *model.CSISnapshot) error {
+	if len(holdingsOf(rpc.PrincipalOf(ctx), snap, namespace, s.PluginID).foreign) == 0 {
+		return nil
+	}
+	q := &msg.CSIExternalQuery{PluginID: s.PluginID, Secrets: s.Secrets}
+	q.Namespace = namespace
+	for range maxSnapshotPages {
+		page, err := h.listSnapshots(ctx, q)
+		if err != nil {
+			return model.Errorf(model.CodeOf(err), "the owner of snapshot %q cannot be checked, so only an operator can use it: %w", s.ID, err)
+		}
+		if slices.ContainsFunc(page.Snapshots, func(listed *model.CSISnapshot) bool { return listed.ID == s.ID }) {
+			return nil
+		}
+		if q.NextToken = page.NextToken; q.NextToken == "" {
+			break
+		}
+	}
+	return model.Errorf(model.CodeDenied, "Permission denied: %q is no snapshot of a volume of namespace %q, and other namespaces use plugin %s too. "+
+		"Check steppe volume snapshot list, or ask an operator", s.ID, namespace, s.PluginID)
+}

@@ -1,0 +1,137 @@
+package proposal
+
+import (
+	"context"
+	"slices"
+
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// namespaceShare divides the cluster's limit into that of one namespace, so that one team cannot use it up.
+const namespaceShare = 3
+
+// growing returns the namespaces in which a command may store more for a user. bytes is false for the commands that
+// must work in a full namespace, and whose growth the limit on a job's versions bounds.
+func growing(body fsm.Body) (namespaces []string, bytes bool) {
+	switch c := body.(type) {
+	case *fsm.ScaleJob:
+		return []string{c.Namespace}, false
+	case *fsm.RevertJob:
+		return []string{c.Namespace}, false
+	case *fsm.RegisterJob:
+		return []string{c.Job.Namespace}, true
+	case *fsm.DispatchJob:
+		return []string{c.Namespace}, true
+	case *fsm.PutVariable:
+		return []string{c.Namespace}, true
+	case *fsm.AcquireLock:
+		return []string{c.Put.Namespace}, true
+	case *fsm.PutVolume:
+		return []string{c.Volume.Namespace}, true
+	case *fsm.PutCSIVolume:
+		return []string{c.Volume.Namespace}, true
+	case *fsm.PutNetworkPolicy:
+		return []string{c.Policy.Namespace}, true
+	case *fsm.Undelete:
+		return []string{c.Item.Namespace}, true
+	}
+	return nil, true
+}
+
+// storageQuota returns the quota of a namespace if it limits what is stored, or nil.
+func (w Writer) storageQuota(snap *state.Snapshot, namespace string) *tenancy.Quota {
+	if ns := snap.Namespace(namespace); ns != nil && ns.Quota != "" {
+		if quota := snap.Quota(ns.Quota); quota != nil && quota.Limit(w.Store.Limits.Region).LimitsStored() {
+			return quota
+		}
+	}
+	return nil
+}
+
+// fullness returns the refusal for a namespace that may store no more bytes, or nil.
+func (w Writer) fullness(snap *state.Snapshot, namespace string) error {
+	const remedy = "delete what is not needed, or give the servers more memory or a higher state_limit_mb"
+	switch limit, own := w.Store.Limits.Bytes, snap.Stored(namespace); {
+	case limit == 0:
+	case own.Bytes >= limit/namespaceShare:
+		return model.Errorf(model.CodeConflict, "namespace %q stores %d MB of jobs, variables and objects, and the limit for one namespace is %d MB: %s",
+			namespace, own.MB(), limit/namespaceShare>>20, remedy)
+	case snap.StoredBytes() >= limit:
+		return model.Errorf(model.CodeConflict, "the cluster has reached its limit of %d MB of jobs, variables and objects: %s", limit>>20, remedy)
+	}
+	return nil
+}
+
+// quotaTurns lets one write at a time use the room of a quota. A fork has turns of its own.
+var quotaTurns keylock.Set[quotaOfStore]
+
+type quotaOfStore struct {
+	store *state.Store
+	name  string
+}
+
+// holdRoom is CheckRoom, and makes other writes under the same quota wait until release is called.
+func (w Writer) holdRoom(ctx context.Context, body fsm.Body) (release func(), err error) {
+	release = func() {}
+	if namespaces, _ := growing(body); len(namespaces) > 0 {
+		if quota := w.storageQuota(w.Store.Snapshot(), namespaces[0]); quota != nil {
+			if release, err = quotaTurns.Lock(ctx, quotaOfStore{w.Store, quota.Name}); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if err := w.CheckRoom(body); err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
+}
+
+// CheckRoom refuses a command that would store more than a quota or the servers' memory allows. A write that stores no
+// more than before always passes. Propose calls it, except for volumes, whose handlers ask before they make one.
+// For WriteObjects, the caller names the namespaces.
+func (w Writer) CheckRoom(body fsm.Body, namespaces ...string) error {
+	before := w.Store.Snapshot()
+	own, countsBytes := growing(body)
+	namespaces = slices.Concat(namespaces, own)
+	slices.Sort(namespaces)
+	var after *state.Snapshot
+	for _, namespace := range slices.Compact(namespaces) {
+		quota, full := w.storageQuota(before, namespace), w.fullness(before, namespace)
+		if quota == nil && full == nil {
+			continue
+		}
+		if after == nil {
+			after = w.rehearse(before, body)
+		}
+		if full != nil && countsBytes && after.Stored(namespace).Bytes > before.Stored(namespace).Bytes {
+			return full
+		}
+		if quota == nil {
+			continue
+		}
+		was, is := fsm.StoredUnder(before, quota.Name), fsm.StoredUnder(after, quota.Name)
+		if !countsBytes {
+			is.Bytes = was.Bytes
+		}
+		if err := quota.CheckStored(w.Store.Limits.Region, was, is); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rehearse returns the state after a command. One that fails changes nothing, and fails again when it is proposed.
+func (w Writer) rehearse(snap *state.Snapshot, body fsm.Body) *state.Snapshot {
+	cmd, err := fsm.NewCommand(body)
+	if err != nil {
+		return snap
+	}
+	fork := w.Store.Fork(snap)
+	fsm.NewAt(fork, fork.MaxLevel()).Apply(fsm.Entry{Index: snap.Index() + 1, Commands: []fsm.Command{cmd}})
+	return fork.Snapshot()
+}

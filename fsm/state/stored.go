@@ -1,0 +1,109 @@
+package state
+
+import (
+	"strings"
+
+	"github.com/steppe-project/steppe/fsm/state/tree"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/kube"
+	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// Limits are one server's bounds on what users store. The leader checks them before it proposes, also on forks.
+type Limits struct {
+	// Region selects the limits of quotas.
+	Region string
+	// Bytes bounds StoredBytes; 0 is no bound.
+	Bytes int
+}
+
+// storedSums are running totals of what users store. Their bytes depend on the binary's version, so they are neither
+// hashed nor saved, and apply must not read them.
+type storedSums struct {
+	namespaces tree.Tree[storedIn]
+	bytes      int
+}
+
+type storedIn struct {
+	namespace string
+	tenancy.Stored
+}
+
+var storedIndex = index[storedIn]{order: func(a, b *storedIn) int { return strings.Compare(a.namespace, b.namespace) }}
+
+// Stored returns what a namespace keeps. Objects of the whole cluster count for the namespace "".
+func (s *Snapshot) Stored(namespace string) tenancy.Stored {
+	if row := s.stored.namespaces.Row(&storedIn{namespace: namespace}, storedIndex.by()); row != nil {
+		return row.Stored
+	}
+	return tenancy.Stored{}
+}
+
+// StoredBytes is the sum of the Bytes of all namespaces.
+func (s *Snapshot) StoredBytes() int { return s.stored.bytes }
+
+// countStored is the hook of the tables whose rows count.
+func countStored[T any](x *Txn, before, after *T) {
+	if before != nil {
+		x.addStored(weigh(before), -1)
+	}
+	if after != nil {
+		x.addStored(weigh(after), 1)
+	}
+}
+
+func (x *Txn) addStored(row storedIn, by int) {
+	sum := &storedIn{row.namespace, x.Stored(row.namespace)}
+	sum.Add(row.Stored, by)
+	x.stored.bytes += by * row.Bytes
+	if sum.Stored == (tenancy.Stored{}) {
+		x.stored.namespaces.Remove(sum, storedIndex.by(), x.epoch)
+	} else {
+		x.stored.namespaces.Put(sum, storedIndex.by(), x.epoch)
+	}
+}
+
+func weigh(row any) storedIn {
+	switch r := row.(type) {
+	case *kube.Object:
+		return storedIn{r.Key.Namespace, tenancy.Stored{Bytes: r.Msgsize(), Objects: 1}}
+	case *model.SealedVariable:
+		return storedIn{r.Namespace, tenancy.Stored{Bytes: r.Msgsize(), Variables: 1}}
+	case *model.HostVolume:
+		return storedIn{r.Namespace, tenancy.StoredVolume(r.Msgsize(), r.SizeMB, false)}
+	case *model.CSIVolume:
+		size := max(r.Capacity, r.RequestedCapacityMin, r.RequestedCapacityMax)
+		return storedIn{r.Namespace, tenancy.StoredVolume(r.Msgsize(), int(size>>20), r.PluginID == model.NFSPlugin)}
+	case *policy.Policy:
+		return storedIn{r.Namespace, tenancy.Stored{Bytes: r.Msgsize()}}
+	case *Submission:
+		return storedIn{r.Namespace, tenancy.Stored{Bytes: r.Msgsize()}}
+	}
+	job := row.(*model.Job)
+	bytes := job.Msgsize()
+	for _, g := range job.TaskGroups {
+		for _, t := range g.Tasks {
+			bytes += valueBytes(t.Config) // Msgsize does not look into its lists
+		}
+	}
+	return storedIn{job.Namespace, tenancy.Stored{Bytes: bytes}}
+}
+
+// valueBytes estimates the memory of a decoded value.
+func valueBytes(value any) int {
+	bytes := 32
+	switch v := value.(type) {
+	case string:
+		bytes += len(v)
+	case []any:
+		for _, item := range v {
+			bytes += valueBytes(item)
+		}
+	case map[string]any:
+		for key, item := range v {
+			bytes += len(key) + valueBytes(item)
+		}
+	}
+	return bytes
+}

@@ -1,0 +1,46 @@
+package fsm
+
+import (
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+// StoredUnder returns what the namespaces of a quota keep. It includes the volumes that their jobs will make on first
+// use, so that no admitted job waits for quota later.
+func StoredUnder(s *state.Snapshot, quota string) (sum tenancy.Stored) {
+	for ns := range s.Namespaces(state.Range{}) {
+		if ns.Quota != quota {
+			continue
+		}
+		sum.Add(s.Stored(ns.Name), 1)
+		planned := map[string]*model.VolumeRequest{}
+		for job := range s.JobsIn(ns.Name) {
+			if !job.Stop && job.Status != model.JobStatusDead {
+				addPlannedVolumes(s, job, planned)
+			}
+		}
+		for _, r := range planned {
+			sum.Add(tenancy.StoredVolume(0, r.SizeMB, r.NFS != ""), 1)
+		}
+	}
+	return sum
+}
+
+// addPlannedVolumes adds, by their names, the volumes that a job would make.
+func addPlannedVolumes(s *state.Snapshot, job *model.Job, planned map[string]*model.VolumeRequest) {
+	for _, g := range job.TaskGroups {
+		count := g.Count
+		if g.Autoscaled() {
+			count = int(g.Scaling.Max)
+		}
+		for _, r := range g.VolumeRequests() {
+			for i := 0; r.Create && i < count && (i == 0 || r.PerAlloc); i++ {
+				name := r.SourceFor(i)
+				if len(s.VolumesNamed(job.Namespace, name)) == 0 && s.CSIVolume(job.Namespace, name) == nil && len(s.NodesOffering(name)) == 0 {
+					planned[name] = r
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,191 @@
+package tenancy
+
+import (
+	"fmt"
+	"net/netip"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+	"github.com/steppe-project/steppe/model/tenancy/footprint"
+)
+
+// nothing is the only entry of a list of allowed names that allows none. An empty list is no rule.
+const nothing = "none"
+
+// allowed reports whether a list is empty, or has an entry that matches.
+func allowed(list []string, matches func(entry string) bool) bool {
+	return len(list) == 0 || list[0] != nothing && slices.ContainsFunc(list, matches)
+}
+
+// coversHost reports whether a name or a pattern such as *.example.com, which reaches to any depth, includes a host.
+func coversHost(pattern, host string) bool {
+	pattern = strings.ToLower(pattern)
+	host = strings.ToLower(strings.TrimSuffix(host, "."))
+	suffix, wildcard := strings.CutPrefix(pattern, "*")
+	return pattern == host || wildcard && strings.HasSuffix(host, suffix)
+}
+
+// rules returns the namespace's capabilities, which are empty if it has none.
+func (n *Namespace) rules() Capabilities {
+	if n.Capabilities == nil {
+		return Capabilities{}
+	}
+	return *n.Capabilities
+}
+
+// HostViolation says why the namespace's routes may not have a host, or returns "".
+func (n *Namespace) HostViolation(host string) string {
+	list := n.rules().RouteHosts
+	if allowed(list, func(pattern string) bool { return coversHost(pattern, host) }) {
+		return ""
+	}
+	return fmt.Sprintf("the host %s is not in route_hosts (%s)", host, strings.Join(list, ", "))
+}
+
+// Reservation says how closely the namespace's route_hosts name a host, or a name below a wildcard host. The host
+// belongs to the namespaces with the highest result, and to all if that is 0.
+func (n *Namespace) Reservation(host string) (labels int) {
+	for _, pattern := range n.rules().RouteHosts {
+		_, parent, _ := strings.Cut(pattern, ".")
+		if pattern != nothing && (coversHost(pattern, host) || strings.EqualFold("*."+parent, host)) {
+			labels = max(labels, strings.Count(pattern, ".")+1-strings.Count(pattern, "*"))
+		}
+	}
+	return labels
+}
+
+// backendViolation says why the ingress may not connect to a host or address for the namespace, or returns "".
+func (n *Namespace) backendViolation(host string) string {
+	list := n.rules().OutsideBackends
+	address, _ := netip.ParseAddr(host)
+	matches := func(entry string) bool {
+		if block, err := netip.ParsePrefix(entry); err == nil {
+			return block.Contains(address.Unmap())
+		}
+		return !strings.Contains(host, "${") && coversHost(entry, host)
+	}
+	if allowed(list, matches) {
+		return ""
+	}
+	return fmt.Sprintf("%s is not in outside_backends (%s)", host, strings.Join(list, ", "))
+}
+
+// outsideHosts returns the hosts outside of the job to which a service can lead the ingress. Its address counts even
+// without a route, because another job's route can name the service.
+func outsideHosts(s *model.Service) (hosts []string) {
+	if s.Address != "" {
+		hosts = append(hosts, s.Address)
+	}
+	var urls []string
+	for _, r := range s.Routes {
+		if r.ForwardAuth != nil {
+			urls = append(urls, r.ForwardAuth.URL)
+		}
+	}
+	for _, tag := range slices.Concat(s.Tags, s.CanaryTags) {
+		if key, value, _ := strings.Cut(tag, "="); strings.Contains(strings.ToLower(key), ".forwardauth.address") {
+			urls = append(urls, strings.TrimSpace(value))
+		}
+	}
+	for _, text := range urls {
+		if u, err := url.Parse(text); err != nil {
+			hosts = append(hosts, "an address for forward authentication that is no fixed URL")
+		} else if strings.ContainsAny(u.Hostname(), ".:") { // other names are services of the namespace
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	return hosts
+}
+
+// imageViolation says why a task may not have its image, or returns "".
+func (n *Namespace) imageViolation(t *model.Task) string {
+	list := n.rules().Registries
+	if len(list) == 0 || footprint.Driver(t.Driver) != footprint.Container {
+		return ""
+	}
+	if archive := t.Config["load"]; archive != nil && archive != "" {
+		return "it loads its image from an archive, and registries allows only " + strings.Join(list, ", ")
+	}
+	written, _ := t.Config["image"].(string)
+	name, _, _ := strings.Cut(written, "@")
+	if open := strings.IndexAny(name, "$%"); open >= 0 {
+		name = name[:open] // only the node knows the rest
+	} else {
+		name = images.Canonical(name)
+	}
+	matches := func(entry string) bool {
+		return strings.HasPrefix(name, entry+"/") || strings.Contains(entry, "/") && strings.HasPrefix(name, entry+":")
+	}
+	if allowed(list, matches) && !strings.Contains(written, "..") {
+		return ""
+	}
+	return fmt.Sprintf("the image %s is not from registries (%s)", written, strings.Join(list, ", "))
+}
+
+// ExportViolation says why the namespace may not mount an NFS export, or returns "".
+func (n *Namespace) ExportViolation(source string) string {
+	list := n.rules().NFSExports
+	server, dir, _ := model.ParseNFS(source)
+	matches := func(entry string) bool {
+		allowedServer, allowedDir, _ := model.ParseNFS(entry)
+		return strings.EqualFold(server, allowedServer) && Below(dir, allowedDir)
+	}
+	if allowed(list, matches) {
+		return ""
+	}
+	return fmt.Sprintf("%s is not in nfs_exports (%s)", source, strings.Join(list, ", "))
+}
+
+// Below reports whether an absolute path is a directory, or lies in it.
+func Below(name, dir string) bool {
+	return strings.HasPrefix(path.Clean(name)+"/", strings.TrimSuffix(path.Clean(dir), "/")+"/")
+}
+
+func isHostPattern(entry string) bool { return model.CheckHost(strings.ToLower(entry)) == nil }
+
+func isBackend(entry string) bool {
+	_, noRange := netip.ParsePrefix(entry)
+	_, noAddress := netip.ParseAddr(entry)
+	return noRange == nil || noAddress == nil || isHostPattern(entry)
+}
+
+func isRegistry(entry string) bool {
+	plain := model.PlainName(entry, MaxDescriptionBytes, "-_./:") && !strings.HasSuffix(entry, "/")
+	return plain && strings.HasPrefix(images.Canonical(entry+"/a/b"), entry+"/")
+}
+
+func isExport(entry string) bool {
+	_, _, err := model.ParseNFS(entry)
+	return err == nil
+}
+
+// maxAllowedNames bounds each list of hosts, backends, registries and exports.
+const maxAllowedNames = 1000
+
+func (n *Namespace) validateNames() error {
+	c := n.rules()
+	for _, rule := range []struct {
+		name, example string
+		list          []string
+		valid         func(string) bool
+	}{
+		{"route_hosts", "shop.example.com or *.example.com", c.RouteHosts, isHostPattern},
+		{"outside_backends", "auth.example.com or 192.168.1.0/24", c.OutsideBackends, isBackend},
+		{"registries", "registry.example.com or registry.example.com/team", c.Registries, isRegistry},
+		{"nfs_exports", "nas:/export/team", c.NFSExports, isExport},
+	} {
+		if len(rule.list) > maxAllowedNames {
+			return invalid("namespace %q: %s has %d entries; at most %d", n.Name, rule.name, len(rule.list), maxAllowedNames)
+		}
+		for _, entry := range rule.list {
+			if entry == nothing && len(rule.list) > 1 || entry != nothing && !rule.valid(entry) {
+				return invalid("namespace %q: %s has %.100q: write entries such as %s, or only %q", n.Name, rule.name, entry, rule.example, nothing)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package tenancy
+
+import "github.com/steppe-project/steppe/model"
+
+// Stored counts what a namespace keeps in the cluster, whether or not anything runs.
+type Stored struct {
+	// Bytes estimates the servers' memory for its job versions, variables, objects, policies and records of volumes.
+	Bytes                       int
+	Objects, Variables, Volumes int
+	// VolumeMB adds up the volumes' sizes. Unsized counts those that can grow without a limit.
+	VolumeMB, Unsized int
+}
+
+// Add adds o if by is 1, and subtracts it if by is -1.
+func (s *Stored) Add(o Stored, by int) {
+	s.Bytes += by * o.Bytes
+	s.Objects += by * o.Objects
+	s.Variables += by * o.Variables
+	s.Volumes += by * o.Volumes
+	s.VolumeMB += by * o.VolumeMB
+	s.Unsized += by * o.Unsized
+}
+
+// MB returns Bytes in whole megabytes, rounded up.
+func (s Stored) MB() int { return (s.Bytes + 1<<20 - 1) >> 20 }
+
+// StoredVolume returns what one volume counts for. The size of an NFS export is its server's matter.
+func StoredVolume(bytes, sizeMB int, nfs bool) Stored {
+	s := Stored{Bytes: bytes, Volumes: 1, VolumeMB: sizeMB}
+	if sizeMB == 0 && !nfs {
+		s.Unsized = 1
+	}
+	return s
+}
+
+// LimitsStored reports whether there is a limit on anything that Stored counts. r may be nil.
+func (r *Resources) LimitsStored() bool {
+	return r != nil && (r.Objects != 0 || r.Variables != 0 || r.Volumes != 0 || r.VolumeSizeMB != 0 || r.StateMB != 0)
+}
+
+// SetStored fills in the amounts that Stored counts.
+func (r *Resources) SetStored(s Stored) {
+	r.Objects = s.Objects
+	r.Variables = s.Variables
+	r.Volumes = s.Volumes
+	r.VolumeSizeMB = s.VolumeMB
+	r.StateMB = s.MB()
+}
+
+// CheckStored refuses a write that raises an amount above its limit in a region, which the quota must have.
+func (q *Quota) CheckStored(region string, before, after Stored) error {
+	l := q.Limit(region)
+	for _, c := range []struct {
+		name        string
+		limit, used int
+		grows       bool
+	}{
+		{"objects", l.Objects, after.Objects, after.Objects > before.Objects},
+		{"variables", l.Variables, after.Variables, after.Variables > before.Variables},
+		{"volumes", l.Volumes, after.Volumes, after.Volumes > before.Volumes},
+		{"volume_size", l.VolumeSizeMB, after.VolumeMB, after.VolumeMB > before.VolumeMB},
+		{"state", l.StateMB, after.MB(), after.Bytes > before.Bytes},
+	} {
+		if c.grows && over(int64(c.limit), int64(c.used)) {
+			return model.Errorf(model.CodeConflict, "quota %q allows %s = %d, and this would make it %d: delete what is not needed, or raise the quota",
+				q.Name, c.name, max(0, c.limit), c.used)
+		}
+	}
+	if l.VolumeSizeMB != 0 && after.Unsized > before.Unsized {
+		return model.Errorf(model.CodeConflict, "quota %q limits volume_size, so each new volume needs a size: "+
+			"set size in its volume block, or make it beforehand with steppe volume create -size", q.Name)
+	}
+	return nil
+}

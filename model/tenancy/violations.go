@@ -1,0 +1,65 @@
+package tenancy
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/steppe-project/steppe/model"
+)
+
+// RestrictsContent reports whether the capabilities have a rule that needs feature level Sharing.
+func (c *Capabilities) RestrictsContent() bool {
+	return c != nil && (c.NoRoot || len(c.RouteHosts)+len(c.OutsideBackends)+len(c.Registries)+len(c.NFSExports) > 0)
+}
+
+// Violations lists what a job does against the namespace's rules on hosts, backends, registries, exports and root, and
+// against its enforced Pod Security level. Unlike Admits, only the leader applies them, to what a user submits: a stored
+// job keeps running, launching and scaling.
+func (n *Namespace) Violations(job *model.Job) []string {
+	list := podSecurityViolations(n.Meta[PodSecurityEnforce], job)
+	if !n.Capabilities.RestrictsContent() {
+		return list
+	}
+	add := func(kind, name, violation string) {
+		if violation != "" {
+			list = append(list, fmt.Sprintf("%s %q: %s", kind, name, violation))
+		}
+	}
+	for _, g := range job.TaskGroups {
+		for _, t := range g.Tasks {
+			add("task", t.Name, n.imageViolation(t))
+			if n.Capabilities.NoRoot && mayBeRoot(t) {
+				add("task", t.Name, "no_root forbids "+rootViolation)
+			}
+		}
+		for _, s := range g.EachService {
+			for _, host := range outsideHosts(s) {
+				add("service", s.Name, n.backendViolation(host))
+			}
+			for _, r := range s.Routes {
+				for _, host := range r.Hosts {
+					add("service", s.Name, n.HostViolation(host))
+				}
+			}
+		}
+		for _, v := range g.VolumeRequests() {
+			if v.NFS != "" {
+				add("volume", v.Source, n.ExportViolation(v.NFS))
+			}
+		}
+	}
+	return slices.Compact(list)
+}
+
+// Warnings describes the Violations of a stored job, and those of a Pod Security level that only warns.
+func (n *Namespace) Warnings(job *model.Job) (list []string) {
+	for _, text := range n.Violations(job) {
+		list = append(list, fmt.Sprintf("job %q runs on against a rule of its namespace, which its next change must follow: %s", job.ID, text))
+	}
+	for _, level := range slices.Compact([]string{n.Meta[podSecurityWarn], n.Meta[podSecurityAudit]}) {
+		if level != n.Meta[PodSecurityEnforce] {
+			list = append(list, podSecurityViolations(level, job)...)
+		}
+	}
+	return list
+}

@@ -1,0 +1,78 @@
+package tenancy_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/tenancy"
+)
+
+func TestViolations(t *testing.T) {
+	registry := tenancy.Namespace{Capabilities: &tenancy.Capabilities{Registries: []string{"r.example.com/a"}}}
+	backends := tenancy.Namespace{Capabilities: &tenancy.Capabilities{OutsideBackends: []string{"192.0.2.0/24", "*.example.com"}}}
+	noRoot := tenancy.Namespace{Capabilities: &tenancy.Capabilities{NoRoot: true}}
+	baseline := tenancy.Namespace{Meta: map[string]string{tenancy.PodSecurityEnforce: "baseline"}}
+	restricted := tenancy.Namespace{Meta: map[string]string{tenancy.PodSecurityEnforce: "restricted"}}
+	with := func(setting string, value any) model.Task {
+		return model.Task{Driver: "docker", Config: map[string]any{setting: value}}
+	}
+	serving := func(s model.Service) model.Task { return model.Task{Services: []*model.Service{&s}} }
+	asking := func(url string) model.Task {
+		return serving(model.Service{Routes: []*model.Route{{ForwardAuth: &model.RouteForwardAuth{URL: url}}}})
+	}
+	for i, c := range []struct {
+		ns   tenancy.Namespace
+		task model.Task
+		want string
+	}{
+		{registry, with("image", "r.example.com/a/web:1"), ""},
+		{registry, with("image", "https://r.example.com/a"), ""},
+		{registry, with("image", "r.example.com/a/web:${meta.tag}"), ""},
+		{registry, with("image", "r.example.com/a${meta.rest}"), "not from registries"},
+		{registry, with("image", "r.example.com/ab/web"), "not from registries"},
+		{registry, with("image", "r.example.com/a/../b"), "not from registries"},
+		{registry, with("image", "nginx"), "not from registries"},
+		{registry, with("load", "web.tar"), "from an archive"},
+		{backends, serving(model.Service{Address: "192.0.2.7"}), ""},
+		{backends, serving(model.Service{Address: "198.51.100.1"}), "not in outside_backends"},
+		{backends, serving(model.Service{Address: "${meta.x}.example.com"}), "not in outside_backends"},
+		{backends, serving(model.Service{Tags: []string{"traefik.http.middlewares.m.forwardAuth.address=http://example.org"}}), "example.org"},
+		{backends, asking("http://auth:9091/check"), ""},
+		{backends, asking("https://sso.example.com/check"), ""},
+		{backends, asking("http://[2001:db8::1]/"), "not in outside_backends"},
+		{noRoot, model.Task{Driver: "docker"}, "may start as root"},
+		{noRoot, model.Task{Driver: "docker", User: "app"}, "may start as root"},
+		{noRoot, model.Task{Driver: "docker", User: "00:5"}, "may start as root"},
+		{noRoot, model.Task{Driver: "docker", User: "1000"}, ""},
+		{noRoot, with("run_as_non_root", true), ""},
+		{noRoot, model.Task{Driver: "exec"}, ""},
+		{noRoot, model.Task{Driver: "raw_exec"}, "may start as root"},
+		{baseline, with("cap_add", []string{"CHOWN"}), ""},
+		{baseline, with("cap_add", []string{"NET_ADMIN"}), "NET_ADMIN"},
+		{baseline, with("network_mode", "host"), "hostNetwork"},
+		{baseline, with("volumes", []string{"/etc:/e"}), "a mount of /etc"},
+		{baseline, with("sysctl", map[string]any{"kernel.msgmax": "1"}), "kernel.msgmax"},
+		{restricted, with("security_opt", []string{"no-new-privileges", "no-new-privileges=false"}), "gaining privileges"},
+	} {
+		got := strings.Join(c.ns.Violations(&model.Job{TaskGroups: []*model.TaskGroup{{Tasks: []*model.Task{&c.task}}}}), "; ")
+		if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+			t.Errorf("case %d: violations = %q, want %q", i, got, c.want)
+		}
+	}
+}
+
+func TestEntriesThatMatchNothingAreRefused(t *testing.T) {
+	for _, c := range []tenancy.Capabilities{
+		{RouteHosts: []string{"https://shop.example.com"}},
+		{RouteHosts: []string{"none", "shop.example.com"}},
+		{Registries: []string{"acme"}},
+		{Registries: []string{"https://r.example.com"}},
+		{OutsideBackends: []string{"192.0.2.1:80"}},
+		{NFSExports: []string{"/export"}},
+	} {
+		if err := (&tenancy.Namespace{Name: "a", Capabilities: &c}).Validate(); model.CodeOf(err) != model.CodeInvalid {
+			t.Errorf("%+v: got %v, want a refusal", c, err)
+		}
+	}
+}
