@@ -13,6 +13,8 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/container/image"
+	"github.com/steppe-project/steppe/drivers/storage/archive"
+	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/images"
@@ -44,17 +46,38 @@ func (c *Client) importImages(ctx context.Context, st *rpc.Stream[msg.ImagesImpo
 		if err != nil {
 			return err
 		}
-		one := msg.ImportedImage{Image: *imageOf(unpacked), Names: s.Names}
-		for _, digest := range slices.Sorted(maps.Keys(s.Blobs)) {
-			one.Blobs = append(one.Blobs, images.Blob{Digest: digest, Size: s.Blobs[digest]})
-		}
-		out.Images = append(out.Images, one)
+		out.Images = append(out.Images, imported(*imageOf(unpacked), s))
 		return s.Hold()
 	})
 	if err != nil {
 		return model.Errorf(model.CodeInvalid, "%w", err)
 	}
 	return st.Send(out)
+}
+
+func imported(i msg.Image, s *image.Staged) msg.ImportedImage {
+	out := msg.ImportedImage{Image: i, Names: s.Names}
+	for _, digest := range slices.Sorted(maps.Keys(s.Blobs)) {
+		out.Blobs = append(out.Blobs, images.Blob{Digest: digest, Size: s.Blobs[digest]})
+	}
+	return out
+}
+
+// repack holds an image of which an older agent has kept only the files.
+func (c *Client) repack(ctx context.Context, r *msg.ImagesHeldRequest) (*msg.ImagesHeldResponse, error) {
+	old := c.held.Unheld(r.Repack)
+	if old == nil || r.IfDigest != "" && r.IfDigest != old.Digest {
+		return &msg.ImagesHeldResponse{}, nil
+	}
+	s, err := c.held.Repack(old, func(dir string, w io.Writer) error {
+		_, err := archive.Export(ctx, tree.Dir(dir), "", w)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	held := imported(msg.Image{Digest: s.Digest, Ports: old.Config.ExposedPorts, Volumes: old.Config.Volumes}, s)
+	return &msg.ImagesHeldResponse{Repacked: &held, FormerDigest: old.Digest}, nil
 }
 
 // unpack hands a staged image to the driver.
@@ -171,7 +194,10 @@ func receiveBlobs(st *rpc.Stream[msg.ImageWants, msg.ImagePart], s *image.Staged
 	return nil
 }
 
-func (c *Client) listHeldImages(_ context.Context, r *msg.ImagesHeldRequest) (*msg.ImagesHeldResponse, error) {
+func (c *Client) listHeldImages(ctx context.Context, r *msg.ImagesHeldRequest) (*msg.ImagesHeldResponse, error) {
+	if r.Repack != "" {
+		return c.repack(ctx, r)
+	}
 	if r.Drop != "" {
 		if err := c.held.Drop(r.Drop); err != nil {
 			return nil, err

@@ -111,10 +111,17 @@ type ImagesHeldRequest struct {
 	Drop       string
 	Standby    []string
 	SetStandby bool
+	// Repack names an image that the node is to hold if it has only its files, and its digest is IfDigest or that is empty.
+	Repack, IfDigest string
 }
 
 // ImagesHeldResponse has the number of blobs of each held image, by digest.
-type ImagesHeldResponse struct{ Blobs map[string]int }
+type ImagesHeldResponse struct {
+	Blobs map[string]int
+	// Repacked is set if the image of Repack, which had FormerDigest, is held now.
+	Repacked     *ImportedImage
+	FormerDigest string
+}
 
 // ImagePartBytes is the size of the pieces in which blobs travel.
 const ImagePartBytes = 256 << 10

@@ -104,7 +104,12 @@ func (s *Store) Lead(ctx context.Context) {
 	defer s.surveys.Clear()
 	defer s.unprepared.Store(nil)
 	standbys := &standbys{Store: s, nodes: map[string]*standbyNode{}}
+	older := &adoption{Store: s, asked: map[string]bool{}}
 	loop.RunTasks(ctx, s.cfg.State, s.cfg.Logger,
+		loop.Task{
+			Run: paced(older.adopt), Tables: []state.Table{state.TableNodes, state.TableConfig},
+			Interval: time.Minute, Failure: "cannot take over an image that was loaded before the upgrade",
+		},
 		loop.Task{
 			Run: paced(s.keep), Tables: []state.Table{state.TableImages, state.TableNodes, state.TableBackupConfig},
 			Interval: time.Minute, Wake: s.wake, Failure: "cannot keep the copies of loaded images: see steppe image list",

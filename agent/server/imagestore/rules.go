@@ -51,7 +51,7 @@ func Digest(snap *state.Snapshot, a *model.Allocation, t *model.Task, nodeID str
 			continue
 		}
 		if ran := other.TaskStates[t.Name]; ran != nil && ran.Image != "" {
-			return ran.Image
+			return successorOf(snap, images.Ref(a.Job, a.Job.Group(a.TaskGroup), t), ran.Image, snap.Node(nodeID))
 		}
 		asked++
 		if asked > maxSiblings {
@@ -130,11 +130,14 @@ func unavailable(snap *state.Snapshot, img *images.Image, lost []string) string 
 		img, strings.Join(down, ", "), loadAgain)
 }
 
+func isLocal(ref string) bool {
+	return strings.HasPrefix(ref, "localhost/") && !strings.Contains(ref, "${")
+}
+
 // Unrecorded returns the images of a job that no registry has, going by their names, and that the cluster does not hold.
 func Unrecorded(snap *state.Snapshot, job *model.Job) (refs []string) {
 	for ref := range images.Refs(job) {
-		local := strings.HasPrefix(ref, "localhost/") && !strings.Contains(ref, "${")
-		if local && images.Resolve(snap.Images(), ref, job, "") == nil && !slices.Contains(refs, ref) {
+		if isLocal(ref) && images.Resolve(snap.Images(), ref, job, "") == nil && !slices.Contains(refs, ref) {
 			refs = append(refs, ref)
 		}
 	}

@@ -1,0 +1,126 @@
+package imagestore
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// adoption makes the cluster hold the images that were loaded onto single nodes before feature level Keeping. It takes
+// only local names that jobs use, so that no node can put its own image in the place of a registry's.
+type adoption struct {
+	*Store
+	asked map[string]bool // the nodes that this leader has asked
+}
+
+func (a *adoption) adopt(ctx context.Context) (failure error) {
+	if a.writer.Gate(&fsm.PutImage{}) != nil {
+		return nil
+	}
+	snap := a.cfg.State.Snapshot()
+	wanted := sync.OnceValue(func() map[string]string { return localNames(snap) })
+	for _, n := range containerNodes(snap) {
+		if a.asked[n.ID] || !understands(n) {
+			continue
+		}
+		a.asked[n.ID] = true
+		for _, name := range slices.Sorted(maps.Keys(wanted())) {
+			if err := a.take(ctx, n, name, wanted()[name]); err != nil {
+				delete(a.asked, n.ID)
+				failure = cmp.Or(failure, nodeError(n, err))
+			}
+		}
+	}
+	return failure
+}
+
+// localNames returns the local images of all kept job versions, each with the digest that an instance runs, if one does.
+func localNames(snap *state.Snapshot) map[string]string {
+	names := map[string]string{}
+	for job := range snap.Jobs(state.Range{}) {
+		for version := range snap.JobVersions(job.Namespace, job.ID) {
+			for ref := range seq.Filter(images.Refs(version), isLocal) {
+				names[ref] = cmp.Or(names[ref], runningDigest(snap, job, ref))
+			}
+		}
+	}
+	return names
+}
+
+func runningDigest(snap *state.Snapshot, job *model.Job, ref string) string {
+	for a := range snap.AllocsByJob(job.Namespace, job.ID) {
+		g := a.Job.Group(a.TaskGroup)
+		if g == nil || a.Terminal() {
+			continue
+		}
+		for _, t := range g.Tasks {
+			if ran := a.TaskStates[t.Name]; ran != nil && images.Ref(a.Job, g, t) == ref {
+				return ran.Image
+			}
+		}
+	}
+	return ""
+}
+
+// settled reports whether a name has been loaded into the cluster, or adopted for a node's architecture.
+func (a *adoption) settled(name string, n *model.Node) bool {
+	return seq.Any(a.cfg.State.Snapshot().Images(), func(img *images.Image) bool {
+		adopted := slices.ContainsFunc(img.Names, func(have images.Name) bool { return strings.HasPrefix(have.Ref, name+"@") })
+		return slices.ContainsFunc(img.Names, func(have images.Name) bool { return have.Ref == name && (!adopted || have.Arch == archOf(n)) })
+	})
+}
+
+// take has a node repack its image of a name. The new image gets NAME@DIGEST of the old one as a former name.
+func (a *adoption) take(ctx context.Context, n *model.Node, name, digest string) error {
+	if a.settled(name, n) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	defer cancel()
+	out, err := msg.ClientImagesHeld.Call(ctx, a.cfg.ReadyNode(n.ID), &msg.ImagesHeldRequest{NodeID: n.ID, Repack: name, IfDigest: digest})
+	if err != nil || out.Repacked == nil {
+		return err
+	}
+	a.loading.Lock() // a user's load of the name wins
+	defer a.loading.Unlock()
+	if a.settled(name, n) || !images.IsDigest(out.FormerDigest) {
+		return nil
+	}
+	i, former := out.Repacked, name+"@"+out.FormerDigest
+	put := &fsm.PutImage{
+		Digest: i.Image.Digest, Names: []string{name, former}, Blobs: i.Blobs, Ports: i.Image.Ports, Volumes: i.Image.Volumes,
+		NodeID: n.ID, Arch: archOf(n),
+	}
+	// The node unpacks it first, so that it needs no server to restart the job.
+	img := &images.Image{Digest: put.Digest, Blobs: put.Blobs, Holders: []string{n.ID}}
+	if err := a.hold(ctx, img, n); err != nil {
+		return err
+	}
+	if err := a.propose(ctx, put); err != nil {
+		return err
+	}
+	return a.propose(ctx, &fsm.RemoveImage{Digest: put.Digest, Names: []string{former}})
+}
+
+// successorOf returns the digest of the image that was repacked from the one that a task runs, or else that one's own.
+func successorOf(snap *state.Snapshot, ref, digest string, n *model.Node) string {
+	if !isLocal(ref) || !understands(n) {
+		return digest
+	}
+	for img := range snap.Images() {
+		if slices.ContainsFunc(img.Names, func(have images.Name) bool { return have.Ref == ref+"@"+digest && have.Arch == archOf(n) }) {
+			return img.Digest
+		}
+	}
+	return digest
+}

@@ -1,0 +1,134 @@
+package image
+
+import (
+	"archive/tar"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/types"
+)
+
+// Packer writes a directory as a tar archive, with its devices and extended attributes.
+type Packer func(dir string, w io.Writer) error
+
+// Unheld returns the image that an operator loaded under a name before nodes kept blobs, or nil.
+func (h *Holder) Unheld(name string) *Image {
+	files := &Store{o: Options{Dir: h.dir}} // only for its paths: the driver's process has the open Store
+	records, _ := filepath.Glob(files.recordPath("*"))
+	var found *record
+	var named time.Time
+	for _, file := range records {
+		r := &record{use: &use{}}
+		data, err := os.ReadFile(file)
+		if err == nil && json.Unmarshal(data, r) == nil && r.Names[name].After(named) {
+			found, named = r, r.Names[name]
+		}
+	}
+	if found == nil || !found.Loaded || found.Access != public || h.Holds(found.Digest) {
+		return nil
+	}
+	if _, err := os.Stat(cachedMark(h.dir, found.Digest)); err == nil {
+		return nil
+	}
+	return files.image(found)
+}
+
+// Repack makes new blobs of an image's unpacked files, and holds them. The result has the same files and settings,
+// but another digest.
+func (h *Holder) Repack(img *Image, pack Packer) (*Staged, error) {
+	s, err := h.Stage(img.Digest, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer s.Close()
+	c := img.Config
+	config := v1.ConfigFile{
+		OS: "linux", Architecture: runnable()[0].arch, Created: v1.Time{Time: img.Created}, RootFS: v1.RootFS{Type: "layers"},
+		Config: v1.Config{
+			Entrypoint: c.Entrypoint, Cmd: c.Cmd, Env: c.Env, User: c.User, WorkingDir: c.WorkingDir, StopSignal: c.StopSignal,
+			Volumes: setOf(c.Volumes), ExposedPorts: setOf(c.ExposedPorts), Labels: c.Labels,
+		},
+	}
+	manifest := v1.Manifest{SchemaVersion: 2, MediaType: types.OCIManifestSchema1}
+	for i := len(img.Layers) - 1; i >= 0; i-- {
+		layer, err := s.create(types.OCIUncompressedLayer, func(w io.Writer) error { return packLayer(img.Layers[i], pack, w) })
+		if err != nil {
+			return nil, err
+		}
+		manifest.Layers = append(manifest.Layers, layer)
+		config.RootFS.DiffIDs = append(config.RootFS.DiffIDs, layer.Digest)
+	}
+	manifest.Config, err = s.create(types.OCIConfigJSON, func(w io.Writer) error { return json.NewEncoder(w).Encode(&config) })
+	if err != nil {
+		return nil, err
+	}
+	root, err := s.create(manifest.MediaType, func(w io.Writer) error { return json.NewEncoder(w).Encode(&manifest) })
+	if err != nil {
+		return nil, err
+	}
+	s.Digest = root.Digest.String()
+	return s, s.Hold()
+}
+
+func setOf(list []string) map[string]struct{} {
+	set := map[string]struct{}{}
+	for _, item := range list {
+		set[item] = struct{}{}
+	}
+	return set
+}
+
+// create stages a blob whose digest is not known beforehand.
+func (s *Staged) create(kind types.MediaType, write func(io.Writer) error) (v1.Descriptor, error) {
+	f, err := os.CreateTemp(s.dir, "")
+	if err != nil {
+		return v1.Descriptor{}, err
+	}
+	sum := sha256.New()
+	err = write(io.MultiWriter(s.holder.budget, f, sum))
+	size, seekErr := f.Seek(0, io.SeekCurrent)
+	if err := errors.Join(err, seekErr, f.Close()); err != nil {
+		return v1.Descriptor{}, err
+	}
+	d := v1.Descriptor{MediaType: kind, Size: size, Digest: v1.Hash{Algorithm: "sha256", Hex: hexOf(sum)}}
+	s.Blobs[d.Digest.String()] = size
+	return d, os.Rename(f.Name(), s.path(d.Digest.String()))
+}
+
+// packLayer turns overlayfs' marks of deleted files back into those of a layer's archive.
+func packLayer(dir string, pack Packer, w io.Writer) error {
+	r, packed := io.Pipe()
+	defer r.Close()
+	go func() { packed.CloseWithError(pack(dir, packed)) }()
+	in, out := tar.NewReader(r), tar.NewWriter(w)
+	for {
+		h, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			return out.Close()
+		}
+		if err != nil {
+			return err
+		}
+		if h.Typeflag == tar.TypeChar && h.Devmajor == 0 && h.Devminor == 0 {
+			h = &tar.Header{Name: path.Join(path.Dir(h.Name), ".wh."+path.Base(h.Name))}
+		}
+		if err := out.WriteHeader(h); err != nil {
+			return err
+		}
+		if h.PAXRecords["SCHILY.xattr.trusted.overlay.opaque"] == "y" || h.PAXRecords["SCHILY.xattr.user.overlay.opaque"] == "y" {
+			err = out.WriteHeader(&tar.Header{Name: path.Join(h.Name, ".wh..wh..opq")})
+		} else {
+			_, err = io.Copy(out, in)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
