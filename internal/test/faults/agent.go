@@ -289,7 +289,7 @@ func (a *Agent) Log(max int) string {
 
 // CLI runs a command of the CLI against the agent; both its outputs are returned.
 func (a *Agent) CLI(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 4*Patience) // some commands restore or move a database
 	defer cancel()
 	var out bytes.Buffer
 	cmd := a.command(false, args...)
