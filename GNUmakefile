@@ -80,6 +80,7 @@ accept: accept-hosts test-upgrade year ## what takes long: virtual machines, a t
 	$(GO) test ./internal/test/faults -run '^TestKubernetesPolicies$$' -count=1 -v -timeout 30m -kubernetes-policies
 	STEPPE_PREVIOUS=1671f1d2 $(GO) test ./internal/test/faults -run '^TestManifestsAfterUpgrade$$' -count=1 -timeout 30m -objects-upgrade
 	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/faults -run '^TestWayBackFromAnUpgrade$$' -count=1 -timeout 30m
+	$(GO) test ./internal/test/faults -run '^TestBadNeighbour$$' -count=1 -v -timeout 30m -bad-neighbour 2s
 	./internal/test/csiplugin/sanity.sh
 	./internal/setup/setup.sh postgresql
 	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50 -volume-seed 0
