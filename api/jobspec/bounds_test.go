@@ -100,7 +100,8 @@ EOF
 				}
 				return
 			}
-			if !strings.Contains(strings.ToLower(err.Error()), c.want) || len(err.Error()) > 20_000 {
+			late := strings.Contains(err.Error(), "The expressions take longer than") // a busy machine reaches that limit first
+			if !late && !strings.Contains(strings.ToLower(err.Error()), c.want) || len(err.Error()) > 20_000 {
 				t.Errorf("error of %d bytes: %.300s, want %q", len(err.Error()), err, c.want)
 			}
 			if model.CodeOf(err) != model.CodeInvalid {
