@@ -3,7 +3,6 @@ package tenancy
 import (
 	"fmt"
 	"net/netip"
-	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -92,13 +91,26 @@ func outsideHosts(s *model.Service) (hosts []string) {
 		}
 	}
 	for _, text := range urls {
-		if u, err := url.Parse(text); err != nil {
-			hosts = append(hosts, "an address for forward authentication that is no fixed URL")
-		} else if strings.ContainsAny(u.Hostname(), ".:") { // other names are services of the namespace
-			hosts = append(hosts, u.Hostname())
+		if host := hostOf(text); !model.PlainName(host, MaxNameBytes, "-_") { // other names are services of the namespace
+			hosts = append(hosts, host)
 		}
 	}
 	return hosts
+}
+
+// hostOf returns the host of a URL.
+func hostOf(url string) string {
+	_, rest, _ := strings.Cut(url, "://")
+	authority := rest[:strings.IndexAny(rest+"/", "/?#")]
+	if strings.Contains(authority, "${") {
+		return "${...}"
+	}
+	authority = authority[strings.LastIndexByte(authority, '@')+1:]
+	if address, _, bracketed := strings.Cut(authority, "]"); bracketed {
+		return strings.TrimPrefix(address, "[")
+	}
+	host, _, _ := strings.Cut(authority, ":")
+	return host
 }
 
 // imageViolation says why a task may not have its image, or returns "".

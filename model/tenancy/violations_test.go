@@ -40,6 +40,7 @@ func TestViolations(t *testing.T) {
 		{backends, serving(model.Service{Tags: []string{"traefik.http.middlewares.m.forwardAuth.address=http://example.org"}}), "example.org"},
 		{backends, asking("http://auth:9091/check"), ""},
 		{backends, asking("https://sso.example.com/check"), ""},
+		{backends, asking("https://sso.example.com:1@example.org/"), "example.org is not in"},
 		{backends, asking("http://[2001:db8::1]/"), "not in outside_backends"},
 		{noRoot, model.Task{Driver: "docker"}, "may start as root"},
 		{noRoot, model.Task{Driver: "docker", User: "app"}, "may start as root"},
