@@ -278,6 +278,9 @@ func (a *Agent) logPath() string { return filepath.Join(a.site.dir, a.Name, "age
 // Log is the end of the agent's log, at most max bytes.
 func (a *Agent) Log(max int) string {
 	b, err := os.ReadFile(a.logPath())
+	if errors.Is(err, os.ErrNotExist) { // init or join has started it
+		b, err = os.ReadFile(filepath.Join(a.DataDir, "agent.log"))
+	}
 	if err != nil {
 		return err.Error()
 	}

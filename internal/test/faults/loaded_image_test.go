@@ -3,7 +3,6 @@ package faults
 import (
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -73,9 +72,7 @@ func TestLoadedImageOutlivesAllMachines(t *testing.T) {
 	for _, a := range slices.DeleteFunc(slices.Clone(old.all), func(a *Agent) bool { return a == other }) {
 		holders = append(holders, "-lose", a.Name)
 	}
-	free := must(net.Listen("tcp", ":0"))
-	port := fmt.Sprint(free.Addr().(*net.TCPAddr).Port)
-	must(0, free.Close())
+	const port = "18431" // the kernel could give one of its ephemeral ports to another test while the app is down
 	job := old.Script("shop", model.JobTypeService, "docker", 1, "")
 	job.Constraints = []*model.Constraint{{LTarget: "${node.unique.name}", Operand: "=", RTarget: other.Name}}
 	task := job.TaskGroups[0].Tasks[0]
@@ -100,7 +97,13 @@ func TestLoadedImageOutlivesAllMachines(t *testing.T) {
 	}
 	next.init(next.all[slices.Index(old.all, other)], "-restore", bucket, "-key-file", keyFile)
 	must(next.server.CLI("backup", "release", "-yes"))
-	next.Await("the app serves again", Patience, func() error { return servesPage(port) })
+	next.Await("the app serves again", Patience, func() error {
+		if err := servesPage(port); err != nil {
+			why, _ := next.server.CLI("explain", "shop")
+			return fmt.Errorf("%w\n%s", err, why)
+		}
+		return nil
+	})
 	next.awaitHolders(1)
 	must(next.server.CLI("job", "stop", "shop"))
 }
