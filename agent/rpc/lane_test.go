@@ -236,7 +236,9 @@ func TestLanesOverServersThatEnd(t *testing.T) {
 		})
 	}
 	for i := range 12 {
-		time.Sleep(30 * time.Millisecond)
+		for goal := calls.Load() + 200; calls.Load() < goal && !t.Failed(); {
+			time.Sleep(time.Millisecond)
+		}
 		old := servers[i%2].Load()
 		start(i % 2)
 		old.stop()
@@ -244,7 +246,7 @@ func TestLanesOverServersThatEnd(t *testing.T) {
 	stop.Store(true)
 	wg.Wait()
 	t.Logf("%d calls, %d of them failed", calls.Load(), unknown.Load())
-	if calls.Load() < 500 || unknown.Load() > calls.Load()/10 {
+	if unknown.Load() > calls.Load()/10 {
 		t.Errorf("of %d calls %d failed", calls.Load(), unknown.Load())
 	}
 }

@@ -217,7 +217,7 @@ func callers(t *testing.T) map[string]Caller {
 	server := startAgent(t, "srv", fromKey(t, testKey, "id-s"))
 	client := startAgent(t, "a", port.Plaintext())
 	go func() {
-		_ = ServeTunnel(testCtx(t), server.Caller(), NodeHello{NodeID: "n1"}, client.Server)
+		_ = ServeTunnel(t.Context(), server.Caller(), NodeHello{NodeID: "n1"}, client.Server)
 	}()
 	other := startAgent(t, "other", fromKey(t, testKey, "id-o"))
 	other.router.mu.Lock()
