@@ -65,7 +65,7 @@ func (h *Handlers) Register(srv *rpc.Server) {
 	handle(h, srv, msg.JobForce, h.jobForce)
 	handle(h, srv, msg.NodePoolUpsert, h.nodePoolUpsert)
 	handle(h, srv, msg.NodePoolDelete, h.nodePoolDelete)
-	handle(h, srv, msg.NamespaceUpsert, h.namespaceUpsert)
+	handle(h, srv, msg.NamespaceUpsert, h.namespaceApply)
 	handle(h, srv, msg.NamespaceDelete, h.namespaceDelete)
 	handle(h, srv, msg.QuotaUpsert, h.quotaUpsert)
 	handle(h, srv, msg.QuotaDelete, h.quotaDelete)

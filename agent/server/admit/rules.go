@@ -55,11 +55,35 @@ func inherits(snap *state.Snapshot, ns *tenancy.Namespace, job *model.Job, list 
 		return false
 	}
 	known := violations(snap, ns, now)
+	if ns.Capabilities != nil && len(ns.Capabilities.OutsideBackends) > 0 { // a violation names only the host
+		known = append(known, destinations(now)...)
+		list = slices.Concat(list, destinations(job))
+	}
 	slices.Sort(known)
 	return !slices.ContainsFunc(list, func(text string) bool {
 		_, found := slices.BinarySearch(known, text)
 		return !found
 	})
+}
+
+// destinations returns the addresses with their ports, and the URLs, that a job writes for the ingress.
+func destinations(job *model.Job) (list []string) {
+	for _, g := range job.TaskGroups {
+		for _, s := range g.EachService {
+			if s.Address != "" {
+				list = append(list, s.Address+" "+s.PortLabel)
+			}
+			for _, r := range s.Routes {
+				if r.ForwardAuth != nil {
+					list = append(list, r.ForwardAuth.URL)
+				}
+			}
+			list = append(list, seq.Select(s.Tags, func(tag string) bool {
+				return s.Address != "" || strings.Contains(strings.ToLower(tag), ".forwardauth.") // a tag can name a port too
+			})...)
+		}
+	}
+	return list
 }
 
 func firstViolations(list []string) []string {

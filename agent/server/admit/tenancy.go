@@ -3,6 +3,8 @@ package admit
 import (
 	"cmp"
 	"context"
+	"maps"
+	"strings"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/fsm"
@@ -25,6 +27,24 @@ func (h *Handlers) nodePoolUpsert(ctx context.Context, r *msg.NodePoolUpsertRequ
 
 func (h *Handlers) nodePoolDelete(ctx context.Context, r *msg.NameRequest) (*msg.WriteMeta, error) {
 	return h.tenancy(ctx, r.RequestID, &fsm.DeleteNodePool{Name: r.Name})
+}
+
+// namespaceApply is namespaceUpsert for a file, which keeps the labels of Pod Security that it does not mention. They are
+// usually set with kubectl, and applying the same file again must not lift them.
+func (h *Handlers) namespaceApply(ctx context.Context, r *msg.NamespaceUpsertRequest) (*msg.WriteMeta, error) {
+	kept := map[string]string{}
+	if r.Tenant != nil {
+		if now := h.cfg.Store.Snapshot().Namespace(r.Tenant.Name); now != nil {
+			maps.Copy(kept, now.Meta)
+		}
+	}
+	maps.DeleteFunc(kept, func(key, _ string) bool { return !strings.HasPrefix(key, tenancy.PodSecurityPrefix) })
+	if len(kept) > 0 {
+		maps.Copy(kept, r.Tenant.Meta)
+		r = &msg.NamespaceUpsertRequest{WriteOptions: r.WriteOptions, Tenant: new(*r.Tenant)}
+		r.Tenant.Meta = kept
+	}
+	return h.namespaceUpsert(ctx, r)
 }
 
 // namespaceUpsert creates or changes a namespace.
