@@ -127,6 +127,13 @@ func (x *exchange) setResponseHeaders(h http.Header) {
 			h.Set(name, value)
 		}
 	}
+	// The route's own Vary must not hide from caches what the ingress has done.
+	if x.route.CORS != nil {
+		vary(h, "Origin")
+	}
+	if x.route.Compress && h["Content-Encoding"] != nil {
+		vary(h, "Accept-Encoding")
+	}
 }
 
 func (x *exchange) Write(data []byte) (int, error) {

@@ -33,6 +33,20 @@ func TestCORS(t *testing.T) {
 	}
 }
 
+func TestRouteCannotRemoveTheIngressVary(t *testing.T) {
+	none := map[string]string{"Vary": ""}
+	for want, route := range map[string]model.Route{
+		"Vary: Origin":          {ResponseHeaders: none, CORS: &model.RouteCORS{Origins: []string{"https://a.test"}}},
+		"Vary: Accept-Encoding": {ResponseHeaders: none, Compress: true},
+	} {
+		t.Run(want, func(t *testing.T) {
+			f := newFront(t)
+			f.route("h", route, f.instance("app", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, strings.Repeat("text ", 1000)) }))
+			f.get("http://h/", "Accept-Encoding: gzip").want(200, "", want)
+		})
+	}
+}
+
 func TestCompression(t *testing.T) {
 	f := newFront(t)
 	text := strings.Repeat("a line of text\n", 10_000)
