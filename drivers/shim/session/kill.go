@@ -13,6 +13,8 @@ import (
 const (
 	// reapWait is how long a parent is given to reap its killed children.
 	reapWait = 50 * time.Millisecond
+	// starvedWait is how long all generations together get while they only wait for the processor.
+	starvedWait = 2 * time.Second
 	// maxRounds bounds the searches for processes that keep forking.
 	maxRounds = 16
 )
@@ -40,6 +42,8 @@ func kill(cmd Command, reaped bool) {
 
 // killLeaves kills the processes without children, generation by generation.
 func killLeaves(leader int, family map[int]int) {
+	last := time.Now().Add(starvedWait)
+	starved := func(pid int) bool { return time.Now().Before(last) && (runnable(pid) || runnable(family[pid])) }
 	for range maxRounds / 4 {
 		findFamily(leader, family)
 		isParent := map[int]bool{leader: true}
@@ -57,11 +61,17 @@ func killLeaves(leader int, family map[int]int) {
 		}
 		end := time.Now().Add(reapWait)
 		for _, pid := range leaves {
-			for unix.Kill(pid, 0) == nil && time.Now().Before(end) {
+			for unix.Kill(pid, 0) == nil && (time.Now().Before(end) || starved(pid)) {
 				time.Sleep(time.Millisecond)
 			}
 		}
 	}
+}
+
+// runnable reports whether a process runs, or waits for the processor.
+func runnable(pid int) bool {
+	stat, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat") // it may have ended
+	return bytes.HasPrefix(stat[bytes.LastIndexByte(stat, ')')+1:], []byte(" R"))
 }
 
 // killFamily stops all processes before it kills any, so that none escapes by forking or being reparented.
