@@ -23,16 +23,16 @@ help: ## print this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z0-9-]+:.*## / {printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 setup: ## install what is missing from the distribution's packages
-	@./internal/setup/setup.sh
+	@./internal/tools/setup/setup.sh
 
 build: setup ## build bin/steppe, one static binary
 	@GO=$(GO) ./packaging/compile.sh linux $(shell $(GO) env GOHOSTARCH) bin/steppe
 
 demo: build ## start a dev agent, run examples/hello.hcl, stay until Ctrl-C (ONCE=1: end by itself)
-	@ONCE=$(ONCE) ./internal/demo/demo.sh
+	@ONCE=$(ONCE) ./internal/tools/demo/demo.sh
 
 cluster: build ## start three servers and three clients on this machine (ONCE=1: check and end)
-	@ONCE=$(ONCE) ./internal/demo/cluster.sh
+	@ONCE=$(ONCE) ./internal/tools/demo/cluster.sh
 
 package: build ## make Debian packages and tarballs, and the command line for macOS and Windows, in dist/ (TARGETS=linux/amd64: only this)
 	@GO=$(GO) ./packaging/build.sh $(TARGETS)
@@ -41,33 +41,33 @@ console: ## build the web console into website/console/dist, which is committed
 	@./website/console/build.sh
 
 docs: setup ## build the manual as a static site in dist/docs
-	@$(GO) generate ./internal/manual
+	@$(GO) generate ./internal/tools/manual
 	@./website/site/build.sh
 
 check: setup ## format, vet, staticcheck, tidy, import rules, generated files, the console's linter and types
-	@./internal/check/check.sh
+	@./internal/tools/check/check.sh
 
 test: build ## the quick tests: all packages, a few simulated clusters, and the README's first commands on a real agent
-	@./internal/check/test.sh "$(TEST_TIMEOUT)" quick
+	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" quick
 
 test-full: setup ## the tests of all packages and the simulator, also the slow ones
-	@./internal/check/test.sh "$(TEST_TIMEOUT)" full
+	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" full
 
 test-cluster: setup ## the tests of real agents, most of which need root (AREA=volumes: only these)
-	@./internal/check/test.sh "$(TEST_TIMEOUT)" cluster $(AREA)
+	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" cluster $(AREA)
 
 # Steps of .ci/run.
 test-ahead test-rest: setup
-	@./internal/check/test.sh "$(TEST_TIMEOUT)" $(@:test-%=%)
+	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" $(@:test-%=%)
 
 test-race: setup ## run the tests of the concurrent packages with the race detector
-	@./internal/check/test.sh "$(TEST_TIMEOUT)" race
+	@./internal/tools/check/test.sh "$(TEST_TIMEOUT)" race
 
 test-upgrade: setup ## build the first release, and upgrade a cluster from it under load
 	$(GO) test ./internal/test/chaos -run '^TestUpgrade$$' -count=1 -timeout $(TEST_TIMEOUT)
 
 accept: accept-hosts test-upgrade year ## what takes long: virtual machines, a thousand simulated clusters, many purges, containers and upgrades, the API client's suite
-	RAPID_SEED=0 RAPID_CHECKS=3000 ./internal/check/test.sh 2h properties
+	RAPID_SEED=0 RAPID_CHECKS=3000 ./internal/tools/check/test.sh 2h properties
 	$(GO) test ./internal/test/chaos -run '^Test(Linearizable|Soak)$$' -count=1 -v -timeout 30m -seed 0
 	GOGC=400 $(GO) test ./sim -run '^TestSeeds$$' -count=1 -timeout 30m -sim.seeds=1000
 	$(GO) test ./internal/test/faults -run '^TestLargeJobs$$' -count=1 -timeout 30m -v -large-jobs 2000
@@ -82,10 +82,10 @@ accept: accept-hosts test-upgrade year ## what takes long: virtual machines, a t
 	STEPPE_PREVIOUS=$(LAST_RELEASE) $(GO) test ./internal/test/faults -run '^TestWayBackFromAnUpgrade$$' -count=1 -timeout 30m
 	$(GO) test ./internal/test/faults -run '^TestBadNeighbour$$' -count=1 -v -timeout 30m -bad-neighbour 2s
 	./internal/test/csiplugin/sanity.sh
-	./internal/setup/setup.sh postgresql
+	./internal/tools/setup/setup.sh postgresql
 	$(GO) test ./internal/test/faults -run '^TestVolume(Follows|Kills)$$' -count=1 -v -timeout 30m -postgres -volume-rounds 50 -volume-seed 0
 	$(GO) test ./internal/test/faults -run '^TestBackupsOfPostgresOnTwoVolumes$$' -count=1 -v -timeout 30m -postgres-backups 20
-	./internal/setup/setup.sh rsyslog
+	./internal/tools/setup/setup.sh rsyslog
 	$(GO) test ./internal/test/faults -run '^TestRsyslog$$' -count=1 -v -timeout 30m -rsyslog-lines 1000000
 	./website/console/build.sh browser
 	$(GO) test ./internal/test/faults -run '^TestConsole$$' -count=1 -v -timeout 30m -console-shots $(CURDIR)/dist/screenshots
@@ -128,7 +128,7 @@ soak: setup ## have a cluster suffer faults at random for MINUTES (default 5); n
 	$(GO) test ./internal/test/chaos -run '^TestSoak$$' -count=1 -v -timeout 24h -soak $(or $(MINUTES),5)m -seed $(or $(SEED),0)
 
 fuzz: setup ## run every fuzzer for FUZZTIME each (default 20s)
-	@./internal/check/fuzz.sh $(FUZZTIME)
+	@./internal/tools/check/fuzz.sh $(FUZZTIME)
 
 generate: ## regenerate all generated files
 	$(GO) generate ./...

@@ -25,7 +25,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/rpc/port"
-	"github.com/steppe-project/steppe/agent/server/auth"
+	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/agent/trust"
 	"github.com/steppe-project/steppe/internal/version"
 	"github.com/steppe-project/steppe/model"

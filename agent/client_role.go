@@ -23,7 +23,7 @@ import (
 	"github.com/steppe-project/steppe/agent/gossip"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/backups"
+	"github.com/steppe-project/steppe/agent/server/storage/backups"
 	"github.com/steppe-project/steppe/internal/wake"
 	"github.com/steppe-project/steppe/model"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/rpc/port"
-	"github.com/steppe-project/steppe/agent/server/auth"
+	"github.com/steppe-project/steppe/agent/server/security/auth"
 	"github.com/steppe-project/steppe/internal/logfile"
 	"github.com/steppe-project/steppe/model"
 )

@@ -23,8 +23,8 @@ import (
 	"github.com/steppe-project/steppe/agent/config"
 	"github.com/steppe-project/steppe/agent/keyring"
 	"github.com/steppe-project/steppe/agent/trust"
+	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/drivers/storage/host"
-	"github.com/steppe-project/steppe/drivers/storage/image"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/subpath"
 	"github.com/steppe-project/steppe/model/join"
@@ -67,7 +67,7 @@ func (m Machine) Volumes() []string {
 	return slices.DeleteFunc(m.volumeHomes(), func(id string) bool {
 		home := filepath.Join(m.VolumesDir(), id)
 		_, err := os.Stat(filepath.Join(home, "data"))
-		return err != nil && !image.Image(home).Exists()
+		return err != nil && !btrfs.Image(home).Exists()
 	})
 }
 
@@ -168,7 +168,7 @@ func (m Machine) ForgetNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := image.UnmountAll(m.VolumesDir()); err != nil {
+	if err := btrfs.UnmountAll(m.VolumesDir()); err != nil {
 		return err
 	}
 	if past.NodeID != "" {

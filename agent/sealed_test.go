@@ -10,8 +10,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/steppe-project/steppe/agent/server/identity"
 	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/security/identity"
 	"github.com/steppe-project/steppe/api"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/model"

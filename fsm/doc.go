@@ -26,6 +26,6 @@
 //	result := out.Value.(*fsm.JobResult)
 package fsm
 
-//go:generate bash ../internal/check/msgp.sh
+//go:generate bash ../internal/tools/check/msgp.sh
 
 //msgp:ignore Kind Command Entry Outcome FatalError FSM tx kind planApply entryReader

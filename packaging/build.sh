@@ -25,7 +25,7 @@ linux() {
   install -d -m 711 "$root/var/lib/steppe"
   install -D -m 644 LICENSE "$doc/copyright"
   install -d "$doc/demo" "$doc/examples" "$doc/manual" "$root/usr/share/bash-completion/completions"
-  install -m 755 internal/demo/demo.sh internal/demo/image.sh "$doc/demo/"
+  install -m 755 internal/tools/demo/demo.sh internal/tools/demo/image.sh "$doc/demo/"
   cp -r examples/. "$doc/examples/"
   find "$doc/examples" -name '*.go' -delete
   cp -r website/docs/. "$doc/manual/"
@@ -60,7 +60,7 @@ darwin() {
 
 windows() {
   local archive=$dist/steppe-$version-windows-$1.zip
-  command -v zip >/dev/null || ./internal/setup/setup.sh zip
+  command -v zip >/dev/null || ./internal/tools/setup/setup.sh zip
   ./packaging/compile.sh windows "$1" "$root/steppe.exe"
   install -m 644 LICENSE "$root/"
   touch -d "@$SOURCE_DATE_EPOCH" "$root"/*

@@ -31,7 +31,7 @@ use_cross_compiler() {
     amd64) triple=x86_64-linux-gnu ;;
     *) echo "compile: no cross compiler is known for $GOARCH" >&2; exit 1 ;;
   esac
-  ./internal/setup/setup.sh "gcc-${triple/_/-}" "libc6-dev-$GOARCH-cross"
+  ./internal/tools/setup/setup.sh "gcc-${triple/_/-}" "libc6-dev-$GOARCH-cross"
   if [ ! -e "$work/sysroot/usr/lib/$triple/libseccomp.a" ]; then
     local apt=(apt-get -qq -o "APT::Architecture=$GOARCH" -o "APT::Architectures=$GOARCH" -o "Dir::State::Lists=$work/lists"
       -o "Dir::Cache=$work/lists" -o Dir::State::Status=/dev/null -o APT::Sandbox::User=root)
@@ -55,5 +55,5 @@ ldflags+=' -linkmode external -extldflags "-static"'
 
 # The small program that starts containers is built first, and embedded.
 "$go" build -tags="$tags" -ldflags "$ldflags" -o "$work/launcher.bin" ./drivers/entry/launcher
-printf '{"Replace": {"drivers/entry/image/launcher.bin": "%s"}}\n' "$work/launcher.bin" >"$work/overlay.json"
+printf '{"Replace": {"drivers/entry/embedded/launcher.bin": "%s"}}\n' "$work/launcher.bin" >"$work/overlay.json"
 "$go" build -tags="$tags,steppe_launcher" -overlay "$work/overlay.json" -ldflags "$ldflags" -o "$out" .

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/liveness"
-	srvsession "github.com/steppe-project/steppe/agent/server/session"
+	"github.com/steppe-project/steppe/agent/server/nodes/liveness"
+	srvsession "github.com/steppe-project/steppe/agent/server/nodes/session"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )

@@ -26,9 +26,9 @@ import (
 	"github.com/steppe-project/steppe/agent/client/driverset"
 	"github.com/steppe-project/steppe/agent/client/fingerprint"
 	"github.com/steppe-project/steppe/agent/client/gc"
-	"github.com/steppe-project/steppe/agent/client/guard"
 	"github.com/steppe-project/steppe/agent/client/hook"
 	"github.com/steppe-project/steppe/agent/client/logship"
+	"github.com/steppe-project/steppe/agent/client/netpolicy"
 	"github.com/steppe-project/steppe/agent/client/network"
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/client/report"
@@ -40,7 +40,7 @@ import (
 	"github.com/steppe-project/steppe/agent/client/watch"
 	"github.com/steppe-project/steppe/agent/ingress"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/drivers/storage/image"
+	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/internal/keylock"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -87,7 +87,7 @@ type Client struct {
 	csi        *csi.Manager
 	catalog    *catalog.Catalog
 	peering    *peering.Node
-	guard      *guard.Guard
+	guard      *netpolicy.Guard
 	proxy      *ingress.Runner
 	routes     *routes.Manager
 	shipper    *logship.Shipper // nil without a receiver
@@ -423,7 +423,7 @@ func (c *Client) Run(ctx context.Context) error {
 	away.Wait()
 	errs = append(errs, state.end())
 	if forGood {
-		errs = append(errs, driverset.RemoveGroups(), c.place.Leave(), csi.Remove(c.cfg.CSIDir), image.UnmountAll(c.cfg.VolumesDir))
+		errs = append(errs, driverset.RemoveGroups(), c.place.Leave(), csi.Remove(c.cfg.CSIDir), btrfs.UnmountAll(c.cfg.VolumesDir))
 	}
 	return errors.Join(errs...)
 }

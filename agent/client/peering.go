@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/steppe-project/steppe/agent/client/guard"
+	"github.com/steppe-project/steppe/agent/client/netpolicy"
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model/mesh"
@@ -24,7 +24,7 @@ func (c *Client) assemblePeering(node msg.NodeProof) {
 			return err
 		},
 	})
-	c.guard = guard.New(guard.Config{
+	c.guard = netpolicy.New(netpolicy.Config{
 		NodeID: node.NodeID, Marker: filepath.Join(c.cfg.StateDir, "has-policies"), Plugin: c.networks.Get, Allocs: c.allocs.LiveAssignments,
 		ProblemChanged: c.describe, Logger: c.log,
 	})

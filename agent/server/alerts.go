@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/steppe-project/steppe/agent/gossip"
-	"github.com/steppe-project/steppe/agent/server/alerts"
+	"github.com/steppe-project/steppe/agent/server/observe/alerts"
 )
 
 // removalMemory is how long a dead server that autopilot has removed is still reported to the rules for alerts. It is

@@ -7,9 +7,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/steppe-project/steppe/agent/loop"
-	"github.com/steppe-project/steppe/agent/server/broker"
-	"github.com/steppe-project/steppe/agent/server/planner"
 	"github.com/steppe-project/steppe/agent/server/query"
+	"github.com/steppe-project/steppe/agent/server/schedule/broker"
+	"github.com/steppe-project/steppe/agent/server/schedule/planner"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/steppe-project/steppe/agent/server/broker"
-	"github.com/steppe-project/steppe/agent/server/worker"
+	"github.com/steppe-project/steppe/agent/server/schedule/broker"
+	"github.com/steppe-project/steppe/agent/server/schedule/worker"
 	"github.com/steppe-project/steppe/model"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/steppe-project/steppe/agent/server/broker"
-	"github.com/steppe-project/steppe/agent/server/worker"
+	"github.com/steppe-project/steppe/agent/server/schedule/broker"
+	"github.com/steppe-project/steppe/agent/server/schedule/worker"
 )
 
 // A follower keeps its settings, and warns of them when it leads. A refusal changes nothing.

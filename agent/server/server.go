@@ -39,38 +39,38 @@ import (
 	"github.com/steppe-project/steppe/agent/loop"
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/access"
 	"github.com/steppe-project/steppe/agent/server/admit"
-	"github.com/steppe-project/steppe/agent/server/alerts"
-	"github.com/steppe-project/steppe/agent/server/alerts/notify"
-	"github.com/steppe-project/steppe/agent/server/autoscaler"
-	"github.com/steppe-project/steppe/agent/server/backups"
-	"github.com/steppe-project/steppe/agent/server/catalog"
-	"github.com/steppe-project/steppe/agent/server/certificates"
-	"github.com/steppe-project/steppe/agent/server/coldstart"
 	"github.com/steppe-project/steppe/agent/server/control"
-	"github.com/steppe-project/steppe/agent/server/csi"
-	"github.com/steppe-project/steppe/agent/server/enroll"
-	"github.com/steppe-project/steppe/agent/server/events"
 	"github.com/steppe-project/steppe/agent/server/features"
-	"github.com/steppe-project/steppe/agent/server/identity"
-	"github.com/steppe-project/steppe/agent/server/idle"
-	"github.com/steppe-project/steppe/agent/server/imagestore"
-	"github.com/steppe-project/steppe/agent/server/liveness"
-	"github.com/steppe-project/steppe/agent/server/logins"
-	"github.com/steppe-project/steppe/agent/server/mover"
+	"github.com/steppe-project/steppe/agent/server/nodes/coldstart"
+	"github.com/steppe-project/steppe/agent/server/nodes/enroll"
+	"github.com/steppe-project/steppe/agent/server/nodes/liveness"
+	"github.com/steppe-project/steppe/agent/server/nodes/noderelay"
+	"github.com/steppe-project/steppe/agent/server/nodes/session"
+	"github.com/steppe-project/steppe/agent/server/nodes/watch"
 	"github.com/steppe-project/steppe/agent/server/objects"
+	"github.com/steppe-project/steppe/agent/server/observe/alerts"
+	"github.com/steppe-project/steppe/agent/server/observe/alerts/notify"
+	"github.com/steppe-project/steppe/agent/server/observe/events"
+	"github.com/steppe-project/steppe/agent/server/observe/usage"
 	"github.com/steppe-project/steppe/agent/server/operator"
 	"github.com/steppe-project/steppe/agent/server/proposal"
 	"github.com/steppe-project/steppe/agent/server/query"
-	"github.com/steppe-project/steppe/agent/server/route"
-	"github.com/steppe-project/steppe/agent/server/secrets"
-	"github.com/steppe-project/steppe/agent/server/session"
+	"github.com/steppe-project/steppe/agent/server/schedule/autoscaler"
+	"github.com/steppe-project/steppe/agent/server/schedule/idle"
+	"github.com/steppe-project/steppe/agent/server/schedule/turns"
+	"github.com/steppe-project/steppe/agent/server/schedule/whatif"
+	"github.com/steppe-project/steppe/agent/server/security/access"
+	"github.com/steppe-project/steppe/agent/server/security/identity"
+	"github.com/steppe-project/steppe/agent/server/security/registrylogin"
+	"github.com/steppe-project/steppe/agent/server/security/secrets"
+	"github.com/steppe-project/steppe/agent/server/storage/backups"
+	"github.com/steppe-project/steppe/agent/server/storage/csi"
+	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
+	"github.com/steppe-project/steppe/agent/server/storage/mover"
 	"github.com/steppe-project/steppe/agent/server/timekeeper"
-	"github.com/steppe-project/steppe/agent/server/turns"
-	"github.com/steppe-project/steppe/agent/server/usage"
-	"github.com/steppe-project/steppe/agent/server/watch"
-	"github.com/steppe-project/steppe/agent/server/whatif"
+	"github.com/steppe-project/steppe/agent/server/traffic/catalog"
+	"github.com/steppe-project/steppe/agent/server/traffic/certificates"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"
@@ -179,7 +179,7 @@ type Server struct {
 	secrets   *secrets.Handlers
 	objects   *objects.Handlers
 	watches   *watch.Handlers
-	logins    *logins.Handlers
+	logins    *registrylogin.Handlers
 	images    *imagestore.Store
 	certs     *certificates.Handlers
 	volumes   *csi.Handlers
@@ -222,7 +222,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	})
 	s.secrets = secrets.New(secrets.Config{ID: cfg.ID, Dir: cfg.KeyDir, Store: deps.Store, Host: deps.Host, Reach: s.reachPeer, WriteRecord: s.writeRecord, Logger: deps.Logger})
 	s.watches = watch.New(watch.Config{Store: deps.Store, Host: deps.Host, Open: s.secrets.OpenLocal, Logger: deps.Logger})
-	s.logins = &logins.Handlers{Store: deps.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
+	s.logins = &registrylogin.Handlers{Store: deps.Store, Refresh: s.watches.Refresh, Open: s.secrets.Open}
 	s.images = s.newImageStore()
 	s.volumes = csi.New(csi.Config{Store: deps.Store, Host: deps.Host, Secrets: s.secrets, Node: deps.RPC.ReadyNode, Now: deps.Now, Logger: deps.Logger})
 	s.mover = mover.New(mover.Config{
@@ -292,7 +292,7 @@ func (s *Server) register() {
 	}).Register(srv)
 	query.New(query.Config{Store: d.Store, Consensus: reader{d.Host}, Secrets: s.secrets, Leaderless: s.Leaderless, TrashRetention: s.cfg.GC.Trash}).Register(srv)
 	events.New(events.Config{Store: d.Store}).Register(srv)
-	route.New(route.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.logins.Login}).Register(srv)
+	noderelay.New(noderelay.Config{Store: d.Store, Server: srv, Tunnels: d.Tunnels, Login: s.logins.Login}).Register(srv)
 	operator.New(operator.Config{
 		ID: s.cfg.ID, Store: d.Store, Host: d.Host, Members: d.Members, Federated: d.Federated, Health: s.autopilot.Health, Region: s.cfg.Region,
 		Reach: s.reach, Caller: srv.Caller(), Leaving: s.autopilot.Leaving, ReleaseBackup: s.backups.Release, PlanRestore: d.PlanRestore, Take: s.objects.Take,

@@ -87,7 +87,7 @@ var parts = []part{
 		{name: "rules flushed → back, worst", unit: " ms", most: 5000, find: metric("Services", "ms/flush")},
 	}},
 	{name: "ingress", root: true, commands: []string{
-		"internal/setup/setup.sh nginx-light wrk nghttp2-client",
+		"internal/tools/setup/setup.sh nginx-light wrk nghttp2-client",
 		"go build -o bin/ingressbench ./bench/ingressbench",
 		"bench/released.sh",
 		isolated + "bin/ingressbench -released bin/steppe-released -rounds {5,1} -seconds {3,1}",
@@ -107,7 +107,7 @@ var parts = []part{
 	{name: "usage", root: true, commands: []string{
 		goBench("agent/client/usage", "Pass$", "{1000x,100x}"),
 		goBench("agent/client/usage", "Histories$", "1x"),
-		goBench("agent/server/usage", "History$", "{20x,1x}"),
+		goBench("agent/server/observe/usage", "History$", "{20x,1x}"),
 	}, rows: []row{
 		{name: "sampling 100 tasks, share of a core", unit: " %", most: 0.3, find: metric("Pass", "%core")},
 		{name: "a day of their history on the node", unit: " MB", most: 5, find: metric("Histories", "MB")},
@@ -125,7 +125,7 @@ var parts = []part{
 		{name: "1,000 watched variables, server included, share of a core", unit: " %", most: 1, find: metric("Watch/idle-1000", "%core")},
 	}},
 	{name: "backup", root: true, commands: []string{
-		"internal/setup/setup.sh restic",
+		"internal/tools/setup/setup.sh restic",
 		"go build -o bin/backupbench ./bench/backupbench",
 		"bin/backupbench -rounds {3,1} -large {3000,400} -files {100000,10000} " +
 			"-bucket-files {20000,2000} -bucket-large {1000,100} -unchanged {300000,10000}",
@@ -153,7 +153,7 @@ var parts = []part{
 		{name: "pause for 300,000 unchanged files, on a busy machine", unit: " ms", most: 2000, find: cell("pause for unchanged files", "ms")},
 	}},
 	{name: "copies", root: true, commands: []string{
-		"./internal/setup/setup.sh postgresql",
+		"./internal/tools/setup/setup.sh postgresql",
 		goBench("internal/test/faults", "Backups$", "{20x,2x}"),
 		goBench("internal/test/faults", "Drain$", "{7x,2x}"),
 		goBench("internal/test/faults", "Promotion$", "{3x,1x}"),
@@ -254,7 +254,7 @@ var parts = []part{
 		{name: "one more job beside a million, p99", unit: " ms", most: 10, find: metric("Decision/each=100", "p99-ms")},
 	}},
 	{name: "whatif", commands: []string{
-		goBench("agent/server/whatif", "WhatIf$/(=1000|datacenter|drain|50000)", "{3x,1x}"),
+		goBench("agent/server/schedule/whatif", "WhatIf$/(=1000|datacenter|drain|50000)", "{3x,1x}"),
 	}, rows: []row{
 		{name: "a tenth of the nodes lost", unit: " s", most: 5, find: metric("WhatIf/lose=1000", "ns/op"), scale: 1e-9},
 		{name: "a third of the nodes lost", unit: " s", most: 5, find: metric("WhatIf/lose=datacenter", "ns/op"), scale: 1e-9},

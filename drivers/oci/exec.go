@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/steppe-project/steppe/drivers/entry"
-	"github.com/steppe-project/steppe/drivers/entry/image"
+	"github.com/steppe-project/steppe/drivers/entry/embedded"
 	"github.com/steppe-project/steppe/drivers/shim"
 	"github.com/steppe-project/steppe/drivers/shim/session"
 	"github.com/steppe-project/steppe/drivers/shim/tasks"
@@ -39,7 +39,7 @@ func Launch(p *tasks.Plan, spec *entry.Spec) error {
 		return err
 	}
 	p.Shim.Launch = payload
-	p.Shim.Launcher = image.Path()
+	p.Shim.Launcher = embedded.Path()
 	p.Shim.OwnMounts = spec.OwnMounts
 	return nil
 }

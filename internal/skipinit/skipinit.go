@@ -5,7 +5,7 @@
 // Every process runs the init functions of the whole binary. Those of the jsonschema library alone are more than half
 // of its start time, which the first task of an idle driver waits for. Others compile regular expressions and read
 // descriptors, which then stay in memory. Go has no way to initialize a package lazily, so this package marks them as
-// initialized already. They must not be used in such a process; internal/deptest checks the imports.
+// initialized already. They must not be used in such a process; internal/tools/deptest checks the imports.
 //
 // Go initializes a package as soon as its imports are ready. This one has to come before the
 // others, so it must not import more than it does.

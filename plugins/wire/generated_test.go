@@ -19,7 +19,7 @@ func TestGenerated(t *testing.T) {
 		t.Fatalf("%d .proto files, %v", len(protos), err)
 	}
 	out := t.TempDir()
-	args := []string{"run", "../../internal/protogen", "-out", out}
+	args := []string{"run", "../../internal/tools/protogen", "-out", out}
 	for _, p := range protos {
 		args = append(args, "plugins/wire/"+filepath.ToSlash(p))
 	}

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/fleet"
-	"github.com/steppe-project/steppe/agent/server/whatif"
+	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/agent/server/schedule/whatif"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	search "github.com/steppe-project/steppe/sched/rebalance"

@@ -50,7 +50,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/server/fleet"
+	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"

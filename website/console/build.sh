@@ -4,7 +4,7 @@
 # build.sh browser   install what the tests in a browser need
 set -euo pipefail
 cd "$(dirname "$0")"
-setup=../../internal/setup/setup.sh
+setup=../../internal/tools/setup/setup.sh
 
 if ! cmp -s package-lock.json node_modules/.installed; then
   command -v npm >/dev/null || $setup nodejs npm

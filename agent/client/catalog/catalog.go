@@ -30,7 +30,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/client/guard"
+	"github.com/steppe-project/steppe/agent/client/netpolicy"
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -69,7 +69,7 @@ type Config struct {
 	// Mesh does the same for the node's end of the cluster's network.
 	Mesh func(context.Context, *peering.Change)
 	// Guard hands the node's guard its part, and does not wait.
-	Guard func(*guard.Catalog)
+	Guard func(*netpolicy.Catalog)
 	// Foreign reports whether the servers belong to a different cluster than this node.
 	Foreign func() bool
 	// Replaced is called after a whole catalogue arrived, which may lack this node's services.

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/steppe-project/steppe/agent/client/guard"
+	"github.com/steppe-project/steppe/agent/client/netpolicy"
 	"github.com/steppe-project/steppe/agent/client/peering"
 	"github.com/steppe-project/steppe/agent/client/routes"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
@@ -55,7 +55,7 @@ func TestPluginFollows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &plugin{done: make(chan struct{})}
 		c := New(Config{
-			NodeID: "1", Marker: filepath.Join(t.TempDir(), "marker"), Routes: func(context.Context, *routes.Catalog) {}, Mesh: func(context.Context, *peering.Change) {}, Guard: func(*guard.Catalog) {}, Replaced: func() {}, ProblemChanged: func() {}, Logger: slog.New(slog.DiscardHandler),
+			NodeID: "1", Marker: filepath.Join(t.TempDir(), "marker"), Routes: func(context.Context, *routes.Catalog) {}, Mesh: func(context.Context, *peering.Change) {}, Guard: func(*netpolicy.Catalog) {}, Replaced: func() {}, ProblemChanged: func() {}, Logger: slog.New(slog.DiscardHandler),
 			File: filepath.Join(t.TempDir(), "catalog"), Led: func() bool { return true },
 			Plugin: func(context.Context) (plugins.Network, <-chan struct{}, error) {
 				p.Lock()
@@ -123,7 +123,7 @@ func TestWithoutLeader(t *testing.T) {
 		start := func(booted bool) (*Catalog, func()) {
 			c := New(Config{
 				NodeID: "1", Marker: filepath.Join(dir, "marker"), File: filepath.Join(dir, "catalog"), Booted: booted,
-				Routes: func(context.Context, *routes.Catalog) {}, Mesh: func(context.Context, *peering.Change) {}, Guard: func(*guard.Catalog) {}, Replaced: func() {}, ProblemChanged: func() {}, Foreign: func() bool { return false }, Logger: slog.New(slog.DiscardHandler),
+				Routes: func(context.Context, *routes.Catalog) {}, Mesh: func(context.Context, *peering.Change) {}, Guard: func(*netpolicy.Catalog) {}, Replaced: func() {}, ProblemChanged: func() {}, Foreign: func() bool { return false }, Logger: slog.New(slog.DiscardHandler),
 				Plugin: func(context.Context) (plugins.Network, <-chan struct{}, error) { return p, p.done, nil },
 				Led:    func() (is bool) { p.set(func() { is = led }); return is },
 				Peer: func(string) (bool, uint64) {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/steppe-project/steppe/agent/client/guard"
+	"github.com/steppe-project/steppe/agent/client/netpolicy"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/model/policy"
 	"github.com/steppe-project/steppe/plugins"
@@ -22,7 +22,7 @@ type policyView struct {
 	parsed  *policy.Set // nil after a change to policies
 	changed bool        // the guard has yet to be told of something
 	// routed is what the guard was last told. registered is set if an endpoint has changed since.
-	routed     []guard.Routed
+	routed     []netpolicy.Routed
 	registered bool
 }
 
@@ -60,12 +60,12 @@ func (p *policyView) addTo(u *msg.CatalogUpdate) {
 }
 
 // guarded returns a new catalogue for the node's guard, or nil if the last one still holds.
-func (v *view) guarded() *guard.Catalog {
+func (v *view) guarded() *netpolicy.Catalog {
 	p := &v.policy
 	if !p.changed && !p.registered {
 		return nil
 	}
-	var routed []guard.Routed
+	var routed []netpolicy.Routed
 	if len(p.policies) > 0 {
 		routed = v.routedPorts()
 	}
@@ -76,7 +76,7 @@ func (v *view) guarded() *guard.Catalog {
 		return nil
 	}
 	if len(p.policies) == 0 {
-		return &guard.Catalog{Index: p.index}
+		return &netpolicy.Catalog{Index: p.index}
 	}
 	if p.parsed == nil {
 		var all []*policy.Policy
@@ -85,11 +85,11 @@ func (v *view) guarded() *guard.Catalog {
 		}
 		p.parsed = policy.NewSet(slices.Values(all))
 	}
-	return &guard.Catalog{Index: p.index, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)), Peers: maps.Clone(v.mesh.peers), Routed: routed}
+	return &netpolicy.Catalog{Index: p.index, Policies: p.parsed, Instances: slices.Collect(maps.Values(p.instances)), Peers: maps.Clone(v.mesh.peers), Routed: routed}
 }
 
 // routedPorts lists the ports on this node to which routes lead, also those of instances that are not ready.
-func (v *view) routedPorts() (routed []guard.Routed) {
+func (v *view) routedPorts() (routed []netpolicy.Routed) {
 	add := func(namespace, name string, serves func(*msg.CatalogEndpoint) bool) {
 		s := v.services[plugins.ServiceName{Namespace: namespace, Name: name}]
 		if s == nil {
@@ -100,7 +100,7 @@ func (v *view) routedPorts() (routed []guard.Routed) {
 				continue
 			}
 			if local, _ := netip.ParseAddrPort(e.Route.Local); local.Port() != 0 {
-				routed = append(routed, guard.Routed{EndpointID: e.ID, Port: local.Port()})
+				routed = append(routed, netpolicy.Routed{EndpointID: e.ID, Port: local.Port()})
 			}
 		}
 	}
@@ -113,6 +113,6 @@ func (v *view) routedPorts() (routed []guard.Routed) {
 			add(entry.Namespace, name, func(e *msg.CatalogEndpoint) bool { return port == "" || port == strconv.Itoa(e.Route.VirtualPort) })
 		}
 	}
-	slices.SortFunc(routed, func(a, b guard.Routed) int { return strings.Compare(a.EndpointID, b.EndpointID) })
+	slices.SortFunc(routed, func(a, b netpolicy.Routed) int { return strings.Compare(a.EndpointID, b.EndpointID) })
 	return slices.Compact(routed)
 }

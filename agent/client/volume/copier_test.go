@@ -21,8 +21,8 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/drivers/shim/cgroup"
+	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/drivers/storage/host"
-	"github.com/steppe-project/steppe/drivers/storage/image"
 	"github.com/steppe-project/steppe/internal/test/treetest"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/plugins"
@@ -85,7 +85,7 @@ func newNode(t *testing.T) *testNode {
 	n.caller = server.Caller()
 	t.Cleanup(func() {
 		n.stop()
-		must(t, image.UnmountAll(n.Dir))
+		must(t, btrfs.UnmountAll(n.Dir))
 	})
 	return n
 }
@@ -96,7 +96,7 @@ func (n *testNode) create(sizeMB int) model.HostVolume {
 	var err error
 	if sizeMB == 0 {
 		v.HostPath, err = host.New(n.Dir).CreateVolume(n.t.Context(), v.ID, nil)
-	} else if err := image.Supported(); err != nil {
+	} else if err := btrfs.Supported(); err != nil {
 		n.t.Skip(err)
 	}
 	if sizeMB > 0 {
@@ -340,7 +340,7 @@ func TestImage(t *testing.T) {
 
 	// A mount of another namespace keeps the loop device, which must then be used again.
 	other := t.TempDir()
-	must(t, unix.Mount(v.HostPath, other, "", unix.MS_BIND, ""), image.UnmountAll(n.Dir))
+	must(t, unix.Mount(v.HostPath, other, "", unix.MS_BIND, ""), btrfs.UnmountAll(n.Dir))
 	defer unix.Unmount(other, 0)
 	if exists(v.HostPath) {
 		t.Fatal("an image that is not mounted looks empty")

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/drivers/storage/host"
-	"github.com/steppe-project/steppe/drivers/storage/image"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/copies"
@@ -14,7 +14,7 @@ import (
 
 // AnnounceImages adds the node attribute that says that volumes with a size can be made here.
 func AnnounceImages(attrs map[string]string) {
-	if image.Supported() == nil {
+	if btrfs.Supported() == nil {
 		attrs[copies.AttrImages] = "true"
 	}
 }
@@ -22,7 +22,7 @@ func AnnounceImages(attrs map[string]string) {
 // homeOf returns the home of the volume whose data is at hostPath, or "" if the operator chose that path.
 func homeOf(id, hostPath string) string {
 	home := filepath.Dir(hostPath)
-	if outer := filepath.Dir(home); image.Image(outer).Data() == hostPath {
+	if outer := filepath.Dir(home); btrfs.Image(outer).Data() == hostPath {
 		home = outer
 	}
 	if filepath.Base(home) != id {

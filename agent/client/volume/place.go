@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/steppe-project/steppe/drivers/storage/image"
+	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/model"
 )
@@ -42,7 +42,7 @@ type holder struct {
 	sizeMB int
 }
 
-func (h holder) image() image.Image { return image.Image(h.dir) }
+func (h holder) image() btrfs.Image { return btrfs.Image(h.dir) }
 
 func (h holder) below(name string) holder { return holder{filepath.Join(h.dir, name), h.sizeMB} }
 
@@ -57,7 +57,7 @@ func (h holder) data() string {
 // content returns what is renamed to give the version to another holder.
 func (h holder) content() string {
 	if h.sizeMB > 0 {
-		return filepath.Join(h.dir, image.FileName)
+		return filepath.Join(h.dir, btrfs.FileName)
 	}
 	return h.data()
 }

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/steppe-project/steppe/drivers/storage/image"
+	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/drivers/storage/tree"
 	"github.com/steppe-project/steppe/internal/durable"
 	"github.com/steppe-project/steppe/internal/subpath"
@@ -107,7 +107,7 @@ type snapshot struct {
 
 var errTight = model.Errorf(model.CodeConflict, "its tasks rewrote so much during the copy that the image had no room to keep the old data: raise the volume's size")
 
-func takeSnapshot(ctx context.Context, of image.Image) (*snapshot, error) {
+func takeSnapshot(ctx context.Context, of btrfs.Image) (*snapshot, error) {
 	begun := time.Now()
 	path, err := of.Snapshot(ctx)
 	if err != nil {

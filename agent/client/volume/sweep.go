@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/steppe-project/steppe/drivers/storage/image"
+	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 )
 
 // sweepEvery is how often expired data is looked for.
@@ -61,7 +61,7 @@ func (c *Copier) sweep(ctx context.Context, now time.Time) (err error) {
 }
 
 func hasLeftovers(home string) bool {
-	for _, name := range []string{draftName, asideName, elsewhereName, fillingName, fetchingName, image.FileName} {
+	for _, name := range []string{draftName, asideName, elsewhereName, fillingName, fetchingName, btrfs.FileName} {
 		if exists(filepath.Join(home, name)) {
 			return true
 		}
@@ -100,7 +100,7 @@ func (c *Copier) tidy(id string, now time.Time) error {
 			_ = os.Remove(link)
 		}
 	}
-	return errors.Join(settle(home), image.Image(home).DropSnapshot(), c.sweepHome(home, now))
+	return errors.Join(settle(home), btrfs.Image(home).DropSnapshot(), c.sweepHome(home, now))
 }
 
 func (c *Copier) sweepHome(home string, now time.Time) error {

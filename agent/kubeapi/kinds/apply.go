@@ -12,7 +12,7 @@ import (
 	metav1validation "k8s.io/apimachinery/pkg/apis/meta/v1/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 // firstManager is the name under which the library gives away the fields of an object without managers.
@@ -51,7 +51,7 @@ func (r *Resource) Apply(current Object, body []byte, m Manager) (Object, error)
 	if !r.writesStatus(m.Subresource) {
 		copyStatus(object, treeOf(current))
 	}
-	o, _, err := r.decodeJSON(tree.Encode(object))
+	o, _, err := r.decodeJSON(jsontree.Encode(object))
 	if err != nil {
 		return nil, badRequest("the configuration cannot be applied: %v", err)
 	}
@@ -88,23 +88,23 @@ func (r *Resource) readConfiguration(body []byte, m Manager) (*unstructured.Unst
 	if len(strict) > 0 {
 		return nil, badRequest("the configuration of the %s cannot be applied: %s", r.Kind, strings.Join(strict, ", "))
 	}
-	object, err := tree.Stored(body)
+	object, err := jsontree.Stored(body)
 	if err != nil {
 		return nil, err
 	}
 	if object["apiVersion"] != r.APIVersion() || object["kind"] != r.Kind {
 		return nil, badRequest("the configuration needs the apiVersion %s and the kind %s", r.APIVersion(), r.Kind)
 	}
-	tree.Respell(object, r.goType())
+	jsontree.Respell(object, r.goType())
 	if m.Subresource == "status" {
-		object["metadata"] = tree.Only(tree.At(object, "metadata"), "name", "namespace", "uid", "resourceVersion")
-		object = tree.Only(object, "apiVersion", "kind", "metadata", "status")
+		object["metadata"] = jsontree.Only(jsontree.At(object, "metadata"), "name", "namespace", "uid", "resourceVersion")
+		object = jsontree.Only(object, "apiVersion", "kind", "metadata", "status")
 	}
 	return r.ownable(object, m.Subresource), nil
 }
 
 // ownable returns a tree without a status that the write cannot set.
-func (r *Resource) ownable(object tree.Map, subresource string) *unstructured.Unstructured {
+func (r *Resource) ownable(object jsontree.Map, subresource string) *unstructured.Unstructured {
 	if !r.writesStatus(subresource) {
 		delete(object, "status")
 	}
@@ -112,7 +112,7 @@ func (r *Resource) ownable(object tree.Map, subresource string) *unstructured.Un
 	return &unstructured.Unstructured{Object: object}
 }
 
-func copyStatus(to, from tree.Map) {
+func copyStatus(to, from jsontree.Map) {
 	delete(to, "status")
 	if status, ok := from["status"]; ok {
 		to["status"] = status
@@ -134,15 +134,15 @@ func (r *Resource) effective(o Object) Object {
 // sameButForTimes finds an apply that only repeats what is stored in another form, such as stringData, and so must not
 // be a write.
 func (r *Resource) sameButForTimes(a, b Object) bool {
-	timeless := func(o Object) tree.Map {
+	timeless := func(o Object) jsontree.Map {
 		object := treeOf(r.effective(o))
-		managers := tree.Map{}
+		managers := jsontree.Map{}
 		// The entries are sorted by time.
-		for _, entry := range tree.Items(tree.At(object, "metadata")["managedFields"]) {
+		for _, entry := range jsontree.Items(jsontree.At(object, "metadata")["managedFields"]) {
 			delete(entry, "time")
-			managers[string(tree.Encode(entry))] = true
+			managers[string(jsontree.Encode(entry))] = true
 		}
-		tree.Ensure(object, "metadata")["managedFields"] = managers
+		jsontree.Ensure(object, "metadata")["managedFields"] = managers
 		return object
 	}
 	return reflect.DeepEqual(timeless(a), timeless(b))

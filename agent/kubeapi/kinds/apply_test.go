@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 var helm = Manager{Name: "helm"}
@@ -95,21 +95,21 @@ func TestBadConfigurations(t *testing.T) {
 
 func TestEveryResourceIsDescribedAndCanBeApplied(t *testing.T) {
 	for _, r := range append([]*Resource{Scale(), Eviction()}, Builtin()...) {
-		o := must(r.Apply(nil, tree.Encode(tree.Map{"apiVersion": r.APIVersion(), "kind": r.Kind, "metadata": tree.Map{"name": "a", "labels": tree.Map{"b": "c"}}}), helm))
-		has(t, tree.Encode(o.GetManagedFields()), `"f:b"`)
+		o := must(r.Apply(nil, jsontree.Encode(jsontree.Map{"apiVersion": r.APIVersion(), "kind": r.Kind, "metadata": jsontree.Map{"name": "a", "labels": jsontree.Map{"b": "c"}}}), helm))
+		has(t, jsontree.Encode(o.GetManagedFields()), `"f:b"`)
 	}
 	data := must(OpenAPIV3(Builtin()))
-	document := must(tree.Stored(data))
-	schemas := tree.At(document, "components", "schemas")
+	document := must(jsontree.Stored(data))
+	schemas := jsontree.At(document, "components", "schemas")
 	for _, ref := range regexp.MustCompile(`"#/components/schemas/([^"]+)"`).FindAllSubmatch(data, -1) {
 		if schemas[string(ref[1])] == nil {
 			t.Errorf("the document lacks %s", ref[1])
 		}
 	}
-	has(t, tree.Encode(tree.At(document, "paths", "/apis/apps/v1/namespaces/{namespace}/deployments/{name}", "patch")),
+	has(t, jsontree.Encode(jsontree.At(document, "paths", "/apis/apps/v1/namespaces/{namespace}/deployments/{name}", "patch")),
 		`"fieldValidation"`, `"dryRun"`, "strategic-merge-patch", `"kind":"Deployment"`)
-	has(t, tree.Encode(tree.At(document, "paths", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}", "patch")), "merge-patch", "!strategic")
-	has(t, tree.Encode(tree.At(schemas, "io.k8s.api.core.v1.PodSpec", "properties", "volumes")),
+	has(t, jsontree.Encode(jsontree.At(document, "paths", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}", "patch")), "merge-patch", "!strategic")
+	has(t, jsontree.Encode(jsontree.At(schemas, "io.k8s.api.core.v1.PodSpec", "properties", "volumes")),
 		`"x-kubernetes-patch-merge-key":"name"`, `"x-kubernetes-patch-strategy":"merge,retainKeys"`, `"description":"`)
-	has(t, tree.Encode(tree.At(schemas, "io.k8s.api.apps.v1.DeploymentSpec", "properties", "strategy")), `"x-kubernetes-patch-strategy":"retainKeys"`)
+	has(t, jsontree.Encode(jsontree.At(schemas, "io.k8s.api.apps.v1.DeploymentSpec", "properties", "strategy")), `"x-kubernetes-patch-strategy":"retainKeys"`)
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 const (
@@ -128,7 +128,7 @@ func TestStatusHasItsOwnWriters(t *testing.T) {
 		ok(t, write(s, helm, withStatus(withSpec(`"size":3`), false)))
 		has(t, s.row.Manifest, `"ready":true`, `"size":3`)
 		for _, e := range s.get().GetManagedFields() {
-			if fields := string(tree.Encode(e.FieldsV1)); strings.Contains(fields, "f:status") != (e.Manager == "controller") || strings.Contains(fields, "f:spec") != (e.Manager == "helm") {
+			if fields := string(jsontree.Encode(e.FieldsV1)); strings.Contains(fields, "f:status") != (e.Manager == "controller") || strings.Contains(fields, "f:spec") != (e.Manager == "helm") {
 				t.Errorf("%s: %s owns %s", name, e.Manager, fields)
 			}
 		}

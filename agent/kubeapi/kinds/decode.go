@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	kjson "sigs.k8s.io/json"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -83,15 +83,15 @@ func (r *Resource) checkKind(t metav1.TypeMeta) error {
 }
 
 func (r *Resource) decodeJSON(body []byte) (o Object, strict []string, err error) {
-	object, found, err := tree.ParseMap(body)
+	object, found, err := jsontree.ParseMap(body)
 	if err != nil {
 		return nil, nil, err
 	}
 	var head metav1.PartialObjectMetadata
-	if err := cmp.Or(tree.Measure(object, r.goType()), tree.Measure(object["metadata"], reflect.TypeOf(head.ObjectMeta))); err != nil {
+	if err := cmp.Or(jsontree.Measure(object, r.goType()), jsontree.Measure(object["metadata"], reflect.TypeOf(head.ObjectMeta))); err != nil {
 		return nil, nil, err
 	}
-	unknown, err := kjson.UnmarshalStrict(tree.Encode(tree.Only(object, "apiVersion", "kind", "metadata")), &head)
+	unknown, err := kjson.UnmarshalStrict(jsontree.Encode(jsontree.Only(object, "apiVersion", "kind", "metadata")), &head)
 	if err == nil {
 		err = r.checkKind(head.TypeMeta)
 	}
@@ -105,7 +105,7 @@ func (r *Resource) decodeJSON(body []byte) (o Object, strict []string, err error
 		}
 	} else {
 		found = append(found, unknown...)
-		object["metadata"] = tree.Of(&head.ObjectMeta)
+		object["metadata"] = jsontree.Of(&head.ObjectMeta)
 		pruned := r.schema().Prune(object)
 		for _, path := range pruned[:min(len(pruned), maxFindings)] {
 			found = append(found, fmt.Errorf("unknown field %q", path))
@@ -157,7 +157,7 @@ func (r *Resource) decodeProtobuf(body []byte) (Object, error) {
 	if err := o.(interface{ Unmarshal([]byte) error }).Unmarshal(envelope.Raw); err != nil {
 		return nil, err
 	}
-	return o, tree.Measure(tree.Of(o), r.goType())
+	return o, jsontree.Measure(jsontree.Of(o), r.goType())
 }
 
 // countFields counts the strings and messages in a message. It takes each for a message, and is at least as lenient as
@@ -205,7 +205,7 @@ func hasHugeQuantity(message []byte) bool {
 			continue
 		}
 		size, n := binary.Uvarint(message[i+1:])
-		if n > 0 && size <= uint64(len(message)-i-1-n) && tree.HugeNumber(string(message[i+1+n:][:min(size, enough)])) {
+		if n > 0 && size <= uint64(len(message)-i-1-n) && jsontree.HugeNumber(string(message[i+1+n:][:min(size, enough)])) {
 			return true
 		}
 	}

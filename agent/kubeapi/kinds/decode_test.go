@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 func wrapped(apiVersion, kind string, message []byte) []byte {
@@ -30,7 +30,7 @@ func TestDecodeNamesUnknownAndRepeatedFields(t *testing.T) {
 		if got := strings.Join(strict, " "); got != want {
 			t.Errorf("%s: got %s", kind, got)
 		}
-		has(t, tree.Encode(o), `"kind":"`+kind, `"name":"b"`, `!"nam"`, `!"top"`)
+		has(t, jsontree.Encode(o), `"kind":"`+kind, `"name":"b"`, `!"nam"`, `!"top"`)
 	}
 }
 
@@ -43,9 +43,9 @@ func TestDecodeProtobuf(t *testing.T) {
 
 	message := must((&metav1.DeleteOptions{DryRun: []string{"All"}}).Marshal())
 	for contentType, body := range map[string][]byte{runtime.ContentTypeProtobuf: wrapped("apps/v1", "DeleteOptions", message), "": []byte(`{"dryRun":["All"]}`)} {
-		has(t, tree.Encode(must(DecodeDeleteOptions(contentType, body))), `"dryRun":["All"]`)
+		has(t, jsontree.Encode(must(DecodeDeleteOptions(contentType, body))), `"dryRun":["All"]`)
 	}
-	has(t, tree.Encode(must(DecodeDeleteOptions("text/plain", nil))), "{}")
+	has(t, jsontree.Encode(must(DecodeDeleteOptions("text/plain", nil))), "{}")
 	_, err = DecodeDeleteOptions("", []byte(deployment))
 	refused(t, err, 400, `its kind is "Deployment"`)
 }
@@ -67,7 +67,7 @@ func TestBadBodies(t *testing.T) {
 		{"Pod", "", strings.Repeat("[", 1000), 400, "nested more than"},
 		{"Pod", "", `{"spec":{"overhead":{"cpu":"1e-999999999"}}}`, 400, "too many digits"},
 		{"Pod", "", `{"spec":{"overhead":{"cpu":1e-999999999}}}`, 400, "a number with too many digits"},
-		{"Pod", "", `{"spec":{"containers":[{}` + strings.Repeat(",{}", tree.MaxMergedItems) + `]}}`, 400, "containers has more than"},
+		{"Pod", "", `{"spec":{"containers":[{}` + strings.Repeat(",{}", jsontree.MaxMergedItems) + `]}}`, 400, "containers has more than"},
 		{"Pod", runtime.ContentTypeProtobuf, "{}", 400, "prefix"},
 		{"Pod", runtime.ContentTypeProtobuf, string(wrapped("v1", "Secret", nil)), 400, `its kind is "Secret"`},
 		{"Pod", runtime.ContentTypeProtobuf, string(wrapped("v1", "Pod", []byte("\x0a\x0c1e-999999999"))), 400, "too many digits"},
@@ -121,8 +121,8 @@ func TestPatchChangesOnlyItsResult(t *testing.T) {
 	next, strict, err := s.Patch(current, types.StrategicMergePatchType, []byte(`{"spec":{"replicas":1,"replicas":5,"size":1}}`))
 	ok(t, err)
 	has(t, fmt.Sprint(strict), `duplicate field "spec.replicas"`, `unknown field "spec.size"`)
-	has(t, tree.Encode(next), `"replicas":5`)
-	has(t, tree.Encode(current), `"replicas":1`)
+	has(t, jsontree.Encode(next), `"replicas":5`)
+	has(t, jsontree.Encode(current), `"replicas":1`)
 }
 
 func TestProtobufIsMeasured(t *testing.T) {
@@ -151,15 +151,15 @@ func TestPatchOperations(t *testing.T) {
 		`[{"op":"move","from":"/m","path":"/m/x"}]`:                                          fails,
 		`{"l":{"a":null,"b":1},"m":{"a/~":null},"n":[null]}`:                                 `{"l":{"b":1},"m":{},"n":[null]}`,
 	} {
-		var result any = must(tree.Stored([]byte(original)))
-		parsed, _, err := tree.Parse([]byte(patch))
+		var result any = must(jsontree.Stored([]byte(original)))
+		parsed, _, err := jsontree.Parse([]byte(patch))
 		ok(t, err)
 		if operations, isList := parsed.([]any); isList {
-			result, err = tree.Patch(result, operations, 100)
+			result, err = jsontree.Patch(result, operations, 100)
 		} else {
-			result = tree.Merge(result, parsed)
+			result = jsontree.Merge(result, parsed)
 		}
-		if got := string(tree.Encode(result)); got != want {
+		if got := string(jsontree.Encode(result)); got != want {
 			t.Errorf("%s: got %s (%v), want %s", patch, got, err, want)
 		}
 	}

@@ -8,14 +8,14 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"pgregory.net/rapid"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 // damage replaces one random part of a tree.
 func damage(t *rapid.T, value any) any {
 	if rapid.IntRange(0, 19).Draw(t, "stop") != 7 {
-		if object := tree.At(value); len(object) > 0 {
-			key := rapid.SampledFrom(tree.Keys(object)).Draw(t, "key")
+		if object := jsontree.At(value); len(object) > 0 {
+			key := rapid.SampledFrom(jsontree.Keys(object)).Draw(t, "key")
 			object[key] = damage(t, object[key])
 			return object
 		}
@@ -25,7 +25,7 @@ func damage(t *rapid.T, value any) any {
 			return list
 		}
 	}
-	return rapid.SampledFrom([]any{nil, "", "1", int64(-1), 1.5, true, []any{}, []any{nil}, []any{value, value}, tree.Map{}, tree.Map{"$patch": "delete"}}).Draw(t, "value")
+	return rapid.SampledFrom([]any{nil, "", "1", int64(-1), 1.5, true, []any{}, []any{nil}, []any{value, value}, jsontree.Map{}, jsontree.Map{"$patch": "delete"}}).Draw(t, "value")
 }
 
 func TestDamagedInputIsRefusedOrCanBeShown(t *testing.T) {
@@ -37,9 +37,9 @@ func TestDamagedInputIsRefusedOrCanBeShown(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := *samples[rapid.IntRange(0, len(samples)-1).Draw(t, "sample")]
 		object := treeOf(s.get())
-		object["metadata"] = tree.Only(tree.At(object, "metadata"), "name")
+		object["metadata"] = jsontree.Only(jsontree.At(object, "metadata"), "name")
 		object["spec"] = damage(t, object["spec"])
-		body := string(tree.Encode(object))
+		body := string(jsontree.Encode(object))
 		for _, write := range []func(*slot) error{
 			func(s *slot) error { return s.put(body) },
 			func(s *slot) error { return s.merge(body) },

@@ -9,7 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -42,8 +42,8 @@ type slot struct {
 
 // holding returns a slot with a manifest as steppe apply stores it.
 func holding(r *Resource, manifest string) *slot {
-	object := must(tree.Stored([]byte(manifest)))
-	row := &kube.Object{Key: r.Key("", tree.At(object, "metadata")["name"].(string)), UID: "u1", Manifest: tree.Encode(object)}
+	object := must(jsontree.Stored([]byte(manifest)))
+	row := &kube.Object{Key: r.Key("", jsontree.At(object, "metadata")["name"].(string)), UID: "u1", Manifest: jsontree.Encode(object)}
 	return &slot{Resource: r, row: must(row, row.Follow(nil))}
 }
 
@@ -130,7 +130,7 @@ func has[T string | []byte](t *testing.T, text T, parts ...string) {
 func sameManifest(t *testing.T, got []byte, want string) {
 	t.Helper()
 	if !kube.SameManifest(got, []byte(want)) {
-		t.Errorf("the manifest is\n%s\nwant\n%s", got, tree.Encode(must(tree.Stored([]byte(want)))))
+		t.Errorf("the manifest is\n%s\nwant\n%s", got, jsontree.Encode(must(jsontree.Stored([]byte(want)))))
 	}
 }
 

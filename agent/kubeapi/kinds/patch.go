@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -36,8 +36,8 @@ func (r *Resource) Patch(current Object, kind types.PatchType, body []byte) (o O
 	if !slices.Contains(r.patchTypes(), kind) || kind == types.ApplyYAMLPatchType {
 		return nil, nil, unsupported("a %s takes no patch of the type %q: send %s (kubectl patch --type merge)", r.Kind, kind, types.MergePatchType)
 	}
-	patch, repeated, err := tree.Parse(body)
-	if err == nil && kind != types.JSONPatchType && tree.At(patch) == nil {
+	patch, repeated, err := jsontree.Parse(body)
+	if err == nil && kind != types.JSONPatchType && jsontree.At(patch) == nil {
 		err = errors.New("it is not a JSON object")
 	}
 	if err != nil {
@@ -47,7 +47,7 @@ func (r *Resource) Patch(current Object, kind types.PatchType, body []byte) (o O
 	if err != nil {
 		return nil, nil, err
 	}
-	object, err := tree.Stored(data)
+	object, err := jsontree.Stored(data)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -55,9 +55,9 @@ func (r *Resource) Patch(current Object, kind types.PatchType, body []byte) (o O
 	case types.JSONPatchType:
 		data, err = applyOperations(object, patch)
 	case types.MergePatchType:
-		data = tree.Encode(tree.Merge(object, patch))
+		data = jsontree.Encode(jsontree.Merge(object, patch))
 	default:
-		data, err = r.mergeStrategically(object, tree.At(patch))
+		data, err = r.mergeStrategically(object, jsontree.At(patch))
 	}
 	if err == nil {
 		o, strict, err = r.decodeJSON(data)
@@ -71,7 +71,7 @@ func (r *Resource) Patch(current Object, kind types.PatchType, body []byte) (o O
 	return o, append(texts(repeated), strict...), nil
 }
 
-func applyOperations(object tree.Map, patch any) ([]byte, error) {
+func applyOperations(object jsontree.Map, patch any) ([]byte, error) {
 	operations, ok := patch.([]any)
 	if !ok && patch != nil {
 		return nil, badRequest("a JSON patch must be a list of operations")
@@ -79,19 +79,19 @@ func applyOperations(object tree.Map, patch any) ([]byte, error) {
 	if len(operations) > maxPatchOperations {
 		return nil, tooLarge("the patch has %d operations, and the limit is %d", len(operations), maxPatchOperations)
 	}
-	patched, err := tree.Patch(object, operations, kube.MaxObjectBytes)
+	patched, err := jsontree.Patch(object, operations, kube.MaxObjectBytes)
 	switch {
-	case errors.Is(err, tree.ErrOperation):
-		return nil, badRequest("%v", tree.ErrOperation)
-	case errors.Is(err, tree.ErrCopies):
+	case errors.Is(err, jsontree.ErrOperation):
+		return nil, badRequest("%v", jsontree.ErrOperation)
+	case errors.Is(err, jsontree.ErrCopies):
 		return nil, tooLarge("the patch copies more than %d bytes", kube.MaxObjectBytes)
 	}
-	return tree.Encode(patched), err
+	return jsontree.Encode(patched), err
 }
 
-func (r *Resource) mergeStrategically(object, patch tree.Map) (data []byte, err error) {
-	if tree.LongestList(patch) > tree.MaxMergedItems {
-		return nil, tooLarge("a list of the patch has more than %d items", tree.MaxMergedItems)
+func (r *Resource) mergeStrategically(object, patch jsontree.Map) (data []byte, err error) {
+	if jsontree.LongestList(patch) > jsontree.MaxMergedItems {
+		return nil, tooLarge("a list of the patch has more than %d items", jsontree.MaxMergedItems)
 	}
 	// The library compares merge keys without looking at their types.
 	defer func() {
@@ -105,5 +105,5 @@ func (r *Resource) mergeStrategically(object, patch tree.Map) (data []byte, err 
 	} else if err != nil {
 		return nil, badRequest("the strategic patch is malformed: %v", err)
 	}
-	return tree.Encode(merged), nil
+	return jsontree.Encode(merged), nil
 }

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/custom"
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/model/kube"
 )
 
@@ -150,10 +150,10 @@ func (r *Resource) nameRule() validation.ValidateNameFunc {
 
 func prepareDefinition(next, current Object) (warnings []string, errs field.ErrorList) {
 	object := next.(*unstructured.Unstructured).Object
-	d, err := custom.Read(tree.Encode(object))
+	d, err := custom.Read(jsontree.Encode(object))
 	var old *custom.Definition
 	if err == nil && current != nil {
-		old, err = custom.Read(tree.Encode(current))
+		old, err = custom.Read(jsontree.Encode(current))
 	}
 	if err != nil {
 		return nil, field.ErrorList{field.Invalid(field.NewPath("spec"), field.OmitValueType{}, err.Error())}

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/defaults"
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -50,7 +50,7 @@ func (r *Resource) Row(next Object, old *kube.Object) (s Record, err error) {
 		s.LastApplied = next.GetAnnotations()[corev1.LastAppliedConfigAnnotation]
 		s.Values = r.markValues(manifest, next)
 	}
-	s.Row.Manifest = tree.Encode(manifest)
+	s.Row.Manifest = jsontree.Encode(manifest)
 	if size := max(len(s.Row.Manifest), len(s.Row.Managers)); size > kube.MaxObjectBytes {
 		return Record{}, tooLarge("the %s %q has %d bytes, and the limit is %d", r.Kind, next.GetName(), size, kube.MaxObjectBytes)
 	}
@@ -70,7 +70,7 @@ func (r *Resource) newest() *Resource {
 }
 
 // markValues puts the keys of a ConfigMap or Secret into its manifest, and returns the variable's items.
-func (r *Resource) markValues(manifest tree.Map, o Object) map[string]string {
+func (r *Resource) markValues(manifest jsontree.Map, o Object) map[string]string {
 	key := "data"
 	if r.is("ConfigMap") {
 		key = "binaryData"
@@ -83,31 +83,31 @@ func (r *Resource) markValues(manifest tree.Map, o Object) map[string]string {
 }
 
 // content returns the part of an object's tree that belongs in its manifest.
-func (r *Resource) content(o Object) tree.Map {
+func (r *Resource) content(o Object) jsontree.Map {
 	object := treeOf(o)
-	meta := tree.Only(tree.At(object, "metadata"), "name", "generateName", "labels", "annotations")
+	meta := jsontree.Only(jsontree.At(object, "metadata"), "name", "generateName", "labels", "annotations")
 	object["metadata"] = meta
 	if r.Role != Stored && r.Role != Inert {
 		delete(object, "status")
 	}
 	switch {
 	case r.is("Deployment"):
-		delete(tree.At(meta, "annotations"), revisionAnnotation)
+		delete(jsontree.At(meta, "annotations"), revisionAnnotation)
 	case r.is("Namespace"):
-		delete(tree.At(meta, "labels"), corev1.LabelMetadataName)
+		delete(jsontree.At(meta, "labels"), corev1.LabelMetadataName)
 	case r.is("ConfigMap"), r.is("Secret"):
-		delete(tree.At(meta, "annotations"), corev1.LastAppliedConfigAnnotation)
-		object = tree.Only(object, "apiVersion", "kind", "metadata", "type", "immutable")
+		delete(jsontree.At(meta, "annotations"), corev1.LastAppliedConfigAnnotation)
+		object = jsontree.Only(object, "apiVersion", "kind", "metadata", "type", "immutable")
 	}
 	for _, key := range []string{"labels", "annotations"} {
-		if len(tree.At(meta, key)) == 0 {
+		if len(jsontree.At(meta, key)) == 0 {
 			delete(meta, key)
 		}
 	}
 	return object
 }
 
-func (r *Resource) manifest(next Object, old *kube.Object) (tree.Map, error) {
+func (r *Resource) manifest(next Object, old *kube.Object) (jsontree.Map, error) {
 	if _, ok := next.(*unstructured.Unstructured); !ok {
 		next = next.DeepCopyObject().(Object)
 	}
@@ -121,14 +121,14 @@ func (r *Resource) manifest(next Object, old *kube.Object) (tree.Map, error) {
 		return r.content(next), nil
 	}
 	shown, unshown := r.Show(old)
-	written, unread := tree.Stored(old.Manifest)
+	written, unread := jsontree.Stored(old.Manifest)
 	if unshown != nil || unread != nil {
 		return r.content(next), nil // a damaged row can still be replaced
 	}
 	keepFixedSpec(next, shown)
 	before, after := r.content(shown), r.content(next)
 	// Annotations may hold fields of an older form, so that form cannot outlast them.
-	lostAnnotations := tree.At(before, "metadata", "annotations") != nil && tree.At(after, "metadata", "annotations") == nil
+	lostAnnotations := jsontree.At(before, "metadata", "annotations") != nil && jsontree.At(after, "metadata", "annotations") == nil
 	if upgrade := r.upgrade(); upgrade != nil && (lostAnnotations || !reflect.DeepEqual(before["spec"], after["spec"])) {
 		upgrade(written)
 	}
@@ -136,8 +136,8 @@ func (r *Resource) manifest(next Object, old *kube.Object) (tree.Map, error) {
 		next.SetUID(shown.GetUID())
 		defaults.Strip(next)
 	}
-	manifest := tree.At(tree.Edit{Written: written, Shown: before, Next: after, Bare: r.content(next)}.Result(r.goType()))
-	if template := tree.At(after, "spec", "template"); !reflect.DeepEqual(template, tree.At(before, "spec", "template")) {
+	manifest := jsontree.At(jsontree.Edit{Written: written, Shown: before, Next: after, Bare: r.content(next)}.Result(r.goType()))
+	if template := jsontree.At(after, "spec", "template"); !reflect.DeepEqual(template, jsontree.At(before, "spec", "template")) {
 		restoreTemplate(manifest, template, old.Revisions)
 	}
 	return manifest, nil
@@ -159,10 +159,10 @@ func keepFixedSpec(next, stored Object) {
 }
 
 // restoreTemplate gives a rollback the template as it was written, so that it has the hash of its earlier revision.
-func restoreTemplate(manifest, template tree.Map, revisions []kube.Revision) {
+func restoreTemplate(manifest, template jsontree.Map, revisions []kube.Revision) {
 	for _, revision := range slices.Backward(revisions) {
-		if shown, err := Template(&revision); err == nil && reflect.DeepEqual(tree.Of(shown), template) {
-			tree.Ensure(manifest, "spec")["template"] = json.RawMessage(revision.Template)
+		if shown, err := Template(&revision); err == nil && reflect.DeepEqual(jsontree.Of(shown), template) {
+			jsontree.Ensure(manifest, "spec")["template"] = json.RawMessage(revision.Template)
 			return
 		}
 	}

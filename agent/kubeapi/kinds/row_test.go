@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
 	"github.com/steppe-project/steppe/model/kube"
@@ -165,7 +165,7 @@ func TestALargeObjectIsRefused(t *testing.T) {
 	s := &slot{Resource: builtin("Deployment")}
 	refused(t, s.put(replaced(deployment, "nginx", strings.Repeat("x", kube.MaxObjectBytes))), 413, "the limit is")
 	d := created(s.Resource, deployment).get().(*appsv1.Deployment)
-	d.Spec.Template.Spec.Containers[0].Args = make([]string, 3*tree.MaxMergedItems)
+	d.Spec.Template.Spec.Containers[0].Args = make([]string, 3*jsontree.MaxMergedItems)
 	ok(t, s.put(string(must(json.Marshal(d)))))
 }
 
@@ -182,7 +182,7 @@ func jobsOf(objects []string) string {
 
 func loosen(value any) any {
 	switch v := value.(type) {
-	case tree.Map:
+	case jsontree.Map:
 		for key := range v {
 			v[key] = loosen(v[key])
 		}
@@ -204,23 +204,23 @@ func TestFilesGiveTheSameJobsAndSurviveAnEdit(t *testing.T) {
 	for _, file := range files {
 		var written, stored []string
 		for _, root := range must(convert.Documents(convert.Source{Data: must(os.ReadFile(file))})) {
-			var object tree.Map
+			var object jsontree.Map
 			ok(t, root.Decode(&object))
-			body, r := string(tree.Encode(object)), builtin(fmt.Sprint(object["kind"]))
+			body, r := string(jsontree.Encode(object)), builtin(fmt.Sprint(object["kind"]))
 			written = append(written, body)
 			if r == nil || r.Key("", "x").VariablePath() != "" {
 				stored = append(stored, body)
 				continue
 			}
-			record := string(tree.Encode(loosen(tree.Only(must(tree.Stored([]byte(body))), "kind", "metadata", "spec"))))
+			record := string(jsontree.Encode(loosen(jsontree.Only(must(jsontree.Stored([]byte(body))), "kind", "metadata", "spec"))))
 			s := holding(r, record)
 			ok(t, s.put(s.shown()))
 			sameManifest(t, s.row.Manifest, record)
 
 			o := must(r.read([]byte(body)))
-			manifest := must(tree.Stored(must(r.Row(o, nil)).Row.Manifest))
-			tree.At(manifest, "metadata")["namespace"] = tree.At(object, "metadata")["namespace"]
-			stored = append(stored, string(tree.Encode(manifest)))
+			manifest := must(jsontree.Stored(must(r.Row(o, nil)).Row.Manifest))
+			jsontree.At(manifest, "metadata")["namespace"] = jsontree.At(object, "metadata")["namespace"]
+			stored = append(stored, string(jsontree.Encode(manifest)))
 		}
 		if want, got := jobsOf(written), jobsOf(stored); got != want {
 			t.Errorf("%s gives\n%s\nwant\n%s", file, got, want)

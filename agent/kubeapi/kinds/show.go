@@ -15,8 +15,8 @@ import (
 	kjson "sigs.k8s.io/json"
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/defaults"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/older"
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -67,7 +67,7 @@ func (r *Resource) read(manifest []byte) (Object, error) {
 			return o, nil
 		}
 	}
-	object, err := tree.Stored(manifest)
+	object, err := jsontree.Stored(manifest)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func readExact(manifest []byte, into any) bool {
 }
 
 // upgrade returns the function that rewrites the kind's older forms, or nil.
-func (r *Resource) upgrade() func(tree.Map) {
+func (r *Resource) upgrade() func(jsontree.Map) {
 	switch {
 	case r.is(autoscalerKind):
 		return older.UpgradeAutoscaler
@@ -99,32 +99,32 @@ func (r *Resource) upgrade() func(tree.Map) {
 }
 
 // from makes an object in r's version of a tree in any version, which it uses up.
-func (r *Resource) from(object tree.Map) (Object, error) {
+func (r *Resource) from(object jsontree.Map) (Object, error) {
 	if upgrade := r.upgrade(); upgrade != nil {
 		upgrade(object)
 	}
 	if r.is(autoscalerKind) && r.Version == "v1" {
 		// The annotations must not get the strings of a loose manifest.
 		newest := new(autoscalingv2.HorizontalPodAutoscaler)
-		if err := tree.Into(object, newest); err != nil {
+		if err := jsontree.Into(object, newest); err != nil {
 			return nil, err
 		}
-		object = tree.Of(newest)
+		object = jsontree.Of(newest)
 		older.DowngradeAutoscaler(object)
 	}
 	object["apiVersion"], object["kind"] = r.APIVersion(), r.Kind
 	if r.empty != nil {
 		o := r.empty()
-		return o, tree.Into(object, o)
+		return o, jsontree.Into(object, o)
 	}
 	if r.Custom != nil {
 		r.schema().Prune(object)
 	} else if r.Group == kube.Gateway {
 		var meta metav1.ObjectMeta
-		if err := tree.Into(tree.At(object, "metadata"), &meta); err != nil {
+		if err := jsontree.Into(jsontree.At(object, "metadata"), &meta); err != nil {
 			return nil, err
 		}
-		object["metadata"] = tree.Of(&meta)
+		object["metadata"] = jsontree.Of(&meta)
 		tightenGateway(object["spec"])
 	}
 	return &unstructured.Unstructured{Object: object}, nil
@@ -132,13 +132,13 @@ func (r *Resource) from(object tree.Map) (Object, error) {
 
 // tightenGateway restores the numbers of the Gateway API, which has no Go types here, and removes nulls.
 func tightenGateway(value any) {
-	for _, item := range tree.Items(value) {
+	for _, item := range jsontree.Items(value) {
 		tightenGateway(item)
 	}
-	object := tree.At(value)
+	object := jsontree.At(value)
 	for key, field := range object {
 		text, _ := field.(string)
-		if n, ok := tree.Integer(text); ok && (key == "port" || key == "weight" || key == "statusCode" || key == "attempts") {
+		if n, ok := jsontree.Integer(text); ok && (key == "port" || key == "weight" || key == "statusCode" || key == "attempts") {
 			object[key] = n
 		} else if field == nil {
 			delete(object, key)
@@ -151,11 +151,11 @@ func tightenGateway(value any) {
 func (r *Resource) Convert(o Object) (Object, error) { return r.from(treeOf(o)) }
 
 // treeOf returns the tree of an object, which shares no memory with it.
-func treeOf(o Object) tree.Map {
+func treeOf(o Object) jsontree.Map {
 	if u, ok := o.(*unstructured.Unstructured); ok {
-		return tree.At(tree.Clone(u.Object))
+		return jsontree.At(jsontree.Clone(u.Object))
 	}
-	return tree.Of(o)
+	return jsontree.Of(o)
 }
 
 func ownerReference(o kube.Owner) metav1.OwnerReference {
@@ -169,8 +169,8 @@ func Template(revision *kube.Revision) (*corev1.PodTemplateSpec, error) {
 	t := new(corev1.PodTemplateSpec)
 	if !readExact(revision.Template, t) {
 		*t = corev1.PodTemplateSpec{}
-		object, err := tree.Stored(revision.Template)
-		if err = cmp.Or(err, tree.Into(object, t)); err != nil {
+		object, err := jsontree.Stored(revision.Template)
+		if err = cmp.Or(err, jsontree.Into(object, t)); err != nil {
 			return nil, fmt.Errorf("reading the template of revision %d: %w", revision.Number, err)
 		}
 	}

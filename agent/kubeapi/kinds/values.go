@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 // binaryMark stands in a manifest for a value that is not UTF-8.
@@ -62,8 +62,8 @@ func valuesOf(o Object) map[string][]byte {
 }
 
 // splitValues returns the items of the variable of a ConfigMap or Secret, and what its manifest has instead.
-func splitValues(o Object) (items map[string]string, marks tree.Map) {
-	items, marks = map[string]string{}, tree.Map{}
+func splitValues(o Object) (items map[string]string, marks jsontree.Map) {
+	items, marks = map[string]string{}, jsontree.Map{}
 	for key, value := range valuesOf(o) {
 		if utf8.Valid(value) {
 			items[key], marks[key] = string(value), ""
@@ -76,7 +76,7 @@ func splitValues(o Object) (items map[string]string, marks tree.Map) {
 
 func valueFaults(o Object) (errs field.ErrorList) {
 	path, values, size := field.NewPath("data"), valuesOf(o), 0
-	for _, key := range tree.Keys(values) {
+	for _, key := range jsontree.Keys(values) {
 		for _, text := range validation.IsConfigMapKey(key) {
 			errs = append(errs, field.Invalid(path.Key(key), key, text))
 		}
@@ -90,7 +90,7 @@ func valueFaults(o Object) (errs field.ErrorList) {
 
 func configMapFaults(c *corev1.ConfigMap) field.ErrorList {
 	errs := valueFaults(c)
-	for _, key := range tree.Keys(c.BinaryData) {
+	for _, key := range jsontree.Keys(c.BinaryData) {
 		if _, twice := c.Data[key]; twice {
 			errs = append(errs, field.Invalid(field.NewPath("data").Key(key), key, "binaryData has this key too"))
 		}

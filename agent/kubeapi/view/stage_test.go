@@ -16,8 +16,8 @@ import (
 
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds"
 	"github.com/steppe-project/steppe/agent/kubeapi/table"
-	"github.com/steppe-project/steppe/agent/server/fleet"
 	"github.com/steppe-project/steppe/agent/server/memlog"
+	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
 	"github.com/steppe-project/steppe/api/convert"
 	"github.com/steppe-project/steppe/api/convert/kubernetes"
 	"github.com/steppe-project/steppe/api/jobspec"

@@ -19,7 +19,7 @@ import (
 	"github.com/steppe-project/steppe/agent/rpc/msg"
 	"github.com/steppe-project/steppe/agent/server/admit"
 	"github.com/steppe-project/steppe/agent/server/proposal"
-	"github.com/steppe-project/steppe/agent/server/secrets"
+	"github.com/steppe-project/steppe/agent/server/security/secrets"
 	"github.com/steppe-project/steppe/fsm"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/keylock"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/steppe-project/steppe/agent/rpc"
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/csi"
+	"github.com/steppe-project/steppe/agent/server/storage/csi"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model"

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/steppe-project/steppe/agent/rpc/msg"
-	"github.com/steppe-project/steppe/agent/server/netpolicy"
+	"github.com/steppe-project/steppe/agent/server/traffic/netpolicy"
 	"github.com/steppe-project/steppe/fsm/state"
 	"github.com/steppe-project/steppe/model"
 	"github.com/steppe-project/steppe/model/policy"

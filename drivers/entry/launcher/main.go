@@ -1,5 +1,5 @@
 // Command launcher is drivers/entry and nothing else: the program that
-// drivers/entry/image embeds, because a small program starts in a fraction of the
+// drivers/entry/embedded embeds, because a small program starts in a fraction of the
 // time of the whole binary, and every container start needs it twice.
 package main
 

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/steppe-project/steppe/drivers/storage/image"
+	"github.com/steppe-project/steppe/drivers/storage/btrfs"
 	"github.com/steppe-project/steppe/plugins"
 )
 
@@ -143,5 +143,5 @@ func (p *Provider) DeleteVolume(_ context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return image.Image(home).Remove()
+	return btrfs.Image(home).Remove()
 }

@@ -11,8 +11,8 @@ pattern=.
 if [ "${1:-}" = -run ]; then pattern=$2; shift 2; fi
 [ $# -gt 0 ] || set -- ./drivers/shim/cgroup ./drivers/shim ./drivers/shim/tasks ./drivers/rawexec ./drivers/exec ./drivers/container
 
-command -v linux.uml >/dev/null || ./internal/setup/setup.sh user-mode-linux
-command -v modprobe >/dev/null || ./internal/setup/setup.sh kmod
+command -v linux.uml >/dev/null || ./internal/tools/setup/setup.sh user-mode-linux
+command -v modprobe >/dev/null || ./internal/tools/setup/setup.sh kmod
 
 work=$(mktemp -d /var/tmp/steppe-cgroup2.XXXXXX)
 trap 'rm -rf "$work"' EXIT

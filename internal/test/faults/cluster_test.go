@@ -259,7 +259,7 @@ func TestScripts(t *testing.T) {
 			if err := os.Link(Binary, bin); err != nil {
 				t.Fatal(err)
 			}
-			cmd := exec.Command("bash", filepath.Join(Root, "internal/demo", name+".sh"))
+			cmd := exec.Command("bash", filepath.Join(Root, "internal/tools/demo", name+".sh"))
 			if os.Geteuid() == 0 { // a network of its own: containers bring a bridge and rules
 				cmd = exec.Command("unshare", append([]string{"--net", "sh", "-ec", `ip link set lo up; exec "$0" "$@"`}, cmd.Args...)...)
 			}

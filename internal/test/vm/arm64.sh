@@ -2,7 +2,7 @@
 # Boots Debian's kernel for arm64 under qemu, and has the arm64 binary run a container there.
 set -euo pipefail
 . "$(dirname "$0")/common.sh"
-./internal/setup/setup.sh qemu-system-arm mmdebstrap kmod cpio
+./internal/tools/setup/setup.sh qemu-system-arm mmdebstrap kmod cpio
 root=$work/root
 
 echo "vm: building a machine for arm64"
@@ -13,7 +13,7 @@ cp "$(find "$work/debian" -type f -path '*bin/busybox')" "$root/bin/"
 cp -r "$(find "$work/debian" -type d -path '*lib/modules')" "$root/lib/"
 depmod -b "$root" "$(ls "$root/lib/modules")"
 ./packaging/compile.sh linux arm64 "$root/bin/steppe"
-ARCH=arm64 ./internal/demo/image.sh "$root/bin/steppe" "$root/welcome.tar"
+ARCH=arm64 ./internal/tools/demo/image.sh "$root/bin/steppe" "$root/welcome.tar"
 cp internal/test/vm/arm64-guest.sh "$root/init"
 (cd "$root" && find . | cpio --quiet -o -H newc >"$work/initrd")
 

@@ -33,7 +33,7 @@ boot() {
 # debian_server SCRIPT [PACKAGE,...]: a stock Debian server in $root, which runs SCRIPT of this folder when it has
 # booted. The script starts in $files, beside Steppe's package.
 debian_server() {
-  ./internal/setup/setup.sh qemu-system-x86 mmdebstrap e2fsprogs
+  ./internal/tools/setup/setup.sh qemu-system-x86 mmdebstrap e2fsprogs
   root=$work/root
   files=$root/root/files
   echo "vm: building a Debian server"

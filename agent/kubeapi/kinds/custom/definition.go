@@ -11,14 +11,14 @@ import (
 	"k8s.io/kube-openapi/pkg/validation/spec"
 	kjson "sigs.k8s.io/json"
 
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/openapi"
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
 )
 
 // Definition is a CustomResourceDefinition without its metadata.
 type Definition struct {
-	Spec   Spec     `json:"spec"`
-	Status tree.Map `json:"status,omitempty"`
+	Spec   Spec         `json:"spec"`
+	Status jsontree.Map `json:"status,omitempty"`
 }
 
 // Spec is the spec of a definition.
@@ -28,8 +28,8 @@ type Spec struct {
 	Scope      string    `json:"scope"`
 	Versions   []Version `json:"versions"`
 	Conversion struct {
-		Strategy string   `json:"strategy,omitempty"`
-		Webhook  tree.Map `json:"webhook,omitempty"`
+		Strategy string       `json:"strategy,omitempty"`
+		Webhook  jsontree.Map `json:"webhook,omitempty"`
 	} `json:"conversion,omitzero"`
 	PreserveUnknownFields bool `json:"preserveUnknownFields,omitempty"`
 }
@@ -52,11 +52,11 @@ type Version struct {
 	Deprecated         bool   `json:"deprecated,omitempty"`
 	DeprecationWarning string `json:"deprecationWarning,omitempty"`
 	Schema             struct {
-		OpenAPIV3Schema tree.Map `json:"openAPIV3Schema"`
+		OpenAPIV3Schema jsontree.Map `json:"openAPIV3Schema"`
 	} `json:"schema"`
 	Subresources struct {
-		Status *struct{} `json:"status,omitempty"`
-		Scale  tree.Map  `json:"scale,omitempty"`
+		Status *struct{}    `json:"status,omitempty"`
+		Scale  jsontree.Map `json:"scale,omitempty"`
 	} `json:"subresources,omitzero"`
 	Columns          []Column `json:"additionalPrinterColumns,omitempty"`
 	SelectableFields []struct {
@@ -93,11 +93,11 @@ func Read(data []byte) (*Definition, error) {
 }
 
 // Establish writes the defaults and the status of a valid definition into its tree. old may be nil.
-func (d *Definition) Establish(object tree.Map, old *Definition, now time.Time) {
-	spec := tree.At(object, "spec")
-	spec["names"] = tree.Of(&d.Spec.Names)
-	spec["conversion"] = tree.Map{"strategy": d.Spec.Conversion.Strategy}
-	var before tree.Map
+func (d *Definition) Establish(object jsontree.Map, old *Definition, now time.Time) {
+	spec := jsontree.At(object, "spec")
+	spec["names"] = jsontree.Of(&d.Spec.Names)
+	spec["conversion"] = jsontree.Map{"strategy": d.Spec.Conversion.Strategy}
+	var before jsontree.Map
 	if old != nil {
 		before = old.Status
 	}
@@ -110,13 +110,13 @@ func (d *Definition) Establish(object tree.Map, old *Definition, now time.Time) 
 		}
 	}
 	var since any = now.UTC().Format(time.RFC3339)
-	if conditions := tree.Items(before["conditions"]); len(conditions) > 0 {
+	if conditions := jsontree.Items(before["conditions"]); len(conditions) > 0 {
 		since = conditions[0]["lastTransitionTime"]
 	}
-	condition := func(kind, reason, message string) tree.Map {
-		return tree.Map{"type": kind, "status": "True", "reason": reason, "message": message, "lastTransitionTime": since}
+	condition := func(kind, reason, message string) jsontree.Map {
+		return jsontree.Map{"type": kind, "status": "True", "reason": reason, "message": message, "lastTransitionTime": since}
 	}
-	object["status"] = tree.Map{"acceptedNames": tree.Of(&d.Spec.Names), "storedVersions": stored, "conditions": []any{
+	object["status"] = jsontree.Map{"acceptedNames": jsontree.Of(&d.Spec.Names), "storedVersions": stored, "conditions": []any{
 		condition("NamesAccepted", "NoConflicts", "the names are free"),
 		condition("Established", "InitialNamesAccepted", "the resource is served"),
 	}}

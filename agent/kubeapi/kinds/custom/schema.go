@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/kube-openapi/pkg/validation/spec"
 
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/openapi"
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
 	"github.com/steppe-project/steppe/internal/seq"
 	"github.com/steppe-project/steppe/model/kube"
 )
@@ -33,9 +33,9 @@ type Schema struct {
 }
 
 // ParseSchema decodes an openAPIV3Schema.
-func ParseSchema(raw tree.Map) (*Schema, error) {
+func ParseSchema(raw jsontree.Map) (*Schema, error) {
 	var root spec.Schema
-	if err := json.Unmarshal(tree.Encode(raw), &root); err != nil {
+	if err := json.Unmarshal(jsontree.Encode(raw), &root); err != nil {
 		return nil, err
 	}
 	return NewSchema(root), nil
@@ -50,7 +50,7 @@ func NewSchema(w spec.Schema) *Schema {
 	for name, property := range w.Properties {
 		s.properties[name] = NewSchema(property)
 		if property.Default != nil {
-			s.defaults[name] = tree.Encode(property.Default)
+			s.defaults[name] = jsontree.Encode(property.Default)
 		}
 	}
 	if w.Items != nil && w.Items.Schema != nil {
@@ -63,7 +63,7 @@ func NewSchema(w spec.Schema) *Schema {
 		s.not = NewSchema(*w.Not)
 	}
 	for _, value := range w.Enum {
-		s.enum[string(tree.Encode(value))] = true
+		s.enum[string(jsontree.Encode(value))] = true
 	}
 	if w.Pattern != "" {
 		s.pattern = sync.OnceValues(func() (*regexp.Regexp, error) { return regexp.Compile(w.Pattern) })
@@ -101,7 +101,7 @@ func (s *Schema) selectable(jsonPath string) bool {
 
 // Prune removes the fields that the schema does not have, and returns their paths. It also removes a null where none
 // is allowed.
-func (s *Schema) Prune(object tree.Map) (unknown []*field.Path) {
+func (s *Schema) Prune(object jsontree.Map) (unknown []*field.Path) {
 	s.prune(nil, object, false, &unknown)
 	return unknown
 }
@@ -114,7 +114,7 @@ func (s *Schema) prune(path *field.Path, value any, keep bool, unknown *[]*field
 			s.items.prune(path.Index(i), item, keep, unknown)
 		}
 	}
-	object := tree.At(value)
+	object := jsontree.At(value)
 	if object == nil || s.kind() != "" && s.kind() != "object" {
 		return // an object in the place of something else is invalid as a whole
 	}
@@ -135,7 +135,7 @@ func (s *Schema) prune(path *field.Path, value any, keep bool, unknown *[]*field
 }
 
 // names returns the keys of an object that have a schema, or all, in order. Sorting is most of the work on the others.
-func (s *Schema) names(object tree.Map, all bool) (names []string) {
+func (s *Schema) names(object jsontree.Map, all bool) (names []string) {
 	for name := range object {
 		if all || s.property(name) != nil {
 			names = append(names, name)
@@ -146,7 +146,7 @@ func (s *Schema) names(object tree.Map, all bool) (names []string) {
 }
 
 // Fill adds the defaults to an object. It returns false, and stops, if they would make it too large.
-func (s *Schema) Fill(object tree.Map) bool { return s.fill(object, new(maxDefaults)) }
+func (s *Schema) Fill(object jsontree.Map) bool { return s.fill(object, new(maxDefaults)) }
 
 func (s *Schema) fill(value any, budget *int) bool {
 	switch v := value.(type) {
@@ -156,10 +156,10 @@ func (s *Schema) fill(value any, budget *int) bool {
 				return false
 			}
 		}
-	case tree.Map:
+	case jsontree.Map:
 		for name, data := range s.defaults {
 			if _, has := v[name]; !has {
-				v[name], _, _ = tree.Parse(data) // it was encoded from a tree
+				v[name], _, _ = jsontree.Parse(data) // it was encoded from a tree
 				*budget -= len(name) + len(data)
 			}
 		}

@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/openapi"
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 )
 
 // root checks a version's schema, and returns it if it is sound.
-func (f *findings) root(path *field.Path, raw tree.Map) *Schema {
+func (f *findings) root(path *field.Path, raw jsontree.Map) *Schema {
 	if raw == nil {
 		f.add(field.Required(path, "write type: object, with x-kubernetes-preserve-unknown-fields: true to allow any field"))
 		return nil
@@ -52,7 +52,7 @@ func (f *findings) root(path *field.Path, raw tree.Map) *Schema {
 
 // keywords checks a schema before it is decoded. alternatives counts the schemas below the nearest allOf, anyOf, oneOf
 // or not, and is nil outside of these.
-func (f *findings) keywords(path *field.Path, raw tree.Map, depth int, alternatives *int) {
+func (f *findings) keywords(path *field.Path, raw jsontree.Map, depth int, alternatives *int) {
 	if depth > maxSchemaDepth {
 		f.add(field.Forbidden(path, fmt.Sprintf("a schema may be at most %d levels deep", maxSchemaDepth)))
 		return
@@ -66,20 +66,20 @@ func (f *findings) keywords(path *field.Path, raw tree.Map, depth int, alternati
 	if inner == nil {
 		inner = new(int)
 	}
-	for _, key := range tree.Keys(raw) {
+	for _, key := range jsontree.Keys(raw) {
 		value, at := raw[key], path.Child(key)
 		f.keyword(at, key, value, alternatives != nil)
 		switch key {
 		case "properties":
-			for _, name := range tree.Keys(tree.At(value)) {
-				f.keywords(at.Key(name), tree.At(value, name), depth+1, alternatives)
+			for _, name := range jsontree.Keys(jsontree.At(value)) {
+				f.keywords(at.Key(name), jsontree.At(value, name), depth+1, alternatives)
 			}
 		case "items", "additionalProperties":
-			f.keywords(at, tree.At(value), depth+1, alternatives)
+			f.keywords(at, jsontree.At(value), depth+1, alternatives)
 		case "not":
-			f.keywords(at, tree.At(value), depth+1, inner)
+			f.keywords(at, jsontree.At(value), depth+1, inner)
 		case "allOf", "anyOf", "oneOf":
-			for i, item := range tree.Items(value) {
+			for i, item := range jsontree.Items(value) {
 				f.keywords(at.Index(i), item, depth+1, inner)
 			}
 		}
@@ -98,7 +98,7 @@ func (f *findings) keyword(path *field.Path, key string, value any, inAlternativ
 		f.warn(celRules + " has no effect: rules in CEL are not evaluated")
 	case key == "uniqueItems" && value == true:
 		f.add(field.Forbidden(path, "write "+openapi.ListType+": set instead"))
-	case key == "items" && tree.At(value) == nil:
+	case key == "items" && jsontree.At(value) == nil:
 		f.add(field.Invalid(path, field.OmitValueType{}, "must be one schema"))
 	case key == "type":
 		f.oneOf(path, text, "object", "array", "string", "integer", "number", "boolean")
@@ -133,7 +133,7 @@ func (f *findings) node(path *field.Path, s *Schema) {
 	if s.Written.Default != nil && f.defaults <= maxDefaults {
 		f.standard(path.Child("default"), s)
 	}
-	for _, name := range tree.Keys(s.properties) {
+	for _, name := range jsontree.Keys(s.properties) {
 		f.node(path.Child("properties").Key(name), s.properties[name])
 	}
 	if s.items != nil {

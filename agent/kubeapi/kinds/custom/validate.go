@@ -15,8 +15,8 @@ import (
 	"github.com/google/uuid"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 	"github.com/steppe-project/steppe/agent/kubeapi/kinds/openapi"
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
 	"github.com/steppe-project/steppe/internal/seq"
 )
 
@@ -27,7 +27,9 @@ import (
 const MaxFaults = 500
 
 // Validate returns what is wrong with an object.
-func (s *Schema) Validate(object tree.Map) field.ErrorList { return s.faults(nil, object, MaxFaults) }
+func (s *Schema) Validate(object jsontree.Map) field.ErrorList {
+	return s.faults(nil, object, MaxFaults)
+}
 
 func (s *Schema) faults(path *field.Path, value any, limit int) field.ErrorList {
 	v := &validator{limit: limit}
@@ -57,7 +59,7 @@ func (v *validator) invalid(path *field.Path, value any, format string, args ...
 
 func kindOf(value any) string {
 	switch x := value.(type) {
-	case tree.Map:
+	case jsontree.Map:
 		return "object"
 	case []any:
 		return "array"
@@ -87,11 +89,11 @@ func (v *validator) value(path *field.Path, value any, s *Schema) {
 		v.invalid(path, value, "must be of type %s, and is of type %s", want, got)
 		return
 	}
-	if len(s.enum) > 0 && !s.enum[string(tree.Encode(value))] {
+	if len(s.enum) > 0 && !s.enum[string(jsontree.Encode(value))] {
 		v.add(field.NotSupported(path, value, seq.Map(s.Written.Enum[:min(len(s.Written.Enum), 50)], func(allowed any) string { return fmt.Sprint(allowed) })))
 	}
 	switch x := value.(type) {
-	case tree.Map:
+	case jsontree.Map:
 		v.object(path, x, s)
 	case []any:
 		v.list(path, x, s)
@@ -130,7 +132,7 @@ func (v *validator) size(path *field.Path, value any, n int, least, most *int64,
 	}
 }
 
-func (v *validator) object(path *field.Path, object tree.Map, s *Schema) {
+func (v *validator) object(path *field.Path, object jsontree.Map, s *Schema) {
 	v.size(path, object, len(object), s.Written.MinProperties, s.Written.MaxProperties, "properties")
 	required := s.Written.Required
 	if s.is(openapi.Embedded) {
@@ -158,11 +160,11 @@ func (v *validator) list(path *field.Path, list []any, s *Schema) {
 		v.value(path.Index(i), list[i], s.items)
 		identity := list[i]
 		if kind == "map" {
-			identity = tree.Only(tree.At(list[i]), keys...)
+			identity = jsontree.Only(jsontree.At(list[i]), keys...)
 		} else if kind != "set" {
 			continue
 		}
-		id := string(tree.Encode(identity))
+		id := string(jsontree.Encode(identity))
 		if seen[id] {
 			v.add(field.Duplicate(path.Index(i), identity))
 		}

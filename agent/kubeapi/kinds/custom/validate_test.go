@@ -4,20 +4,20 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 func faultsOf(t *testing.T, schema, value string) int {
 	t.Helper()
-	raw, _, err := tree.ParseMap([]byte(schema))
+	raw, _, err := jsontree.ParseMap([]byte(schema))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := ParseSchema(tree.Map{"properties": tree.Map{"x": raw}})
+	s, err := ParseSchema(jsontree.Map{"properties": jsontree.Map{"x": raw}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	object, _, err := tree.ParseMap([]byte(`{"x":` + value + `}`))
+	object, _, err := jsontree.ParseMap([]byte(`{"x":` + value + `}`))
 	if err != nil {
 		t.Fatal(err)
 	}

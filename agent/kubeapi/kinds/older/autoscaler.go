@@ -3,50 +3,50 @@ package older
 import (
 	"strings"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 // carried begins the annotations in which autoscaling/v1 keeps the fields of later versions.
 const carried = "autoscaling.alpha.kubernetes.io/"
 
 // UpgradeAutoscaler gives a HorizontalPodAutoscaler the form of autoscaling/v2.
-func UpgradeAutoscaler(object tree.Map) {
-	spec := tree.At(object, "spec")
+func UpgradeAutoscaler(object jsontree.Map) {
+	spec := jsontree.At(object, "spec")
 	if spec == nil {
 		return
 	}
-	annotations := tree.At(object, "metadata", "annotations")
+	annotations := jsontree.At(object, "metadata", "annotations")
 	for _, key := range []string{"metrics", "behavior"} {
 		text, _ := annotations[carried+key].(string)
 		// One that cannot be read stays, and the converter refuses it.
-		if value, _, err := tree.Parse([]byte(text)); err == nil {
+		if value, _, err := jsontree.Parse([]byte(text)); err == nil {
 			spec[key] = value
 			delete(annotations, carried+key)
 		}
 	}
 	lowerKeys(spec["behavior"])
 	put(spec, take(spec, "scaleRef"), "scaleTargetRef")
-	for _, metric := range tree.Items(spec["metrics"]) {
+	for _, metric := range jsontree.Items(spec["metrics"]) {
 		put(metric, "Resource", "type")
 		for _, source := range metric {
-			upgradeMetric(tree.At(source))
+			upgradeMetric(jsontree.At(source))
 		}
 	}
 	percent := take(spec, "targetCPUUtilizationPercentage")
 	put(spec, percent, "cpuUtilization", "targetPercentage")
-	if percent := tree.At(take(spec, "cpuUtilization"))["targetPercentage"]; percent != nil {
-		cpu := tree.Map{"name": "cpu", "target": tree.Map{"type": "Utilization", "averageUtilization": percent}}
+	if percent := jsontree.At(take(spec, "cpuUtilization"))["targetPercentage"]; percent != nil {
+		cpu := jsontree.Map{"name": "cpu", "target": jsontree.Map{"type": "Utilization", "averageUtilization": percent}}
 		others, _ := spec["metrics"].([]any)
-		spec["metrics"] = append([]any{tree.Map{"type": "Resource", "resource": cpu}}, others...)
+		spec["metrics"] = append([]any{jsontree.Map{"type": "Resource", "resource": cpu}}, others...)
 	}
 }
 
 // lowerKeys gives keys a small first letter, which those in Kubernetes' annotation of the behavior lack.
 func lowerKeys(value any) {
-	for _, item := range tree.Items(value) {
+	for _, item := range jsontree.Items(value) {
 		lowerKeys(item)
 	}
-	object := tree.At(value)
+	object := jsontree.At(value)
 	for key, field := range object {
 		lowerKeys(field)
 		if key != "" && key[0] >= 'A' && key[0] <= 'Z' {
@@ -56,8 +56,8 @@ func lowerKeys(value any) {
 }
 
 // upgradeMetric rewrites a metric's source of autoscaling/v2beta1.
-func upgradeMetric(source tree.Map) {
-	if tree.At(source, "target")["kind"] != nil {
+func upgradeMetric(source jsontree.Map) {
+	if jsontree.At(source, "target")["kind"] != nil {
 		put(source, take(source, "target"), "describedObject")
 	}
 	put(source, take(source, "metricName"), "metric", "name")
@@ -69,14 +69,14 @@ func upgradeMetric(source tree.Map) {
 		{"targetAverageUtilization", "averageUtilization", "Utilization"}, {"targetValue", "value", "Value"},
 	} {
 		if value := take(source, t.old); value != nil {
-			put(source, tree.Map{"type": t.kind, t.key: value}, "target")
+			put(source, jsontree.Map{"type": t.kind, t.key: value}, "target")
 		}
 	}
 }
 
 // DowngradeAutoscaler gives an autoscaler of autoscaling/v2 the form of v1. UpgradeAutoscaler restores its spec.
-func DowngradeAutoscaler(object tree.Map) {
-	spec, status := tree.At(object, "spec"), tree.At(object, "status")
+func DowngradeAutoscaler(object jsontree.Map) {
+	spec, status := jsontree.At(object, "spec"), jsontree.At(object, "status")
 	metrics, _ := take(spec, "metrics").([]any)
 	// Only the first metric can leave the list without changing its order.
 	if len(metrics) > 0 && cpuPercent(metrics[0], "target") != nil {
@@ -84,19 +84,19 @@ func DowngradeAutoscaler(object tree.Map) {
 		metrics = metrics[1:]
 	}
 	if len(metrics) > 0 {
-		put(object, string(tree.Encode(metrics)), "metadata", "annotations", carried+"metrics")
+		put(object, string(jsontree.Encode(metrics)), "metadata", "annotations", carried+"metrics")
 	}
 	if behavior := take(spec, "behavior"); behavior != nil {
-		put(object, string(tree.Encode(behavior)), "metadata", "annotations", carried+"behavior")
+		put(object, string(jsontree.Encode(behavior)), "metadata", "annotations", carried+"behavior")
 	}
-	for _, metric := range tree.Items(take(status, "currentMetrics")) {
+	for _, metric := range jsontree.Items(take(status, "currentMetrics")) {
 		put(status, cpuPercent(metric, "current"), "currentCPUUtilizationPercentage")
 	}
 }
 
 func cpuPercent(metric any, key string) any {
-	if resource := tree.At(metric, "resource"); resource["name"] == "cpu" && tree.At(resource, "target")["averageValue"] == nil {
-		return tree.At(resource, key)["averageUtilization"]
+	if resource := jsontree.At(metric, "resource"); resource["name"] == "cpu" && jsontree.At(resource, "target")["averageValue"] == nil {
+		return jsontree.At(resource, key)["averageUtilization"]
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 // Resource is what a document says about one resource.
@@ -22,16 +22,16 @@ type Resource struct {
 
 // V3 returns the JSON of a document.
 func V3(resources []Resource, schemas Schemas) ([]byte, error) {
-	paths := tree.Map{}
+	paths := jsontree.Map{}
 	for _, r := range resources {
 		r.addPaths(paths)
 	}
-	return json.Marshal(tree.Map{
-		"openapi": "3.0.0", "info": tree.Map{"title": "Steppe", "version": "unversioned"}, "paths": paths, "components": tree.Map{"schemas": schemas},
+	return json.Marshal(jsontree.Map{
+		"openapi": "3.0.0", "info": jsontree.Map{"title": "Steppe", "version": "unversioned"}, "paths": paths, "components": jsontree.Map{"schemas": schemas},
 	})
 }
 
-func (r Resource) addPaths(paths tree.Map) {
+func (r Resource) addPaths(paths jsontree.Map) {
 	path := "/apis/" + r.Kind.GroupVersion().String()
 	if r.Kind.Group == "" {
 		path = "/api/" + r.Kind.Version
@@ -42,28 +42,28 @@ func (r Resource) addPaths(paths tree.Map) {
 		inPath = append(inPath, parameter("namespace", "path"))
 	}
 	path += "/" + r.Plural
-	object := tree.Map{"application/json": tree.Map{"schema": tree.Map{"$ref": components + r.Schema}}}
-	patches := tree.Map{}
+	object := jsontree.Map{"application/json": jsontree.Map{"schema": jsontree.Map{"$ref": components + r.Schema}}}
+	patches := jsontree.Map{}
 	for _, kind := range r.Patches {
-		patches[string(kind)] = tree.Map{}
+		patches[string(kind)] = jsontree.Map{}
 	}
-	operation := func(action string, body tree.Map) tree.Map {
-		out := tree.Map{"x-kubernetes-action": action, kindExtension: kindOf(r.Kind), "responses": tree.Map{"200": tree.Map{"description": "OK", "content": object}}}
+	operation := func(action string, body jsontree.Map) jsontree.Map {
+		out := jsontree.Map{"x-kubernetes-action": action, kindExtension: kindOf(r.Kind), "responses": jsontree.Map{"200": jsontree.Map{"description": "OK", "content": object}}}
 		if body != nil {
-			out["requestBody"] = tree.Map{"required": true, "content": body}
+			out["requestBody"] = jsontree.Map{"required": true, "content": body}
 			// kubectl leaves validation to the server only if it finds these.
 			out["parameters"] = []any{parameter("dryRun", "query"), parameter("fieldManager", "query"), parameter("fieldValidation", "query")}
 		}
 		return out
 	}
-	paths[path] = tree.Map{"parameters": inPath, "post": operation("post", object)}
-	paths[path+"/{name}"] = tree.Map{
+	paths[path] = jsontree.Map{"parameters": inPath, "post": operation("post", object)}
+	paths[path+"/{name}"] = jsontree.Map{
 		"parameters": append(inPath, parameter("name", "path")), "get": operation("get", nil), "put": operation("put", object), "patch": operation("patch", patches),
 	}
 }
 
-func parameter(name, in string) tree.Map {
-	return tree.Map{"name": name, "in": in, "required": in == "path", "schema": tree.Map{"type": "string"}}
+func parameter(name, in string) jsontree.Map {
+	return jsontree.Map{"name": name, "in": in, "required": in == "path", "schema": jsontree.Map{"type": "string"}}
 }
 
 // V2 returns the protobuf of a document that describes no kind. Clients insist on one, but validate nothing against

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/kube-openapi/pkg/validation/spec"
 
-	"github.com/steppe-project/steppe/agent/kubeapi/kinds/tree"
+	"github.com/steppe-project/steppe/agent/kubeapi/kinds/jsontree"
 )
 
 // Extensions of a schema.
@@ -37,7 +37,7 @@ const (
 )
 
 // listKeys returns the fields that identify the items of a list.
-func listKeys(f tree.Field) []any {
+func listKeys(f jsontree.Field) []any {
 	switch f.Owner.Name() + "." + f.Name {
 	case "Container.ports", "EphemeralContainerCommon.ports", "ServiceSpec.ports":
 		return []any{f.MergeKey, "protocol"}
@@ -113,7 +113,7 @@ func Anything() spec.Schema {
 
 // Of returns the schema of a Go type. That of a struct of Kubernetes is a reference to one that it adds.
 func (s Schemas) Of(t reflect.Type) spec.Schema {
-	switch t = tree.Base(t); t.Kind() {
+	switch t = jsontree.Base(t); t.Kind() {
 	case reflect.String:
 		return ofType("string", "")
 	case reflect.Bool:
@@ -121,7 +121,7 @@ func (s Schemas) Of(t reflect.Type) spec.Schema {
 	case reflect.Int32, reflect.Int64:
 		return ofType("integer", t.Kind().String())
 	case reflect.Slice:
-		if tree.Opaque(t) {
+		if jsontree.Opaque(t) {
 			return ofType("string", "byte")
 		}
 		return *spec.ArrayProperty(new(s.Of(t.Elem())))
@@ -145,12 +145,12 @@ func (s Schemas) Of(t reflect.Type) spec.Schema {
 }
 
 func (s Schemas) structure(t reflect.Type) spec.Schema {
-	if tree.Opaque(t) {
+	if jsontree.Opaque(t) {
 		return opaque(t)
 	}
 	out := ofType("object", "")
 	out.Description = descriptions(t)[""]
-	for name, f := range tree.Fields(t) {
+	for name, f := range jsontree.Fields(t) {
 		out.SetProperty(name, s.field(f))
 		if !f.Optional {
 			out.Required = append(out.Required, name)
@@ -182,7 +182,7 @@ func descriptions(t reflect.Type) map[string]string {
 	return nil
 }
 
-func (s Schemas) field(f tree.Field) spec.Schema {
+func (s Schemas) field(f jsontree.Field) spec.Schema {
 	out := s.Of(f.Type)
 	out.Description = descriptions(f.Owner)[f.Name]
 	if f.Strategy != "" {

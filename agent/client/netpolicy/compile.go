@@ -1,0 +1,132 @@
+package netpolicy
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+var protocols = map[string]uint8{policy.TCP: unix.IPPROTO_TCP, policy.UDP: unix.IPPROTO_UDP, policy.SCTP: unix.IPPROTO_SCTP}
+
+// compiler builds one update.
+type compiler struct {
+	*Catalog
+	self   string
+	update plugins.PolicyUpdate
+	sets   map[string]int // by the key of their selector
+}
+
+// compile returns the filters of a node's allocations.
+func compile(catalog *Catalog, self string, allocs []*msg.AssignedAlloc, routed routedPorts) *plugins.PolicyUpdate {
+	c := compiler{Catalog: catalog, self: self, sets: map[string]int{}}
+	if c.Policies == nil {
+		return &c.update
+	}
+	slices.SortFunc(allocs, func(a, b *msg.AssignedAlloc) int { return strings.Compare(a.Alloc.ID, b.Alloc.ID) })
+	for _, a := range allocs {
+		own := policy.InstanceOf(a.Alloc, a.Job, func(string) bool { return true })
+		g := plugins.Guard{ID: a.Alloc.ID, Inbound: c.filter(own, policy.Inbound), Outbound: c.filter(own, policy.Outbound)}
+		if g.Inbound != nil {
+			g.Routed = routed.of(g.ID)
+		}
+		if g.Inbound != nil || g.Outbound != nil {
+			c.update.Guards = append(c.update.Guards, g)
+		}
+	}
+	return &c.update
+}
+
+func (c *compiler) filter(own *policy.Instance, d policy.Direction) *plugins.Filter {
+	policies, rules := c.Policies.For(own, d)
+	if len(policies) == 0 {
+		return nil
+	}
+	f := &plugins.Filter{}
+	for _, r := range rules {
+		out := plugins.FilterRule{Range: r.Range, Except: r.Except}
+		switch {
+		case r.Selector != nil:
+			out.Set = c.set(r.Selector)
+		case !r.Range.IsValid():
+			out.Range = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
+		case !r.Range.Addr().Is4():
+			continue // instances have no IPv6
+		}
+		out.Ports = seq.Map(r.Ports, func(p policy.Ports) plugins.PortRange {
+			return plugins.PortRange{Protocol: protocols[p.Protocol], First: p.First, Last: p.Last}
+		})
+		f.Rules = append(f.Rules, out)
+		if d == policy.Inbound && r.Range.IsValid() {
+			if nodes := c.nodes(r); nodes != 0 {
+				f.Rules = append(f.Rules, plugins.FilterRule{Set: nodes, Ports: out.Ports})
+			}
+		}
+	}
+	return f
+}
+
+// set returns the position of the set with the addresses of the instances that a selector matches.
+func (c *compiler) set(s *policy.Selector) int {
+	if n := c.sets[s.Key]; n != 0 {
+		return n
+	}
+	var members []netip.Addr
+	for _, i := range c.Instances {
+		if s.Matches(i) {
+			members = append(members, c.addresses(i)...)
+		}
+	}
+	slices.SortFunc(members, netip.Addr.Compare)
+	c.update.Sets = append(c.update.Sets, slices.Compact(members))
+	c.sets[s.Key] = len(c.update.Sets)
+	return len(c.update.Sets)
+}
+
+// nodes returns the position of the set with the tunnel addresses of the other nodes whose own addresses a range
+// matches, or 0 if there are none. Their programs and node ports connect from those.
+func (c *compiler) nodes(r *policy.Rule) int {
+	key := fmt.Sprint("nodes ", r.Range, r.Except)
+	if n, known := c.sets[key]; known {
+		return n
+	}
+	byAddress := policy.Rule{Range: r.Range, Except: r.Except}
+	matches := func(addr netip.Addr) bool { return byAddress.Allows(policy.End{Address: addr}, "", 0) }
+	var members []netip.Addr
+	for id, p := range c.Peers {
+		own, _ := netip.ParseAddr(p.Address)
+		if inside := p.NodeAddress(); id != c.self && inside.IsValid() && matches(own) && !matches(inside) {
+			members = append(members, inside)
+		}
+	}
+	c.sets[key] = 0
+	if len(members) > 0 {
+		slices.SortFunc(members, netip.Addr.Compare)
+		c.update.Sets = append(c.update.Sets, members)
+		c.sets[key] = len(c.update.Sets)
+	}
+	return c.sets[key]
+}
+
+// addresses returns those of an instance as this node's rules see them. An address from the bridge of another node
+// means another instance here, so only its alias counts.
+func (c *compiler) addresses(i *policy.Instance) []netip.Addr {
+	var out []netip.Addr
+	for _, text := range i.Addresses {
+		addr, _ := netip.ParseAddr(text)
+		if i.NodeID != c.self {
+			addr = c.Peers[i.NodeID].Reach(addr)
+		}
+		if addr.Is4() {
+			out = append(out, addr)
+		}
+	}
+	return out
+}

@@ -1,0 +1,261 @@
+// Package netpolicy turns the cluster's network policies into filters for the allocations of one node, and hands those to
+// the network plugin.
+//
+// Contract and invariants:
+//
+//   - The plugin is told nothing before the first Apply: it keeps what an earlier run of the agent told it.
+//   - Admit succeeds only once the plugin has the filters that follow from all policies older than the node's
+//     assignment. That also holds after a boot without servers.
+//   - Without policies, the plugin is not called.
+//
+// Example:
+//
+//	g := guard.New(guard.Config{NodeID: id, Plugin: provider.Get, ...})
+//	go g.Run(ctx)
+//	g.Apply(catalogue)
+//	err := g.Admit(ctx) // before an allocation gets its networks
+package netpolicy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"reflect"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/internal/durable"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model/mesh"
+	"github.com/steppe-project/steppe/model/policy"
+	"github.com/steppe-project/steppe/plugins"
+)
+
+const (
+	// retryPause is the delay before a failed update of the plugin is retried.
+	retryPause = 2 * time.Second
+	// patience bounds the wait for the catalogue, and a call to the plugin.
+	patience = 30 * time.Second
+	// restFactor is how many times as long as an update has taken the next one waits, up to maxRest.
+	restFactor = 3
+	maxRest    = 300 * time.Millisecond
+)
+
+// Config holds the dependencies of a Guard. All fields are required.
+type Config struct {
+	NodeID string
+	// Marker is a file that exists while the cluster has policies.
+	Marker string
+	Plugin func(context.Context) (plugins.Network, error)
+	// Allocs lists the node's allocations that have not ended.
+	Allocs func() []*msg.AssignedAlloc
+	// ProblemChanged is called when the result of Problem changes.
+	ProblemChanged func()
+	Logger         *slog.Logger
+}
+
+// Catalog is what the catalogue says about policies. It must not be changed once it has been passed to Apply.
+type Catalog struct {
+	// Index is msg.CatalogUpdate.PolicyIndex.
+	Index    uint64
+	Policies *policy.Set
+	// The other fields are empty if Policies is nil, which it is without any.
+	Instances []*policy.Instance
+	Peers     map[string]*mesh.Peer
+	Routed    []Routed
+}
+
+// Guard keeps the plugin's filters current.
+type Guard struct {
+	cfg   Config
+	woken chan struct{}
+
+	mu       sync.Mutex
+	catalog  *Catalog // nil before the first Apply
+	expected bool     // there were policies when the agent last ran
+	required uint64
+	applied  chan struct{} // closed and replaced by Apply
+	problem  string
+
+	// syncing is held during calls to the plugin.
+	syncing sync.Mutex
+	sent    *plugins.PolicyUpdate // nil unless the plugin has it
+	marked  bool
+	routed  routedPorts
+}
+
+// New returns a guard that knows no policy yet.
+func New(cfg Config) *Guard {
+	_, err := os.Stat(cfg.Marker)
+	return &Guard{cfg: cfg, woken: make(chan struct{}, 1), applied: make(chan struct{}), expected: err == nil, marked: err == nil, routed: routedPorts{}}
+}
+
+// Apply takes a new catalogue. It does not wait for the plugin.
+func (g *Guard) Apply(c *Catalog) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.catalog = c
+	close(g.applied)
+	g.applied = make(chan struct{})
+	g.Wake()
+}
+
+// Require takes the msg.NodeAssign.PolicyIndex of an assignment, before its allocations start.
+func (g *Guard) Require(index uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.required = index
+}
+
+// Wake has the guard look at the node's allocations again.
+func (g *Guard) Wake() { wake.Signal(g.woken) }
+
+// Problem returns the reason why the filters are out of date, or "" if they are not.
+func (g *Guard) Problem() string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.problem
+}
+
+// Admit returns once the plugin has the filters of all allocations. Its errors are recoverable.
+func (g *Guard) Admit(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for {
+		g.mu.Lock()
+		c, applied := g.catalog, g.applied
+		unused := c == nil && !g.expected && g.required == 0
+		current := c != nil && c.Index >= g.required
+		g.mu.Unlock()
+		switch {
+		case unused, current && c.Policies == nil:
+			return nil
+		case current:
+			return plugins.Recoverable(g.sync(ctx))
+		}
+		select {
+		case <-applied:
+		case <-ctx.Done():
+			return plugins.Recoverable(errors.New("the node has not yet got the cluster's network policies from the servers"))
+		}
+	}
+}
+
+// Run passes changes on to the plugin until ctx ends.
+func (g *Guard) Run(ctx context.Context) error {
+	var again <-chan time.Time
+	for {
+		select {
+		case <-g.woken:
+		case <-again:
+		case <-ctx.Done():
+			return nil
+		}
+		began := time.Now()
+		if g.sync(ctx) != nil {
+			again = time.After(retryPause)
+		}
+		wake.Sleep(ctx, min(restFactor*time.Since(began), maxRest))
+	}
+}
+
+// sync sends the plugin the filters, unless it has them.
+func (g *Guard) sync(ctx context.Context) error {
+	g.syncing.Lock()
+	defer g.syncing.Unlock()
+	g.mu.Lock()
+	c := g.catalog
+	g.mu.Unlock()
+	if c == nil || c.Policies == nil && !g.marked {
+		return nil
+	}
+	err := g.send(ctx, c)
+	problem := ""
+	if err != nil {
+		err = fmt.Errorf("enforcing the network policies: %w", err)
+		problem = err.Error()
+	}
+	if ctx.Err() == nil {
+		g.setProblem(problem)
+	}
+	return err
+}
+
+func (g *Guard) send(ctx context.Context, c *Catalog) error {
+	if !g.marked {
+		if err := durable.WriteFile(g.cfg.Marker, nil, 0o600); err != nil {
+			g.cfg.Logger.Warn("cannot record that there are network policies: after a boot without servers, tasks may start before them", "error", err)
+		}
+		g.marked = true
+	}
+	if g.routed.follow(c.Routed, time.Now()) {
+		time.AfterFunc(routedGrace, g.Wake)
+	}
+	u := compile(c, g.cfg.NodeID, g.cfg.Allocs(), g.routed)
+	if !reflect.DeepEqual(u, g.sent) {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		g.sent = nil
+		enforcer, err := g.enforcer(ctx)
+		if err == nil {
+			err = enforcer.SyncPolicy(ctx, u)
+		}
+		if err != nil {
+			return err
+		}
+		g.sent = u
+	}
+	if c.Policies != nil {
+		return nil
+	}
+	g.marked = false
+	if err := os.Remove(g.cfg.Marker); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func (g *Guard) enforcer(ctx context.Context) (plugins.PolicyEnforcer, error) {
+	plugin, err := g.cfg.Plugin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	enforcer, ok := plugin.(plugins.PolicyEnforcer)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	return enforcer, nil
+}
+
+func (g *Guard) setProblem(problem string) {
+	g.mu.Lock()
+	changed := problem != g.problem
+	g.problem = problem
+	g.mu.Unlock()
+	if !changed {
+		return
+	}
+	if problem != "" {
+		g.cfg.Logger.Error("network policies are out of date on this node, and new instances wait", "error", problem)
+	}
+	g.cfg.ProblemChanged()
+}
+
+// Refused counts what the filters of an allocation have dropped.
+func (g *Guard) Refused(ctx context.Context, allocID string) (r policy.Refused, err error) {
+	enforcer, err := g.enforcer(ctx)
+	if err == nil {
+		r.Inbound, r.Outbound, err = enforcer.Refused(ctx, allocID)
+	}
+	return r, err
+}
+
+// Clear removes all filters, after Run, when the node leaves for good.
+func (g *Guard) Clear(ctx context.Context) error {
+	g.Apply(&Catalog{})
+	return g.sync(ctx)
+}

@@ -1,0 +1,98 @@
+package jsontree
+
+import "reflect"
+
+// Edit is a change that a client has made to an object. The client saw another form of it than the one that is
+// stored: with defaults, with numbers for strings, and without zero values and unknown fields.
+type Edit struct {
+	// Written is the stored form, and Shown what became of it for the client.
+	Written, Shown any
+	// Next is the client's result, and Bare is Next without the fields that equal their defaults.
+	Next, Bare any
+}
+
+// Result returns Written with only the client's changes. t is the Go type of the object, or nil. The result shares
+// memory with the trees of the edit.
+func (e Edit) Result(t reflect.Type) any { return e.result(Field{Type: t}) }
+
+func (e Edit) result(f Field) any {
+	if e.Written != nil && reflect.DeepEqual(e.Next, e.Shown) {
+		return e.Written
+	}
+	switch next := e.Next.(type) {
+	case Map:
+		return e.object(next, f.Type)
+	case []any:
+		return e.list(next, f)
+	}
+	return e.Next
+}
+
+func (e Edit) object(next Map, t reflect.Type) Map {
+	written, shown, bare := At(e.Written), At(e.Shown), At(e.Bare)
+	out := Map{}
+	for key, value := range written {
+		if _, seen := shown[key]; !seen {
+			out[key] = value
+		}
+	}
+	for key, value := range next {
+		if _, needed := bare[key]; needed || written[key] != nil {
+			out[key] = Edit{written[key], shown[key], value, bare[key]}.result(child(t, key))
+		}
+	}
+	return out
+}
+
+func (e Edit) list(next []any, f Field) []any {
+	shown, _ := e.Shown.([]any)
+	out := make([]any, len(next))
+	for i, from := range match(next, shown, f.MergeKey) {
+		bare := item(e.Bare, i)
+		if bare == nil {
+			bare = next[i] // the list is a default only as a whole
+		}
+		out[i] = Edit{item(e.Written, from), item(shown, from), next[i], bare}.result(Field{Type: element(f.Type)})
+	}
+	return out
+}
+
+func item(value any, i int) any {
+	if list, _ := value.([]any); i >= 0 && i < len(list) {
+		return list[i]
+	}
+	return nil
+}
+
+// match returns for each item of next the position of the item of shown that it came from, or -1. That is an equal
+// item, or else one with the same merge key, or in a list without keys the one at the same position.
+func match(next, shown []any, mergeKey string) []int {
+	from := make([]int, len(next))
+	for i := range from {
+		from[i] = -1
+	}
+	taken := make([]bool, len(shown))
+	pair := func(identity func(i int, item any) any) {
+		free := map[string][]int{}
+		for i, item := range shown {
+			if !taken[i] {
+				id := string(Encode(identity(i, item)))
+				free[id] = append(free[id], i)
+			}
+		}
+		for i, item := range next {
+			if id := string(Encode(identity(i, item))); from[i] < 0 && len(free[id]) > 0 {
+				from[i], free[id] = free[id][0], free[id][1:]
+				taken[from[i]] = true
+			}
+		}
+	}
+	pair(func(_ int, item any) any { return item })
+	pair(func(i int, item any) any {
+		if mergeKey == "" {
+			return i
+		}
+		return At(item)[mergeKey]
+	})
+	return from
+}

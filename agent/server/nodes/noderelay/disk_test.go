@@ -1,0 +1,31 @@
+package noderelay
+
+import (
+	"testing"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+)
+
+func TestOnlyTheReplacementsNodeGetsADisk(t *testing.T) {
+	store := state.New()
+	x := store.Begin(1)
+	for _, id := range []string{"old", "new"} {
+		x.Put(&model.Node{ID: id, SecretID: id, Status: model.NodeStatusReady, Attributes: map[string]string{model.AttrVolumesDir: "/v"}})
+	}
+	x.Put(&model.Allocation{ID: "heir", NodeID: "new", DiskFrom: []*model.DiskSource{{AllocID: "a", NodeID: "old"}, {AllocID: "b", NodeID: "gone"}}})
+	x.Publish()
+	ask := func(node, secret, from string) error {
+		_, err := New(Config{Store: store}).diskSource(&msg.DiskRequest{NodeProof: msg.NodeProof{NodeID: node, SecretID: secret}, AllocID: "heir", From: from})
+		return err
+	}
+	if err, lost := ask("new", "new", "a"), ask("new", "new", "b"); err != nil || model.CodeOf(lost) != model.CodeNotFound {
+		t.Errorf("from a live node: %v; from a lost one: %v", err, lost)
+	}
+	for i, err := range []error{ask("old", "old", "a"), ask("new", "wrong", "a"), ask("new", "new", "other")} {
+		if model.CodeOf(err) != model.CodeDenied {
+			t.Errorf("request %d: %v", i, err)
+		}
+	}
+}

@@ -1,0 +1,247 @@
+package alerts
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"github.com/steppe-project/steppe/agent/server/observe/alerts/notify"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model/alert"
+)
+
+const (
+	// A message waits until no alert has joined it for groupPause, but for groupLimit at most. groupPause is
+	// longer than a tick of the rules.
+	groupPause = 7 * time.Second
+	groupLimit = 30 * time.Second
+	// messagePause is the least time between two messages to a receiver. Slack takes one a second.
+	messagePause = time.Second
+	// The pause after a failure doubles from firstRetry to lastRetry. A receiver may ask for up to longestRetry.
+	firstRetry   = 5 * time.Second
+	lastRetry    = 5 * time.Minute
+	longestRetry = time.Hour
+)
+
+// Lead sends notifications and heartbeats until ctx ends. Each receiver has a goroutine of its own, so that one which
+// hangs delays no other.
+func (h *Handlers) Lead(ctx context.Context) {
+	type running struct {
+		index uint64
+		stop  context.CancelFunc
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	changes := h.cfg.Store.Watch(state.TopicTable(state.TableReceivers), state.TopicKey(state.TableConfig, state.KeyScheduler))
+	defer changes.Close()
+	couriers := map[string]running{}
+	for {
+		snap := h.cfg.Store.Snapshot()
+		// A copy of another cluster must not speak for the original, least of all with its heartbeat.
+		held := snap.SchedulerConfig().RestoreHold
+		for name, c := range couriers {
+			if r := snap.Receiver(name); held || r == nil || r.ModifyIndex != c.index {
+				c.stop()
+				delete(couriers, name)
+			}
+		}
+		for r := range snap.Receivers() {
+			if _, runs := couriers[r.Name]; !runs && !held {
+				own, stop := context.WithCancel(ctx)
+				couriers[r.Name] = running{r.ModifyIndex, stop}
+				wg.Go(func() { h.serve(own, r) })
+			}
+		}
+		if changes.Wait(ctx) != nil {
+			return
+		}
+	}
+}
+
+// serve works for one receiver until ctx ends.
+func (h *Handlers) serve(ctx context.Context, r *alert.Receiver) {
+	if r.Kind == alert.Heartbeat {
+		h.beat(ctx, r)
+		return
+	}
+	changes := h.cfg.Store.Watch(state.TopicTable(state.TableAlerts), state.TopicTable(state.TableSilences))
+	defer changes.Close()
+	for ctx.Err() == nil {
+		m, wait := nextMessage(h.cfg.Store.Snapshot(), r, h.cfg.Now())
+		if m != nil {
+			h.deliver(ctx, r, m)
+			wake.Sleep(ctx, messagePause)
+			continue
+		}
+		var due <-chan time.Time
+		if wait > 0 {
+			due = time.After(wait)
+		}
+		select {
+		case <-changes.C():
+		case <-due:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// dueTo returns a function that tells the status of an alert that is due to a receiver.
+func dueTo(snap *state.Snapshot, r *alert.Receiver, now time.Time) func(*alert.Alert) string {
+	silenced := func(a *alert.Alert) bool { return alert.SilencedUntil(a, snap.Silences(), now.UnixNano()) > 0 }
+	return func(a *alert.Alert) string { return a.Due(r, silenced) }
+}
+
+// nextMessage returns the message that is to be sent now. If there is none, it returns how long to wait at most, or
+// 0 if only a change can bring one.
+func nextMessage(snap *state.Snapshot, r *alert.Receiver, now time.Time) (*notify.Message, time.Duration) {
+	type event struct {
+		alert  *alert.Alert
+		status string
+		at     int64
+	}
+	var events []event
+	due := dueTo(snap, r, now)
+	for a := range snap.Alerts() {
+		switch due(a) {
+		case alert.Firing:
+			events = append(events, event{a, alert.Firing, a.StartedAt})
+		case alert.Resolved:
+			events = append(events, event{a, alert.Resolved, a.EndedAt})
+		}
+	}
+	if len(events) == 0 {
+		if snap.Count(state.TableSilences) > 0 {
+			return nil, collectEvery // one may expire
+		}
+		return nil, 0
+	}
+	slices.SortStableFunc(events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
+	first := events[0]
+	events = seq.Select(events, func(e event) bool { return e.status == first.status })
+	ready := min(events[len(events)-1].at+int64(groupPause), first.at+int64(groupLimit))
+	// A longer wait means that the cluster's time has gone back, as it may after a restore.
+	if wait := time.Duration(ready - now.UnixNano()); wait > 0 && wait <= groupLimit {
+		return nil, wait
+	}
+	return newMessage(first.status, seq.Map(events[:min(len(events), notify.MostAlerts(r))], func(e event) *alert.Alert { return e.alert })), 0
+}
+
+// newMessage derives the ID from the content, so that a new leader gives the same message the same ID.
+func newMessage(status string, alerts []*alert.Alert) *notify.Message {
+	ids := seq.Map(alerts, func(a *alert.Alert) string { return a.ID })
+	slices.Sort(ids)
+	return &notify.Message{ID: proposal.ID(append(ids, status)...), Status: status, Alerts: alerts}
+}
+
+// deliver sends a message until the receiver has confirmed it, or none of its alerts is due any more.
+func (h *Handlers) deliver(ctx context.Context, r *alert.Receiver, m *notify.Message) {
+	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
+		// A leader that has been replaced, or has not applied its predecessor's confirmations, must not send.
+		if !h.leads(ctx) {
+			return
+		}
+		snap := h.cfg.Store.Snapshot()
+		due := dueTo(snap, r, h.cfg.Now())
+		m = newMessage(m.Status, seq.Select(m.Alerts, func(a *alert.Alert) bool {
+			now := snap.Alert(a.ID)
+			return now != nil && due(now) == m.Status
+		}))
+		if len(m.Alerts) == 0 {
+			return
+		}
+		err := h.send(ctx, r, m)
+		if err == nil || errors.As(err, new(notify.PartialError)) {
+			h.confirm(ctx, r, m, err)
+			return
+		}
+		h.record(ctx, r, err)
+		wait := pause
+		if limited := new(notify.RetryError); errors.As(err, &limited) {
+			wait = max(wait, min(limited.After, longestRetry))
+		}
+		if !wake.Sleep(ctx, wait) {
+			return
+		}
+	}
+}
+
+// confirm records a delivery. While the log takes no writes, it keeps trying, and the message is not sent again.
+// partial is the error of a delivery that has missed some recipients, or nil.
+func (h *Handlers) confirm(ctx context.Context, r *alert.Receiver, m *notify.Message, partial error) {
+	done := &fsm.AlertDelivery{
+		Receiver: r.Name, CreateIndex: r.CreateIndex, Status: m.Status, Alerts: seq.Map(m.Alerts, func(a *alert.Alert) string { return a.ID }),
+	}
+	if partial != nil {
+		done.Problem = alert.Line(partial.Error(), alert.MaxText)
+		h.cfg.Logger.Warn("a notification has missed some recipients", "receiver", r.Name, "error", done.Problem)
+	}
+	for {
+		if _, err := h.writer.Propose(ctx, "", done); err == nil || !wake.Sleep(ctx, firstRetry) {
+			return
+		}
+	}
+}
+
+// beat requests the URL of a heartbeat at its interval.
+func (h *Handlers) beat(ctx context.Context, r *alert.Receiver) {
+	for ctx.Err() == nil {
+		began := time.Now()
+		pause := firstRetry
+		if h.leads(ctx) {
+			err := h.send(ctx, r, &notify.Message{})
+			h.record(ctx, r, err)
+			pause = r.Interval - time.Since(began)
+		}
+		wake.Sleep(ctx, max(pause, messagePause))
+	}
+}
+
+// leads reports whether a majority of the servers follows this one.
+func (h *Handlers) leads(ctx context.Context) bool {
+	_, err := h.cfg.Host.ReadIndex(ctx)
+	return err == nil
+}
+
+// send makes one attempt. Its errors hold no secret.
+func (h *Handlers) send(ctx context.Context, r *alert.Receiver, m *notify.Message) error {
+	opened, err := h.cfg.Secrets.OpenReceiver(ctx, *r)
+	if err != nil {
+		return err
+	}
+	stamped := *m
+	stamped.Region = h.cfg.Region
+	return h.cfg.Send(ctx, opened, &stamped)
+}
+
+// record stores the outcome of an attempt, if it differs from the last one.
+func (h *Handlers) record(ctx context.Context, r *alert.Receiver, failure error) {
+	problem := ""
+	if failure != nil {
+		problem = alert.Line(failure.Error(), alert.MaxText)
+	}
+	if now := h.cfg.Store.Snapshot().Receiver(r.Name); ctx.Err() != nil || now == nil || slices.Equal(gist(now.Problem), gist(problem)) {
+		return
+	}
+	if failure != nil {
+		h.cfg.Logger.Warn("a receiver of alerts fails", "receiver", r.Name, "error", problem)
+	}
+	if _, err := h.writer.Propose(ctx, "", &fsm.AlertDelivery{Receiver: r.Name, CreateIndex: r.CreateIndex, Problem: problem}); err != nil {
+		h.cfg.Logger.Debug("cannot record the state of a receiver", "receiver", r.Name, "error", err)
+	}
+}
+
+// gist returns the words of a problem without the IDs and times in a receiver's answer, which would make each attempt a
+// write. A status code of three digits stays.
+func gist(problem string) []string {
+	words := strings.FieldsFunc(problem, func(r rune) bool { return strings.ContainsRune(` ,"()`, r) })
+	return slices.DeleteFunc(words, func(word string) bool { return len(word) != len("500") && strings.ContainsFunc(word, unicode.IsDigit) })
+}

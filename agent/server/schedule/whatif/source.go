@@ -1,0 +1,93 @@
+package whatif
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/keylock"
+)
+
+const (
+	// viewIdleTime is how long an unused view of the fleet is kept. The view pins an old snapshot in memory.
+	viewIdleTime = time.Minute
+	// maxWorlds bounds a caller's concurrent forecasts, because each takes a core. There is one more for other callers.
+	maxWorlds = 2
+)
+
+// Source creates forks of a store's state (see World) for forecasts. Building the view of the fleet reads the whole
+// state, so consecutive questions share one. It is safe for concurrent use.
+type Source struct {
+	store *state.Store
+	room  *keylock.Pool
+
+	mu    sync.Mutex
+	view  *fleet.View
+	timer *time.Timer
+	asked time.Time // when the view was last asked for
+}
+
+// NewSource makes a source.
+func NewSource(store *state.Store) *Source {
+	return &Source{store: store, room: keylock.NewPool(maxWorlds + 1)}
+}
+
+// Basis returns the current state with its fleet.
+func (s *Source) Basis(ctx context.Context) (*fleet.Basis, error) {
+	s.mu.Lock()
+	if s.view == nil {
+		s.view = fleet.New(s.store)
+		s.timer = time.AfterFunc(viewIdleTime, func() { s.drop(viewIdleTime) })
+	} else {
+		s.timer.Reset(viewIdleTime)
+	}
+	s.asked = time.Now()
+	view := s.view
+	s.mu.Unlock()
+	return view.At(ctx, 0)
+}
+
+// drop closes the view if it has been unused for that long.
+func (s *Source) drop(after time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.view != nil && time.Since(s.asked) >= after {
+		s.view.Close()
+		s.view = nil
+	}
+}
+
+// Close forgets the view at once. The source can still be asked.
+func (s *Source) Close() {
+	s.mu.Lock()
+	timer := s.timer
+	s.mu.Unlock()
+	if timer != nil {
+		timer.Stop()
+	}
+	s.drop(0)
+}
+
+// Enter waits for the caller's turn to make a forecast. Call the returned function when the forecast is done.
+func (s *Source) Enter(ctx context.Context) (leave func(), err error) {
+	return s.room.Acquire(ctx, rpc.Party(rpc.PrincipalOf(ctx)))
+}
+
+// World forks the current state, with its clock set to now. The caller must close it.
+func (s *Source) World(ctx context.Context, now time.Time) (*World, error) {
+	leave, err := s.Enter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	basis, err := s.Basis(ctx)
+	if err != nil {
+		leave()
+		return nil, err
+	}
+	w := newWorld(s.store, basis, now)
+	w.leave = leave
+	return w, nil
+}

@@ -1,0 +1,78 @@
+package whatif
+
+import (
+	"context"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/sched"
+)
+
+// World is a fork of the state with its own state machine and clock. Admission uses it as a
+// Proposer, and nothing reaches the log or the live state. A World belongs to one goroutine. Its
+// clock moves only by Set.
+type World struct {
+	// Store is the fork.
+	Store *state.Store
+
+	now     time.Time
+	machine *fsm.FSM
+	view    *fleet.View
+	leave   func()
+}
+
+// newWorld forks store at basis's snapshot, with its clock set to now.
+func newWorld(store *state.Store, basis *fleet.Basis, now time.Time) *World {
+	fork := store.Fork(basis.Snapshot)
+	return &World{Store: fork, now: now, machine: fsm.NewAt(fork, fork.MaxLevel()), view: fleet.NewOn(fork, basis)}
+}
+
+// Close ends the world.
+func (w *World) Close() {
+	w.view.Close()
+	w.leave()
+}
+
+// Now is the world's time.
+func (w *World) Now() time.Time { return w.now }
+
+// Set sets the world's clock; it does not go back.
+func (w *World) Set(now time.Time) {
+	if now.After(w.now) {
+		w.now = now
+	}
+}
+
+// Basis returns the world's current state with its fleet.
+func (w *World) Basis(ctx context.Context) (*fleet.Basis, error) { return w.view.At(ctx, 0) }
+
+// ReadIndex returns the fork's newest index, which is always current because nobody else writes to it.
+func (w *World) ReadIndex(context.Context) (uint64, error) { return w.Store.Snapshot().Index(), nil }
+
+// Propose applies the commands as one entry.
+func (w *World) Propose(ctx context.Context, cmds ...fsm.Command) ([]fsm.Outcome, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return w.machine.Apply(fsm.Entry{
+		Index: w.Store.Snapshot().Index() + 1, Term: 1, Time: w.now.UnixNano(), Commands: cmds,
+	}), nil
+}
+
+// Decide runs the scheduler on an evaluation, and returns the annotated plan without applying it.
+func (w *World) Decide(ctx context.Context, evalID string) (*model.Plan, error) {
+	basis, err := w.view.At(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	eval := basis.Eval(evalID)
+	if eval == nil {
+		return nil, model.Errorf(model.CodeInternal, "evaluation %s not found", evalID)
+	}
+	annotated := *eval
+	annotated.AnnotatePlan = true
+	return sched.Process(basis, &annotated, basis.Env(eval, w.now)).Plan, nil
+}

@@ -1,0 +1,194 @@
+package access
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/config"
+	"github.com/steppe-project/steppe/agent/consensus"
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/admit"
+	"github.com/steppe-project/steppe/agent/server/memlog"
+	"github.com/steppe-project/steppe/agent/server/proposal"
+	"github.com/steppe-project/steppe/agent/server/security/secrets"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/acl"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+type rig struct {
+	*testing.T
+	d   *Handlers
+	log *memlog.Log
+	now time.Time
+}
+
+// alone is the Raft host of a single server.
+type alone struct{ *memlog.Log }
+
+func (alone) Servers() ([]consensus.Server, uint64) { return []consensus.Server{{Voter: true}}, 1 }
+
+// runTasks runs each of the leader's tasks once. The tests check their effect on the state.
+func (r *rig) runTasks() {
+	for _, task := range r.d.LeaderTasks() {
+		_ = task.Run(r.Context())
+	}
+}
+
+func newRig(t *testing.T) *rig {
+	r := &rig{T: t, log: memlog.New(), now: time.Unix(1_800_000_000, 0)}
+	r.d = New(Config{Enabled: true, Dir: t.TempDir(), Parse: config.ParsePolicy}, Deps{
+		Store: r.log.Store, Proposer: r.log, Now: func() time.Time { return r.now }, Logger: slog.New(slog.DiscardHandler),
+		Secrets:   secrets.New(secrets.Config{Store: r.log.Store, Host: alone{r.log}, Logger: slog.New(slog.DiscardHandler)}),
+		Federated: func() bool { return false },
+		Servers: func() []feature.Server {
+			return []feature.Server{{Name: "elder", Understands: feature.Counts, Member: true}}
+		},
+	})
+	return r
+}
+
+func (r *rig) start() *rig {
+	r.log.Must(&fsm.FeatureLevel{Level: feature.Access})
+	r.runTasks()
+	return r
+}
+
+func (r *rig) snap() *state.Snapshot { return r.log.Store.Snapshot() }
+
+func (r *rig) put(row any) (*msg.ACLRowResponse, error) {
+	return r.d.put(r.Context(), r.snap(), &msg.ACLPutRequest{Row: acl.RowOf(row)})
+}
+
+func (r *rig) bootstrap() (*msg.ACLRowResponse, error) {
+	return r.d.bootstrap(r.Context(), &msg.ACLSecretRequest{})
+}
+
+func (r *rig) ok(out *msg.ACLRowResponse, err error) acl.Row {
+	r.Helper()
+	r.check(err)
+	return out.Row
+}
+
+func (r *rig) check(err error) {
+	r.Helper()
+	if err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r *rig) fails(want string) func(any, error) {
+	return func(_ any, err error) {
+		r.Helper()
+		if err == nil || !strings.Contains(err.Error(), want) {
+			r.Errorf("want %q, got %v", want, err)
+		}
+	}
+}
+
+func (r *rig) write(name string, text any) {
+	r.check(os.WriteFile(filepath.Join(r.d.cfg.Dir, name), fmt.Appendln(nil, text), 0o600))
+}
+
+func TestOldAgentsKeepItOff(t *testing.T) {
+	r := newRig(t)
+	r.fails("elder")(r.bootstrap())
+	srv := rpc.NewServer(rpc.Config{Logger: r.d.deps.Logger})
+	admit.New(admit.Config{Store: r.log.Store, Proposer: r.log, Now: r.d.deps.Now}).Register(srv)
+	node := &model.Node{ID: proposal.RandomID(), SecretID: proposal.RandomID(), Name: "ancient", Datacenter: "a", NodeResources: &model.NodeResources{}}
+	register := func() error {
+		_, err := msg.NodeRegisterAt.Call(t.Context(), srv.Caller(), &msg.NodeRegisterRequest{Node: node})
+		return err
+	}
+	r.check(register())
+	r.start().fails("node ancient")(r.bootstrap())
+	if r.snap().ACLSettings() != nil {
+		t.Fatal("it started")
+	}
+	r.log.Must(&fsm.NodeStatus{Updates: []fsm.NodeStatusUpdate{{NodeID: node.ID, Status: model.NodeStatusDown}}})
+	r.ok(r.bootstrap())
+	r.fails("upgrade the agent")(nil, register())
+	node.Attributes = map[string]string{model.AttrLevel: fmt.Sprint(int(feature.Access))}
+	r.check(register())
+}
+
+func TestBootstrapFiles(t *testing.T) {
+	r, secret := newRig(t), proposal.RandomID()
+	r.write(tokenFile, secret)
+	r.log.Must(&fsm.FeatureLevel{Level: feature.Access})
+	r.fails("already done")(r.bootstrap()) // before the leader's tasks have run
+	first := r.snap().ACLTokenOf(secret)
+	if first == nil || first.CreateIndex != r.snap().ACLSettings().CreateIndex {
+		t.Fatalf("the file's token: %+v", first)
+	}
+	r.write(resetFile, first.CreateIndex+1)
+	r.fails("Invalid bootstrap reset index")(r.bootstrap())
+	r.write(resetFile, first.CreateIndex)
+	r.ok(r.bootstrap())
+	r.fails("already done")(r.bootstrap())
+	if left, _ := os.ReadDir(r.d.cfg.Dir); len(left) > 0 {
+		t.Errorf("left: %v", left)
+	}
+
+	r = newRig(t)
+	r.write(tokenFile, "damaged")
+	if r.start().snap().ACLSettings() == nil {
+		t.Error("a damaged file left the cluster open")
+	}
+	r.fails("not a UUID")(r.bootstrap())
+}
+
+func TestTokenLife(t *testing.T) {
+	r := newRig(t).start()
+	token := func(ttl time.Duration) *acl.Token {
+		return &acl.Token{Type: acl.TokenClient, Policies: []string{"p"}, ExpirationTTL: acl.Duration(ttl)}
+	}
+	for _, ttl := range []time.Duration{-time.Hour, time.Second, 25 * time.Hour} {
+		r.fails("must be 1m0s to 24h")(r.put(token(ttl)))
+	}
+	short, lasting := r.ok(r.put(token(time.Hour))).Token, r.ok(r.put(token(0))).Token
+	change := token(0)
+	change.AccessorID = short.AccessorID
+	if got := r.ok(r.put(change)).Token; got.ExpirationTime == nil || got.SecretID != short.SecretID {
+		t.Errorf("a change lost expiry or secret: %+v", got)
+	}
+	change.AccessorID, change.SecretID = proposal.RandomID(), lasting.SecretID
+	r.fails("another token has this secret")(r.put(change))
+	for _, kept := range []int{2, 1} {
+		r.now = r.now.Add(90 * time.Minute)
+		r.runTasks()
+		if r.snap().Count(state.TableACLTokens) != kept {
+			t.Errorf("not %d tokens are kept", kept)
+		}
+	}
+	r.fails("not found")(r.put(short))
+	r.d.deps.Federated = func() bool { return true }
+	r.fails("nothing is replicated")(r.put(&acl.Token{Type: acl.TokenManagement, Global: true}))
+}
+
+func TestOneTimeTokens(t *testing.T) {
+	r := newRig(t).start()
+	root := r.ok(r.bootstrap()).Token
+	ctx := rpc.WithPrincipal(t.Context(), &acl.Principal{Kind: acl.KindToken, ID: root.AccessorID})
+	next := func() *msg.ACLSecretRequest {
+		return &msg.ACLSecretRequest{Secret: r.ok(r.d.oneTime(ctx, nil, nil)).OneTime.OneTimeSecretID}
+	}
+	replaced, once := next(), next()
+	before := r.snap()
+	if r.ok(r.d.exchange(ctx, before, once)).Token.SecretID != root.SecretID {
+		t.Error("another token")
+	}
+	r.fails("not found")(r.d.exchange(ctx, before, once)) // two at the same time
+	r.fails("unknown")(r.d.exchange(ctx, r.snap(), replaced))
+	once = next()
+	r.now = r.now.Add(oneTimeTTL)
+	r.fails("expired")(r.d.exchange(ctx, r.snap(), once))
+}

@@ -1,0 +1,90 @@
+// Package registrylogin gives nodes the cluster's logins for container registries, which are stored as variables.
+//
+// A node that asks on behalf of a task gets only the login of a registry that the task's image can name.
+package registrylogin
+
+import (
+	"context"
+	"regexp"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/security/identity"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/feature"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// Handlers answers the calls of this package. All fields are required.
+type Handlers struct {
+	Store *state.Store
+	// Refresh tries to bring the store up to date with the leader.
+	Refresh func(context.Context)
+	// Open decrypts a variable.
+	Open func(context.Context, *model.SealedVariable) (*model.Variable, error)
+}
+
+// Register adds the handlers to srv.
+func (h *Handlers) Register(srv *rpc.Server) { rpc.Handle(srv, msg.RegistryLoginGet, h.taskLogin) }
+
+// Login returns the cluster's login for the registry of an image. It is empty if there is none.
+func (h *Handlers) Login(ctx context.Context, image string) (*msg.RegistryLogin, error) {
+	if h.Store.Snapshot().FeatureLevel() >= feature.Variables {
+		h.Refresh(ctx)
+	}
+	sealed := h.Store.Snapshot().Variable(model.DefaultNamespace, model.RegistryLoginPath(registryOf(image)))
+	if sealed == nil {
+		return &msg.RegistryLogin{}, nil
+	}
+	v, err := h.Open(ctx, sealed)
+	if err != nil {
+		return nil, err
+	}
+	return &msg.RegistryLogin{Username: v.Items["username"], Password: v.Items["password"]}, nil
+}
+
+// LoginAhead returns the login for an image that a node pulls before an update. It is empty unless
+// the task names that registry, because the image's name comes from the node.
+func (h *Handlers) LoginAhead(ctx context.Context, a *model.Allocation, t *model.Task, image string) (*msg.RegistryLogin, error) {
+	if !namesRegistry(a, t, registryOf(image)) {
+		return &msg.RegistryLogin{}, nil
+	}
+	return h.Login(ctx, image)
+}
+
+func (h *Handlers) taskLogin(ctx context.Context, r *msg.RegistryLoginRequest) (*msg.RegistryLogin, error) {
+	snap := h.Store.Snapshot()
+	a, t, err := identity.LiveTask(snap, r.NodeProof, r.AllocID, r.Task)
+	if err != nil {
+		return nil, err
+	}
+	if !namesRegistry(a, t, registryOf(r.Image)) {
+		return nil, model.Errorf(model.CodeDenied, "task %q does not name the registry %s", r.Task, registryOf(r.Image))
+	}
+	return h.Login(ctx, r.Image)
+}
+
+var scheme = regexp.MustCompile(`^[\s\x{feff}]*(docker://)?(https?://)?`)
+
+// registryOf is the host in an image's name, by the rules of the container driver.
+func registryOf(image string) string {
+	first, _, more := strings.Cut(scheme.ReplaceAllString(image, ""), "/")
+	host := strings.ToLower(first)
+	if more && host != "index.docker.io" && (strings.ContainsAny(host, ".:") || host == "localhost" || host != first) {
+		return host
+	}
+	return "docker.io"
+}
+
+// namesRegistry reports whether a task's image can come from a registry. The server interpolates the job's env and
+// meta in the image's name. Any other ${...} reference matches any text, because only the node knows their values.
+func namesRegistry(a *model.Allocation, t *model.Task, host string) bool {
+	image := images.Written(a.Job, a.Job.Group(a.TaskGroup), t)
+	fixed, _, open := strings.Cut(scheme.ReplaceAllString(image, ""), "${")
+	if !open || strings.Contains(fixed, "/") {
+		return image != "" && registryOf(fixed) == host
+	}
+	return host == "docker.io" || strings.HasPrefix(host, strings.ToLower(fixed))
+}

@@ -1,0 +1,171 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/storage/imagestore"
+	engine "github.com/steppe-project/steppe/drivers/storage/backup"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/backup"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// Images is the part of imagestore.Store that backups use.
+type Images interface {
+	ReadBlob(ctx context.Context, img *images.Image, blob images.Blob, consume func(io.Reader) error) error
+	AnonymousVolumes(ctx context.Context, allocs []*model.Allocation) []imagestore.Anonymous
+}
+
+// OpenBlob reads a blob of a loaded image from the backups, until ctx ends. Any server can do that.
+func (h *Handlers) OpenBlob(ctx context.Context, blob images.Blob) (io.Reader, error) {
+	c := h.cfg.Store.Snapshot().BackupConfig()
+	if c == nil {
+		return nil, errNotSetUp
+	}
+	s, err := h.open(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return &msg.PartReader{Next: s.Blobs().Pieces(ctx, engine.Blob(blob))}, nil
+}
+
+func loadedImages(snap *state.Snapshot) []*images.Image {
+	return slices.Collect(seq.Filter(snap.Images(), func(i *images.Image) bool { return !i.Removed }))
+}
+
+func runImage(img *images.Image) engine.RunImage {
+	return engine.RunImage{Digest: img.Digest, Name: img.String(), Blobs: seq.Map(img.Blobs, func(b images.Blob) engine.Blob { return engine.Blob(b) })}
+}
+
+// saveImages stores the blobs that the address lacks, and adds the images that are whole there to the run's record.
+// An image that no node holds any more is no failure, because no retry helps; it is listed as not covered.
+func (r *run) saveImages(ctx context.Context, record *engine.Run) (failure error) {
+	blobs := r.site.Blobs()
+	for _, img := range loadedImages(r.cfg.Store.Snapshot()) {
+		var unsaved error
+		for _, b := range img.Blobs {
+			has, err := blobs.Has(ctx, engine.Blob(b))
+			if err != nil {
+				return fmt.Errorf("the loaded images were not saved: %w", err)
+			}
+			if !has && unsaved == nil {
+				unsaved = r.cfg.Images.ReadBlob(ctx, img, b, func(in io.Reader) error { return blobs.Save(ctx, engine.Blob(b), in) })
+			}
+		}
+		savedTo := ""
+		switch now := r.cfg.Store.Snapshot().Image(img.Digest); {
+		case unsaved == nil:
+			record.Images = append(record.Images, runImage(img))
+			savedTo = r.config.Destination.String()
+		case now != nil && !now.Removed && len(now.Holders) > 0:
+			failure = cmp.Or(failure, fmt.Errorf("image %s was not saved: %w", img, unsaved))
+		}
+		failure = cmp.Or(failure, r.markImage(ctx, img.Digest, savedTo))
+	}
+	return failure
+}
+
+func (h *Handlers) markImage(ctx context.Context, digest, savedTo string) error {
+	if img := h.cfg.Store.Snapshot().Image(digest); img == nil || img.Removed || img.SavedTo == savedTo {
+		return nil
+	}
+	_, err := h.writer.Propose(ctx, "", &fsm.TrackImage{Digest: digest, SavedTo: &savedTo})
+	return err
+}
+
+// pruneImages also keeps what a failed run has stored of the present images, so that the next one goes on from there.
+func (r *run) pruneImages(ctx context.Context, kept []*engine.Run) error {
+	needed := seq.Map(loadedImages(r.cfg.Store.Snapshot()), runImage)
+	for _, run := range kept {
+		needed = append(needed, run.Images...)
+	}
+	if err := r.mayWrite(ctx, r.site, r.config); err != nil {
+		return err
+	}
+	return r.site.Blobs().Prune(ctx, needed)
+}
+
+// verifyImages reads the images of the newest run, and checks that those of older runs have all of their objects. It
+// notes the runs with damage, and returns the damage of the newest, or why it could not go on.
+func (h *Handlers) verifyImages(ctx context.Context, s *site, found *findings) (damage error) {
+	blobs, verdicts := s.Blobs(), map[engine.Blob]error{}
+	for i, run := range slices.Backward(found.runs) {
+		newest := i == len(found.runs)-1
+		for _, img := range run.Images {
+			err := checkImage(ctx, blobs, img, newest, verdicts)
+			if err == nil {
+				continue
+			}
+			if !errors.Is(err, engine.ErrDamaged) {
+				return err
+			}
+			found.damaged[backupName{engine.StateRepository, run.State}] = true // which marks the run
+			if err := h.markImage(ctx, img.Digest, ""); err != nil {
+				return err
+			}
+			if newest {
+				damage = cmp.Or(damage, fmt.Errorf("image %s: %w. Run steppe backup run, which stores it again", img.Name, err))
+			}
+		}
+	}
+	return damage
+}
+
+// checkImage looks at each blob that has no verdict yet. It goes on after damage, so that one run repairs all of it.
+func checkImage(ctx context.Context, blobs *engine.Blobs, img engine.RunImage, read bool, verdicts map[engine.Blob]error) (damage error) {
+	for _, b := range img.Blobs {
+		if _, seen := verdicts[b]; !seen {
+			has, err := blobs.Has(ctx, b)
+			if err == nil && (read || !has) {
+				err = blobs.Verify(ctx, b)
+			}
+			if err != nil && !errors.Is(err, engine.ErrDamaged) {
+				return err
+			}
+			verdicts[b] = err
+		}
+		damage = cmp.Or(damage, verdicts[b])
+	}
+	return damage
+}
+
+// uncoveredOfImages lists the images that no run can save, and the data in volumes that end with their allocation.
+func (h *Handlers) uncoveredOfImages(ctx context.Context, snap *state.Snapshot) (out []backup.Uncovered) {
+	add := func(namespace, name, kind, remedy string) {
+		if u := (backup.Uncovered{Namespace: namespace, Name: name, Kind: kind, Remedy: remedy}); !slices.Contains(out, u) {
+			out = append(out, u)
+		}
+	}
+	const load = "steppe image load ARCHIVE"
+	for _, img := range loadedImages(snap) {
+		if len(img.Holders) == 0 && !imagestore.IsSaved(snap, img) {
+			add(model.DefaultNamespace, img.String(), "lost image", load)
+		}
+	}
+	for job := range snap.Jobs(state.Range{}) {
+		for _, ref := range imagestore.Unrecorded(snap, job) {
+			add(job.Namespace, ref, "image of single nodes", load)
+		}
+	}
+	if h.cfg.Images == nil {
+		return out
+	}
+	for _, v := range h.cfg.Images.AnonymousVolumes(ctx, slices.Collect(snap.Allocs(state.Range{}))) {
+		task := v.JobID + "." + v.Task
+		if v.Path == "" {
+			add(v.Namespace, task, "image not checked", "its node did not say whether the image has a VOLUME: ask again later")
+		} else {
+			add(v.Namespace, task+":"+v.Path, "image's VOLUME", "mount a named volume at "+v.Path)
+		}
+	}
+	return out
+}

@@ -1,0 +1,214 @@
+package imagestore
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc"
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/security/identity"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/images"
+)
+
+// silenceLimit is how long a holder may send nothing before the next one is tried.
+const silenceLimit = time.Minute
+
+// checked is a blob that ends with an error instead of io.EOF unless it was whole. fault is that error.
+type checked struct {
+	in    io.Reader
+	blob  images.Blob
+	sum   hash.Hash
+	read  int64
+	fault error
+}
+
+// Read implements io.Reader.
+func (c *checked) Read(p []byte) (int, error) {
+	if c.fault != nil {
+		return 0, c.fault
+	}
+	n, err := c.in.Read(p)
+	c.sum.Write(p[:n])
+	c.read += int64(n)
+	if c.read > c.blob.Size || err == io.EOF && fmt.Sprintf("sha256:%x", c.sum.Sum(nil)) != c.blob.Digest {
+		err = fmt.Errorf("blob %.19s is damaged", c.blob.Digest)
+	}
+	if err != io.EOF {
+		c.fault = err
+	}
+	return n, err
+}
+
+type opener func(context.Context, images.Blob) (io.Reader, error)
+
+// readFrom passes a blob from one source to consume. fault is set if the source failed, and err if consume did.
+func readFrom(ctx context.Context, open opener, blob images.Blob, consume func(io.Reader) error) (fault, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	in, fault := open(ctx, blob)
+	if fault != nil {
+		return fault, nil
+	}
+	c := &checked{in: in, blob: blob, sum: sha256.New()}
+	err = consume(c)
+	return c.fault, err
+}
+
+func (s *Store) holderOpener(nodeID, digest string) opener {
+	return func(ctx context.Context, blob images.Blob) (io.Reader, error) {
+		st, err := msg.ClientImageBlob.Open(ctx, s.cfg.Node(nodeID))
+		if err != nil {
+			return nil, err
+		}
+		_ = st.Send(&msg.ImageBlobRequest{NodeID: nodeID, Digest: digest, Blob: blob.Digest}) // if this fails, Recv returns the reason
+		return &msg.PartReader{Next: func() ([]byte, error) {
+			defer time.AfterFunc(silenceLimit, st.Close).Stop()
+			part, err := st.Recv()
+			if err != nil {
+				return nil, err
+			}
+			return part.Data, nil
+		}}, nil
+	}
+}
+
+// ReadBlob passes a blob of an image to consume, which must read it to its end. If the source fails, consume is called
+// again with the next one: the holders, and last the backups.
+func (s *Store) ReadBlob(ctx context.Context, img *images.Image, blob images.Blob, consume func(io.Reader) error) error {
+	snap := s.cfg.State.Snapshot()
+	img = cmp.Or(snap.Image(img.Digest), img) // holders change during a long transfer
+	var faults []string
+	for _, i := range rand.Perm(len(img.Holders)) {
+		n := snap.Node(img.Holders[i])
+		if !isReady(n) {
+			continue
+		}
+		fault, err := readFrom(ctx, s.holderOpener(n.ID, img.Digest), blob, consume)
+		if fault == nil || ctx.Err() != nil {
+			return cmp.Or(err, fault)
+		}
+		faults = append(faults, nodeError(n, fault).Error())
+		s.surveys.Delete(n.ID) // it may have lost its copy
+	}
+	slices.Sort(faults)
+	if snap.BackupConfig() != nil { // whatever SavedTo says: a restored state is older than its run's images
+		fault, err := readFrom(ctx, s.cfg.Saved, blob, consume)
+		if fault == nil || ctx.Err() != nil {
+			return cmp.Or(err, fault)
+		}
+		faults = append(faults, "the backups: "+fault.Error())
+	}
+	why := unavailable(snap, img, nil)
+	if why == "" || len(faults) > 0 {
+		if !slices.ContainsFunc(img.Holders, func(id string) bool { return isReady(snap.Node(id)) }) {
+			faults = slices.Insert(faults, 0, "no ready node holds it")
+		}
+		why = fmt.Sprintf("the loaded image %s cannot be read (%s). If that lasts, %s", img, strings.Join(faults, "; "), loadAgain)
+	}
+	return noSource(why)
+}
+
+// noSource is the error for a blob that neither a holder nor the backups deliver.
+type noSource string
+
+// Error implements error.
+func (e noSource) Error() string { return string(e) }
+
+func nodeError(n *model.Node, err error) error {
+	return cmp.Or(rpc.NodeFailure(n.Name, err), fmt.Errorf("node %s: %w", n.Name, err))
+}
+
+// Deliver brings an image to a node, unless the image is not the cluster's or the node is too old.
+func (s *Store) Deliver(ctx context.Context, nodeID, digest string) error {
+	snap := s.cfg.State.Snapshot()
+	img, n := snap.Image(digest), snap.Node(nodeID)
+	if img == nil || img.Removed || !understands(n) {
+		return nil
+	}
+	return s.send(ctx, s.cfg.ReadyNode(nodeID), offerOf(img, n), img, func(int64) {})
+}
+
+func offerOf(img *images.Image, n *model.Node) *msg.ImageOffer {
+	return &msg.ImageOffer{NodeID: n.ID, Digest: img.Digest, Names: img.PresentNames(), Blobs: img.Blobs}
+}
+
+// send transfers the blobs that a node lacks, and waits until it has stored them. progress is told the bytes to go.
+func (s *Store) send(ctx context.Context, node rpc.Caller, offer *msg.ImageOffer, img *images.Image, progress func(left int64)) error {
+	st, err := msg.ClientImageReceive.Open(ctx, node)
+	if err != nil {
+		return err
+	}
+	defer st.Close()
+	_ = st.Send(&msg.ImagePart{Offer: offer}) // if this fails, Recv returns the reason
+	wants, err := st.Recv()
+	if err != nil {
+		return err
+	}
+	left := (&images.Image{Blobs: wants.Blobs}).Size()
+	for _, blob := range wants.Blobs {
+		if !slices.Contains(img.Blobs, blob) {
+			return model.Errorf(model.CodeDenied, "Permission denied: blob %.19s is not a part of image %s", blob.Digest, img)
+		}
+		err := s.ReadBlob(ctx, img, blob, func(in io.Reader) error {
+			var sent int64
+			_, err := io.CopyBuffer(msg.ImagePartWriter(func(p *msg.ImagePart) error {
+				sent += int64(len(p.Data))
+				progress(left - sent)
+				return st.Send(p)
+			}), in, make([]byte, msg.ImagePartBytes))
+			return cmp.Or(err, st.Send(&msg.ImagePart{End: err == nil, Again: err != nil}))
+		})
+		if errors.Is(err, io.EOF) { // the node has ended the stream, and Recv says why
+			break
+		}
+		if err != nil {
+			return err
+		}
+		left -= blob.Size
+	}
+	if _, err := st.Recv(); !errors.Is(err, io.EOF) {
+		return cmp.Or(err, errors.New("protocol error: the node asks for blobs twice"))
+	}
+	return nil
+}
+
+func (s *Store) fetch(ctx context.Context, st *rpc.Stream[msg.ImageFetchReport, msg.ImageFetchRequest]) error {
+	r, err := st.Recv()
+	if err != nil {
+		return err
+	}
+	snap := s.cfg.State.Snapshot()
+	a, t, err := identity.LiveTask(snap, r.NodeProof, r.AllocID, r.Task)
+	if err != nil {
+		return err
+	}
+	n, ref := snap.Node(r.NodeID), images.Ref(a.Job, a.Job.Group(a.TaskGroup), t)
+	img := images.Resolve(snap.Images(), images.Canonical(cmp.Or(r.Name, ref)), a.Job, archOf(n))
+	named := func(name images.Name) bool { return images.Matches(ref, name.Ref) }
+	if img == nil || !images.Matches(ref, img.Digest) && !slices.ContainsFunc(img.Names, named) {
+		return model.Errorf(model.CodeNotFound, "task %q names no loaded image", r.Task)
+	}
+	var told time.Time
+	progress := func(left int64) {
+		if time.Since(told) >= time.Second {
+			told = time.Now()
+			// If the node is gone, ctx ends the transfer.
+			_ = st.Send(&msg.ImageFetchReport{Digest: img.Digest, Name: img.String(), Done: img.Size() - left, Total: img.Size()})
+		}
+	}
+	progress(img.Size())
+	if err := s.send(ctx, s.cfg.ReadyNode(n.ID), offerOf(img, n), img, progress); err != nil {
+		return model.Errorf(model.CodeUnavailable, "%v", err)
+	}
+	return nil
+}

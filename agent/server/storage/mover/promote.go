@@ -1,0 +1,209 @@
+package mover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/claims"
+	"github.com/steppe-project/steppe/model/copies"
+)
+
+// A standby is not promoted by itself if it was more than staleIntervals of its intervals, and staleAfter, behind
+// when its node was lost. Only an operator can decide to lose that much.
+const (
+	staleIntervals = 10
+	staleAfter     = 10 * time.Minute
+)
+
+// justPromoted is for how long another promotion counts as a repeated command, which must not move the volume on.
+const justPromoted = 10 * time.Minute
+
+func (m *Mover) handlePromote(ctx context.Context, r *msg.VolumePromoteRequest) (*msg.VolumePromoteResponse, error) {
+	snap, v, err := m.requested(ctx, r.RequestNamespace(), r.ID)
+	if err != nil {
+		return nil, err
+	}
+	set := copies.Together(snap, v)
+	if err := m.doubt(snap, set); err != nil && !r.Force && m.answers(ctx, snap.Node(v.NodeID)) {
+		return nil, err
+	}
+	p, err := m.describe(ctx, set)
+	if err != nil {
+		return nil, err
+	}
+	if p.Lossless && r.Force {
+		p.Lossless = false
+		p.Forced = true
+	}
+	resp := &msg.VolumePromoteResponse{WriteMeta: msg.WriteMeta{Index: snap.Index()}, Promotion: *p}
+	switch {
+	case r.DryRun:
+	case p.Lossless:
+		resp.Index, err = m.begin(ctx, set, p.NodeID, 0)
+	case p.Wait != "":
+		err = model.Errorf(model.CodeConflict, "the standby of volume %q cannot be promoted yet: %s", v.Name, p.Wait)
+	case !r.AcceptLoss:
+		err = model.Errorf(model.CodeConflict, "the promotion loses what was written to volume %q on node %s after %s: ask again, and accept that loss",
+			v.Name, p.FromNodeName, instant(p.At))
+	case p.Forced:
+		resp.Index, err = m.begin(ctx, set, p.NodeID, p.At)
+	default:
+		resp.Index, err = m.seizeAndPromote(ctx, set, p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+func instant(unixNano int64) string { return time.Unix(0, unixNano).UTC().Format(time.RFC3339) }
+
+// doubt says why an operator who promotes the standbys of a node that answers may not mean a move; nil if there is no reason.
+func (m *Mover) doubt(snap *state.Snapshot, set *copies.Set) error {
+	for _, v := range set.Volumes {
+		row := snap.VolumeCopies(v.ID)
+		if s := row.Standby; s != nil && s.At != 0 && s.Problem != "" { // it may be the only good copy, which a move would overwrite
+			return model.Errorf(model.CodeConflict, "node %s answers, but the standby of volume %q has not been renewed since %s: %s. "+
+				"To go on from the standby, use steppe volume promote -force. To keep the data of node %[1]s, use steppe volume move", v.NodeName, v.Name, instant(s.At), s.Problem)
+		}
+		if last := row.Move; last != nil && last.Phase == model.MoveDone && last.AsOf != 0 && m.cfg.Now().Sub(time.Unix(0, last.EndedAt)) < justPromoted {
+			return model.Errorf(model.CodeConflict, "volume %q has just been promoted, and is on node %s. To move it on, use steppe volume move", v.Name, v.NodeName)
+		}
+	}
+	return nil
+}
+
+// describe says what promoting the standbys of a set would do, or fails if they cannot be promoted.
+func (m *Mover) describe(ctx context.Context, set *copies.Set) (*copies.Promotion, error) {
+	basis, err := m.cfg.Basis(ctx)
+	if err != nil {
+		return nil, err
+	}
+	first := set.Volumes[0]
+	to, at, err := wholeStandbys(basis, set)
+	if err != nil {
+		return nil, err
+	}
+	p := &copies.Promotion{
+		Volumes: set.Names(), Jobs: set.Jobs(), FromNodeName: first.NodeName, NodeID: to.ID, NodeName: to.Name,
+		At: at, Until: m.cfg.Now().UnixNano(), Fenced: fenced(basis.Snapshot, set), Warning: m.refusal(basis, set, to),
+	}
+	switch from := basis.Node(first.NodeID); {
+	case from == nil:
+	case m.answers(ctx, from):
+		p.Lossless = true
+	case from.Status == model.NodeStatusDown:
+		p.Until = max(p.At, time.Unix(from.StatusUpdatedAt, 0).UnixNano())
+		if left := fenceEnd(set, from).Sub(m.cfg.Now()); left > 0 {
+			p.Wait = fmt.Sprintf("node %s may only be cut off, and has %v left to stop its tasks", from.Name, left.Round(time.Second))
+		}
+	default:
+		p.Wait = fmt.Sprintf("node %s does not answer, but does not count as down yet, and its tasks may be running. If it is gone for good, run steppe node purge %[1]s", from.Name)
+	}
+	return p, nil
+}
+
+// fenced reports whether all users of the volumes stop by themselves when their node is cut off.
+func fenced(snap *state.Snapshot, set *copies.Set) bool {
+	for _, v := range set.Volumes {
+		for a := range snap.Claimants(v) {
+			if claims.NeedsNoFence(a, a.Job.Group(a.TaskGroup)) {
+				return false
+			}
+		}
+	}
+	return set.Unfenced() == nil
+}
+
+// wholeStandbys returns the node that has a whole standby of each volume, and the instant of the oldest.
+func wholeStandbys(basis *fleet.Basis, set *copies.Set) (to *model.Node, at int64, err error) {
+	nodeID := standbyNode(basis.Snapshot, set)
+	for _, v := range set.Volumes {
+		s := basis.VolumeCopies(v.ID).Standby
+		switch {
+		case s == nil:
+			return nil, 0, model.Errorf(model.CodeConflict, "volume %q has no standby. If its node is lost, steppe volume restore -node brings back its backup", v.Name)
+		case s.At == 0 || s.NodeID != nodeID:
+			return nil, 0, model.Errorf(model.CodeConflict, "the standby of volume %q has no whole copy: %s", v.Name, cmp.Or(s.Problem, "its first pass has not ended"))
+		case v.Closed == model.VolumeRestoring:
+			return nil, 0, model.Errorf(model.CodeConflict, "volume %q is being restored", v.Name)
+		}
+		at = min(cmp.Or(at, s.At), s.At)
+	}
+	to = basis.Node(nodeID)
+	if to == nil || to.Status != model.NodeStatusReady {
+		name := basis.VolumeCopies(set.Volumes[0].ID).Standby.NodeName
+		return nil, 0, model.Errorf(model.CodeConflict, "the standby of volume %q is on node %s, which is down", set.Volumes[0].Name, name)
+	}
+	return to, at, nil
+}
+
+// fenceEnd returns when a node that is down has certainly stopped the groups that have stop_on_client_after.
+func fenceEnd(set *copies.Set, n *model.Node) time.Time {
+	after := time.Duration(0)
+	for _, u := range set.Users {
+		after = max(after, u.Group.GoneAfter())
+	}
+	if after == 0 {
+		return time.Time{}
+	}
+	return time.Unix(n.StatusUpdatedAt+1, 0).Add(after) // that time is rounded down to a second
+}
+
+func (m *Mover) seizeAndPromote(ctx context.Context, set *copies.Set, p *copies.Promotion) (index uint64, err error) {
+	ctx, release, err := m.tasks.seize(ctx, kindPromote, set.Volumes)
+	if err != nil {
+		return 0, err
+	}
+	defer release()
+	return m.promote(ctx, set, p, false)
+}
+
+// promote makes the standbys the volumes. The caller has claimed them.
+func (m *Mover) promote(ctx context.Context, set *copies.Set, p *copies.Promotion, automatic bool) (index uint64, err error) {
+	to := m.cfg.Store.Snapshot().Node(p.NodeID)
+	if to == nil {
+		return 0, model.Errorf(model.CodeConflict, "node %s is gone", p.NodeName)
+	}
+	switched, err := m.activate(ctx, set.Volumes, to)
+	if err != nil {
+		return 0, err
+	}
+	index, err = m.propose(ctx, &fsm.SwitchVolumes{Volumes: switched, NodeID: to.ID, AsOf: p.At, Automatic: automatic})
+	if err == nil {
+		m.cfg.Logger.Warn("a standby has been promoted; later writes on the old node are lost", "volumes", p.Volumes, "from", p.FromNodeName, "to", to.Name,
+			"as_of", instant(p.At))
+	}
+	return index, err
+}
+
+// promoteIfFenced promotes the standbys of a node that is down, once that is safe.
+func (m *Mover) promoteIfFenced(ctx context.Context, set *copies.Set) {
+	defer func() { m.tasks.rest(kindPromote, set.Volumes, time.Now().Add(watchPause)) }()
+	needed := slices.ContainsFunc(set.Users, func(u copies.User) bool { return !u.Job.Stop && u.Group.Count > 0 })
+	if !needed {
+		return
+	}
+	p, err := m.describe(ctx, set)
+	if err != nil || !promotesItself(set, p) {
+		return // the alerts about the node and the standby tell the operator
+	}
+	if _, err := m.promote(ctx, set, p, true); err != nil && ctx.Err() == nil {
+		m.cfg.Logger.Warn("a standby cannot be promoted; retrying", "volumes", p.Volumes, "error", err)
+	}
+}
+
+// promotesItself reports whether a promotion needs no operator: it cannot make two writers, loses little, and lets
+// the jobs start.
+func promotesItself(set *copies.Set, p *copies.Promotion) bool {
+	fresh := time.Duration(p.Until-p.At) <= max(staleIntervals*set.StandbyEvery(), staleAfter)
+	return p.Fenced && fresh && !p.Lossless && p.Wait == "" && p.Warning == ""
+}

@@ -1,0 +1,194 @@
+package mover
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/rpc/msg"
+	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/seq"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/model/feature"
+)
+
+const (
+	// replaceAfter is how long the node of a standby may be down before another one is chosen. A reboot should not
+	// cost a copy of the whole volume.
+	replaceAfter = 10 * time.Minute
+	// leastRest is the pause after a pass that took longer than its interval.
+	leastRest = time.Second
+	// recheckPause is how often a standby that waits for a node, or for its next pass, is looked at.
+	recheckPause = 3 * time.Second
+)
+
+// standbyNode returns the ID of the node that has the standbys of a set, or "". If they are on several, because a job
+// has joined two sets, it is that of the newest.
+func standbyNode(snap *state.Snapshot, set *copies.Set) (id string) {
+	newest := int64(-1)
+	for _, v := range set.Volumes {
+		if s := snap.VolumeCopies(v.ID).Standby; s != nil && s.NodeID != "" && s.NodeID != v.NodeID && s.At > newest {
+			id, newest = s.NodeID, s.At
+		}
+	}
+	return id
+}
+
+// tendStandby gives a set of volumes its standbys, renews them, or drops them.
+func (m *Mover) tendStandby(ctx context.Context, set *copies.Set) {
+	began, every := time.Now(), set.StandbyEvery()
+	to, why, err := m.standbyTarget(ctx, set)
+	if err == nil {
+		err = m.assign(ctx, set, to, why)
+	}
+	if err == nil && why == "" && every > 0 {
+		err = m.renew(ctx, set, to)
+	}
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		m.cfg.Logger.Warn("the standby of a volume cannot be renewed; retrying", "volume", set.Volumes[0].Name, "error", err)
+		m.tasks.backOff(kindStandby, set.Volumes, recheckPause)
+	case why != "" || every == 0:
+		m.tasks.rest(kindStandby, set.Volumes, time.Now().Add(recheckPause))
+	default:
+		m.tasks.rest(kindStandby, set.Volumes, time.Now().Add(max(every-time.Since(began), leastRest)))
+	}
+}
+
+// standbyTarget returns the node for the standbys of a set, which may be nil, and why no pass is possible now.
+func (m *Mover) standbyTarget(ctx context.Context, set *copies.Set) (to *model.Node, why string, err error) {
+	snap, v := m.cfg.Store.Snapshot(), set.Volumes[0]
+	to = snap.Node(standbyNode(snap, set))
+	if set.StandbyEvery() == 0 || set.Obstacle != "" {
+		return nil, set.Obstacle, nil
+	}
+	if err := m.absent(v.NodeID, v.NodeName); err != nil {
+		return to, err.Error(), nil // the standby may be all that is left
+	}
+	if copies.TooOld(snap.Node(v.NodeID)) {
+		return to, "node " + v.NodeName + " needs a newer agent", nil
+	}
+	if to != nil && to.Status != model.NodeStatusReady && m.cfg.Now().Sub(time.Unix(to.StatusUpdatedAt, 0)) < replaceAfter {
+		return to, "node " + to.Name + " is " + to.Status, nil
+	}
+	basis, err := m.cfg.Basis(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	return m.bestStandby(basis, set, to)
+}
+
+// bestStandby keeps the present node of the standbys for as long as the jobs could start there, or no other is better.
+func (m *Mover) bestStandby(basis *fleet.Basis, set *copies.Set, present *model.Node) (*model.Node, string, error) {
+	preferred := ""
+	if present != nil {
+		if m.refusal(basis, set, present) == "" {
+			return present, "", nil
+		}
+		preferred = present.ID
+	}
+	other, why := m.choose(basis, set, preferred, "")
+	switch {
+	case other != nil:
+		return other, "", nil
+	case present == nil:
+		return nil, why, nil
+	case present.Status != model.NodeStatusReady:
+		return present, "node " + present.Name + " is " + present.Status, nil
+	}
+	return present, "", nil
+}
+
+// assign records the node of a set's standbys, and why they cannot be renewed, where that has changed.
+func (m *Mover) assign(ctx context.Context, set *copies.Set, to *model.Node, why string) error {
+	for _, v := range set.Volumes {
+		before := m.cfg.Store.Snapshot().VolumeCopies(v.ID).Standby
+		var next *model.VolumeStandby
+		switch {
+		case set.StandbyEvery() == 0:
+		case before != nil && (to == nil && before.NodeID == "" || to != nil && before.NodeID == to.ID):
+			next = new(*before)
+			if why != "" { // otherwise the next pass decides
+				next.Problem = why
+			}
+		case to == nil:
+			next = &model.VolumeStandby{Problem: why, Since: m.cfg.Now().UnixNano()}
+		default:
+			next = &model.VolumeStandby{NodeID: to.ID, NodeName: to.Name, Problem: why, Since: m.cfg.Now().UnixNano()}
+		}
+		if before == next || before != nil && next != nil && *before == *next {
+			continue
+		}
+		if _, err := m.propose(ctx, &fsm.RecordStandby{Volume: fsm.EpochOf(v), Standby: next}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// renew brings the standbys of a set to a new instant, and records the result.
+func (m *Mover) renew(ctx context.Context, set *copies.Set, to *model.Node) error {
+	snap := m.cfg.Store.Snapshot()
+	// One without a standby has been deleted.
+	volumes := seq.Select(set.Volumes, func(v *model.HostVolume) bool { return snap.VolumeCopies(v.ID).Standby != nil })
+	if len(volumes) == 0 {
+		return nil
+	}
+	first := slices.ContainsFunc(volumes, func(v *model.HostVolume) bool { return snap.VolumeCopies(v.ID).Standby.At == 0 })
+	results, failure := m.renewTogether(ctx, volumes, to, first)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	var unrecorded error
+	for i, v := range volumes {
+		before := snap.VolumeCopies(v.ID).Standby
+		next := *before
+		if failure != nil {
+			next.Problem = problem(failure)
+		} else {
+			next.At, next.Problem = results[i].At, ""
+			if snap.FeatureLevel() >= feature.Keeping {
+				next.Paused = time.Duration(results[i].Paused)
+			}
+		}
+		if next != *before {
+			_, err := m.propose(ctx, &fsm.RecordStandby{Volume: fsm.EpochOf(v), Standby: &next})
+			unrecorded = cmp.Or(unrecorded, err)
+		}
+	}
+	return cmp.Or(failure, unrecorded)
+}
+
+// renewTogether makes the passes. Their results have the instant that the standbys then hold, by the cluster's clock.
+func (m *Mover) renewTogether(ctx context.Context, volumes []*model.HostVolume, to *model.Node, first bool) ([]*msg.CopyResult, error) {
+	v := volumes[0]
+	ctx, stop := watched(ctx, func(context.Context) error {
+		return cmp.Or(m.absent(v.NodeID, v.NodeName), m.absent(to.ID, to.Name))
+	})
+	defer stop()
+	places := m.renewals
+	if first {
+		places = m.whole
+	}
+	release, err := acquire(ctx, places, volumes)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	began := m.cfg.Now().UnixNano()
+	results, err := m.passTogether(ctx, volumes, to, msg.SendInstant)
+	if err != nil {
+		return nil, cause(ctx, err)
+	}
+	for _, result := range results {
+		if result.At < began || result.At > m.cfg.Now().UnixNano() { // the node's clock is off
+			result.At = began
+		}
+	}
+	return results, nil
+}

@@ -1,0 +1,152 @@
+package mover
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/steppe-project/steppe/agent/server/schedule/fleet"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/copies"
+	"github.com/steppe-project/steppe/sched/place"
+)
+
+// claimants returns the allocations that use any of the volumes and have not ended on their node.
+func claimants(snap *state.Snapshot, volumes []*model.HostVolume) (out []*model.Allocation) {
+	for _, v := range volumes {
+		for a := range snap.Claimants(v) {
+			if !slices.Contains(out, a) {
+				out = append(out, a)
+			}
+		}
+	}
+	return out
+}
+
+// refusal says why a node cannot take a set of volumes together with the instances that use them; "" if it can.
+func (m *Mover) refusal(basis *fleet.Basis, set *copies.Set, n *model.Node) string {
+	if why := m.volumeRefusal(basis.Snapshot, set, n); why != "" {
+		return why
+	}
+	return jobRefusal(basis, set, n)
+}
+
+func (m *Mover) volumeRefusal(snap *state.Snapshot, set *copies.Set, n *model.Node) string {
+	if why := set.Refusal(snap, n); why != "" {
+		return why
+	}
+	for _, v := range set.Volumes {
+		for _, c := range v.Constraints {
+			if !place.Meets(c, n, m.cfg.Region) {
+				return fmt.Sprintf("it does not meet the constraint %s of volume %q", place.ConstraintText(c), v.Name)
+			}
+		}
+	}
+	return ""
+}
+
+// jobRefusal places the instances that use a set of volumes on a node, with the scheduler's own checks, and returns
+// the first refusal. A job that does not run only needs to be allowed there.
+func jobRefusal(basis *fleet.Basis, set *copies.Set, n *model.Node) string {
+	live := claimants(basis.Snapshot, set.Volumes)
+	nodes := basis.Fleet().Fork()
+	for _, id := range set.Jobs() {
+		job := basis.Job(set.Volumes[0].Namespace, id)
+		if job == nil {
+			continue
+		}
+		board := place.NewBoard(nodes.Fork(), place.Settings{})
+		for _, a := range basis.AllocsByJob(job.Namespace, id) {
+			board.Add(a)
+		}
+		for _, g := range job.TaskGroups {
+			if why := groupRefusal(board, set, copies.User{Job: job, Group: g}, live, n); why != "" {
+				return fmt.Sprintf("job %q could not run there: %s", id, why)
+			}
+		}
+		nodes = board.Fleet()
+	}
+	return ""
+}
+
+func groupRefusal(board *place.Board, set *copies.Set, u copies.User, live []*model.Allocation, n *model.Node) string {
+	if !slices.ContainsFunc(set.Users, func(o copies.User) bool { return o.Job.ID == u.Job.ID && o.Group.Name == u.Group.Name }) {
+		return ""
+	}
+	var indexes []int
+	for _, a := range live {
+		if a.JobID == u.Job.ID && a.TaskGroup == u.Group.Name && !a.Terminal() {
+			board.Free(a)
+			indexes = append(indexes, a.Index())
+		}
+	}
+	ask := place.NewAsk(u.Job, u.Group)
+	if len(indexes) == 0 {
+		index := 0
+		for _, v := range set.Volumes {
+			index = max(index, model.AllocIndex(v.Name))
+		}
+		if u.Job.Stop || u.Job.Type != model.JobTypeService || index >= u.Group.Count {
+			return board.Checker(ask.ForIndex(index).WithoutVolumes(set.Names())).CheckNode(n.ID, true)
+		}
+		indexes = []int{index} // it waits for its volume's node
+	}
+	for _, index := range indexes {
+		if _, why := board.Checker(ask.ForIndex(index).WithoutVolumes(set.Names())).PlaceOn(n.ID); why != "" {
+			return why
+		}
+	}
+	return ""
+}
+
+// replicaLoad makes a node that has another replica count as fuller than any other.
+const replicaLoad = 1 << 16
+
+// isReplica reports whether two volumes belong to different instances of one per_alloc block.
+func isReplica(a, b *model.HostVolume) bool {
+	source, _, indexed := strings.Cut(a.Name, "[")
+	return indexed && a.Namespace == b.Namespace && a.Name != b.Name && strings.HasPrefix(b.Name, source+"[")
+}
+
+// choose returns the best node for a set of volumes, or why there is none. The node with the ID preferred comes
+// first and those in avoid last. Otherwise it takes the one with the fewest volumes and copies, and keeps the replicas
+// of a group apart.
+func (m *Mover) choose(basis *fleet.Basis, set *copies.Set, preferred, avoid string) (*model.Node, string) {
+	load := map[string]int{}
+	for v := range basis.Volumes(state.Range{}) {
+		load[v.NodeID]++
+		if isReplica(v, set.Volumes[0]) {
+			load[v.NodeID] += replicaLoad
+		}
+	}
+	for row := range basis.AllVolumeCopies() {
+		if row.Standby != nil {
+			load[row.Standby.NodeID]++
+		}
+		if row.Move.Active() {
+			load[row.Move.NodeID]++
+		}
+	}
+	load[avoid], load[preferred] = 1<<30, -1
+	nodes := slices.Collect(basis.Nodes(state.Range{}))
+	nodes = slices.DeleteFunc(nodes, func(n *model.Node) bool { return n.ID == set.Volumes[0].NodeID })
+	slices.SortStableFunc(nodes, func(a, b *model.Node) int { return cmp.Or(load[a.ID]-load[b.ID], cmp.Compare(a.Name, b.Name)) })
+	best := "the cluster has no other node"
+	closest := false // best is about a node that could take the volumes, but not the jobs
+	for i, n := range nodes {
+		why := m.volumeRefusal(basis.Snapshot, set, n)
+		takesVolumes := why == ""
+		if takesVolumes {
+			why = jobRefusal(basis, set, n)
+		}
+		if why == "" {
+			return n, ""
+		}
+		if i == 0 || takesVolumes && !closest {
+			best, closest = fmt.Sprintf("no other node can take it; node %s cannot, because %s", n.Name, why), takesVolumes
+		}
+	}
+	return nil, best
+}

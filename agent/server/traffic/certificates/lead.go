@@ -1,0 +1,372 @@
+package certificates
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/steppe-project/steppe/agent/loop"
+	"github.com/steppe-project/steppe/agent/server/security/secrets"
+	"github.com/steppe-project/steppe/fsm"
+	"github.com/steppe-project/steppe/fsm/state"
+	"github.com/steppe-project/steppe/internal/wake"
+	"github.com/steppe-project/steppe/model"
+	"github.com/steppe-project/steppe/model/routing"
+)
+
+const (
+	// batchSize is the number of rows in one command. With chains of the largest size, it stays at a few megabytes.
+	batchSize = 128
+	// longestSleep bounds the wait for the next due time, because the cluster's clock can jump.
+	longestSleep = 10 * time.Minute
+	// keyPatience is how long a sealing key must be missing before it counts as lost. Replacing everything because
+	// another server was slow to answer would spend rate limits, and end the trust in the authority.
+	keyPatience = 10 * time.Second
+	// keepUnused is how long a certificate from ACME outlives its routes, and keepOrder how long an open order does.
+	keepUnused = 30 * day
+	keepOrder  = time.Hour
+)
+
+// leader is what the leader remembers during one term. All of it can be made again from the state.
+type leader struct {
+	*Handlers
+	wake      chan struct{}
+	timer     *time.Timer
+	caughtUp  bool
+	authority *authority
+	parsed    map[*model.SealedVariable]parsed
+	missing   map[string]time.Time // since when each sealing key has been missing
+	directory *directory
+	workers   workers
+}
+
+func (h *Handlers) newLeader() *leader {
+	l := &leader{Handlers: h, wake: make(chan struct{}, 1), parsed: map[*model.SealedVariable]parsed{}, missing: map[string]time.Time{}}
+	l.timer = time.AfterFunc(longestSleep, func() { wake.Signal(l.wake) })
+	l.workers.byHost = map[string]*worker{}
+	return l
+}
+
+// close waits for the workers, whose context must have ended.
+func (l *leader) close() {
+	l.timer.Stop()
+	l.workers.running.Wait()
+	l.directory.close()
+}
+
+// Lead keeps the certificates until ctx ends, which it must do with the leader's term.
+func (h *Handlers) Lead(ctx context.Context) {
+	l := h.newLeader()
+	defer l.close()
+	loop.RunTasks(ctx, h.cfg.Store, h.cfg.Logger, loop.Task{
+		Run:        l.tend,
+		Tables:     []state.Table{state.TableRoutes, state.TableIngressSettings, state.TableCertificates, state.TableVariables, state.TableVariableKey, state.TableConfig},
+		Wake:       l.wake,
+		MaxBackoff: keyPatience / 2,
+		Failure:    "cannot update the certificates of the ingress; retrying",
+	})
+}
+
+// pass is one comparison of the certificates with the routes. For a row that needs no change, it does no
+// cryptography and no I/O.
+type pass struct {
+	*leader
+	snap     *state.Snapshot
+	settings *routing.Settings
+	digest   string // of the settings
+	now      time.Time
+	keys     *keyring
+	limit    int64 // the end of a rate limit on the whole account
+	next     int64 // when another pass is due
+	batch    fsm.PutCertificates
+}
+
+func (l *leader) tend(ctx context.Context) error {
+	l.timer.Stop()
+	if snap := l.cfg.Store.Snapshot(); !l.caughtUp && !snap.HasRoutes() && snap.Count(state.TableCertificates) == 0 {
+		return nil
+	}
+	if !l.caughtUp {
+		if _, err := l.cfg.Host.ReadIndex(ctx); err != nil {
+			return err
+		}
+		l.caughtUp = true
+	}
+	snap := l.cfg.Store.Snapshot()
+	p := &pass{leader: l, snap: snap, settings: snap.IngressSettings(), now: l.cfg.Now(), keys: l.newKeyring(), limit: accountLimit(snap)}
+	p.digest = digestOf(p.settings)
+	p.next = p.now.Add(longestSleep).UnixNano()
+	maps.DeleteFunc(l.parsed, func(v *model.SealedVariable, _ parsed) bool { return snap.Variable(v.Namespace, v.Path) != v })
+	wanted := wishes(snap)
+	if err := p.settleAll(ctx, wanted); err != nil {
+		return err
+	}
+	p.dispatch(ctx, wanted)
+	if len(wanted) > 0 || snap.Count(state.TableCertificates) > 0 {
+		l.timer.Reset(time.Duration(p.next - l.cfg.Now().UnixNano()))
+	}
+	return nil
+}
+
+// wakeAt asks for another pass at a time, unless that has come already.
+func (p *pass) wakeAt(at int64) {
+	if at > p.now.UnixNano() {
+		p.next = min(p.next, at)
+	}
+}
+
+// reached reports whether a time has come. If not, it asks for a pass at that time.
+func (p *pass) reached(at int64) bool {
+	p.wakeAt(at)
+	return at <= p.now.UnixNano()
+}
+
+func (p *pass) settleAll(ctx context.Context, wanted map[string]wish) error {
+	for row := range p.snap.Certificates() {
+		if _, needed := wanted[row.Host]; !needed {
+			if err := p.retire(ctx, row); err != nil {
+				return err
+			}
+		}
+	}
+	if err := p.flush(ctx, 1); err != nil || len(wanted) == 0 {
+		return err
+	}
+	if err := p.awaitKeys(ctx); err != nil {
+		return err
+	}
+	if err := p.loadAuthority(ctx); err != nil {
+		return err
+	}
+	for _, host := range slices.Sorted(maps.Keys(wanted)) {
+		row := routing.Certificate{Host: host}
+		stored := p.snap.Certificate(host)
+		if stored != nil {
+			row = *stored
+		}
+		if err := p.settle(ctx, &row, wanted[host]); err != nil {
+			return fmt.Errorf("%s: %w", host, err)
+		}
+		if err := p.put(ctx, stored, &row); err != nil {
+			return err
+		}
+	}
+	if err := p.flush(ctx, 1); err != nil {
+		return err
+	}
+	return p.resealAccounts(ctx)
+}
+
+// awaitKeys returns an error while a key that sealed a row is missing and may still turn up.
+func (p *pass) awaitKeys(ctx context.Context) error {
+	ids := map[string]bool{}
+	if a := p.snap.IngressAuthority(); a != nil {
+		ids[secrets.SealedWith(a.Key)] = true
+	}
+	for row := range p.snap.Certificates() {
+		ids[secrets.SealedWith(row.Key)] = true
+	}
+	var err error
+	for id := range ids {
+		if !p.lost(ctx, id) && !p.keys.has(ctx, id) {
+			err = fmt.Errorf("no server gave the key %s that sealed them; if it stays missing, they are replaced", id)
+		}
+	}
+	return err
+}
+
+// lost reports whether a sealing key has been missing for keyPatience.
+func (p *pass) lost(ctx context.Context, id string) bool {
+	if p.keys.has(ctx, id) {
+		delete(p.missing, id)
+		return false
+	}
+	if p.missing[id].IsZero() {
+		p.missing[id] = p.now
+	}
+	return p.reached(p.missing[id].Add(keyPatience).UnixNano())
+}
+
+// settle makes a row what it should be now, except for what only an order can do.
+func (p *pass) settle(ctx context.Context, row *routing.Certificate, w wish) error {
+	row.UnusedSince = 0
+	ordered := p.ordered(row.Host, w)
+	if ordered {
+		p.settleProgress(ctx, row)
+	} else {
+		row.Progress = routing.Progress{}
+		row.Challenge = nil
+		row.RetryAt = 0
+		row.Problem = ""
+	}
+	if w.variable != "" {
+		if err := p.fromVariable(ctx, row, w); err != nil {
+			return err
+		}
+	}
+	// A certificate from a variable that is no longer named bridges the time until the order is done.
+	unnamed := row.Source == routing.SourceVariable && w.variable == "" && !ordered
+	if unnamed || !p.servable(ctx, row, w) {
+		if row.Trusted() {
+			row.Lapsed = min(row.NotAfter, p.now.UnixNano())
+		}
+		if err := p.issue(ctx, row); err != nil {
+			return err
+		}
+	}
+	if !ordered && w.variable == "" {
+		row.Lapsed = 0 // no trusted certificate is wanted any more
+		row.Problem = p.whyNotOrdered(row)
+	}
+	return p.resealRow(ctx, row)
+}
+
+// ordered reports whether a host's certificate should come from the ACME directory.
+func (p *pass) ordered(host string, w wish) bool {
+	return p.settings.Email != "" && w.variable == "" && !routing.IsWildcard(host) && orderable(p.settings, host)
+}
+
+// whyNotOrdered returns the Problem of a host that has neither a variable nor orders. Mostly, that is no problem.
+func (p *pass) whyNotOrdered(row *routing.Certificate) string {
+	switch {
+	case row.Source == routing.SourceACME && p.settings.Email == "":
+		return "the certificate will not be renewed, because ACME is off: turn it on with steppe ingress set -email ADDRESS"
+	case row.Source == routing.SourceACME:
+		return "the certificate will not be renewed, because Let's Encrypt refuses names that are not public: use steppe ingress set -directory URL"
+	case p.settings.Email != "" && routing.IsWildcard(row.Host) && orderable(p.settings, row.Host):
+		return wildcardProblem
+	}
+	return ""
+}
+
+// servable reports whether a row's certificate can stay until there is a better one.
+func (p *pass) servable(ctx context.Context, row *routing.Certificate, w wish) bool {
+	if !p.keys.opens(ctx, row.Key) || p.reached(row.NotAfter) {
+		return false
+	}
+	switch row.Source {
+	case routing.SourceCluster:
+		return row.Issuer == p.authority.leaf.Subject.CommonName && row.NotBefore <= p.now.UnixNano() && !p.reached(row.RenewAt)
+	case routing.SourceVariable:
+		return row.Namespace == w.namespace
+	}
+	return true
+}
+
+// settleProgress forgets what earlier settings caused.
+func (p *pass) settleProgress(ctx context.Context, row *routing.Certificate) {
+	progress := &row.Progress
+	if progress.Directory != p.settings.DirectoryURL() || progress.OrderKey != "" && !p.keys.opens(ctx, progress.OrderKey) {
+		closeOrder(row)
+	}
+	if progress.Settings != p.digest {
+		*progress = routing.Progress{Directory: p.settings.DirectoryURL(), Settings: p.digest, OrderURL: progress.OrderURL, OrderKey: progress.OrderKey}
+		row.Problem = ""
+		row.RetryAt = 0
+	}
+	if row.Problem == "" && row.Source != routing.SourceACME && !p.reached(p.limit) {
+		row.Problem = "the account has reached a rate limit of the certificate authority; orders go on by themselves as the limit allows"
+	}
+}
+
+func closeOrder(row *routing.Certificate) {
+	row.Progress.OrderURL = ""
+	row.Progress.OrderKey = ""
+	row.Challenge = nil
+}
+
+// digestOf identifies the settings whose change can mend a failed order.
+func digestOf(s *routing.Settings) string {
+	sum := sha256.Sum256([]byte(s.DirectoryURL() + "\n" + s.Email + "\n" + s.DirectoryCA))
+	return hex.EncodeToString(sum[:8])
+}
+
+// accountLimit returns the end of the last rate limit that applies to all hosts.
+func accountLimit(snap *state.Snapshot) (until int64) {
+	digest := digestOf(snap.IngressSettings())
+	for row := range snap.Certificates() {
+		if row.Progress.AccountWide && row.Progress.Settings == digest {
+			until = max(until, row.Progress.LimitedUntil)
+		}
+	}
+	return until
+}
+
+// retire removes the row of a host without routes, unless a new deployment would then spend rate limits.
+func (p *pass) retire(ctx context.Context, stored *routing.Certificate) error {
+	row := *stored
+	row.Challenge = nil
+	if row.UnusedSince == 0 {
+		row.UnusedSince = p.now.UnixNano()
+	}
+	keep := row.Progress.LimitedUntil
+	if row.Source == routing.SourceACME {
+		keep = max(keep, min(row.NotAfter, row.UnusedSince+int64(keepUnused)))
+	}
+	if row.Progress.OrderURL != "" {
+		keep = max(keep, row.UnusedSince+int64(keepOrder))
+	}
+	if row.Source == routing.SourceVariable || p.lost(ctx, secrets.SealedWith(row.Key)) || p.reached(keep) {
+		p.batch.Delete = append(p.batch.Delete, fsm.CertificateVersion{Host: row.Host, ModifyIndex: row.ModifyIndex})
+		return p.flush(ctx, batchSize)
+	}
+	if err := p.resealRow(ctx, &row); err != nil {
+		return err
+	}
+	return p.put(ctx, stored, &row)
+}
+
+func (p *pass) reseal(ctx context.Context, owner, text string) (string, error) {
+	// The snapshot of the pass is too old for this, since the first sealing may have made the key.
+	return p.keys.reseal(ctx, p.cfg.Store.Snapshot().VariableKeyID(), owner, text)
+}
+
+func (p *pass) resealRow(ctx context.Context, row *routing.Certificate) (err error) {
+	if row.Key, err = p.reseal(ctx, hostOwner(row.Host), row.Key); err != nil {
+		return err
+	}
+	row.Progress.OrderKey, err = p.reseal(ctx, hostOwner(row.Host), row.Progress.OrderKey)
+	return err
+}
+
+// resealAccounts reseals the account that is in use. One whose key is lost is replaced by its next order.
+func (p *pass) resealAccounts(ctx context.Context) error {
+	stored := p.snap.ACMEAccount(p.settings.DirectoryURL())
+	if stored == nil {
+		return nil
+	}
+	account := *stored
+	key, err := p.reseal(ctx, accountOwner(account.Directory), account.Key)
+	if err != nil || key == account.Key {
+		return err
+	}
+	account.Key = key
+	_, err = p.writer.Propose(ctx, "", &fsm.PutACMEAccount{Account: account})
+	return err
+}
+
+func sameRow(a, b *routing.Certificate) bool { return reflect.DeepEqual(a, b) }
+
+// put adds a row to the batch if it differs from the stored one.
+func (p *pass) put(ctx context.Context, stored, row *routing.Certificate) error {
+	if sameRow(stored, row) {
+		return nil
+	}
+	p.batch.Put = append(p.batch.Put, row)
+	return p.flush(ctx, batchSize)
+}
+
+// flush writes the batch if it has at least the given number of rows.
+func (p *pass) flush(ctx context.Context, atLeast int) error {
+	if len(p.batch.Put)+len(p.batch.Delete) < atLeast {
+		return nil
+	}
+	_, err := p.writer.Propose(ctx, "", &p.batch)
+	p.batch = fsm.PutCertificates{}
+	return err
+}

@@ -1,8 +1,0 @@
-//go:build steppe_launcher
-
-package image
-
-import _ "embed"
-
-//go:embed launcher.bin
-var program string

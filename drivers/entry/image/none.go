@@ -1,5 +1,0 @@
-//go:build !steppe_launcher
-
-package image
-
-var program string
